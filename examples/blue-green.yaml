@@ -58,7 +58,7 @@ checks:
       above: 0.02
     observe-only: true
     interval: 10s
-    fail-after: 1
+    failure-threshold: 1
   - name: lambda-p95-high
     cloudwatch:
       metrics:
@@ -70,7 +70,7 @@ checks:
       above: 1000
     observe-only: true
     interval: 10s
-    fail-after: 1
+    failure-threshold: 1
 
 traffic:
   - name: api

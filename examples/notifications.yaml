@@ -12,7 +12,7 @@ writer: multi
 regions: { us-east-1: primary, us-west-2: standby }
 objectives: { rto: 1h, rpo: 1h }
 
-notices:
+notifications:
   - name: oncall
     webhook: { payload: pagerduty, secret-file: pagerduty-key }
   - name: chat

@@ -64,7 +64,7 @@ lease: { length: 5s, margin: 1s }
 policy:
   automatic: full
   sustained: 3s
-  cool-down: 1h
+  cooldown: 1h
   fence-timeout: 15s
   catch-up-timeout: 30s
   promote-timeout: 1m

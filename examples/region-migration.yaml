@@ -1,4 +1,4 @@
-# A move for good from us-west-1 to us-west-2: an HTTP API with functions, a table, a bucket and secrets. docs/migrate.md explains the
+# A move permanently from us-west-1 to us-west-2: an HTTP API with functions, a table, a bucket and secrets. docs/migrate.md explains the
 # phases.
 #
 #   meshctl apply -f examples/region-migration.yaml
@@ -50,7 +50,7 @@ fence:
   - hook: stop-writers
 
 migration:
-  decided-by: [ann, bob]
+  approvers: [ann, bob]
 
   prepare:
     - { name: inventory, approve: "The inventory of the old region is complete" }
@@ -132,7 +132,7 @@ migration:
 
   watch: 24h
   gates: [errors, latency]
-  keep-old: 7d
+  retain-source: 7d
 
   clean-up:
     - name: last-backup

@@ -2,7 +2,7 @@
 #
 #   meshctl validate -f examples/three-regions.yaml
 #   meshctl failover shop                             # to the best standby that is ready
-#   meshctl service reprotect shop --in eu-central-1  # a new replica, if the old region is gone for good
+#   meshctl service reprotect shop --in eu-central-1  # a new replica, if the old region is gone permanently
 apiVersion: mesh/v1
 service: shop
 description: Shop, active in one of three regions
@@ -21,7 +21,7 @@ standbys:
 objectives:
   rto: 15m
   rpo: 5m
-  protected-again: 4h
+  max-time-without-standby: 4h
 
 checks:
   - name: shop
@@ -39,11 +39,11 @@ resources:
         me-central-1:
           instance: shop-postgres
           security-groups: [sg-0a1b2c3d4e5f60001]
-          closed-security-group: sg-0a1b2c3d4e5f600ff
+          fence-security-group: sg-0a1b2c3d4e5f600ff
         eu-central-1:
           instance: shop-postgres-eu
           security-groups: [sg-0b1b2c3d4e5f60001]
-          closed-security-group: sg-0b1b2c3d4e5f600ff
+          fence-security-group: sg-0b1b2c3d4e5f600ff
           # With these `meshctl service reprotect --in eu-central-1` creates the replica if there is none.
           subnet-group: shop-private
           kms-key: arn:aws:kms:eu-central-1:123456789012:key/0b1b2c3d-4e5f-6000-8000-000000000001
@@ -51,7 +51,7 @@ resources:
         me-south-1:
           instance: shop-postgres-south
           security-groups: [sg-0c1b2c3d4e5f60001]
-          closed-security-group: sg-0c1b2c3d4e5f600ff
+          fence-security-group: sg-0c1b2c3d4e5f600ff
 
 traffic:
   # Applications connect to this name.

@@ -39,10 +39,10 @@ python_with_boto3() {
   MESH_BINARIES="$built" MESH_DOUBLE="$built/mesh-double" timeout 3600 "$target/venv/bin/python" "$@"
 }
 
-# Noise in the core simulator that must move nothing: EPISODES, a million unless told otherwise.
+# Noise in the core simulator that must move nothing: ALERTS, a million unless told otherwise.
 false_failovers() {
   cargo build --locked --release -p mesh-sim
-  local options=(--episodes "${EPISODES:-1000000}")
+  local options=(--alerts "${ALERTS:-1000000}")
   [ "${PROFILE:-}" != fastest ] || options+=(--fastest)
   "$target/release/mesh-sim" noise "${options[@]}"
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # systemd's own check of the units, with the programs where the units expect them: unknown or misspelt settings, wrong
-# values, missing binaries. And its judgement of the sandbox: an exposure above the bound is a failure.
+# values, missing binaries. And its evaluation of the sandbox: an exposure above the bound is a failure.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-$PWD/target}

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
-use mesh_agent::agent::{self, Outside};
+use mesh_agent::agent::{self, Backends};
 use mesh_agent::config::AgentConfig;
 use mesh_agent::guard::{self, GuardArgs};
 use mesh_agent::supervise;
 use mesh_kinds::Providers;
 use mesh_provider_api::config::{ProvidersConfig, Supervisor};
 use mesh_provider_api::inbox::Inbox;
-use mesh_providers::{AwsInbox, Surveyor};
-use mesh_runtime::monitor::ask::{self, Check};
+use mesh_providers::{AwsInbox, DiagnosticsRunner};
+use mesh_runtime::monitor::probe::{self, ProbeKind};
 use mesh_runtime::shutdown::{DRAIN_DEFAULT, Shutdown};
 use mesh_runtime::telemetry;
 
@@ -75,7 +75,7 @@ async fn main() -> ExitCode {
             };
         }
         Some(Command::Health { address, ready }) => {
-            return ask::run(address, if *ready { Check::Ready } else { Check::Alive }).await;
+            return probe::run(address, if *ready { ProbeKind::Readiness } else { ProbeKind::Liveness }).await;
         }
         Some(Command::RunProgram { command }) => return supervise::run(command),
         None => {}
@@ -83,34 +83,34 @@ async fn main() -> ExitCode {
     let path = args.config.unwrap_or_default();
     let config = match AgentConfig::load(&path) {
         Ok(config) => config,
-        Err(error) => return refuse(&error.into()),
+        Err(error) => return config_failure(&error.into()),
     };
     let identities = match agent::identities(&config) {
         Ok(identities) => identities,
-        Err(error) => return refuse(&error),
+        Err(error) => return config_failure(&error),
     };
     let supervisor = match std::env::current_exe().context("finding this program's own file") {
-        Ok(own) => own,
-        Err(error) => return refuse(&error),
+        Ok(executable) => executable,
+        Err(error) => return config_failure(&error),
     };
-    let outside = match outside(&config, supervisor).await {
-        Ok(outside) => outside,
-        Err(error) => return refuse(&error),
+    let backends = match build_backends(&config, supervisor).await {
+        Ok(backends) => backends,
+        Err(error) => return config_failure(&error),
     };
     if args.check_config {
         println!("{}: agent {} of {}: usable", path.display(), config.agent, config.region);
         return ExitCode::SUCCESS;
     }
     let labels = [("mesh", config.mesh.clone()), ("agent", config.agent.to_string())];
-    let _telemetry = match telemetry::init_scraped(&config.log, &config.metrics, "mesh-agent", &labels) {
+    let _telemetry = match telemetry::init_with_metrics(&config.log, &config.metrics, "mesh-agent", &labels) {
         Ok(guard) => guard,
-        Err(error) => return refuse(&error.into()),
+        Err(error) => return config_failure(&error.into()),
     };
     let shutdown = match Shutdown::on_signals(DRAIN_DEFAULT) {
         Ok(shutdown) => shutdown,
-        Err(error) => return refuse(&error.into()),
+        Err(error) => return config_failure(&error.into()),
     };
-    match agent::run(&config, identities, outside, &shutdown).await {
+    match agent::run(&config, identities, backends, &shutdown).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(error = format!("{error:#}"), "mesh-agent ends");
@@ -123,12 +123,13 @@ async fn main() -> ExitCode {
 }
 
 /// `executable` is this program. It starts the programs of steps, so that they end with the agent.
-async fn outside(config: &AgentConfig, executable: PathBuf) -> anyhow::Result<Outside> {
+async fn build_backends(config: &AgentConfig, executable: PathBuf) -> anyhow::Result<Backends> {
     let supervisor = Some(Supervisor { executable, working_directory: config.data_dir.join("empty") });
     let providers = Providers::new(ProvidersConfig { supervisor, ..config.providers() })
         .await
         .context("setting up the providers")?;
-    let surveyor = Surveyor::new(config.agent.to_string(), config.providers(), Arc::<Providers>::clone(&providers));
+    let diagnostics =
+        DiagnosticsRunner::new(config.agent.to_string(), config.providers(), Arc::<Providers>::clone(&providers));
     let inbox: Option<Arc<dyn Inbox>> = match &config.aws_events {
         Some(events) => {
             let inbox = AwsInbox::new(events, &config.mesh, &config.providers()).await.map_err(anyhow::Error::msg);
@@ -136,10 +137,15 @@ async fn outside(config: &AgentConfig, executable: PathBuf) -> anyhow::Result<Ou
         }
         None => None,
     };
-    Ok(Outside { provider: Arc::<Providers>::clone(&providers), probes: providers, surveys: Arc::new(surveyor), inbox })
+    Ok(Backends {
+        provider: Arc::<Providers>::clone(&providers),
+        probes: providers,
+        diagnostics: Arc::new(diagnostics),
+        inbox,
+    })
 }
 
-fn refuse(error: &anyhow::Error) -> ExitCode {
+fn config_failure(error: &anyhow::Error) -> ExitCode {
     eprintln!("mesh-agent: {error:#}");
     ExitCode::from(EXIT_CONFIG)
 }

@@ -119,8 +119,8 @@ impl AgentConfig {
         let read = |source| ConfigError::Read { path: path.to_owned(), source };
         let parsed: Self = config::load(path)?;
         let text = std::fs::read_to_string(path).map_err(read)?;
-        match parsed.fault() {
-            Some((key, reason)) => Err(config::refuse(path, &text, key, &reason)),
+        match parsed.validation_error() {
+            Some((key, reason)) => Err(config::error_at_key(path, &text, key, &reason)),
             None => Ok(parsed),
         }
     }
@@ -140,26 +140,26 @@ impl AgentConfig {
             credentials_dir: self.credentials_dir.clone(),
             postgresql: self.postgresql.clone(),
             hooks: self.hooks.clone(),
-            answers_checks: self.traffic.listen.is_some(),
+            serves_health_checks: self.traffic.listen.is_some(),
             programs: self.programs.clone(),
             supervisor: None,
         }
     }
 
     /// Returns the key that breaks a rule which its type cannot express.
-    fn fault(&self) -> Option<(&'static str, String)> {
+    fn validation_error(&self) -> Option<(&'static str, String)> {
         if self.coordinators.is_empty() || self.coordinators.len() > COORDINATORS_MAX {
             return Some(("coordinators", format!("must name 1 to {COORDINATORS_MAX} coordinators")));
         }
         let has_port = |address: &&String| {
             address.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
         };
-        if let Some(wrong) = self.coordinators.iter().find(|address| !has_port(address)) {
-            return Some(("coordinators", format!("{wrong:?} must be host:port")));
+        if let Some(invalid) = self.coordinators.iter().find(|address| !has_port(address)) {
+            return Some(("coordinators", format!("{invalid:?} must be host:port")));
         }
         if !CALL_TIMEOUT_MS.contains(&self.timing.call_timeout) {
-            let (least, most) = CALL_TIMEOUT_MS.into_inner();
-            return Some(("call_timeout", format!("must be {least} to {most} milliseconds")));
+            let (min, max) = CALL_TIMEOUT_MS.into_inner();
+            return Some(("call_timeout", format!("must be {min} to {max} milliseconds")));
         }
         if let Some(reason) = validate::hooks(&self.hooks) {
             return Some(("hooks", reason));
@@ -221,7 +221,7 @@ call_timeout = 5000
 
     #[test]
     fn an_error_names_file_line_and_column() {
-        for (from, to, place) in [
+        for (from, to, location) in [
             ("region = \"us-east-1\"", "region = \"US\"", "agent.toml:3:"),
             ("data_dir", "datadir", "agent.toml:5:1"),
             ("\"127.0.0.1:7001\"", "\"127.0.0.1\"", "agent.toml:4:1"),
@@ -230,7 +230,7 @@ call_timeout = 5000
             ("secret_access_key = \"s\"\n", "", "agent.toml:12:1"),
         ] {
             let error = load(&GOOD.replace(from, to)).expect_err(to);
-            assert!(error.starts_with(place), "{to}: {error}");
+            assert!(error.starts_with(location), "{to}: {error}");
         }
     }
 }

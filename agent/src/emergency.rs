@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mesh_core::agent::emergency::{self, Known, Order, Refused, SILENCE_MIN};
+use mesh_core::agent::emergency::{self, EmergencyError, EmergencyOrder, LEADERLESS_MIN, LastKnownState};
 use mesh_core::agent::gate::PERMIT_FOR;
 use mesh_core::auth::APPROVALS_NEEDED;
 use mesh_core::model::ids::{AgentId, KeyId, RegionId, RunId, ServiceId};
@@ -20,22 +20,22 @@ use mesh_runtime::pki::approval;
 use mesh_runtime::tls::Identities;
 use tonic::Status;
 
-use crate::clock::{Clock, Stamp};
+use crate::clock::{Clock, ClockReading};
 use crate::executor::Executor;
-use crate::gate::Gate;
-use crate::journal::Ordered;
+use crate::gate::CallGate;
+use crate::journal::EmergencyRecord;
 use crate::lease::Leases;
-use crate::prober::board::Board;
+use crate::prober::signal_cache::SignalCache;
 
-mod conduct;
 mod decisions;
-pub mod known;
 mod peers;
+mod runner;
 mod service;
+pub mod watchlist_store;
 
-use conduct::Conductor;
-use known::Knowledge;
+use runner::OrderHandle;
 pub use service::service;
+use watchlist_store::WatchlistStore;
 
 const DIRECTORY: &str = "emergency";
 /// The most signatures that are checked: as many as a mesh can have keys.
@@ -47,50 +47,50 @@ pub struct Emergency {
     pub region: RegionId,
     pub data_dir: PathBuf,
     pub clock: Arc<dyn Clock>,
-    pub gate: Arc<Gate>,
+    pub gate: Arc<CallGate>,
     pub leases: Arc<Leases>,
     pub executor: Arc<Executor>,
     pub identities: Arc<Identities>,
-    pub known: Arc<Knowledge>,
-    pub board: Arc<Board>,
+    pub watchlist_store: Arc<WatchlistStore>,
+    pub signal_cache: Arc<SignalCache>,
     /// One order begins at a time.
-    pub beginning: tokio::sync::Mutex<()>,
-    pub state: Mutex<State>,
+    pub start_lock: tokio::sync::Mutex<()>,
+    pub state: Mutex<EmergencyState>,
 }
 
 #[derive(Default)]
-pub struct State {
+pub struct EmergencyState {
     /// The newest order of each service that this agent carries out.
-    conductors: BTreeMap<ServiceId, Conductor>,
+    orders: BTreeMap<ServiceId, OrderHandle>,
     /// When this agent first heard of an order, in this process. Each has the signatures of two people.
-    joined: BTreeMap<RunId, Stamp>,
+    joined: BTreeMap<RunId, ClockReading>,
 }
 
 /// An order whose signatures are valid.
 #[derive(Clone)]
-struct Signed {
-    order: Order,
+struct VerifiedOrder {
+    order: EmergencyOrder,
     approvals: Vec<Approval>,
     wire: v1::EmergencyOrder,
 }
 
 impl Emergency {
     /// The service as it was last reported to this agent.
-    fn known_of(&self, service: &ServiceId) -> Result<Known, Status> {
-        let list = self.known.list();
+    fn service_snapshot(&self, service: &ServiceId) -> Result<LastKnownState, Status> {
+        let list = self.watchlist_store.list();
         let of_service = |watched: &&v1::WatchedService| {
             watched.manifest.as_ref().is_some_and(|manifest| manifest.service == service.as_str())
         };
         let watched = list.services.iter().find(of_service).ok_or_else(|| {
             Status::not_found(format!("no leader has reported a service {service} to agent {}", self.agent))
         })?;
-        let (heard, _) = self.leases.newest(service);
-        let known = known::read(watched.clone()).map_err(Status::internal)?;
-        Ok(Known { generation: known.generation.max(heard), ..known })
+        let (latest, _) = self.leases.latest_generation(service);
+        let snapshot = watchlist_store::decode_service(watched.clone()).map_err(Status::internal)?;
+        Ok(LastKnownState { generation: snapshot.generation.max(latest), ..snapshot })
     }
 
     fn keys(&self) -> BTreeMap<KeyId, EnrolledKey> {
-        let keys = self.known.list().keys.clone();
+        let keys = self.watchlist_store.list().keys.clone();
         keys.into_iter().filter_map(|key| <(KeyId, EnrolledKey)>::try_from(key).ok()).collect()
     }
 
@@ -99,23 +99,28 @@ impl Emergency {
     }
 
     /// Every signature is verified against the enrolled key.
-    fn verify(&self, wire: v1::EmergencyOrder) -> Result<Signed, Status> {
+    fn verify(&self, wire: v1::EmergencyOrder) -> Result<VerifiedOrder, Status> {
         let invalid = |error: mesh_proto::DecodeError| Status::invalid_argument(error.to_string());
         let plan = wire.plan.clone().ok_or_else(|| Status::invalid_argument("the order has no plan"))?;
         let plan = mesh_core::plan::Plan::try_from(plan).map_err(invalid)?;
         let plan_hash = mesh_proto::plan_hash(&plan);
-        let given_up = wire.given_up.iter().map(RegionId::new).collect::<Result<_, _>>();
-        let given_up = given_up.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let order = Order { plan, plan_hash, made_at: Timestamp::from_millis(wire.made_at), given_up };
+        let abandoned = wire.abandoned_regions.iter().map(RegionId::new).collect::<Result<_, _>>();
+        let abandoned = abandoned.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let order = EmergencyOrder {
+            plan,
+            plan_hash,
+            created_at: Timestamp::from_millis(wire.created_at),
+            abandoned_regions: abandoned,
+        };
         let keys = self.keys();
         let mut approvals = Vec::new();
         for approval in wire.approvals.iter().take(APPROVALS_MAX).cloned() {
             let approval = Approval::try_from(approval).map_err(invalid)?;
-            let holds = keys.get(&approval.key).is_some_and(|key| {
+            let is_valid = keys.get(&approval.key).is_some_and(|key| {
                 let (subject, expires_at) = (&approval.subject, approval.expires_at);
                 approval::verify(&key.public_key, &self.mesh, subject, expires_at, &approval.signature)
             });
-            if holds {
+            if is_valid {
                 approvals.push(approval);
             }
         }
@@ -125,28 +130,28 @@ impl Emergency {
                 self.agent
             )));
         }
-        order.signed_by(&approvals, &keys, self.now()).map_err(|refused| refusal(&refused))?;
-        Ok(Signed { order, approvals, wire })
+        order.signers(&approvals, &keys, self.now()).map_err(|refused| refusal(&refused))?;
+        Ok(VerifiedOrder { order, approvals, wire })
     }
 
     /// Did this agent take part in the order before?
-    fn has_begun(&self, order: &Order) -> bool {
-        let (_, ordered) = self.leases.newest(&order.plan.service);
+    fn has_started(&self, order: &EmergencyOrder) -> bool {
+        let (_, ordered) = self.leases.latest_generation(&order.plan.service);
         ordered.is_some_and(|ordered| ordered.generation == order.plan.generation)
     }
 
     /// Why this agent cannot take part in an order now: it heard a leader recently, or has just started and not looked
     /// for one yet. An order that had begun before a restart resumes after a shorter wait.
-    fn hears_leader(&self, begun: bool) -> Option<String> {
-        let silent = self.gate.silent_for();
-        let needed = if begun { PERMIT_FOR } else { SILENCE_MIN };
-        let rest = needed.checked_sub(silent).filter(|rest| !rest.is_zero())?;
+    fn leader_contact_reason(&self, started: bool) -> Option<String> {
+        let silence = self.gate.time_since_leader_contact();
+        let needed = if started { PERMIT_FOR } else { LEADERLESS_MIN };
+        let remaining = needed.checked_sub(silence).filter(|remaining| !remaining.is_zero())?;
         Some(format!(
             "agent {} heard a leader, or was started, {} s ago. If a leader answers, `meshctl failover` is the command; else wait \
              {} s",
             self.agent,
-            silent.as_secs(),
-            rest.as_secs().saturating_add(1)
+            silence.as_secs(),
+            remaining.as_secs().saturating_add(1)
         ))
     }
 
@@ -155,40 +160,40 @@ impl Emergency {
     ///
     /// `granted`: the conducting agent reports that the target may write. This agent still times the end of the old
     /// region's leases itself.
-    async fn join(&self, order: &Order, approvals: &[Approval], granted: bool) -> Result<(), Status> {
+    async fn join(&self, order: &EmergencyOrder, approvals: &[Approval], granted: bool) -> Result<(), Status> {
         let (run, service) = (order.run().map_err(|refused| refusal(&refused))?, &order.plan.service);
-        let leases_end_after = emergency::leases_end_after(&self.known_of(service)?.manifest);
+        let leases_end_after = emergency::leases_end_after(&self.service_snapshot(service)?.manifest);
         let now = self.clock.stamp();
         let joined = *self.lock().joined.entry(run.clone()).or_insert(now);
-        let is_over = now.certainly_since(joined) >= leases_end_after;
-        let writes = granted && is_over && order.plan.to == self.region;
+        let leases_expired = now.min_elapsed_since(joined) >= leases_end_after;
+        let writes = granted && leases_expired && order.plan.to == self.region;
         self.record(order, approvals, writes).await?;
-        if !self.gate.order(&run) {
+        if !self.gate.permit_order(&run) {
             return Err(Status::failed_precondition(format!("a leader answers agent {} again", self.agent)));
         }
         if granted {
-            self.known.note_granted(&order.plan);
+            self.watchlist_store.record_grant(&order.plan);
         }
         Ok(())
     }
 
     /// Writes the order to the journal, unless it is there. `writes`: it lets this agent's region write.
-    async fn record(&self, order: &Order, approvals: &[Approval], writes: bool) -> Result<(), Status> {
+    async fn record(&self, order: &EmergencyOrder, approvals: &[Approval], writes: bool) -> Result<(), Status> {
         let (run, service) = (order.run().map_err(|refused| refusal(&refused))?, &order.plan.service);
         let approvals = emergency::evidence(&run, approvals, &self.keys()).unwrap_or_default();
-        let ordered = Ordered { generation: order.plan.generation, writes, approvals };
-        if !ordered.supersedes(self.leases.newest(service).1.as_ref()) {
+        let ordered = EmergencyRecord { generation: order.plan.generation, writes, approvals };
+        if !ordered.supersedes(self.leases.latest_generation(service).1.as_ref()) {
             return Ok(());
         }
         let written = self.leases.order(service, ordered).await;
         written.map_err(|error| Status::unavailable(format!("the order cannot be stored: {error}")))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, EmergencyState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn refusal(refused: &Refused) -> Status {
+fn refusal(refused: &EmergencyError) -> Status {
     Status::failed_precondition(refused.to_string())
 }

@@ -16,21 +16,21 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
-use crate::gate::Gate;
-use crate::journal::{Event, IntentId, JournalError, Log, Record};
+use crate::gate::CallGate;
+use crate::journal::{IntentId, JournalError, JournalEvent, JournalRecord, Log};
 
-pub use mesh_core::agent::executor::{Offered, Report};
-use pulse::Pulse;
-pub use pulse::Stalled;
+pub use mesh_core::agent::executor::{OfferResult, OutcomeReport};
+use stall_detector::StallDetector;
+pub use stall_detector::StallStatus;
 
 pub mod check;
-mod pulse;
+mod stall_detector;
 #[cfg(test)]
 mod tests;
 mod work;
 
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct ExecutorSettings {
     pub region: RegionId,
     /// A call without an answer for this long is unknown.
     pub call_deadline: Duration,
@@ -44,10 +44,10 @@ pub struct Executor {
 
 struct Shared {
     log: Arc<dyn Log>,
-    gate: Arc<Gate>,
+    gate: Arc<CallGate>,
     provider: Arc<dyn Provider>,
     clock: Arc<dyn Clock>,
-    settings: Settings,
+    settings: ExecutorSettings,
     /// Intents with a task.
     running: Mutex<BTreeMap<IntentId, Task>>,
     mesh_time: Mutex<MeshTime>,
@@ -58,21 +58,21 @@ struct Shared {
 #[derive(Clone, Default)]
 struct Task {
     /// Ends the task without an outcome, when none is expected any more.
-    ended: CancellationToken,
+    cancelled: CancellationToken,
     /// Ends the task with an outcome before its next call, since the run continues without the intent. Stops a running
     /// program.
     withdrawn: CancellationToken,
-    pulse: Arc<Mutex<Pulse>>,
+    stall_detector: Arc<Mutex<StallDetector>>,
 }
 
 impl Executor {
     /// Resumes the intents that the journal lists as unfinished.
     pub fn start(
         log: Arc<dyn Log>,
-        gate: Arc<Gate>,
+        gate: Arc<CallGate>,
         provider: Arc<dyn Provider>,
         clock: Arc<dyn Clock>,
-        settings: Settings,
+        settings: ExecutorSettings,
     ) -> Self {
         let shared = Arc::new(Shared {
             log,
@@ -86,9 +86,9 @@ impl Executor {
         });
         let executor = Self { shared, tasks: Mutex::default() };
         let mut unfinished = Vec::new();
-        executor.shared.log.read(&mut |book| {
+        executor.shared.log.read(&mut |state| {
             unfinished =
-                book.entries().filter(|(_, e)| e.outcome.is_none()).map(|(_, e)| e.job.clone()).collect::<Vec<_>>();
+                state.entries().filter(|(_, e)| e.outcome.is_none()).map(|(_, e)| e.job.clone()).collect::<Vec<_>>();
         });
         for job in unfinished {
             tracing::info!(run = %job.run, step = %job.step, intent = %job.token, "resuming after a restart");
@@ -98,23 +98,23 @@ impl Executor {
     }
 
     /// Accepts the job, unless it is already known.
-    pub fn offer(&self, job: Job) -> Offered {
+    pub fn offer(&self, job: Job) -> OfferResult {
         let intent = IntentId::from(&job);
-        let (mut answer, mut entries) = (None, 0);
-        self.shared.log.read(&mut |book| {
-            answer = Offered::without_work(&job, book, &self.shared.settings.region);
-            entries = book.entries().count();
+        let (mut result, mut entries) = (None, 0);
+        self.shared.log.read(&mut |state| {
+            result = OfferResult::precheck(&job, state, &self.shared.settings.region);
+            entries = state.entries().count();
         });
-        if let Some(answer) = answer {
-            return answer;
+        if let Some(result) = result {
+            return result;
         }
         self.shared.mesh_time().record_offer(&job, self.shared.clock.stamp());
-        self.shared.gate.offered(intent.clone());
-        self.shared.gate.acting(&job);
+        self.shared.gate.record_offer(intent.clone());
+        self.shared.gate.record_accepted(&job);
         let running = self.shared.running();
-        let offered = Offered::by_load(&job, running.contains_key(&intent), running.len(), entries);
+        let offered = OfferResult::admit(&job, running.contains_key(&intent), running.len(), entries);
         drop(running);
-        if offered == Offered::Taken {
+        if offered == OfferResult::Accepted {
             self.spawn(job);
         }
         offered
@@ -127,16 +127,16 @@ impl Executor {
 
     /// The outcome is committed, or the intent was closed without this agent, so it may be forgotten.
     pub async fn acknowledge(&self, intent: &IntentId) -> Result<(), JournalError> {
-        let mut known = false;
-        self.shared.log.read(&mut |book| known = book.entry(intent).is_some());
-        if !known {
+        let mut exists = false;
+        self.shared.log.read(&mut |state| exists = state.entry(intent).is_some());
+        if !exists {
             return Ok(());
         }
         self.shared.gate.forget(intent);
         if let Some(task) = self.shared.running().get(intent) {
-            task.ended.cancel();
+            task.cancelled.cancel();
         }
-        self.shared.append(Event::Acknowledged { intent: intent.clone() }).await
+        self.shared.append(JournalEvent::Acknowledged { intent: intent.clone() }).await
     }
 
     /// Withdraws an intent that the run no longer needs: makes no further call, stops a running program, and reports
@@ -148,20 +148,21 @@ impl Executor {
     }
 
     /// The intents that make no progress at their provider.
-    pub fn stalls(&self) -> Vec<(IntentId, Stalled)> {
+    pub fn stalls(&self) -> Vec<(IntentId, StallStatus)> {
         let now = self.shared.clock.stamp();
         let running = self.shared.running();
-        let stalled = running.iter().filter_map(|(intent, task)| Some((intent.clone(), task.pulse().stalled(now)?)));
-        stalled.collect()
+        let stall =
+            running.iter().filter_map(|(intent, task)| Some((intent.clone(), task.stall_detector().stall(now)?)));
+        stall.collect()
     }
 
     /// Outcomes that are not acknowledged yet.
-    pub fn unacknowledged(&self) -> Vec<Report> {
+    pub fn unacknowledged(&self) -> Vec<OutcomeReport> {
         let mut reports = Vec::new();
-        self.shared.log.read(&mut |book| {
-            reports = book
+        self.shared.log.read(&mut |state| {
+            reports = state
                 .entries()
-                .filter_map(|(_, e)| Some(Report { job: e.job.clone(), outcome: e.outcome.clone()? }))
+                .filter_map(|(_, e)| Some(OutcomeReport { job: e.job.clone(), outcome: e.outcome.clone()? }))
                 .collect();
         });
         reports
@@ -170,7 +171,7 @@ impl Executor {
     /// Every intent of the journal that is not acknowledged.
     pub fn unfinished(&self) -> Vec<IntentId> {
         let mut intents = Vec::new();
-        self.shared.log.read(&mut |book| intents = book.entries().map(|(intent, _)| intent.clone()).collect());
+        self.shared.log.read(&mut |state| intents = state.entries().map(|(intent, _)| intent.clone()).collect());
         intents
     }
 
@@ -187,7 +188,7 @@ impl Executor {
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
-            if let Err(error) = work::carry_out(&shared, job, &task).await {
+            if let Err(error) = work::execute(&shared, job, &task).await {
                 // The journal has already signalled its failure. Without a record, nothing is called or reported.
                 tracing::error!(error = &error as &dyn std::error::Error, %intent, "an intent stopped");
             }
@@ -197,14 +198,14 @@ impl Executor {
 }
 
 impl Task {
-    fn pulse(&self) -> MutexGuard<'_, Pulse> {
-        self.pulse.lock().unwrap_or_else(PoisonError::into_inner)
+    fn stall_detector(&self) -> MutexGuard<'_, StallDetector> {
+        self.stall_detector.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Shared {
-    async fn append(&self, event: Event) -> Result<(), JournalError> {
-        self.log.append(Record { at: self.clock.stamp().unix(), event }).await
+    async fn append(&self, event: JournalEvent) -> Result<(), JournalError> {
+        self.log.append(JournalRecord { at: self.clock.stamp().unix(), event }).await
     }
 
     fn mesh_time(&self) -> MutexGuard<'_, MeshTime> {

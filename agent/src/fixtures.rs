@@ -12,15 +12,15 @@ use mesh_core::kinds::rds::RdsStep;
 use mesh_core::model::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::Job;
-use mesh_core::plan::{Action, Direction, ResourceStep, Retry};
+use mesh_core::plan::{Action, Direction, ResourceStep, RetryPolicy};
 
-use crate::clock::{Clock, Stamp};
-use crate::journal::{Event, Record};
+use crate::clock::{Clock, ClockReading};
+use crate::journal::{JournalEvent, JournalRecord};
 
 pub fn job(generation: u64, seq: u64) -> Job {
-    let run = format!("maip-g{generation}");
+    let run = format!("shop-g{generation}");
     Job {
-        service: ServiceId::new("maip").expect("a name"),
+        service: ServiceId::new("shop").expect("a name"),
         run: RunId::new(&run).expect("a name"),
         step: StepId::new(format!("rds-reboot-{seq}")).expect("a name"),
         direction: Direction::Forward,
@@ -29,7 +29,11 @@ pub fn job(generation: u64, seq: u64) -> Job {
         region: RegionId::new("us-east-1").expect("a name"),
         action: Action::Resource(ResourceStep::Rds(RdsStep::Reboot { instance: "db".to_owned() })),
         time_left: Duration::from_secs(300),
-        retry: Retry { attempts_max: 5, backoff_min: Duration::from_millis(200), backoff_max: Duration::from_secs(5) },
+        retry: RetryPolicy {
+            attempts_max: 5,
+            backoff_min: Duration::from_millis(200),
+            backoff_max: Duration::from_secs(5),
+        },
         maybe_sent_since: None,
         mesh_time: None,
         retried_by_person: false,
@@ -37,31 +41,31 @@ pub fn job(generation: u64, seq: u64) -> Job {
     }
 }
 
-/// A notice of the same service, beside its runs.
-pub fn notice(generation: u64, seq: u64) -> Job {
+/// A notification of the same service, beside its runs.
+pub fn notification(generation: u64, seq: u64) -> Job {
     let job = job(generation, seq);
-    let (topic_arn, text) = ("arn:aws:sns:us-east-1:123456789012:oncall".to_owned(), "maip is down".to_owned());
+    let (topic_arn, text) = ("arn:aws:sns:us-east-1:123456789012:oncall".to_owned(), "shop is down".to_owned());
     Job {
-        run: mesh_core::alerts::notification::run_name(&job.service).expect("a name"),
+        run: mesh_core::alerts::notification::notification_run_id(&job.service).expect("a name"),
         step: StepId::new("sns-notify-oncall").expect("a name"),
-        key: format!("maip/blocked/sns-notify-oncall/{seq}"),
+        key: format!("shop/blocked/sns-notify-oncall/{seq}"),
         action: Action::SnsNotify { topic_arn, subject: text.clone(), message: text, possible_repeat: false },
         ..job
     }
 }
 
-pub fn record(at: u64, event: Event) -> Record {
-    Record { at: Timestamp::from_millis(at), event }
+pub fn record(at: u64, event: JournalEvent) -> JournalRecord {
+    JournalRecord { at: Timestamp::from_millis(at), event }
 }
 
 /// A clock that stands still until a test moves it; sleeping moves it at once.
 #[derive(Default)]
-pub struct FakeClock(Mutex<Stamp>);
+pub struct FakeClock(Mutex<ClockReading>);
 
 impl FakeClock {
     pub fn new() -> Arc<Self> {
         let start = Duration::from_secs(1_000_000);
-        Arc::new(Self(Mutex::new(Stamp { boottime: start, monotonic: start, realtime: start })))
+        Arc::new(Self(Mutex::new(ClockReading { boottime: start, monotonic: start, realtime: start })))
     }
 
     pub fn advance(&self, by: Duration) {
@@ -92,7 +96,7 @@ impl FakeSleep {
 pub struct FastClock(pub Arc<FakeClock>);
 
 impl Clock for FastClock {
-    fn stamp(&self) -> Stamp {
+    fn stamp(&self) -> ClockReading {
         self.0.stamp()
     }
 
@@ -102,7 +106,7 @@ impl Clock for FastClock {
 }
 
 impl Clock for FakeClock {
-    fn stamp(&self) -> Stamp {
+    fn stamp(&self) -> ClockReading {
         *self.0.lock().expect("no test panics while it holds this")
     }
 

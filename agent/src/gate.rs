@@ -11,36 +11,36 @@ use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_core::plan::job::Job;
 use tokio::sync::watch;
 
-use crate::clock::{Clock, Stamp};
+use crate::clock::{Clock, ClockReading};
 use crate::journal::IntentId;
 use crate::lease::Leases;
 
-pub struct Gate {
+pub struct CallGate {
     clock: Arc<dyn Clock>,
     leases: Option<Arc<Leases>>,
-    state: Mutex<gate::Gate>,
+    state: Mutex<gate::CallGate>,
     changed: watch::Sender<()>,
 }
 
 /// A call that may be in flight. Drop it once the call has ended and its end is in the journal.
-pub struct OpenCall {
-    gate: Arc<Gate>,
+pub struct InFlightCall {
+    gate: Arc<CallGate>,
     id: CallId,
     /// The service whose writes the call enables, if any.
-    opens: Option<ServiceId>,
+    enables_writes: Option<ServiceId>,
 }
 
-impl Drop for OpenCall {
+impl Drop for InFlightCall {
     fn drop(&mut self) {
         self.gate.lock().end_call(self.id);
-        if let (Some(leases), Some(service)) = (&self.gate.leases, &self.opens) {
+        if let (Some(leases), Some(service)) = (&self.gate.leases, &self.enables_writes) {
             leases.end_call(service);
         }
         self.gate.changed.send_replace(());
     }
 }
 
-impl Gate {
+impl CallGate {
     pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         Self::with(clock, None)
     }
@@ -51,22 +51,22 @@ impl Gate {
     }
 
     fn with(clock: Arc<dyn Clock>, leases: Option<Arc<Leases>>) -> Arc<Self> {
-        let state = Mutex::new(gate::Gate::new(clock.stamp()));
+        let state = Mutex::new(gate::CallGate::new(clock.stamp()));
         Arc::new(Self { clock, leases, state, changed: watch::Sender::new(()) })
     }
 
-    pub fn silent_for(&self) -> Duration {
+    pub fn time_since_leader_contact(&self) -> Duration {
         let now = self.clock.stamp();
-        self.lock().silent_for(now)
+        self.lock().leaderless_for(now)
     }
 
-    pub fn was_led(&self) -> bool {
-        self.lock().was_led()
+    pub fn has_seen_leader(&self) -> bool {
+        self.lock().has_seen_leader()
     }
 
-    pub fn order(&self, run: &RunId) -> bool {
+    pub fn permit_order(&self, run: &RunId) -> bool {
         let now = self.clock.stamp();
-        let ordered = self.lock().order(run, now);
+        let ordered = self.lock().permit_emergency_run(run, now);
         if ordered {
             self.changed.send_replace(());
         }
@@ -74,19 +74,19 @@ impl Gate {
     }
 
     /// Records that the job was accepted: ends older rights and, if the job enables writes, requests a lease at once.
-    pub fn acting(&self, job: &Job) {
+    pub fn record_accepted(&self, job: &Job) {
         let Some(leases) = &self.leases else { return };
-        if job.action.mutates() && !notification::is_beside_runs(job) {
-            leases.raise(&job.service, job.token.generation);
+        if job.action.mutates() && !notification::is_standalone(job) {
+            leases.raise_min_generation(&job.service, job.token.generation);
         }
-        if job.action.lets_write() {
-            leases.want_renewal();
+        if job.action.enables_writes() {
+            leases.request_renewal();
         }
     }
 
     /// How long a call for this job may take.
     pub fn call_deadline(&self, job: &Job) -> Option<Duration> {
-        self.leases.as_ref().filter(|_| job.action.lets_write()).map(|leases| leases.call_deadline(&job.service))
+        self.leases.as_ref().filter(|_| job.action.enables_writes()).map(|leases| leases.call_deadline(&job.service))
     }
 
     pub fn session_started(&self) {
@@ -98,8 +98,8 @@ impl Gate {
         self.lock().ping(now)
     }
 
-    pub fn sent(&self, nonce: u64) -> Option<Stamp> {
-        self.lock().sent(nonce)
+    pub fn ping_sent_at(&self, nonce: u64) -> Option<ClockReading> {
+        self.lock().ping_sent_at(nonce)
     }
 
     pub fn pong(&self, nonce: u64, paused: BTreeSet<RunId>) -> bool {
@@ -111,8 +111,8 @@ impl Gate {
         is_ours
     }
 
-    pub fn offered(&self, intent: IntentId) {
-        self.lock().offered(intent);
+    pub fn record_offer(&self, intent: IntentId) {
+        self.lock().record_offer(intent);
         self.changed.send_replace(());
     }
 
@@ -139,9 +139,9 @@ impl Gate {
         }
     }
 
-    pub fn hears_leader(&self) -> bool {
+    pub fn has_leader_contact(&self) -> bool {
         let now = self.clock.stamp();
-        self.lock().hears_leader(now)
+        self.lock().has_leader_contact(now)
     }
 
     pub fn is_offered(&self, job: &Job) -> Option<bool> {
@@ -151,23 +151,23 @@ impl Gate {
 
     pub fn permits(&self, job: &Job) -> bool {
         let now = self.clock.stamp();
-        self.lock().permits(job, now) && self.has_right(job)
+        self.lock().permits(job, now) && self.has_write_lease(job)
     }
 
-    fn has_right(&self, job: &Job) -> bool {
-        let Some(leases) = self.leases.as_ref().filter(|_| job.action.lets_write()) else { return true };
+    fn has_write_lease(&self, job: &Job) -> bool {
+        let Some(leases) = self.leases.as_ref().filter(|_| job.action.enables_writes()) else { return true };
         leases.permits_call(&job.service, job.token.generation).is_ok()
     }
 
     /// Returns once the job may call, whatever else happens.
     pub async fn until_permitted(&self, job: &Job) {
         let mut changed = self.changed.subscribe();
-        let mut rights = self.leases.as_ref().map(|leases| leases.changes());
+        let mut lease_changes = self.leases.as_ref().map(|leases| leases.changes());
         while !self.permits(job) {
-            match &mut rights {
-                Some(rights) => tokio::select! {
+            match &mut lease_changes {
+                Some(lease_changes) => tokio::select! {
                     _ = changed.changed() => {}
-                    _ = rights.changed() => {}
+                    _ = lease_changes.changed() => {}
                 },
                 None => {
                     let _ = changed.changed().await;
@@ -177,30 +177,30 @@ impl Gate {
     }
 
     /// Takes the permission to send one call, if it is available now.
-    pub fn begin(self: &Arc<Self>, job: &Job) -> Option<OpenCall> {
+    pub fn begin_call(self: &Arc<Self>, job: &Job) -> Option<InFlightCall> {
         let now = self.clock.stamp();
         let mut state = self.lock();
         if !state.permits(job, now) {
             return None;
         }
-        let opens = self.leases.as_ref().filter(|_| job.action.lets_write());
-        if opens.is_some_and(|leases| !leases.begin_call(&job.service, job.token.generation)) {
+        let enables_writes = self.leases.as_ref().filter(|_| job.action.enables_writes());
+        if enables_writes.is_some_and(|leases| !leases.begin_call(&job.service, job.token.generation)) {
             return None;
         }
-        let opens = opens.map(|_| job.service.clone());
-        Some(OpenCall { gate: Arc::clone(self), id: state.record_call(job), opens })
+        let enables_writes = enables_writes.map(|_| job.service.clone());
+        Some(InFlightCall { gate: Arc::clone(self), id: state.record_call(job), enables_writes })
     }
 
     /// The job's outcome is in the journal.
-    pub fn ended(&self, job: &Job) {
-        let Some(leases) = self.leases.as_ref().filter(|_| job.action.lets_write()) else { return };
-        let is_out = self.lock().has_call_for(&job.service);
-        if !is_out {
+    pub fn record_finished(&self, job: &Job) {
+        let Some(leases) = self.leases.as_ref().filter(|_| job.action.enables_writes()) else { return };
+        let is_in_flight = self.lock().has_call_for(&job.service);
+        if !is_in_flight {
             leases.end_earlier_call(&job.service);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, gate::Gate> {
+    fn lock(&self) -> MutexGuard<'_, gate::CallGate> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -210,25 +210,25 @@ mod tests {
     use super::*;
     use crate::fixtures::{FakeClock, job};
 
-    fn heard(gate: &Gate, paused: &[&RunId]) -> bool {
+    fn heartbeat(gate: &CallGate, paused: &[&RunId]) -> bool {
         let nonce = gate.ping();
         gate.pong(nonce, paused.iter().map(|run| (*run).clone()).collect())
     }
 
-    fn open_gate(clock: &Arc<FakeClock>, job: &Job) -> Arc<Gate> {
-        let gate = Gate::new(Arc::clone(clock) as Arc<dyn Clock>);
+    fn open_gate(clock: &Arc<FakeClock>, job: &Job) -> Arc<CallGate> {
+        let gate = CallGate::new(Arc::clone(clock) as Arc<dyn Clock>);
         gate.session_started();
-        gate.offered(IntentId::from(job));
-        heard(&gate, &[]);
+        gate.record_offer(IntentId::from(job));
+        heartbeat(&gate, &[]);
         gate
     }
 
     #[tokio::test]
-    async fn a_halt_waits_for_the_call_and_only_a_later_answer_lifts_it() {
+    async fn a_halt_waits_for_the_call_and_only_a_later_pong_lifts_it() {
         let (clock, job) = (FakeClock::new(), job(3, 7));
         let gate = open_gate(&clock, &job);
-        let call = gate.begin(&job).expect("permitted");
-        let asked_before = gate.ping();
+        let call = gate.begin_call(&job).expect("permitted");
+        let earlier_nonce = gate.ping();
         let halting = tokio::spawn({
             let (gate, run) = (Arc::clone(&gate), job.run.clone());
             async move { gate.halt(&run).await }
@@ -239,11 +239,11 @@ mod tests {
         assert!(!halting.is_finished(), "a call is out");
         drop(call);
         halting.await.expect("the halt ends");
-        gate.pong(asked_before, BTreeSet::new());
+        gate.pong(earlier_nonce, BTreeSet::new());
         assert!(!gate.permits(&job), "that answer may be older than the pause");
-        heard(&gate, &[&job.run]);
+        heartbeat(&gate, &[&job.run]);
         assert!(!gate.permits(&job), "still paused");
-        heard(&gate, &[]);
+        heartbeat(&gate, &[]);
         assert!(gate.permits(&job));
     }
 
@@ -251,11 +251,11 @@ mod tests {
     fn a_newer_generation_waits_for_the_older_call() {
         let (clock, old, new) = (FakeClock::new(), job(3, 7), job(4, 8));
         let gate = open_gate(&clock, &old);
-        gate.offered(IntentId::from(&new));
-        let call = gate.begin(&old).expect("permitted");
-        assert!(gate.begin(&new).is_none());
+        gate.record_offer(IntentId::from(&new));
+        let call = gate.begin_call(&old).expect("permitted");
+        assert!(gate.begin_call(&new).is_none());
         drop(call);
-        assert!(gate.begin(&new).is_some());
+        assert!(gate.begin_call(&new).is_some());
     }
 
     #[tokio::test]
@@ -263,6 +263,6 @@ mod tests {
         let (clock, job) = (FakeClock::new(), job(3, 7));
         let gate = open_gate(&clock, &job);
         gate.drain().await;
-        assert!(gate.begin(&job).is_none());
+        assert!(gate.begin_call(&job).is_none());
     }
 }

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 /// The length of the start of an HTTP status line: `HTTP/1.1 200`.
-const STATUS_LINE: usize = 12;
+const STATUS_LINE_LEN: usize = 12;
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct GuardArgs {
@@ -28,21 +28,21 @@ pub struct GuardArgs {
     service: mesh_core::model::ids::ServiceId,
     /// Interval between requests to the endpoint, and the timeout of each, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(50..=60_000))]
-    every_ms: u64,
+    interval_ms: u64,
 }
 
 /// Returns when the region may no longer write. The process must then exit.
 pub async fn run(args: &GuardArgs) -> anyhow::Result<()> {
-    let every = Duration::from_millis(args.every_ms);
+    let interval = Duration::from_millis(args.interval_ms);
     let systemd = Systemd::from_environment().context("the socket of systemd")?;
-    while let Err(reason) = ask(args, every).await {
+    while let Err(reason) = check_lease(args, interval).await {
         systemd.notify(&format!("STATUS=waiting: {reason}")).context("notifying systemd")?;
-        sleep(every).await;
+        sleep(interval).await;
     }
     systemd.notify("READY=1\nWATCHDOG=1\nSTATUS=the region may write").context("notifying systemd")?;
     loop {
-        sleep(every).await;
-        if let Err(reason) = ask(args, every).await {
+        sleep(interval).await;
+        if let Err(reason) = check_lease(args, interval).await {
             systemd.notify("STOPPING=1").context("notifying systemd")?;
             anyhow::bail!("{} may not be written here any more: {reason}", args.service);
         }
@@ -51,12 +51,12 @@ pub async fn run(args: &GuardArgs) -> anyhow::Result<()> {
 }
 
 /// An error is a no.
-async fn ask(args: &GuardArgs, within: Duration) -> Result<(), String> {
+async fn check_lease(args: &GuardArgs, time_limit: Duration) -> Result<(), String> {
     match timeout(within, status(args)).await {
         Ok(Ok(status)) if status.ends_with(" 200") => Ok(()),
         Ok(Ok(status)) => Err(status),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {within:?}")),
+        Err(_) => Err(format!("no answer within {time_limit:?}")),
     }
 }
 
@@ -65,7 +65,7 @@ async fn status(args: &GuardArgs) -> std::io::Result<String> {
     let request =
         format!("GET /v1/lease/{} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", args.service, args.endpoint);
     stream.write_all(request.as_bytes()).await?;
-    let mut line = [0; STATUS_LINE];
+    let mut line = [0; STATUS_LINE_LEN];
     stream.read_exact(&mut line).await?;
     Ok(String::from_utf8_lossy(&line).into_owned())
 }

@@ -24,7 +24,9 @@ pub mod record;
 mod tests;
 
 pub use log::{JournalLog, Log};
-pub use mesh_core::agent::journal::{Book, Entry, Event, IntentId, Ordered, Record};
+pub use mesh_core::agent::journal::{
+    EmergencyRecord, IntentId, JournalEntry, JournalEvent, JournalRecord, JournalState,
+};
 
 use frame::Frame;
 
@@ -40,8 +42,8 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    #[error("{attempted} {path}")]
-    Io { attempted: &'static str, path: PathBuf, source: io::Error },
+    #[error("{operation} {path}")]
+    Io { operation: &'static str, path: PathBuf, source: io::Error },
     #[error("{path} is in use by another mesh-agent")]
     InUse { path: PathBuf },
     #[error(
@@ -49,7 +51,7 @@ pub enum JournalError {
          known. Move the data directory away and give the agent a new name (`agent` in its configuration and a new \
          certificate): a name is never used again after its journal was lost"
     )]
-    Damaged { path: PathBuf, offset: u64, reason: String },
+    Corrupt { path: PathBuf, offset: u64, reason: String },
     #[error(
         "{path} has format {found}: another version of mesh-agent wrote it. Install that version, or move the data \
          directory away and give the agent a new name"
@@ -71,7 +73,7 @@ pub struct Journal {
     bytes: u64,
     /// Size after the last compaction.
     compacted_bytes: u64,
-    book: Book,
+    state: JournalState,
     failed: bool,
     compact_bytes: u64,
     /// Held as long as the journal is open.
@@ -88,20 +90,20 @@ impl Journal {
         files::private_dir(directory).map_err(io_error("creating", directory))?;
         let lock = lock(directory)?;
         let path = directory.join(FILE_NAME);
-        let (id, book) = match File::open(&path) {
-            Ok(file) => read_book(file, &path)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (None, Book::default()),
+        let (id, state) = match File::open(&path) {
+            Ok(file) => read_state(file, &path)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (None, JournalState::default()),
             Err(error) => return Err(io_error("opening", &path)(error)),
         };
         let id = id.unwrap_or_else(|| JournalId(rand::random()));
-        let (file, bytes) = write_compacted(directory, id, &book, now)?;
+        let (file, bytes) = write_compacted(directory, id, &state, now)?;
         Ok(Self {
             id,
             directory: directory.to_owned(),
             file,
             bytes,
             compacted_bytes: bytes,
-            book,
+            state,
             failed: false,
             compact_bytes,
             _lock: lock,
@@ -113,17 +115,17 @@ impl Journal {
         self.id
     }
 
-    pub const fn book(&self) -> &Book {
-        &self.book
+    pub const fn state(&self) -> &JournalState {
+        &self.state
     }
 
     /// Returns when the record is on disk. After an error the journal is closed to further records.
-    pub fn append(&mut self, record: Record) -> Result<(), JournalError> {
+    pub fn append(&mut self, record: JournalRecord) -> Result<(), JournalError> {
         self.append_all(vec![record])
     }
 
     /// Appends several records, with one sync if they fit into one frame.
-    pub fn append_all(&mut self, records: Vec<Record>) -> Result<(), JournalError> {
+    pub fn append_all(&mut self, records: Vec<JournalRecord>) -> Result<(), JournalError> {
         if self.failed {
             return Err(JournalError::Failed);
         }
@@ -141,10 +143,10 @@ impl Journal {
         self.file.sync_data().map_err(io_error("syncing", &path))?;
         self.bytes = self.bytes.saturating_add(u64::try_from(frame.len()).unwrap_or(u64::MAX));
         for record in records {
-            self.book.apply(record);
+            self.state.apply(record);
         }
         if self.bytes > self.compact_bytes && self.bytes / 2 > self.compacted_bytes {
-            (self.file, self.bytes) = write_compacted(&self.directory, self.id, &self.book, at)?;
+            (self.file, self.bytes) = write_compacted(&self.directory, self.id, &self.state, at)?;
             self.compacted_bytes = self.bytes;
         }
         self.failed = false;
@@ -167,15 +169,15 @@ fn lock(directory: &Path) -> Result<File, JournalError> {
     Ok(file)
 }
 
-fn read_book(mut file: File, path: &Path) -> Result<(Option<JournalId>, Book), JournalError> {
-    let damaged = |offset: usize, reason: &str| JournalError::Damaged {
+fn read_state(mut file: File, path: &Path) -> Result<(Option<JournalId>, JournalState), JournalError> {
+    let corrupt = |offset: usize, reason: &str| JournalError::Corrupt {
         path: path.to_owned(),
         offset: u64::try_from(offset).unwrap_or(u64::MAX),
         reason: reason.to_owned(),
     };
     let length = file.metadata().map_err(io_error("reading", path))?.len();
     if length > FILE_BYTES_MAX {
-        return Err(damaged(0, "it is larger than any journal of this agent"));
+        return Err(corrupt(0, "it is larger than any journal of this agent"));
     }
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(io_error("reading", path))?;
@@ -185,27 +187,27 @@ fn read_book(mut file: File, path: &Path) -> Result<(Option<JournalId>, Book), J
         return Err(JournalError::OtherFormat { path: path.to_owned(), found: char::from(*found) });
     }
     // The file appears under its name only when its first bytes are synced.
-    let mut rest = bytes.strip_prefix(MAGIC).ok_or_else(|| damaged(0, "it does not begin with a journal header"))?;
-    let (mut id, mut book) = (None, Book::default());
+    let mut rest = bytes.strip_prefix(MAGIC).ok_or_else(|| corrupt(0, "it does not begin with a journal header"))?;
+    let (mut id, mut state) = (None, JournalState::default());
     loop {
         let offset = bytes.len().saturating_sub(rest.len());
         match frame::decode(rest) {
-            Frame::End => return Ok((id, book)),
-            Frame::Whole { body, rest: behind } => {
-                for record in record::decode_all(body).map_err(|reason| damaged(offset, &reason))? {
-                    if let Event::Named(named) = &record.event {
-                        id.get_or_insert(*named);
+            Frame::End => return Ok((id, state)),
+            Frame::Complete { body, rest: tail } => {
+                for record in record::decode_all(body).map_err(|reason| corrupt(offset, &reason))? {
+                    if let JournalEvent::Identity(journal_id) = &record.event {
+                        id.get_or_insert(*journal_id);
                     }
-                    book.apply(record);
+                    state.apply(record);
                 }
-                rest = behind;
+                rest = tail;
             }
-            Frame::Broken if frame::holds_a_frame(rest.get(1..).unwrap_or_default()) => {
-                return Err(damaged(offset, "a record's checksum is wrong"));
+            Frame::Invalid if frame::contains_frame(rest.get(1..).unwrap_or_default()) => {
+                return Err(corrupt(offset, "a record's checksum is wrong"));
             }
-            Frame::Broken => {
+            Frame::Invalid => {
                 tracing::info!(offset, bytes = rest.len(), "the journal's torn last record is cut off");
-                return Ok((id, book));
+                return Ok((id, state));
             }
         }
     }
@@ -213,11 +215,16 @@ fn read_book(mut file: File, path: &Path) -> Result<(Option<JournalId>, Book), J
 
 /// Writes a temporary file, syncs it, renames it and syncs the directory, so a crash leaves the old file or the new
 /// one.
-fn write_compacted(directory: &Path, id: JournalId, book: &Book, now: Timestamp) -> Result<(File, u64), JournalError> {
+fn write_compacted(
+    directory: &Path,
+    id: JournalId,
+    state: &JournalState,
+    now: Timestamp,
+) -> Result<(File, u64), JournalError> {
     let (path, new_path) = (directory.join(FILE_NAME), directory.join(NEW_FILE_NAME));
     let mut bytes = MAGIC.to_vec();
-    let named = Record { at: now, event: Event::Named(id) };
-    for record in std::iter::once(named).chain(book.records(now)) {
+    let id_record = JournalRecord { at: now, event: JournalEvent::Identity(id) };
+    for record in std::iter::once(id_record).chain(state.records(now)) {
         let body = record::encode(&record);
         bytes.extend(frame::encode(&body).ok_or(JournalError::TooLarge { bytes: body.len() })?);
     }
@@ -230,7 +237,7 @@ fn write_compacted(directory: &Path, id: JournalId, book: &Book, now: Timestamp)
     Ok((file, u64::try_from(bytes.len()).unwrap_or(u64::MAX)))
 }
 
-fn io_error(attempted: &'static str, path: &Path) -> impl FnOnce(io::Error) -> JournalError {
+fn io_error(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> JournalError {
     let path = path.to_owned();
-    move |source| JournalError::Io { attempted, path, source }
+    move |source| JournalError::Io { operation, path, source }
 }

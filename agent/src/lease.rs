@@ -1,4 +1,4 @@
-//! The agent's right to let its region write, for each service with leases. `mesh_core::lease::Holder` decides; this
+//! The agent's right to let its region write, for each service with leases. `mesh_core::lease::LeaseHolder` decides; this
 //! module stores the state and shares it between the session, the gate, the promises and the endpoint.
 //!
 //! A floor or a promise is on disk before it is reported. The rights themselves are kept only in memory, so that an
@@ -8,17 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::controller::routing::Writer;
-use mesh_core::lease::{Ask, Holder, Lease, News, NoRight, Refused, Standing, StandingKind};
+use mesh_core::controller::routing::WriterRegion;
+use mesh_core::lease::{
+    ActiveLease, Lease, LeaseError, LeaseHolder, LeaseSource, LeaseUpdate, PromiseRefusal, PromiseRequest,
+};
 use mesh_core::model::ids::{AgentId, Generation, RegionId, ServiceId};
 use mesh_proto::v1;
 use tokio::sync::watch;
 
-use crate::clock::{Clock, Stamp};
-use crate::journal::{Event, JournalError, Log, Ordered, Record};
+use crate::clock::{Clock, ClockReading};
+use crate::journal::{EmergencyRecord, JournalError, JournalEvent, JournalRecord, Log};
 
-pub mod asking;
 pub mod endpoint;
+pub mod extension;
 pub mod peers;
 #[cfg(test)]
 mod tests;
@@ -26,10 +28,10 @@ mod tests;
 /// The most services whose rights are kept: as many as a mesh can have.
 pub const SERVICES_MAX: usize = 1_000;
 /// The remaining time that is reported for the right from an emergency order, which has no end of its own.
-const ORDER_LASTS: Duration = mesh_core::lease::LEASE_MAX;
+const ORDER_LEASE_DURATION: Duration = mesh_core::lease::LEASE_MAX;
 /// A call that lets somebody write must end within this share of a lease, so that renewals once a second always leave
 /// room for it.
-const CALL_SHARE: u32 = 2;
+const CALL_DEADLINE_DIVISOR: u32 = 2;
 
 pub struct Leases {
     clock: Arc<dyn Clock>,
@@ -37,22 +39,22 @@ pub struct Leases {
     region: RegionId,
     /// Longest time of any call.
     call_deadline: Duration,
-    state: Mutex<BTreeMap<ServiceId, Kept>>,
+    state: Mutex<BTreeMap<ServiceId, LeaseEntry>>,
     changed: watch::Sender<()>,
     /// A renewal is wanted now.
-    wanted: watch::Sender<u64>,
+    renewal_requests: watch::Sender<u64>,
     /// When a leader last ruled out emergency orders that it does not know.
-    orders_ruled_out: Mutex<Option<Stamp>>,
+    orders_ruled_out: Mutex<Option<ClockReading>>,
 }
 
 #[derive(Default)]
-struct Kept {
-    holder: Holder,
+struct LeaseEntry {
+    holder: LeaseHolder,
     /// The emergency order that two people gave while no coordinator answered.
-    ordered: Option<Ordered>,
+    ordered: Option<EmergencyRecord>,
     /// Whether the service has leases. If not, this module blocks nothing.
     leased: bool,
-    length: Duration,
+    duration: Duration,
     /// The regions that may write the service. If empty, the agent gives no promises.
     writers: BTreeSet<RegionId>,
     addresses: BTreeMap<AgentId, Option<String>>,
@@ -60,27 +62,27 @@ struct Kept {
 
 /// A service with leases, as the watchlist has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leased {
-    pub length: Duration,
+pub struct LeaseSettings {
+    pub duration: Duration,
     /// The regions that may write it.
     pub writers: BTreeSet<RegionId>,
 }
 
 /// What the endpoint says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Right {
+pub struct WriteLease {
     pub service: ServiceId,
     pub region: RegionId,
     /// `None`: its region may not write.
-    pub standing: Option<Standing>,
+    pub active_lease: Option<ActiveLease>,
 }
 
 /// A round of asking for promises.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Round {
+pub struct PromiseRound {
     pub service: ServiceId,
-    pub ask: Ask,
-    pub givers: Vec<(AgentId, String)>,
+    pub request: PromiseRequest,
+    pub peers: Vec<(AgentId, String)>,
 }
 
 impl Leases {
@@ -88,53 +90,53 @@ impl Leases {
     pub fn start(log: Arc<dyn Log>, clock: Arc<dyn Clock>, region: RegionId, call_deadline: Duration) -> Arc<Self> {
         let now = clock.stamp();
         let mut state = BTreeMap::new();
-        log.read(&mut |book| {
-            for service in book.services() {
-                let holder = Holder::restarted(book.lease_record(service), now);
-                let writers = book.writers(service).cloned().unwrap_or_default();
-                let ordered = book.order(service);
-                state.insert(service.clone(), Kept { holder, ordered, writers, ..Kept::default() });
+        log.read(&mut |journal| {
+            for service in journal.services() {
+                let holder = LeaseHolder::restarted(journal.lease_record(service), now);
+                let writers = journal.writers(service).cloned().unwrap_or_default();
+                let ordered = journal.emergency_order(service);
+                state.insert(service.clone(), LeaseEntry { holder, ordered, writers, ..LeaseEntry::default() });
             }
         });
-        let (changed, wanted) = (watch::Sender::new(()), watch::Sender::new(0));
+        let (changed, renewal_requests) = (watch::Sender::new(()), watch::Sender::new(0));
         let (state, orders_ruled_out) = (Mutex::new(state), Mutex::default());
-        Arc::new(Self { clock, log, region, call_deadline, state, changed, wanted, orders_ruled_out })
+        Arc::new(Self { clock, log, region, call_deadline, state, changed, renewal_requests, orders_ruled_out })
     }
 
     /// All services with leases, as the watchlist has them.
-    pub fn watch(self: &Arc<Self>, leased: &BTreeMap<ServiceId, Leased>) {
+    pub fn watch(self: &Arc<Self>, leased: &BTreeMap<ServiceId, LeaseSettings>) {
         let mut state = self.lock();
-        for (service, listed) in leased {
-            if let Some(kept) = kept(&mut state, service) {
-                (kept.leased, kept.length) = (true, listed.length);
-                kept.writers.clone_from(&listed.writers);
+        for (service, settings) in leased {
+            if let Some(entry) = entry_for(&mut state, service) {
+                (entry.leased, entry.duration) = (true, settings.duration);
+                entry.writers.clone_from(&settings.writers);
             }
         }
-        for (_, kept) in state.iter_mut().filter(|(service, _)| !leased.contains_key(*service)) {
-            kept.leased = false;
-            kept.writers.clear();
+        for (_, entry) in state.iter_mut().filter(|(service, _)| !leased.contains_key(*service)) {
+            entry.leased = false;
+            entry.writers.clear();
         }
         drop(state);
-        self.write_writers(leased);
+        self.persist_writers(leased);
     }
 
     /// Records the leader's answer to a ping that was sent at `sent`.
-    pub fn hear(self: &Arc<Self>, news: Vec<v1::LeaseNews>, sent: Stamp) -> Result<(), String> {
+    pub fn handle_updates(self: &Arc<Self>, updates: Vec<v1::LeaseUpdate>, sent: ClockReading) -> Result<(), String> {
         let now = self.clock.stamp();
-        for news in news {
-            let (service, news, addresses) = heard(news)?;
+        for update in updates {
+            let (service, update, addresses) = decode_update(update)?;
             let raised = {
                 let mut state = self.lock();
-                let Some(kept) = kept(&mut state, &service) else { continue };
-                kept.leased = true;
-                if let Some(lease) = &news.lease {
-                    kept.length = lease.length;
-                    kept.addresses = addresses;
+                let Some(entry) = entry_for(&mut state, &service) else { continue };
+                entry.leased = true;
+                if let Some(lease) = &update.lease {
+                    entry.duration = lease.length;
+                    entry.addresses = addresses;
                 }
-                kept.holder.hear(&news, sent, now)
+                entry.holder.handle_update(&update, sent, now)
             };
             if raised {
-                self.write_floor(service, news.floor);
+                self.persist_min_generation(service, update.min_generation);
             }
         }
         self.changed.send_replace(());
@@ -142,7 +144,7 @@ impl Leases {
     }
 
     /// Records that the answer to a ping, sent at `sent`, ruled out emergency orders.
-    pub fn note_orders_ruled_out(&self, sent: Stamp) {
+    pub fn record_orders_ruled_out(&self, sent: ClockReading) {
         *self.orders_ruled_out.lock().unwrap_or_else(PoisonError::into_inner) = Some(sent);
     }
 
@@ -152,23 +154,23 @@ impl Leases {
     }
 
     /// Revokes all rights older than `wanted`. Returns when that is on disk, so that it may be acknowledged.
-    pub async fn end(&self, service: &ServiceId, wanted: Generation) -> Result<(), JournalError> {
+    pub async fn revoke_below(&self, service: &ServiceId, min_generation: Generation) -> Result<(), JournalError> {
         {
             let mut state = self.lock();
-            let Some(kept) = kept(&mut state, service) else { return Ok(()) };
-            kept.holder.end(wanted);
+            let Some(entry) = entry_for(&mut state, service) else { return Ok(()) };
+            entry.holder.revoke(wanted);
         }
         self.changed.send_replace(());
-        self.append(Event::Floor { service: service.clone(), generation: wanted }).await
+        self.append(JournalEvent::MinGeneration { service: service.clone(), generation: wanted }).await
     }
 
     /// Records an order of two people, which ends all older rights. The order is on disk when this returns.
-    pub async fn order(&self, service: &ServiceId, order: Ordered) -> Result<(), JournalError> {
-        self.append(Event::Ordered { service: service.clone(), order: order.clone() }).await?;
-        if let Some(kept) = kept(&mut self.lock(), service) {
-            kept.holder.end(order.generation);
-            if order.supersedes(kept.ordered.as_ref()) {
-                kept.ordered = Some(order);
+    pub async fn order(&self, service: &ServiceId, order: EmergencyRecord) -> Result<(), JournalError> {
+        self.append(JournalEvent::EmergencyAccepted { service: service.clone(), order: order.clone() }).await?;
+        if let Some(entry) = entry_for(&mut self.lock(), service) {
+            entry.holder.revoke(order.generation);
+            if order.supersedes(entry.ordered.as_ref()) {
+                entry.ordered = Some(order);
             }
         }
         self.changed.send_replace(());
@@ -176,19 +178,19 @@ impl Leases {
     }
 
     /// The highest generation of the service that this agent has heard of, and what was ordered.
-    pub fn newest(&self, service: &ServiceId) -> (Generation, Option<Ordered>) {
+    pub fn latest_generation(&self, service: &ServiceId) -> (Generation, Option<EmergencyRecord>) {
         // For a service without leases, only the journal has the generations of the steps that this agent carried out.
         let mut journalled = Generation::default();
-        self.log.read(&mut |book| journalled = book.floor(service));
+        self.log.read(&mut |journal| journalled = journal.min_generation(service));
         let state = self.lock();
-        let Some(kept) = state.get(service) else { return (journalled, None) };
-        (kept.holder.record().floor.max(journalled), kept.ordered.clone())
+        let Some(entry) = state.get(service) else { return (journalled, None) };
+        (entry.holder.record().min_generation.max(journalled), entry.ordered.clone())
     }
 
     /// Ends all rights older than `generation`, before the agent acts at that generation.
-    pub fn raise(&self, service: &ServiceId, generation: Generation) {
-        if let Some(kept) = self.lock().get_mut(service) {
-            kept.holder.end(generation);
+    pub fn raise_min_generation(&self, service: &ServiceId, generation: Generation) {
+        if let Some(entry) = self.lock().get_mut(service) {
+            entry.holder.revoke(generation);
         }
         self.changed.send_replace(());
     }
@@ -197,43 +199,46 @@ impl Leases {
     pub async fn promise(
         &self,
         service: &ServiceId,
-        asker: &RegionId,
-        ask: &Ask,
-    ) -> Result<Result<(), Refused>, JournalError> {
+        requester: &RegionId,
+        request: &PromiseRequest,
+    ) -> Result<Result<(), PromiseRefusal>, JournalError> {
         let now = self.clock.stamp();
         let promise = {
             let mut state = self.lock();
-            let kept = state.get_mut(service).filter(|kept| !kept.writers.is_empty());
-            let Some(kept) = kept else { return Ok(Err(Refused::UnknownService)) };
-            if !kept.writers.contains(asker) {
-                return Ok(Err(Refused::OtherRegion));
+            let entry = state.get_mut(service).filter(|entry| !entry.writers.is_empty());
+            let Some(entry) = entry else { return Ok(Err(PromiseRefusal::UnknownService)) };
+            if !entry.writers.contains(asker) {
+                return Ok(Err(PromiseRefusal::OtherRegion));
             }
-            if let Err(refused) = kept.holder.promise(ask, now) {
+            if let Err(refused) = entry.holder.promise(ask, now) {
                 return Ok(Err(refused));
             }
-            kept.holder.record().promise.clone()
+            entry.holder.record().promise.clone()
         };
         // The promise to record may be an earlier, longer one.
         if let Some(promise) = promise {
-            self.append(Event::Promised { service: service.clone(), promise }).await?;
+            self.append(JournalEvent::Promised { service: service.clone(), promise }).await?;
         }
         Ok(Ok(()))
     }
 
     /// The rounds of promise requests to send now, for services whose right is expiring without renewal. Distant agents
     /// may answer after the next poll, so a round stays the same until then.
-    pub fn rounds(&self) -> Vec<Round> {
+    pub fn rounds(&self) -> Vec<PromiseRound> {
         let now = self.clock.stamp();
         let mut rounds = Vec::new();
-        for (service, kept) in self.lock().iter_mut().filter(|(_, kept)| kept.leased) {
-            let plenty = kept.standing(now).is_some_and(|own| own.left > kept.length / 2);
+        for (service, entry) in self.lock().iter_mut().filter(|(_, entry)| entry.leased) {
+            let is_fresh = entry.active_lease(now).is_some_and(|active| active.remaining > entry.duration / 2);
             let addresses: Option<Vec<(AgentId, String)>> =
-                kept.addresses.iter().map(|(agent, at)| Some((agent.clone(), at.clone()?))).collect();
-            let Some(addresses) = addresses.filter(|_| !plenty) else { continue };
-            let round = kept.holder.unanswered(asking::ANSWER_WITHIN, now).or_else(|| kept.holder.ask(now));
-            if let Some((ask, members)) = round {
-                let givers = addresses.into_iter().filter(|(agent, _)| members.contains(agent)).collect();
-                rounds.push(Round { service: service.clone(), ask, givers });
+                entry.addresses.iter().map(|(agent, at)| Some((agent.clone(), at.clone()?))).collect();
+            let Some(addresses) = addresses.filter(|_| !is_fresh) else { continue };
+            let round = entry
+                .holder
+                .pending_promises(extension::RESPONSE_TIMEOUT, now)
+                .or_else(|| entry.holder.request_extension(now));
+            if let Some((request, members)) = round {
+                let peers = addresses.into_iter().filter(|(agent, _)| members.contains(agent)).collect();
+                rounds.push(PromiseRound { service: service.clone(), request, peers });
             }
         }
         rounds
@@ -241,46 +246,52 @@ impl Leases {
 
     /// Returns true once all have promised. The region may then write for the length of a promise, counted from the
     /// request.
-    pub fn promised(&self, service: &ServiceId, giver: &AgentId, round: u64) -> bool {
+    pub fn record_promise(&self, service: &ServiceId, peer: &AgentId, round: u64) -> bool {
         let now = self.clock.stamp();
-        let held = self.lock().get_mut(service).is_some_and(|kept| kept.holder.promised(giver, round, now));
-        if held {
+        let is_extended =
+            self.lock().get_mut(service).is_some_and(|entry| entry.holder.record_promise(peer, round, now));
+        if is_extended {
             self.changed.send_replace(());
         }
-        held
+        is_extended
     }
 
     /// Whether this region may write. `None` if this agent knows of no leases for the service.
-    pub fn right(&self, service: &ServiceId) -> Option<Right> {
+    pub fn write_lease(&self, service: &ServiceId) -> Option<WriteLease> {
         let now = self.clock.stamp();
         let state = self.lock();
-        let kept = state.get(service).filter(|kept| kept.leased)?;
-        Some(Right { service: service.clone(), region: self.region.clone(), standing: kept.standing(now) })
+        let entry = state.get(service).filter(|entry| entry.leased)?;
+        Some(WriteLease {
+            service: service.clone(),
+            region: self.region.clone(),
+            active_lease: entry.active_lease(now),
+        })
     }
 
     /// Whether clients may be directed to the writer's region. An agent can rule that out only for its own region.
-    pub fn may_lead_to(&self, writer: &Writer) -> bool {
-        writer.region != self.region || self.right(&writer.service).is_some_and(|right| right.standing.is_some())
+    pub fn may_route_to(&self, writer: &WriterRegion) -> bool {
+        writer.region != self.region
+            || self.write_lease(&writer.service).is_some_and(|lease| lease.active_lease.is_some())
     }
 
-    /// As [`Self::right`], of every service with leases.
-    pub fn rights(&self) -> Vec<Right> {
+    /// As [`Self::write_lease`], of every service with leases.
+    pub fn write_leases(&self) -> Vec<WriteLease> {
         let now = self.clock.stamp();
         let state = self.lock();
-        let leased = state.iter().filter(|(_, kept)| kept.leased);
-        let right = |(service, kept): (&ServiceId, &Kept)| Right {
+        let leased = state.iter().filter(|(_, entry)| entry.leased);
+        let lease = |(service, entry): (&ServiceId, &LeaseEntry)| WriteLease {
             service: service.clone(),
             region: self.region.clone(),
-            standing: kept.standing(now),
+            active_lease: entry.active_lease(now),
         };
-        leased.map(right).collect()
+        leased.map(lease).collect()
     }
 
     /// May a call that lets this region write start now? Always, where there are no leases.
-    pub fn permits_call(&self, service: &ServiceId, generation: Generation) -> Result<(), NoRight> {
+    pub fn permits_call(&self, service: &ServiceId, generation: Generation) -> Result<(), LeaseError> {
         let now = self.clock.stamp();
-        match self.lock().get(service).filter(|kept| kept.leased) {
-            Some(kept) => kept.permits_call(generation, kept.deadline(self.call_deadline), now),
+        match self.lock().get(service).filter(|entry| entry.leased) {
+            Some(entry) => entry.permits_call(generation, entry.deadline(self.call_deadline), now),
             None => Ok(()),
         }
     }
@@ -290,23 +301,23 @@ impl Leases {
     pub fn begin_call(&self, service: &ServiceId, generation: Generation) -> bool {
         let now = self.clock.stamp();
         let mut state = self.lock();
-        let Some(kept) = state.get_mut(service).filter(|kept| kept.leased) else { return true };
-        let deadline = kept.deadline(self.call_deadline);
+        let Some(entry) = state.get_mut(service).filter(|entry| entry.leased) else { return true };
+        let deadline = entry.deadline(self.call_deadline);
         // An order ends with a floor, and that is on disk already.
-        kept.holder.begin_call(generation, deadline, now).is_ok()
-            || kept.permits_call(generation, deadline, now).is_ok()
+        entry.holder.begin_call(generation, deadline, now).is_ok()
+            || entry.permits_call(generation, deadline, now).is_ok()
     }
 
     pub fn end_call(&self, service: &ServiceId) {
-        if let Some(kept) = self.lock().get_mut(service) {
-            kept.holder.end_call();
+        if let Some(entry) = self.lock().get_mut(service) {
+            entry.holder.end_call();
         }
     }
 
     /// Ends a call from before a restart, once the journal has its outcome.
     pub fn end_earlier_call(&self, service: &ServiceId) {
         let mut open = None;
-        self.log.read(&mut |book| open = book.lease_record(service).open_call);
+        self.log.read(&mut |journal| open = journal.lease_record(service).open_call);
         if open.is_none() {
             self.end_call(service);
         }
@@ -314,29 +325,29 @@ impl Leases {
 
     /// How long such a call may take: less than the lease that permits it.
     pub fn call_deadline(&self, service: &ServiceId) -> Duration {
-        let longest = self.call_deadline;
-        self.lock().get(service).filter(|kept| kept.leased).map_or(longest, |kept| kept.deadline(longest))
+        let deadline_max = self.call_deadline;
+        self.lock().get(service).filter(|entry| entry.leased).map_or(deadline_max, |entry| entry.deadline(deadline_max))
     }
 
     /// The standings to report to the leader. They include only floors that are on disk.
-    pub fn standings(&self) -> Vec<v1::LeaseStanding> {
+    pub fn statuses(&self) -> Vec<v1::LeaseStatus> {
         let now = self.clock.stamp();
         let mut on_disk = BTreeMap::new();
-        self.log.read(&mut |book| {
-            on_disk = book.services().map(|service| (service.clone(), book.floor(service))).collect();
+        self.log.read(&mut |journal| {
+            on_disk = journal.services().map(|service| (service.clone(), journal.min_generation(service))).collect();
         });
         let state = self.lock();
         // A leader must also learn of emergency orders for services without leases.
-        let reported = state.iter().filter(|(_, kept)| kept.leased || kept.ordered.is_some());
+        let reported = state.iter().filter(|(_, entry)| entry.leased || entry.ordered.is_some());
         reported
-            .map(|(service, kept)| {
-                let mut ack = kept.holder.ack(now);
+            .map(|(service, entry)| {
+                let mut ack = entry.holder.ack(now);
                 // Reporting the order's right keeps writes going if a person names this region as the writer.
-                ack.writes = ack.writes.max(kept.by_order().map(|own| own.generation));
-                ack.floor = ack.floor.min(on_disk.get(service).copied().unwrap_or_default());
-                let ordered = kept.ordered.iter().filter(|order| order.generation == ack.floor);
+                ack.writes = ack.writes.max(entry.order_lease().map(|active| active.generation));
+                ack.min_generation = ack.min_generation.min(on_disk.get(service).copied().unwrap_or_default());
+                let ordered = entry.ordered.iter().filter(|order| order.generation == ack.min_generation);
                 let order = ordered.flat_map(|order| &order.approvals).map(Into::into).collect();
-                v1::LeaseStanding { order, ..mesh_proto::lease_standing(service.to_string(), &ack) }
+                v1::LeaseStatus { order, ..mesh_proto::lease_standing(service.to_string(), &ack) }
             })
             .collect()
     }
@@ -346,119 +357,128 @@ impl Leases {
     }
 
     /// Length of the shortest lease.
-    pub fn shortest(&self) -> Option<Duration> {
-        self.lock().values().filter(|kept| kept.leased).map(|kept| kept.length).min()
+    pub fn shortest_duration(&self) -> Option<Duration> {
+        self.lock().values().filter(|entry| entry.leased).map(|entry| entry.duration).min()
     }
 
     /// A renewal is wanted now, not with the next ping.
-    pub fn want_renewal(&self) {
-        self.wanted.send_modify(|count| *count = count.wrapping_add(1));
+    pub fn request_renewal(&self) {
+        self.renewal_requests.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    pub fn renewals_wanted(&self) -> watch::Receiver<u64> {
-        self.wanted.subscribe()
+    pub fn renewal_requests(&self) -> watch::Receiver<u64> {
+        self.renewal_requests.subscribe()
     }
 
     /// Writes the floor in the background. No standing reports it until it is on disk.
-    fn write_floor(self: &Arc<Self>, service: ServiceId, generation: Generation) {
+    fn persist_min_generation(self: &Arc<Self>, service: ServiceId, generation: Generation) {
         let leases = Arc::clone(self);
         tokio::spawn(async move {
             // The journal has already signalled any failure.
-            let _ = leases.append(Event::Floor { service, generation }).await;
+            let _ = leases.append(JournalEvent::MinGeneration { service, generation }).await;
         });
     }
 
     /// Writes the writer regions in the background. An agent that restarts before that gives no promises until a leader
     /// reports them again.
-    fn write_writers(self: &Arc<Self>, leased: &BTreeMap<ServiceId, Leased>) {
-        let mut news = Vec::new();
-        self.log.read(&mut |book| {
-            let changed = leased.iter().filter(|(service, listed)| book.writers(service) != Some(&listed.writers));
-            news = changed.map(|(service, listed)| (service.clone(), listed.writers.clone())).collect();
+    fn persist_writers(self: &Arc<Self>, leased: &BTreeMap<ServiceId, LeaseSettings>) {
+        let mut updates = Vec::new();
+        self.log.read(&mut |journal| {
+            let changed =
+                leased.iter().filter(|(service, settings)| journal.writers(service) != Some(&settings.writers));
+            updates = changed.map(|(service, settings)| (service.clone(), settings.writers.clone())).collect();
         });
-        if news.is_empty() {
+        if updates.is_empty() {
             return;
         }
         let leases = Arc::clone(self);
         tokio::spawn(async move {
-            for (service, regions) in news {
+            for (service, regions) in updates {
                 // The journal has already signalled any failure.
-                if leases.append(Event::Writers { service, regions }).await.is_err() {
+                if leases.append(JournalEvent::Writers { service, regions }).await.is_err() {
                     return;
                 }
             }
         });
     }
 
-    async fn append(&self, event: Event) -> Result<(), JournalError> {
-        self.log.append(Record { at: self.clock.stamp().unix(), event }).await
+    async fn append(&self, event: JournalEvent) -> Result<(), JournalError> {
+        self.log.append(JournalRecord { at: self.clock.stamp().unix(), event }).await
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceId, Kept>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceId, LeaseEntry>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Kept {
-    fn standing(&self, now: Stamp) -> Option<Standing> {
-        self.by_order().or_else(|| self.holder.standing(now))
+impl LeaseEntry {
+    fn active_lease(&self, now: ClockReading) -> Option<ActiveLease> {
+        self.order_lease().or_else(|| self.holder.active_lease(now))
     }
 
-    fn by_order(&self) -> Option<Standing> {
-        let order =
-            self.ordered.as_ref().filter(|order| order.writes && order.generation >= self.holder.record().floor)?;
-        Some(Standing { generation: order.generation, left: ORDER_LASTS, kind: StandingKind::Order })
+    fn order_lease(&self) -> Option<ActiveLease> {
+        let order = self
+            .ordered
+            .as_ref()
+            .filter(|order| order.writes && order.generation >= self.holder.record().min_generation)?;
+        Some(ActiveLease {
+            generation: order.generation,
+            remaining: ORDER_LEASE_DURATION,
+            kind: LeaseSource::EmergencyOrder,
+        })
     }
 
-    fn permits_call(&self, generation: Generation, deadline: Duration, now: Stamp) -> Result<(), NoRight> {
+    fn permits_call(&self, generation: Generation, deadline: Duration, now: ClockReading) -> Result<(), LeaseError> {
         match self.holder.permits_call(generation, deadline, now) {
-            Err(NoRight::TooShort) if self.by_order().is_some_and(|own| own.generation == generation) => Ok(()),
+            Err(LeaseError::TooShort) if self.order_lease().is_some_and(|active| active.generation == generation) => {
+                Ok(())
+            }
             permitted => permitted,
         }
     }
 
     fn deadline(&self, deadline: Duration) -> Duration {
-        deadline.min(self.length / CALL_SHARE)
+        deadline.min(self.duration / CALL_DEADLINE_DIVISOR)
     }
 }
 
-impl Right {
+impl WriteLease {
     pub fn state(&self) -> &'static str {
-        match self.standing.map(|standing| standing.kind) {
-            Some(StandingKind::Lease) => "lease",
-            Some(StandingKind::Hold) => "hold",
-            Some(StandingKind::Order) => "order",
+        match self.active_lease.map(|active_lease| active_lease.kind) {
+            Some(LeaseSource::Leader) => "lease",
+            Some(LeaseSource::Extension) => "hold",
+            Some(LeaseSource::EmergencyOrder) => "order",
             None => "none",
         }
     }
 }
 
-fn kept<'a>(state: &'a mut BTreeMap<ServiceId, Kept>, service: &ServiceId) -> Option<&'a mut Kept> {
+fn entry_for<'a>(state: &'a mut BTreeMap<ServiceId, LeaseEntry>, service: &ServiceId) -> Option<&'a mut LeaseEntry> {
     if state.len() >= SERVICES_MAX && !state.contains_key(service) {
         return None;
     }
     Some(state.entry(service.clone()).or_default())
 }
 
-type Heard = (ServiceId, News, BTreeMap<AgentId, Option<String>>);
+type DecodedUpdate = (ServiceId, LeaseUpdate, BTreeMap<AgentId, Option<String>>);
 
-fn heard(wire: v1::LeaseNews) -> Result<Heard, String> {
-    let said = |error: mesh_core::model::ids::NameError| format!("invalid lease: {error}");
-    let service = ServiceId::new(wire.service).map_err(said)?;
+fn decode_update(wire: v1::LeaseUpdate) -> Result<DecodedUpdate, String> {
+    let invalid = |error: mesh_core::model::ids::NameError| format!("invalid lease: {error}");
+    let service = ServiceId::new(wire.service).map_err(invalid)?;
     let mut addresses = BTreeMap::new();
     let lease = match wire.lease {
         None => None,
         Some(offer) => {
-            for asked in offer.asks.into_iter().take(mesh_core::lease::ASK_MEMBERS_MAX) {
-                addresses.insert(AgentId::new(asked.agent).map_err(said)?, asked.address);
+            for peer in offer.peers.into_iter().take(mesh_core::lease::LEASE_PEERS_MAX) {
+                addresses.insert(AgentId::new(peer.agent).map_err(invalid)?, peer.address);
             }
             let members: BTreeSet<AgentId> = addresses.keys().cloned().collect();
             Some(Lease {
                 generation: Generation(offer.generation),
                 length: Duration::from_millis(offer.length_ms),
-                asks: mesh_core::lease::AskList { version: offer.asks_version, members },
+                peers: mesh_core::lease::LeasePeers { version: offer.peers_version, members },
             })
         }
     };
-    Ok((service, News { floor: Generation(wire.floor), lease }, addresses))
+    Ok((service, LeaseUpdate { min_generation: Generation(wire.min_generation), lease }, addresses))
 }

@@ -16,55 +16,55 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::clock::Clock;
 
-mod asker;
-pub mod board;
+pub mod delay;
 pub mod schedule;
-pub mod slip;
+pub mod signal_cache;
 pub mod slots;
-pub mod watched;
+pub mod spec;
+mod worker;
 
-use asker::Asker;
-use board::{Board, Subject};
-use slip::Slip;
+use delay::ProbeDelay;
+use signal_cache::{SignalCache, SignalKey};
 use slots::Slots;
-use watched::{Ask, Question, Watched};
+use spec::{ProbeSpec, ProbeTarget, WatchedService};
+use worker::ProbeWorker;
 
 /// The most questions over all services. Further ones are not asked, and that is logged.
-pub const QUESTIONS_MAX: usize = 4096;
+pub const PROBES_MAX: usize = 4096;
 
 /// The interval between two checks of published records by one agent.
-const RECORDS_APART: Duration = Duration::from_secs(4);
+const RECORD_CHECK_SPACING: Duration = Duration::from_secs(4);
 
 pub struct Prober {
     pub observer: AgentId,
     pub region: RegionId,
     pub probes: Arc<dyn Probes>,
-    pub board: Arc<Board>,
+    pub signal_cache: Arc<SignalCache>,
     pub clock: Arc<dyn Clock>,
-    pub slip: Arc<Slip>,
+    pub probe_delay: Arc<ProbeDelay>,
     pub seed: u64,
 }
 
 impl Prober {
     /// Follows the watchlist until `stop`. A question that stays the same keeps its history.
-    pub async fn run(self, mut watchlist: watch::Receiver<Arc<Vec<Watched>>>, stop: CancellationToken) {
+    pub async fn run(self, mut watchlist: watch::Receiver<Arc<Vec<WatchedService>>>, stop: CancellationToken) {
         let slots = Arc::new(Slots::default());
         let mut seeds = StdRng::seed_from_u64(self.seed);
-        let mut asked: BTreeMap<Subject, (Question, AbortOnDropHandle<()>)> = BTreeMap::new();
+        let mut running: BTreeMap<SignalKey, (ProbeSpec, AbortOnDropHandle<()>)> = BTreeMap::new();
         loop {
             let services = Arc::clone(&watchlist.borrow_and_update());
-            let wanted = self.wanted(&services);
-            asked.retain(|subject, (question, _)| {
-                let stays = wanted.get(subject) == Some(question);
-                if !stays {
-                    self.board.retract(subject);
+            let desired = self.desired_probes(&services);
+            running.retain(|subject, (spec, _)| {
+                let is_unchanged = desired.get(subject) == Some(spec);
+                if !is_unchanged {
+                    self.signal_cache.remove(subject);
                 }
-                stays
+                is_unchanged
             });
-            for (subject, question) in wanted {
-                asked.entry(subject).or_insert_with_key(|subject| {
-                    let asker = self.asker(subject, question.clone(), &slots, seeds.random());
-                    (question, AbortOnDropHandle::new(tokio::spawn(asker.run())))
+            for (subject, spec) in desired {
+                running.entry(subject).or_insert_with_key(|subject| {
+                    let worker = self.worker(subject, spec.clone(), &slots, seeds.random());
+                    (spec, AbortOnDropHandle::new(tokio::spawn(worker.run())))
                 });
             }
             tokio::select! {
@@ -74,22 +74,22 @@ impl Prober {
         }
     }
 
-    fn wanted(&self, services: &[Watched]) -> BTreeMap<Subject, Question> {
-        let mut wanted: BTreeMap<Subject, Question> =
-            services.iter().flat_map(|service| service.questions(&self.region)).collect();
-        spread_looks_at_records(&mut wanted);
-        if wanted.len() > QUESTIONS_MAX {
+    fn desired_probes(&self, services: &[WatchedService]) -> BTreeMap<SignalKey, ProbeSpec> {
+        let mut desired: BTreeMap<SignalKey, ProbeSpec> =
+            services.iter().flat_map(|service| service.probe_specs(&self.region)).collect();
+        spread_record_checks(&mut desired);
+        if desired.len() > PROBES_MAX {
             tracing::warn!(
-                questions = wanted.len(),
-                max = QUESTIONS_MAX,
+                questions = desired.len(),
+                max = PROBES_MAX,
                 "too many checks for one agent: the excess is not run"
             );
-            wanted = wanted.into_iter().take(QUESTIONS_MAX).collect();
+            desired = desired.into_iter().take(PROBES_MAX).collect();
         }
-        wanted
+        desired
     }
 
-    fn asker(&self, subject: &Subject, question: Question, slots: &Arc<Slots>, seed: u64) -> Asker {
+    fn worker(&self, subject: &SignalKey, spec: ProbeSpec, slots: &Arc<Slots>, seed: u64) -> ProbeWorker {
         let signal = Signal {
             observer: self.observer.clone(),
             observer_region: self.region.clone(),
@@ -100,28 +100,28 @@ impl Prober {
             at: self.clock.stamp().unix(),
             answered: false,
         };
-        Asker {
+        ProbeWorker {
             signal,
-            question,
+            spec,
             probes: Arc::clone(&self.probes),
-            board: Arc::clone(&self.board),
+            signal_cache: Arc::clone(&self.signal_cache),
             clock: Arc::clone(&self.clock),
             slots: Arc::clone(slots),
-            slip: Arc::clone(&self.slip),
+            probe_delay: Arc::clone(&self.probe_delay),
             rng: StdRng::seed_from_u64(seed),
-            trouble: String::new(),
-            count: asker::Counting::default(),
-            found_at: None,
+            last_error: String::new(),
+            count: worker::CountTiming::default(),
+            detected_at: None,
         }
     }
 }
 
 /// Spreads out the record checks: Route 53 allows an account five requests a second, and runs need most of them.
-fn spread_looks_at_records(wanted: &mut BTreeMap<Subject, Question>) {
-    let looks = || |question: &&mut Question| matches!(question.ask, Ask::Records { .. });
-    let count = u32::try_from(wanted.values_mut().filter(looks()).count()).unwrap_or(u32::MAX);
-    for question in wanted.values_mut().filter(looks()) {
-        question.interval = question.interval.max(RECORDS_APART.saturating_mul(count));
+fn spread_record_checks(desired: &mut BTreeMap<SignalKey, ProbeSpec>) {
+    let is_record_check = || |spec: &&mut ProbeSpec| matches!(spec.target, ProbeTarget::Records { .. });
+    let count = u32::try_from(desired.values_mut().filter(is_record_check()).count()).unwrap_or(u32::MAX);
+    for spec in desired.values_mut().filter(is_record_check()) {
+        spec.interval = spec.interval.max(RECORD_CHECK_SPACING.saturating_mul(count));
     }
 }
 

@@ -6,46 +6,46 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::agent::seek::{Next, Patience, Seeker, Target};
+use mesh_core::agent::leader_discovery::{ConnectTarget, DirectLinkBackoff, LeaderLocator, Reconnect};
 use mesh_core::health::SelfReport;
 use mesh_core::model::ids::{AgentId, JournalId, RegionId};
 use mesh_proto::v1;
-use mesh_provider_api::Surveys;
+use mesh_provider_api::Diagnostics;
 use mesh_runtime::backoff::Backoff;
-use mesh_runtime::seldom::Seldom;
+use mesh_runtime::log_throttle::LogThrottle;
 use mesh_runtime::systemd;
 use mesh_runtime::tls::Identities;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::aws_events::Reports;
+use crate::aws_events::EventReports;
 use crate::clock::Clock;
-use crate::emergency::known::Knowledge;
+use crate::emergency::watchlist_store::WatchlistStore;
 use crate::executor::Executor;
-use crate::gate::Gate;
+use crate::gate::CallGate;
 use crate::lease::Leases;
-use crate::names::Names;
-use crate::prober::board::Board;
-use crate::prober::slip::Slip;
-use crate::prober::watched::Watched;
-use crate::steer::Steering;
-use crate::timers::Timers;
+use crate::name_server::NameServer;
+use crate::prober::delay::ProbeDelay;
+use crate::prober::signal_cache::SignalCache;
+use crate::prober::spec::WatchedService;
+use crate::timers::TimerMonitor;
+use crate::traffic::RoutingState;
 
-mod back;
+mod diagnostics;
+mod reachability;
 mod stream;
-mod survey;
 
-use stream::Opened;
-pub(crate) use stream::{denied, leased};
+use stream::SessionStreams;
+pub(crate) use stream::{denied_identities, leased_services};
 
 /// The most attempts without a pause, even if coordinators contradict each other.
-const AT_ONCE_MAX: u32 = 16;
+const IMMEDIATE_RETRIES_MAX: u32 = 16;
 const RECONNECT_MIN: Duration = Duration::from_millis(50);
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// The parts of the agent that a session uses.
-pub struct Link {
+pub struct SessionContext {
     pub agent: AgentId,
     pub region: RegionId,
     /// The journal that the agent's name is bound to.
@@ -55,116 +55,122 @@ pub struct Link {
     pub coordinators: Vec<String>,
     pub identities: Arc<Identities>,
     pub executor: Arc<Executor>,
-    pub gate: Arc<Gate>,
+    pub gate: Arc<CallGate>,
     pub leases: Arc<Leases>,
-    pub steering: Arc<Steering>,
-    pub names: Arc<Names>,
+    pub routing: Arc<RoutingState>,
+    pub name_server: Arc<NameServer>,
     /// It has `[name_server] listen`.
-    pub answers_names: bool,
+    pub serves_dns: bool,
     /// It has `[traffic] listen`.
-    pub answers_health_checks: bool,
+    pub serves_health_checks: bool,
     /// Where other agents ask this one for promises.
     pub promise_address: Option<String>,
-    pub board: Arc<Board>,
+    pub signal_cache: Arc<SignalCache>,
     pub clock: Arc<dyn Clock>,
-    pub timers: Arc<Timers>,
-    pub slip: Arc<Slip>,
-    pub watchlist: watch::Sender<Arc<Vec<Watched>>>,
-    pub surveys: Arc<dyn Surveys>,
-    pub aws_events: Arc<Reports>,
+    pub timers: Arc<TimerMonitor>,
+    pub probe_delay: Arc<ProbeDelay>,
+    pub watchlist: watch::Sender<Arc<Vec<WatchedService>>>,
+    pub diagnostics: Arc<dyn Diagnostics>,
+    pub aws_events: Arc<EventReports>,
     /// The leaders' reports, kept for when no leader answers.
-    pub known: Arc<Knowledge>,
+    pub watchlist_store: Arc<WatchlistStore>,
 }
 
-impl Link {
+impl SessionContext {
     /// The report by which the leader decides whether to trust this agent's observations.
     fn self_report(&self) -> v1::SelfReport {
-        let (peers, peers_dead) = self.board.peers();
+        let (peers, peers_unreachable) = self.signal_cache.peers();
         let now = self.clock.stamp();
-        let timer_slip = self.timers.worst(now).max(self.slip.worst(now));
-        v1::SelfReport::from(&SelfReport { timer_slip, peers, peers_dead })
+        let timer_delay = self.timers.recent_max(now).max(self.probe_delay.recent_max(now));
+        v1::SelfReport::from(&SelfReport { timer_delay, peers, peers_unreachable })
     }
 }
 
 /// How a session, or the attempt at one, ended.
 #[derive(Debug)]
-enum Ending {
+enum SessionEnd {
     NotLeader(Option<String>),
-    Lost(Loss),
+    Lost(SessionError),
     /// The session is open, but no Pong arrives.
-    Silent,
+    Unresponsive,
     Stopped,
 }
 
 #[derive(Debug)]
-struct Loss {
+struct SessionError {
     reason: String,
     /// The coordinator was reachable.
     reached: bool,
     /// What a person has to do first, if retrying alone does not help.
-    cure: Option<&'static str>,
+    hint: Option<&'static str>,
 }
 
 /// Keeps a session until `stop`.
-pub async fn run(link: &Link, stop: &CancellationToken) {
-    let seeker = Mutex::new(Seeker::new(link.coordinators.clone(), link.region.clone()));
-    let mut ways = Ways { link, stop, seeker: &seeker, terms: AtomicU64::new(0), patience: Patience::default() };
+pub async fn run(context: &SessionContext, stop: &CancellationToken) {
+    let locator = Mutex::new(LeaderLocator::new(link.coordinators.clone(), link.region.clone()));
+    let mut runner = SessionRunner {
+        context: link,
+        stop,
+        locator: &locator,
+        highest_term: AtomicU64::new(0),
+        direct_backoff: DirectLinkBackoff::default(),
+    };
     let mut backoff = Backoff::seeded_by_os(RECONNECT_MIN, RECONNECT_MAX);
     // Warn only once between two sessions, since every attempt would log the same.
     let mut warned = false;
-    let seldom = Seldom::new();
+    let throttle = LogThrottle::new();
     // Since the last welcome, and since the last pause.
-    let (mut attempts, mut at_once) = (0usize, 0u32);
+    let (mut attempts, mut immediate_retries) = (0usize, 0u32);
     while !stop.is_cancelled() {
-        systemd::beat("session");
-        let Some(target) = lock(&seeker).target() else { return };
-        let opened = tokio::select! {
-            opened = stream::begin(link, &target, &seeker, &ways.terms, stream::answer_within(link, attempts)) => opened,
+        systemd::heartbeat("session");
+        let Some(target) = lock(&locator).target() else { return };
+        let session = tokio::select! {
+            session = stream::connect(link, &target, &locator, &runner.highest_term, stream::response_timeout(link, attempts)) => session,
             () = stop.cancelled() => return,
         };
-        let (welcomed, target, ending) = match opened {
-            Ok(opened) => {
-                (warned, attempts, at_once) = (false, 0, 0);
+        let (welcomed, target, end) = match session {
+            Ok(session) => {
+                (warned, attempts, immediate_retries) = (false, 0, 0);
                 backoff.reset();
-                let (target, ending) = ways.keep(target, opened).await;
-                (true, target, ending)
+                let (target, end) = runner.run(target, session).await;
+                (true, target, end)
             }
-            Err(ending) => {
+            Err(end) => {
                 attempts = attempts.saturating_add(1);
-                (false, target, ending)
+                (false, target, end)
             }
         };
-        let next = match ending {
-            Ending::Stopped => return,
-            Ending::NotLeader(leader) => {
+        let next = match end {
+            SessionEnd::Stopped => return,
+            SessionEnd::NotLeader(leader) => {
                 tracing::debug!(coordinator = target.address, leader, "not the leader");
-                lock(&seeker).redirect(&target, leader)
+                lock(&locator).redirect(&target, leader)
             }
-            Ending::Silent => {
+            SessionEnd::Unresponsive => {
                 tracing::info!(coordinator = target.address, "no session: the coordinator stopped answering");
-                lock(&seeker).fell_silent(&target)
+                lock(&locator).record_timeout(&target)
             }
-            Ending::Lost(Loss { reason, reached, cure }) => {
+            SessionEnd::Lost(SessionError { reason, reached, hint }) => {
                 let coordinator = &target.address;
-                match cure {
-                    Some(cure) if !warned => {
+                match hint {
+                    Some(hint) if !warned => {
                         warned = true;
-                        tracing::warn!(coordinator, reason, cure, "no session, and waiting does not help");
+                        tracing::warn!(coordinator, reason, hint, "no session, and waiting does not help");
                     }
                     Some(_) | None => {
-                        if let Some(kept_back) = seldom.log(&format!("{coordinator}: {reason}")) {
-                            tracing::info!(coordinator, reason, welcomed, kept_back, "no session");
+                        if let Some(suppressed) = throttle.log(&format!("{coordinator}: {reason}")) {
+                            tracing::info!(coordinator, reason, welcomed, suppressed, "no session");
                         }
                     }
                 }
-                if reached { lock(&seeker).lost(&target) } else { lock(&seeker).failed(&target) }
+                if reached { lock(&locator).record_disconnect(&target) } else { lock(&locator).record_failure(&target) }
             }
         };
-        if next == Next::AtOnce && at_once < AT_ONCE_MAX {
-            at_once += 1;
+        if next == Reconnect::Immediately && immediate_retries < IMMEDIATE_RETRIES_MAX {
+            immediate_retries += 1;
             continue;
         }
-        at_once = 0;
+        immediate_retries = 0;
         tokio::select! {
             () = tokio::time::sleep(backoff.next_delay()) => {}
             () = stop.cancelled() => return,
@@ -173,81 +179,90 @@ pub async fn run(link: &Link, stop: &CancellationToken) {
 }
 
 /// A session and, while another coordinator passes it on, the way back to the leader itself.
-struct Ways<'a> {
-    link: &'a Link,
+struct SessionRunner<'a> {
+    context: &'a SessionContext,
     stop: &'a CancellationToken,
-    seeker: &'a Mutex<Seeker<String>>,
+    locator: &'a Mutex<LeaderLocator<String>>,
     /// A leader of an older term than this was deposed before it welcomed this agent.
-    terms: AtomicU64,
-    patience: Patience,
+    highest_term: AtomicU64,
+    direct_backoff: DirectLinkBackoff,
 }
 
-impl Ways<'_> {
+impl SessionRunner<'_> {
     /// Runs until no session is left. Returns the last session's target and how it ended.
-    async fn keep(&mut self, mut target: Target<String>, mut opened: Opened) -> (Target<String>, Ending) {
-        let mut returned = None;
+    async fn run(
+        &mut self,
+        mut target: ConnectTarget<String>,
+        mut session: SessionStreams,
+    ) -> (ConnectTarget<String>, SessionEnd) {
+        let mut direct_since = None;
         loop {
             // The coordinator that was asked to pass the session on may be the leader by now.
-            if !opened.passed_on {
-                target.pass_on_to = None;
+            if !opened.forwarded {
+                target.forward_to = None;
             }
-            lock(self.seeker).welcomed(&target);
-            let Some(leader) = target.pass_on_to.clone() else {
-                let began = returned.take();
-                let ending = stream::converse(self.link, opened, self.stop).await;
-                if let Some(began) = began {
-                    self.patience.note(Instant::elapsed(&began));
+            lock(self.locator).record_connected(&target);
+            let Some(leader) = target.forward_to.clone() else {
+                let started_at = direct_since.take();
+                let end = stream::run(self.context, opened, self.stop).await;
+                if let Some(started_at) = started_at {
+                    self.direct_backoff.record_session(Instant::elapsed(&started_at));
                 }
-                return (target, ending);
+                return (target, end);
             };
-            let leader = Target { address: leader, pass_on_to: None };
-            match self.passed_on_until_direct(opened, &leader).await {
+            let leader = ConnectTarget { address: leader, forward_to: None };
+            match self.forward_until_direct(opened, &leader).await {
                 Ok(direct) => {
                     tracing::info!(
                         coordinator = leader.address,
                         by = target.address,
                         "the leader is directly reachable again"
                     );
-                    returned = Some(Instant::now());
+                    direct_since = Some(Instant::now());
                     (target, opened) = (leader, direct);
                 }
-                Err(ending) => return (target, ending),
+                Err(end) => return (target, end),
             }
         }
     }
 
     /// Opens the direct session before it drops the relayed one. The leader ends the relayed session itself; if the
-    /// agent notices that first, it waits for the direct attempt in progress.
-    async fn passed_on_until_direct(&self, opened: Opened, leader: &Target<String>) -> Result<Opened, Ending> {
-        let beginning = AtomicBool::new(false);
+    /// agent notifications that first, it waits for the direct attempt in progress.
+    async fn forward_until_direct(
+        &self,
+        session: SessionStreams,
+        leader: &ConnectTarget<String>,
+    ) -> Result<SessionStreams, SessionEnd> {
+        let is_connecting = AtomicBool::new(false);
         let direct = async {
             loop {
-                back::until_reachable(&leader.address, &self.link.identities, self.patience).await;
-                beginning.store(true, Ordering::Relaxed);
+                reachability::until_reachable(&leader.address, &self.context.identities, self.direct_backoff).await;
+                is_connecting.store(true, Ordering::Relaxed);
                 if let Ok(direct) =
-                    stream::begin(self.link, leader, self.seeker, &self.terms, stream::ANSWER_WITHIN).await
-                    && !direct.passed_on
+                    stream::connect(self.context, leader, self.locator, &self.highest_term, stream::RESPONSE_TIMEOUT)
+                        .await
+                    && !direct.forwarded
                 {
                     return direct;
                 }
-                beginning.store(false, Ordering::Relaxed);
+                is_connecting.store(false, Ordering::Relaxed);
             }
         };
         tokio::pin!(direct);
-        let ending = tokio::select! {
+        let end = tokio::select! {
             direct = &mut direct => return Ok(direct),
-            ending = stream::converse(self.link, opened, self.stop) => ending,
+            end = stream::run(self.context, opened, self.stop) => end,
         };
-        if beginning.load(Ordering::Relaxed) && !matches!(ending, Ending::Stopped) {
+        if is_connecting.load(Ordering::Relaxed) && !matches!(end, SessionEnd::Stopped) {
             // A new attempt would start only after a pause that is longer than this timeout.
-            if let Ok(direct) = timeout(stream::ANSWER_WITHIN, &mut direct).await {
+            if let Ok(direct) = timeout(stream::RESPONSE_TIMEOUT, &mut direct).await {
                 return Ok(direct);
             }
         }
-        Err(ending)
+        Err(end)
     }
 }
 
-fn lock(seeker: &Mutex<Seeker<String>>) -> MutexGuard<'_, Seeker<String>> {
-    seeker.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(locator: &Mutex<LeaderLocator<String>>) -> MutexGuard<'_, LeaderLocator<String>> {
+    locator.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,12 +11,11 @@ pub mod check;
 pub mod copy;
 pub mod drill;
 pub mod emergency;
-pub mod first_hour;
 pub mod generate;
-pub mod habits;
 mod help;
-pub mod home;
 pub mod migrate;
+pub mod onboarding;
+pub mod parser;
 pub mod replay;
 pub mod report;
 pub mod rollout;
@@ -25,24 +24,25 @@ pub mod runbook;
 pub mod shift;
 pub mod simulate;
 pub mod suggest;
+pub mod switchover;
 pub mod terraform;
 
-use habits::{ManifestFile, Services};
+use parser::{ManifestFile, ServiceSelector};
 
 /// Moves services to another region when theirs fails.
 #[derive(Debug, Parser)]
 #[command(name = "meshctl", version, max_term_width = 110, propagate_version = true)]
 pub struct Cli {
     /// Connection settings: a TOML file with the mesh's name, its coordinators and your certificate.
-    #[arg(long, global = true, value_name = "FILE", env = "MESH_PROFILE", help_heading = help::GLOBAL)]
+    #[arg(long, global = true, value_name = "FILE", env = "MESH_PROFILE", help_heading = help::GLOBAL_HEADING)]
     pub profile: Option<PathBuf>,
 
     /// Print one JSON value on standard output instead of text. The same as `-o json`.
-    #[arg(long, global = true, help_heading = help::GLOBAL)]
+    #[arg(long, global = true, help_heading = help::GLOBAL_HEADING)]
     pub json: bool,
 
     /// How long to wait for a coordinator. Default: up to 15 s during a leader election, 1 s if none is reachable.
-    #[arg(long, global = true, value_name = "SECONDS", help_heading = help::GLOBAL)]
+    #[arg(long, global = true, value_name = "SECONDS", help_heading = help::GLOBAL_HEADING)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=600))]
     pub timeout: Option<u64>,
 
@@ -53,22 +53,22 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show alerts, the health of each service, and what to do next.
-    Status(Status),
+    Status(StatusArgs),
     /// Leave a failed region: `meshctl failover --to us-west-2`.
     ///
     /// Shows the plan, asks for confirmation, and runs it. Writes that were not replicated may be lost: while the old
     /// region is healthy, use `switchover`. Without a SERVICE, every service that can move there moves, in dependency
     /// order. Repeating the command attaches to the run in progress. Ctrl-C stops watching, not the run.
-    Failover(Failover),
+    Failover(FailoverArgs),
     /// Leave a healthy region, without data loss.
     ///
     /// Fences the primary only when the replication lag is below one second. If the target does not take over in the
     /// time that the plan states, the mesh rolls back and unfences the old region.
-    Switchover(home::Switchover),
+    Switchover(switchover::SwitchoverArgs),
     /// Return a service to its primary region.
     ///
     /// Reprotects the region that the manifest calls `primary`, then switches over to it.
-    Failback(home::Failback),
+    Failback(switchover::FailbackArgs),
     /// Explain why a service does not fail over, or why a run started.
     ///
     /// For a service: the rules that block an automatic failover now. For a run: who started it, or the signals and rules
@@ -93,8 +93,8 @@ pub enum Command {
         /// Only this service. Default: all.
         service: Option<ServiceId>,
         /// For how long: `90s`, `30m`, `2h`, `1d`.
-        #[arg(long = "for", value_name = "TIME", value_parser = lasting)]
-        lasting: Duration,
+        #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
+        duration: Duration,
         /// The reason, for the audit log and for everyone whom the freeze blocks.
         #[arg(long)]
         reason: String,
@@ -114,7 +114,7 @@ pub enum Command {
     ///
     /// Lists each problem with the command that fixes it, the most important first. Changes nothing. Also works while
     /// half of the mesh is down, and without a profile. Exit code 1 if a check fails.
-    Doctor(first_hour::Doctor),
+    Doctor(onboarding::DoctorArgs),
     /// Show a live dashboard in the terminal.
     ///
     /// Keys: `a` approves the selected service's run, `p` pauses or resumes it, `f` freezes or unfreezes the service, and
@@ -144,7 +144,7 @@ pub enum Command {
     ///
     /// Discovers the databases, tables, clusters, topics and DNS records of two regions. Unknown values become
     /// placeholders, which `meshctl validate` reports.
-    Import(first_hour::Import),
+    Import(onboarding::ImportArgs),
     /// Check a manifest file for errors.
     ///
     /// Lists every error with line, column and a hint. Needs no mesh.
@@ -159,7 +159,7 @@ pub enum Command {
     /// Create or update a service from its manifest.
     ///
     /// Shows the changes, asks for confirmation, and stores the manifest as the next version.
-    Apply(Apply),
+    Apply(ApplyArgs),
     /// Enable, disable or delete a service, or rebuild its standby.
     #[command(subcommand)]
     Service(ServiceCommand),
@@ -172,7 +172,7 @@ pub enum Command {
     /// `meshctl status SERVICE --migration` shows the progress. Until two people approve the removal of the old region,
     /// `rollback` returns to it.
     #[command(subcommand)]
-    Migrate(migrate::Migrate),
+    Migrate(migrate::MigrateCommand),
     /// List notifications, test receivers, or acknowledge alerts.
     #[command(subcommand)]
     Alert(AlertCommand),
@@ -183,7 +183,7 @@ pub enum Command {
     ///
     /// Shows the plan and asks for confirmation. The drill continues even if this command ends. Exit code 0 if it passed.
     /// `meshctl run list --drills` lists earlier results, and `meshctl run abort` ends a drill early.
-    Drill(drill::Drill),
+    Drill(drill::DrillArgs),
     /// Test a failover policy on simulated or recorded outages.
     #[command(subcommand)]
     Simulate(SimulateCommand),
@@ -200,16 +200,16 @@ pub enum ServiceCommand {
     /// Allow failovers of a service. Until then it is only monitored.
     ///
     /// Shows the problems that would block a failover now, and asks for confirmation.
-    Enable(first_hour::Arm),
+    Enable(onboarding::EnableArgs),
     /// Only monitor a service: no failover of it can start.
-    Disable(first_hour::Disarm),
+    Disable(onboarding::ServiceArgs),
     /// Delete a service from the mesh. Its resources and its history stay.
-    Delete(first_hour::Disarm),
+    Delete(onboarding::ServiceArgs),
     /// Make a former primary region a standby again: its databases become replicas of the active ones.
     ///
     /// Deletes nothing: an old RDS instance is renamed and kept, with a snapshot. PostgreSQL is rebuilt with pg_rewind or a
     /// base backup.
-    Reprotect(home::Protect),
+    Reprotect(switchover::ReprotectArgs),
     /// End the cooldown after an automatic failover, so that the service can fail over automatically again.
     ResetCooldown {
         service: ServiceId,
@@ -227,7 +227,7 @@ pub enum TrafficCommand {
     /// keep their values.
     Init {
         #[command(flatten)]
-        services: Services,
+        services: ServiceSelector,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -244,12 +244,12 @@ pub enum TrafficCommand {
     ///
     /// Shows the records before and after, asks for confirmation, adds capacity where traffic will arrive, and changes the
     /// records. A weight of 100 for the active region ends the shift. A failover ends it, too.
-    Shift(shift::Shift),
+    Shift(shift::ShiftArgs),
     /// Shift traffic in the steps of the manifest, each with a soak time and gates.
     ///
     /// If a check of `rollback` fails, the mesh rolls back automatically. `meshctl status SERVICE --rollout` shows the
     /// progress. `meshctl run` pauses, resumes or aborts it.
-    Rollout(rollout::Rollout),
+    Rollout(rollout::RolloutArgs),
 }
 
 #[derive(Debug, Subcommand)]
@@ -270,13 +270,13 @@ pub enum SimulateCommand {
     /// Simulate an outage from the manifest alone: the failover time, the data loss, and the rules that would block it.
     ///
     /// Runs the scenario many times with the real decision code. Needs no mesh.
-    Scenario(simulate::Simulate),
+    Scenario(simulate::ScenarioArgs),
     /// Record the signals of a service once a second, for `replay`. Changes nothing.
-    Record(replay::Record),
+    Record(replay::RecordArgs),
     /// Test a changed policy on a recording: shows each decision that would differ, and why.
     ///
     /// Needs no mesh. Without -f it checks that the recorded policy decides as the mesh did.
-    Replay(replay::Replay),
+    Replay(replay::ReplayArgs),
 }
 
 #[derive(Debug, Subcommand)]
@@ -291,7 +291,7 @@ pub enum ToolsCommand {
     /// Checks versioning, public access, encryption, replication (also of older objects), billing, and whether reading
     /// and writing works, in the account of each environment. Uses your own AWS credentials. Exit code 0: no problem;
     /// 1: a problem; 2: no problem, but something could not be checked.
-    Check(check::Check),
+    Check(check::CheckArgs),
     /// Run Terraform as a step of a runbook: refuses deletions, keeps the old state, and removes its own stale lock.
     ///
     /// Needs no mesh. Can be killed at any moment: the same command resumes. Runs `terraform`, or the program that the
@@ -302,11 +302,11 @@ pub enum ToolsCommand {
     ///
     /// Needs no mesh. Exit code 1 if a command would fail or not do what is intended, or if no command could be read;
     /// 0 if there are only warnings.
-    LintRunbook(runbook::LintRunbook),
+    LintRunbook(runbook::LintRunbookArgs),
 }
 
 #[derive(Debug, Args)]
-pub struct Apply {
+pub struct ApplyArgs {
     #[command(flatten)]
     pub manifest: ManifestFile,
     /// Do not ask for confirmation.
@@ -315,7 +315,7 @@ pub struct Apply {
 }
 
 #[derive(Debug, Args)]
-pub struct Status {
+pub struct StatusArgs {
     /// Only this service, with its version, its write lease and the results of its health checks.
     pub service: Option<ServiceId>,
     /// Keep running, and print each change of health, freezes, runs and the leader.
@@ -333,7 +333,7 @@ pub struct Status {
 }
 
 #[derive(Debug, Args)]
-pub struct Target {
+pub struct SwitchoverTarget {
     /// The region to move to.
     #[arg(long, value_name = "REGION")]
     pub to: RegionId,
@@ -341,12 +341,12 @@ pub struct Target {
     #[arg(long, value_name = "REGION")]
     pub from: Option<RegionId>,
     #[command(flatten)]
-    pub services: Services,
+    pub services: ServiceSelector,
 }
 
 /// What moves away from a region, and where to.
 #[derive(Debug, Args)]
-pub struct Away {
+pub struct FailoverTarget {
     /// The region to move to. By default the best standby that is ready: by the `rank` in the manifest, then by the expected
     /// loss.
     #[arg(long, value_name = "REGION")]
@@ -355,13 +355,13 @@ pub struct Away {
     #[arg(long, value_name = "REGION")]
     pub from: Option<RegionId>,
     #[command(flatten)]
-    pub services: Services,
+    pub services: ServiceSelector,
 }
 
 #[derive(Debug, Args)]
-pub struct Failover {
+pub struct FailoverArgs {
     #[command(flatten)]
-    pub target: Away,
+    pub target: FailoverTarget,
     /// Also show the precondition, verification and rollback of each step.
     #[arg(short, long)]
     pub verbose: bool,
@@ -396,7 +396,7 @@ const START_OPTIONS: [&str; 5] = ["yes", "no_wait", "plan", "override_freeze", "
 
 /// Whose signature it is, and for how long.
 #[derive(Debug, Args)]
-pub struct Signing {
+pub struct SigningArgs {
     /// Your private key, from `meshctl admin key generate`. Default: `approval_key` of your profile.
     #[arg(long, value_name = "FILE", env = "MESH_KEY")]
     pub key: Option<PathBuf>,
@@ -412,8 +412,8 @@ pub struct Signing {
 }
 
 /// `90s`, `30m`, `2h`, `1d`.
-pub(crate) fn lasting(given: &str) -> Result<Duration, String> {
-    let duration = mesh_core::model::time::parse_duration(given).filter(|duration| duration.as_secs() > 0);
+pub(crate) fn parse_duration(input: &str) -> Result<Duration, String> {
+    let duration = mesh_core::model::time::parse_duration(input).filter(|duration| duration.as_secs() > 0);
     duration.ok_or_else(|| "a duration from 1s to 366d, for instance 90s, 2h or 1h30m".to_owned())
 }
 
@@ -422,8 +422,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_has_a_number_and_a_unit() {
-        let seconds = |given| lasting(given).map(|lasting| lasting.as_secs()).ok();
+    fn a_duration_has_a_number_and_a_unit() {
+        let seconds = |input| parse_duration(input).map(|duration| duration.as_secs()).ok();
         assert_eq!((seconds("90s"), seconds("30m"), seconds("2h")), (Some(90), Some(1800), Some(7200)));
         assert_eq!(seconds("1h30m"), Some(5400));
         for bad in ["", "h", "2", "0h", "500ms", "-1h", "2 h", "2é", "99999999999999999999d"] {

@@ -1,7 +1,6 @@
 //! The commands. Each asks the mesh, prints, and returns an exit code.
 
 pub mod agents;
-pub mod arm;
 pub mod audit;
 pub mod backup;
 pub mod check;
@@ -10,32 +9,33 @@ pub mod copy;
 pub mod doctor;
 pub mod drill;
 pub mod emergency;
+pub mod enable;
 pub mod events;
 pub mod explain;
 pub mod failover;
 pub mod follow;
 pub mod freeze;
-pub mod home;
 pub mod iam;
 pub mod import;
 pub mod keys;
 pub mod manifest;
 pub mod migrate;
-pub mod notices;
+pub mod notifications;
 pub mod pki;
 pub mod plan;
 pub mod private_checks;
-pub mod reconcile;
 pub mod record;
 pub mod remove;
 pub mod replay;
 pub mod report;
+pub mod resolve;
 pub mod rollout;
 pub mod run;
 pub mod runbook;
 pub mod shift;
 pub mod simulate;
 pub mod status;
+pub mod switchover;
 pub mod terraform;
 pub mod top;
 pub mod ui;
@@ -50,9 +50,9 @@ use mesh_runtime::client::CallLimits;
 use crate::args::admin::AdminCommand;
 use crate::args::generate::GenerateCommand;
 use crate::args::run::RunCommand;
-use crate::args::{AlertCommand, Command, ServiceCommand, SimulateCommand, ToolsCommand, TrafficCommand, habits};
+use crate::args::{AlertCommand, Command, ServiceCommand, SimulateCommand, ToolsCommand, TrafficCommand, parser};
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 use crate::mesh::Mesh;
 use crate::output::Output;
 use crate::profile;
@@ -74,13 +74,13 @@ impl Context {
 }
 
 /// The directory in which a command that needs no mesh stores its progress.
-fn state_dir(command: &str, place: &str) -> Result<PathBuf, Failure> {
+fn state_dir(command: &str, name: &str) -> Result<PathBuf, Failure> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let state = state.or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state")));
-    state.map(|state| state.join(command).join(place)).ok_or_else(|| Failure::usage("HOME is not set: give --state"))
+    state.map(|state| state.join(command).join(name)).ok_or_else(|| Failure::usage("HOME is not set: give --state"))
 }
 
-pub async fn dispatch(context: &Context, command: Command) -> Outcome {
+pub async fn dispatch(context: &Context, command: Command) -> CommandResult {
     match command {
         Command::Status(args) if args.watch => watch::watch(context, args.service.as_ref()).await,
         Command::Status(args) => match &args.service {
@@ -94,12 +94,12 @@ pub async fn dispatch(context: &Context, command: Command) -> Outcome {
         }
         Command::Failover(args) if args.dry_run => plan::dry_run(context, &args.target, args.verbose).await,
         Command::Failover(args) => failover::failover(context, &args).await,
-        Command::Switchover(args) => home::switchover(context, &args).await,
-        Command::Failback(args) => home::failback(context, &args).await,
+        Command::Switchover(args) => switchover::switchover(context, &args).await,
+        Command::Failback(args) => switchover::failback(context, &args).await,
         Command::Why { name, to } => why::service_or_run(context, &name, to.as_ref()).await,
         Command::Run(command) => dispatch_run(context, command).await,
-        Command::Freeze { service, lasting, reason, .. } => {
-            freeze::freeze(context, service.as_ref(), lasting, &reason).await
+        Command::Freeze { service, duration, reason, .. } => {
+            freeze::freeze(context, service.as_ref(), duration, &reason).await
         }
         Command::Unfreeze { service, .. } => freeze::unfreeze(context, service.as_ref()).await,
         Command::Doctor(args) => doctor::doctor(context, &args).await,
@@ -111,11 +111,11 @@ pub async fn dispatch(context: &Context, command: Command) -> Outcome {
         Command::Explain { key } => explain::explain(context, key.as_deref()),
         Command::Apply(args) => manifest::apply(context, &args).await,
         Command::Service(command) => match command {
-            ServiceCommand::Enable(args) => arm::arm(context, &args).await,
-            ServiceCommand::Disable(args) => arm::disarm(context, &args).await,
+            ServiceCommand::Enable(args) => enable::enable(context, &args).await,
+            ServiceCommand::Disable(args) => enable::disable(context, &args).await,
             ServiceCommand::Delete(args) => remove::remove(context, &args).await,
-            ServiceCommand::Reprotect(args) => home::protect(context, &args).await,
-            ServiceCommand::ResetCooldown { service, .. } => freeze::acknowledge(context, &service).await,
+            ServiceCommand::Reprotect(args) => switchover::reprotect(context, &args).await,
+            ServiceCommand::ResetCooldown { service, .. } => freeze::reset_cooldown(context, &service).await,
         },
         Command::Traffic(command) => match command {
             TrafficCommand::Init { services, yes } => failover::traffic_setup(context, &services.all(), yes).await,
@@ -125,9 +125,9 @@ pub async fn dispatch(context: &Context, command: Command) -> Outcome {
         },
         Command::Migrate(command) => migrate::migrate(context, &command).await,
         Command::Alert(command) => match command {
-            AlertCommand::List { service } => notices::list(context, service.as_ref()).await,
-            AlertCommand::Test { service } => notices::test(context, &service).await,
-            AlertCommand::Ack { service } => notices::acknowledge(context, &service).await,
+            AlertCommand::List { service } => notifications::list(context, service.as_ref()).await,
+            AlertCommand::Test { service } => notifications::test(context, &service).await,
+            AlertCommand::Ack { service } => notifications::acknowledge(context, &service).await,
         },
         Command::Generate(command) => dispatch_generate(context, command),
         Command::Drill(args) => drill::drill(context, &args).await,
@@ -151,10 +151,14 @@ pub async fn dispatch(context: &Context, command: Command) -> Outcome {
     }
 }
 
-async fn dispatch_run(context: &Context, command: RunCommand) -> Outcome {
+async fn dispatch_run(context: &Context, command: RunCommand) -> CommandResult {
     match command {
-        RunCommand::List { service, of, drills: true, .. } => drill::drills(context, service.or(of).as_ref()).await,
-        RunCommand::List { service, of, limit, .. } => run::history(context, service.or(of).as_ref(), limit).await,
+        RunCommand::List { service, service_option, drills: true, .. } => {
+            drill::list(context, service.or(service_option).as_ref()).await
+        }
+        RunCommand::List { service, service_option, limit, .. } => {
+            run::history(context, service.or(service_option).as_ref(), limit).await
+        }
         RunCommand::Show(args) => report::report(context, &args).await,
         RunCommand::Watch { run } => run::watch(context, &run).await,
         RunCommand::Start(args) if args.dry_run => plan::dry_run_procedure(context, &args).await,
@@ -164,11 +168,11 @@ async fn dispatch_run(context: &Context, command: RunCommand) -> Outcome {
         RunCommand::Retry(args) => run::retry(context, &args.run).await,
         RunCommand::Abort { run, reason, yes } => run::abort(context, &run, &reason, yes).await,
         RunCommand::Approve(args) => keys::approve(context, &args).await,
-        RunCommand::Resolve { run, note } => reconcile::reconcile(context, run.as_ref(), note.as_deref()).await,
+        RunCommand::Resolve { run, note } => resolve::resolve(context, run.as_ref(), note.as_deref()).await,
     }
 }
 
-fn dispatch_generate(context: &Context, command: GenerateCommand) -> Outcome {
+fn dispatch_generate(context: &Context, command: GenerateCommand) -> CommandResult {
     match command {
         GenerateCommand::Iam(args) => iam::iam(context, &args),
         GenerateCommand::HealthChecks(file) => private_checks::print(context, file.path()),
@@ -176,7 +180,7 @@ fn dispatch_generate(context: &Context, command: GenerateCommand) -> Outcome {
         GenerateCommand::Schema => manifest::schema(context),
         GenerateCommand::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut habits::command(), "meshctl", &mut script);
+            clap_complete::generate(shell, &mut parser::command(), "meshctl", &mut script);
             context.output.data(&String::from_utf8_lossy(&script));
             Ok(Exit::Ok)
         }

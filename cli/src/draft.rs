@@ -3,77 +3,77 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::diagnostics::{Inventory, Level};
+use mesh_core::diagnostics::{DiagnosticLevel, Inventory};
 use mesh_core::model::ids::{RegionId, ServiceId};
 
 mod databases;
-mod declared;
-mod place;
+mod matching;
+mod regions;
 mod resources;
 mod text;
 mod traffic;
 
-pub use place::{Place, PlaceError, is_exchanged, place};
+pub use regions::{RegionInferenceError, RegionPair, infer_regions, is_swapped};
 
 /// The input for a draft.
-pub struct Seen<'a> {
+pub struct DraftInput<'a> {
     pub service: &'a ServiceId,
     /// Resources that a person named as the service's.
-    pub named: &'a BTreeSet<String>,
+    pub explicit: &'a BTreeSet<String>,
     pub inventories: &'a BTreeMap<RegionId, Inventory>,
-    pub place: &'a Place,
+    pub regions: &'a RegionPair,
 }
 
 pub struct Draft {
     pub yaml: String,
     /// Blanks that a person has to fill.
-    pub blanks: usize,
+    pub placeholders: usize,
 }
 
 /// A loss objective that AWS's own lag figures (one a minute, up to 5 minutes on an idle PostgreSQL) can prove.
 const RPO: &str = "5m";
 const RTO: &str = "30m";
 
-pub fn draft(seen: &Seen<'_>) -> Draft {
-    let Place { primary, standby } = seen.place;
-    let unseen = Inventory::default();
-    let of = |region: &RegionId| seen.inventories.get(region).unwrap_or(&unseen);
-    let pair = Pair {
-        service: seen.service.as_str(),
-        named: seen.named,
+pub fn draft(input: &DraftInput<'_>) -> Draft {
+    let RegionPair { primary, standby } = input.regions;
+    let empty = Inventory::default();
+    let inventory_of = |region: &RegionId| input.inventories.get(region).unwrap_or(&empty);
+    let scope = DraftScope {
+        service: input.service.as_str(),
+        explicit: input.explicit,
         primary: primary.as_str(),
         standby: standby.as_str(),
-        here: of(primary),
-        there: of(standby),
+        in_primary: inventory_of(primary),
+        in_standby: inventory_of(standby),
     };
-    let resources = resources::resources(&pair);
-    let zones: Vec<_> = seen.inventories.values().map(|inventory| &inventory.zones).collect();
-    let traffic = traffic::traffic(&pair, &zones);
-    let notices = resources::notices(&pair);
-    let mut yaml = head(&pair, &resources.writer);
+    let resources = resources::resources(&scope);
+    let zones: Vec<_> = input.inventories.values().map(|inventory| &inventory.zones).collect();
+    let traffic = traffic::traffic(&scope, &zones);
+    let notifications = resources::notifications(&scope);
+    let mut yaml = header(&scope, &resources.writer);
     yaml.push_str(&resources.checks);
     yaml.push_str(&resources.yaml);
     yaml.push_str(&traffic.yaml);
     yaml.push_str(&traffic.verify);
-    yaml.push_str(&notices);
-    yaml.push_str(&gaps(seen));
-    let written = yaml.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let blanks = written.map(|line| line.matches("\"<").count()).sum();
-    Draft { yaml, blanks }
+    yaml.push_str(&notifications);
+    yaml.push_str(&render_gaps(input));
+    let value_lines = yaml.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let placeholders = value_lines.map(|line| line.matches("\"<").count()).sum();
+    Draft { yaml, placeholders }
 }
 
 /// The two regions and what is in them.
-struct Pair<'a> {
+struct DraftScope<'a> {
     service: &'a str,
-    named: &'a BTreeSet<String>,
+    explicit: &'a BTreeSet<String>,
     primary: &'a str,
     standby: &'a str,
-    here: &'a Inventory,
-    there: &'a Inventory,
+    in_primary: &'a Inventory,
+    in_standby: &'a Inventory,
 }
 
-fn head(pair: &Pair<'_>, writer: &str) -> String {
-    let Pair { service, primary, standby, .. } = pair;
+fn header(scope: &DraftScope<'_>, writer: &str) -> String {
+    let DraftScope { service, primary, standby, .. } = scope;
     format!(
         "# Drafted by `meshctl import` from what the agents saw. Fill in each value in <angle brackets>: the comment\n\
          # above it explains how, and `meshctl validate -f FILE` lists the remaining blanks. Then review the rest.\n\
@@ -90,14 +90,17 @@ fn head(pair: &Pair<'_>, writer: &str) -> String {
 }
 
 /// A comment for the draft that lists what could not be read.
-fn gaps(seen: &Seen<'_>) -> String {
+fn render_gaps(input: &DraftInput<'_>) -> String {
     let mut out = String::new();
-    let gaps = seen.inventories.values().flat_map(Inventory::all_gaps);
-    for finding in gaps.filter(|gap| gap.level != Level::Ok) {
+    let gaps = input.inventories.values().flat_map(Inventory::all_gaps);
+    for diagnostic in gaps.filter(|gap| gap.level != DiagnosticLevel::Ok) {
         if out.is_empty() {
             out.push_str("# Not seen, so not in this draft:\n");
         }
-        out.push_str(&text::comment(0, &format!("- {}: {} ({})", finding.subject, finding.text, finding.mend)));
+        out.push_str(&text::comment(
+            0,
+            &format!("- {}: {} ({})", diagnostic.subject, diagnostic.text, diagnostic.remediation),
+        ));
     }
     out
 }

@@ -15,7 +15,7 @@ pub enum Exit {
     /// No coordinator answered, or they have no quorum.
     Unreachable,
     /// A human decision is needed.
-    Held,
+    Blocked,
     /// Interrupted while watching; the run continues.
     Interrupted,
 }
@@ -28,7 +28,7 @@ impl Exit {
         Self::Refused,
         Self::NotAllowed,
         Self::Unreachable,
-        Self::Held,
+        Self::Blocked,
         Self::Interrupted,
     ];
 
@@ -40,7 +40,7 @@ impl Exit {
             Self::Refused => 3,
             Self::NotAllowed => 4,
             Self::Unreachable => 5,
-            Self::Held => 6,
+            Self::Blocked => 6,
             Self::Interrupted => 130,
         }
     }
@@ -53,7 +53,7 @@ impl Exit {
             Self::Refused => "refused by a rule or by the present state; nothing changed",
             Self::NotAllowed => "not allowed: certificate, role or signature",
             Self::Unreachable => "the mesh is not reachable, or has no quorum",
-            Self::Held => "blocked: a human decision is needed",
+            Self::Blocked => "blocked: a human decision is needed",
             Self::Interrupted => "interrupted while watching; the run continues",
         }
     }

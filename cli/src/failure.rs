@@ -15,7 +15,7 @@ pub struct Failure {
     pub hint: Option<String>,
 }
 
-pub type Outcome = Result<Exit, Failure>;
+pub type CommandResult = Result<Exit, Failure>;
 
 impl Failure {
     pub fn new(exit: Exit, message: impl Into<String>) -> Self {
@@ -45,12 +45,12 @@ impl Failure {
     }
 
     /// A file that could not be read or written.
-    pub fn file(path: &std::path::Path, attempted: &str, error: &std::io::Error) -> Self {
-        Self::usage(format!("cannot {attempted} {}: {error}", path.display()))
+    pub fn file(path: &std::path::Path, operation: &str, error: &std::io::Error) -> Self {
+        Self::usage(format!("cannot {operation} {}: {error}", path.display()))
     }
 
     /// The mesh answered with something that this version does not understand.
-    pub fn answer(error: impl fmt::Display) -> Self {
+    pub fn invalid_response(error: impl fmt::Display) -> Self {
         Self::failed(format!("the mesh sent an answer that this meshctl cannot read: {error}"))
             .hint("use a meshctl of the same version as the coordinators (`meshctl --version`)")
     }
@@ -66,7 +66,7 @@ impl fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 /// Maps a gRPC status to an exit code.
-pub fn exit_of(code: Code) -> Exit {
+pub fn exit_code(code: Code) -> Exit {
     match code {
         Code::Ok => Exit::Ok,
         Code::InvalidArgument
@@ -82,25 +82,25 @@ pub fn exit_of(code: Code) -> Exit {
     }
 }
 
-impl From<mesh_view::action::NotNow> for Failure {
-    fn from(refusal: mesh_view::action::NotNow) -> Self {
+impl From<mesh_view::action::ActionUnavailable> for Failure {
+    fn from(refusal: mesh_view::action::ActionUnavailable) -> Self {
         Self { exit: Exit::Refused, message: refusal.message, details: refusal.details, hint: refusal.hint }
     }
 }
 
-impl From<mesh_view::Unreadable> for Failure {
-    fn from(error: mesh_view::Unreadable) -> Self {
-        Self::answer(error)
+impl From<mesh_view::InvalidResponse> for Failure {
+    fn from(error: mesh_view::InvalidResponse) -> Self {
+        Self::invalid_response(error)
     }
 }
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
-        let exit = exit_of(status.code());
-        let said = if status.message().is_empty() { status.code().description() } else { status.message() };
-        let failure = Self::new(exit, said);
+        let exit = exit_code(status.code());
+        let message = if status.message().is_empty() { status.code().description() } else { status.message() };
+        let failure = Self::new(exit, message);
         // Add no hint if the coordinator's message already names a command.
-        if said.contains("`meshctl ") {
+        if message.contains("`meshctl ") {
             return failure;
         }
         match status.code() {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_says_what_to_do() {
+    fn common_errors_have_a_hint() {
         for code in [Code::PermissionDenied, Code::Unauthenticated, Code::Unavailable, Code::Aborted, Code::NotFound] {
             assert!(Failure::from(Status::new(code, "why")).hint.is_some(), "{code:?} needs a hint");
         }

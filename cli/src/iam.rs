@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::kinds::{Arn, Change, Permissions, ResourceKind};
+use mesh_core::kinds::{Arn, IamStatement, Permissions, ResourceKind};
 use mesh_core::manifest::{Channel, Manifest, Predicate, Probe};
 use mesh_core::model::aws::partition;
 use mesh_core::model::ids::RegionId;
@@ -15,7 +15,7 @@ mod operations;
 pub const POLICY_CHARACTERS_MAX: usize = 6_144;
 
 /// Who the policy is for.
-pub struct Holder<'a> {
+pub struct IamPrincipal<'a> {
     pub region: &'a RegionId,
     /// Account number, or `*`.
     pub account: &'a str,
@@ -23,16 +23,16 @@ pub struct Holder<'a> {
 
 /// The allowed actions and their resources, by the name of the statement.
 #[derive(Default)]
-struct Grants {
+struct PolicyBuilder {
     /// `Describe…` and `Get…` of everything in a region: AWS knows no narrower permission for most of them.
-    looks: BTreeSet<&'static str>,
+    reads: BTreeSet<&'static str>,
     /// The same, also in other regions.
-    looks_elsewhere: BTreeSet<&'static str>,
-    changes: BTreeMap<&'static str, Grant>,
+    cross_region_reads: BTreeSet<&'static str>,
+    changes: BTreeMap<&'static str, Statement>,
 }
 
 #[derive(Default)]
-struct Grant {
+struct Statement {
     actions: BTreeSet<&'static str>,
     resources: BTreeSet<String>,
     /// The allowed values of each condition key.
@@ -40,63 +40,68 @@ struct Grant {
 }
 
 /// A policy document in the format of AWS IAM. A region that the manifest does not name gets what its observers need.
-pub fn policy(manifest: &Manifest, holder: &Holder<'_>) -> Value {
-    let mut grants = Grants::default();
+pub fn policy(manifest: &Manifest, principal: &IamPrincipal<'_>) -> Value {
+    let mut builder = PolicyBuilder::default();
     for resource in &manifest.resources {
-        grants.allow(resource.kind.permissions(holder.region), holder);
+        builder.allow(resource.kind.permissions(principal.region), principal);
     }
-    grants.checks(manifest);
-    grants.counts(manifest, holder);
-    if manifest.regions.contains_key(holder.region) {
-        let without_account = &Holder { region: holder.region, account: "" };
-        grants.names(manifest, without_account);
-        grants.topics(manifest, holder);
+    builder.allow_checks(manifest);
+    builder.allow_item_counts(manifest, principal);
+    if manifest.regions.contains_key(principal.region) {
+        let without_account = &IamPrincipal { region: principal.region, account: "" };
+        builder.allow_dns_records(manifest, without_account);
+        builder.allow_topics(manifest, principal);
         for throttle in manifest.throttles() {
-            grants.allow(throttle.permissions(holder.region), without_account);
+            builder.allow(throttle.permissions(principal.region), without_account);
         }
     }
-    grants.document(holder, commands::needs(manifest, holder))
+    builder.document(principal, commands::required_permissions(manifest, principal))
 }
 
-impl Holder<'_> {
+impl IamPrincipal<'_> {
     fn arn_in(&self, service: &str, region: &str, rest: &str) -> String {
         format!("arn:{}:{service}:{region}:{}:{rest}", partition::of_region(self.region.as_str()).id, self.account)
     }
 }
 
-impl Grants {
-    fn look(&mut self, actions: &[&'static str]) {
-        self.looks.extend(actions);
+impl PolicyBuilder {
+    fn allow_reads(&mut self, actions: &[&'static str]) {
+        self.reads.extend(actions);
     }
 
-    fn look_elsewhere(&mut self, actions: &[&'static str]) {
-        self.looks_elsewhere.extend(actions);
+    fn allow_cross_region_reads(&mut self, actions: &[&'static str]) {
+        self.cross_region_reads.extend(actions);
     }
 
-    fn change(&mut self, name: &'static str, actions: &[&'static str], resources: impl IntoIterator<Item = String>) {
-        let grant = self.changes.entry(name).or_default();
-        grant.actions.extend(actions);
-        grant.resources.extend(resources);
+    fn allow_writes(
+        &mut self,
+        name: &'static str,
+        actions: &[&'static str],
+        resources: impl IntoIterator<Item = String>,
+    ) {
+        let entry = self.changes.entry(name).or_default();
+        entry.actions.extend(actions);
+        entry.resources.extend(resources);
     }
 
-    fn allow(&mut self, Permissions { looks, looks_elsewhere, changes }: Permissions, holder: &Holder<'_>) {
-        self.look(looks);
-        self.look_elsewhere(looks_elsewhere);
+    fn allow(&mut self, Permissions { reads, cross_region_reads, changes }: Permissions, principal: &IamPrincipal<'_>) {
+        self.allow_reads(reads);
+        self.allow_cross_region_reads(cross_region_reads);
         for change in changes {
-            self.declared(change, holder);
+            self.allow_change(change, principal);
         }
     }
 
-    fn declared(&mut self, Change { name, actions, resources }: Change, holder: &Holder<'_>) {
-        let arn = |Arn { service, region, rest }| holder.arn_in(service, &region, &rest);
-        self.change(name, actions, resources.into_iter().map(arn));
+    fn allow_change(&mut self, IamStatement { name, actions, resources }: IamStatement, principal: &IamPrincipal<'_>) {
+        let arn = |Arn { service, region, resource }| principal.arn_in(service, &region, &resource);
+        self.allow_writes(name, actions, resources.into_iter().map(arn));
     }
 
-    fn checks(&mut self, manifest: &Manifest) {
+    fn allow_checks(&mut self, manifest: &Manifest) {
         for check in &manifest.checks {
             match check.probe {
-                Probe::Cloudwatch { .. } => self.look_elsewhere(&["cloudwatch:GetMetricData"]),
-                Probe::Alarm { .. } => self.look_elsewhere(&["cloudwatch:DescribeAlarms"]),
+                Probe::Cloudwatch { .. } => self.allow_cross_region_reads(&["cloudwatch:GetMetricData"]),
+                Probe::Alarm { .. } => self.allow_cross_region_reads(&["cloudwatch:DescribeAlarms"]),
                 // The permissions for `aws-status` are granted with the resource.
                 Probe::AwsStatus { .. }
                 | Probe::Http { .. }
@@ -110,23 +115,23 @@ impl Grants {
     }
 
     /// A safety rule that counts the items of a table reads all of it.
-    fn counts(&mut self, manifest: &Manifest, holder: &Holder<'_>) {
+    fn allow_item_counts(&mut self, manifest: &Manifest, principal: &IamPrincipal<'_>) {
         for rule in &manifest.safety {
             let Predicate::ItemsEqual { resource: counted, .. } = &rule.rule else { continue };
-            let resource = manifest.declared().find(|(name, _)| name == counted);
-            if let Some(change) = resource.and_then(|(_, declared)| declared.counting()) {
-                self.declared(change, holder);
+            let resource = manifest.resource_specs().find(|(name, _)| name == counted);
+            if let Some(change) = resource.and_then(|(_, spec)| spec.counting()) {
+                self.allow_change(change, principal);
             }
         }
     }
 
     /// The records are the same for every region: any of them may have to move one.
-    fn names(&mut self, manifest: &Manifest, holder: &Holder<'_>) {
+    fn allow_dns_records(&mut self, manifest: &Manifest, principal: &IamPrincipal<'_>) {
         for traffic in &manifest.traffic {
             // Requests that still reach the old region's load balancers.
-            self.look_elsewhere(&["cloudwatch:GetMetricData", "cloudwatch:ListMetrics"]);
-            let permissions = traffic.permissions(holder.region);
-            if let Some((key, values)) = traffic.steer.provider().iam_condition(traffic) {
+            self.allow_cross_region_reads(&["cloudwatch:GetMetricData", "cloudwatch:ListMetrics"]);
+            let permissions = traffic.permissions(principal.region);
+            if let Some((key, values)) = traffic.routing.provider().iam_condition(traffic) {
                 for change in &permissions.changes {
                     self.changes
                         .entry(change.name)
@@ -137,41 +142,41 @@ impl Grants {
                         .extend(values.clone());
                 }
             }
-            self.allow(permissions, holder);
+            self.allow(permissions, principal);
         }
     }
 
-    fn topics(&mut self, manifest: &Manifest, holder: &Holder<'_>) {
-        for notice in &manifest.notices {
-            let Channel::Sns(topics) = &notice.channel else { continue };
-            self.look(&["sns:GetTopicAttributes"]);
-            self.change("NotifyPeople", &["sns:Publish"], topics.get(holder.region).cloned());
+    fn allow_topics(&mut self, manifest: &Manifest, principal: &IamPrincipal<'_>) {
+        for notification in &manifest.notifications {
+            let Channel::Sns(topics) = &notification.channel else { continue };
+            self.allow_reads(&["sns:GetTopicAttributes"]);
+            self.allow_writes("NotifyPeople", &["sns:Publish"], topics.get(principal.region).cloned());
         }
     }
 
-    fn document(self, holder: &Holder<'_>, of_commands: commands::Needs) -> Value {
+    fn document(self, principal: &IamPrincipal<'_>, command_permissions: commands::CommandPermissions) -> Value {
         let mut statements = Vec::new();
-        let own: BTreeSet<&str> = self.looks.difference(&self.looks_elsewhere).copied().collect();
-        if !own.is_empty() {
-            let here = json!({ "StringEquals": { "aws:RequestedRegion": holder.region } });
-            let look = json!({ "Sid": "Look", "Effect": "Allow", "Action": own, "Resource": "*", "Condition": here });
-            statements.push(look);
+        let regional_reads: BTreeSet<&str> = self.reads.difference(&self.cross_region_reads).copied().collect();
+        if !regional_reads.is_empty() {
+            let region_condition = json!({ "StringEquals": { "aws:RequestedRegion": principal.region } });
+            let read_statement = json!({ "Sid": "Look", "Effect": "Allow", "Action": regional_reads, "Resource": "*", "Condition": region_condition });
+            statements.push(read_statement);
         }
-        if !self.looks_elsewhere.is_empty() {
-            let actions = self.looks_elsewhere;
+        if !self.cross_region_reads.is_empty() {
+            let actions = self.cross_region_reads;
             statements
                 .push(json!({ "Sid": "LookAtAllRegions", "Effect": "Allow", "Action": actions, "Resource": "*" }));
         }
-        for (name, grant) in self.changes.into_iter().filter(|(_, grant)| !grant.resources.is_empty()) {
+        for (name, entry) in self.changes.into_iter().filter(|(_, entry)| !entry.resources.is_empty()) {
             let mut statement =
-                json!({ "Sid": name, "Effect": "Allow", "Action": grant.actions, "Resource": grant.resources });
-            if let (false, Some(statement)) = (grant.conditions.is_empty(), statement.as_object_mut()) {
-                let condition = json!({ "ForAllValues:StringEquals": grant.conditions });
+                json!({ "Sid": name, "Effect": "Allow", "Action": entry.actions, "Resource": entry.resources });
+            if let (false, Some(statement)) = (entry.conditions.is_empty(), statement.as_object_mut()) {
+                let condition = json!({ "ForAllValues:StringEquals": entry.conditions });
                 statement.insert("Condition".to_owned(), condition);
             }
             statements.push(statement);
         }
-        for (number, (resources, actions)) in (1..).zip(of_commands.actions) {
+        for (number, (resources, actions)) in (1..).zip(command_permissions.actions) {
             let name = format!("OwnCommands{number}");
             statements.push(json!({ "Sid": name, "Effect": "Allow", "Action": actions, "Resource": resources }));
         }
@@ -180,7 +185,7 @@ impl Grants {
 }
 
 /// The size of a policy as IAM counts it, without whitespace.
-pub fn characters(policy: &Value) -> usize {
+pub fn policy_size(policy: &Value) -> usize {
     policy.to_string().chars().filter(|character| !character.is_whitespace()).count()
 }
 
@@ -192,11 +197,11 @@ mod tests {
     use super::*;
 
     fn example(region: &str) -> Value {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/maip.yaml");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/shop.yaml");
         let source = std::fs::read_to_string(path).expect("the example");
         let manifest = mesh_manifest::parse(&source, path).expect("it is valid");
         let region = RegionId::new(region).expect("a region");
-        policy(&manifest, &Holder { region: &region, account: "123456789012" })
+        policy(&manifest, &IamPrincipal { region: &region, account: "123456789012" })
     }
 
     fn statement<'v>(policy: &'v Value, name: &str) -> Option<&'v Value> {
@@ -222,7 +227,7 @@ mod tests {
         let policy = example("us-west-2");
         let names = statement(&policy, "MoveRecordsAndTheirTokens").and_then(|statement| statement.get("Condition"));
         let expected = json!({ "ForAllValues:StringEquals": {
-            "route53:ChangeResourceRecordSetsNormalizedRecordNames": ["_mesh.api.maip.example.com", "api.maip.example.com"],
+            "route53:ChangeResourceRecordSetsNormalizedRecordNames": ["_mesh.api.shop.example.com", "api.shop.example.com"],
         } });
         assert_eq!(names, Some(&expected));
     }
@@ -230,13 +235,13 @@ mod tests {
     #[test]
     fn a_long_name_may_be_shortened_for_the_instance_that_is_kept() {
         let long = "merchant-service-production-postgresql-primary-east-1a";
-        let aside = "merchant-service-production-postgresql-primary-e-left-at-g12";
-        assert!(aside.starts_with(&kept(long)), "{}", kept(long));
+        let renamed = "merchant-service-production-postgresql-primary-e-left-at-g12";
+        assert!(renamed.starts_with(&instance_prefix(long)), "{}", instance_prefix(long));
     }
 
     #[test]
-    fn a_database_is_named_as_rds_keeps_its_name() {
-        assert_eq!(kept("Shop-DB"), "shop-db");
+    fn instance_names_are_lowercased_as_in_rds() {
+        assert_eq!(instance_prefix("Shop-DB"), "shop-db");
     }
 
     #[test]
@@ -255,20 +260,20 @@ mod tests {
         }
         assert!(!standby.contains("us-east-1"), "tags are set in the own region alone: {standby}");
         let source = statement(&policy, "CopyFromOtherRegions").expect("the source is in another region");
-        assert!(source.to_string().contains("arn:aws:rds:us-east-1:123456789012:db:maip-prod-postgres*"), "{source}");
+        assert!(source.to_string().contains("arn:aws:rds:us-east-1:123456789012:db:shop-prod-postgres*"), "{source}");
         assert_eq!(source.get("Condition"), None, "one on the region would refuse it");
     }
 
     #[test]
-    fn the_look_for_a_dns_controller_is_allowed_to_a_service_without_tables() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/maip.yaml");
+    fn dns_controller_detection_is_allowed_for_a_service_without_tables() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/shop.yaml");
         let source = std::fs::read_to_string(path).expect("the example");
         let mut manifest = mesh_manifest::parse(&source, path).expect("it is valid");
         manifest.resources.clear();
         let region = RegionId::new("us-west-2").expect("a region");
-        let look = policy(&manifest, &Holder { region: &region, account: "*" });
-        let look = statement(&look, "Look").expect("it has names").to_string();
-        assert!(look.contains("dynamodb:DescribeTable"), "{look}");
+        let read_statement = policy(&manifest, &IamPrincipal { region: &region, account: "*" });
+        let read_statement = statement(&read_statement, "Look").expect("it has names").to_string();
+        assert!(read_statement.contains("dynamodb:DescribeTable"), "{read_statement}");
     }
 
     #[test]
@@ -284,23 +289,23 @@ mod tests {
     #[test]
     fn the_example_s_policy_fits_into_a_managed_policy() {
         let policy = example("us-east-1");
-        assert!(characters(&policy) <= POLICY_CHARACTERS_MAX, "{}", characters(&policy));
+        assert!(policy_size(&policy) <= POLICY_CHARACTERS_MAX, "{}", policy_size(&policy));
     }
 
     fn manifest() -> Manifest {
-        mesh_manifest::parse(include_str!("../../examples/maip.yaml"), "example").expect("the example")
+        mesh_manifest::parse(include_str!("../../examples/shop.yaml"), "example").expect("the example")
     }
 
     /// The prefix of the instances that may be fenced.
-    fn kept(instance: &str) -> String {
+    fn instance_prefix(instance: &str) -> String {
         let mut rds = manifest().resources_of(Rds::of).next().expect("a database").1.clone();
-        rds.instances.values_mut().for_each(|one| instance.clone_into(&mut one.instance));
+        rds.instances.values_mut().for_each(|spec| instance.clone_into(&mut spec.instance));
         let fence = rds.permissions(&"us-west-2".parse().expect("a region")).changes.remove(0);
-        fence.resources[0].rest.trim_start_matches("db:").trim_end_matches('*').to_owned()
+        fence.resources[0].resource.trim_start_matches("db:").trim_end_matches('*').to_owned()
     }
 
     fn normalized(record: &str) -> String {
         let name = TrafficRecord { record: record.to_owned(), ..manifest().traffic.remove(0) };
-        name.steer.provider().iam_condition(&name).and_then(|(_, mut names)| names.pop()).expect("a condition")
+        name.routing.provider().iam_condition(&name).and_then(|(_, mut names)| names.pop()).expect("a condition")
     }
 }

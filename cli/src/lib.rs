@@ -10,7 +10,6 @@ pub mod doctor;
 pub mod draft;
 pub mod exit;
 pub mod failure;
-pub mod fold;
 pub mod iam;
 pub mod mesh;
 pub mod output;
@@ -20,12 +19,13 @@ pub mod prompt;
 pub mod recording;
 pub mod render;
 pub mod replay;
+pub mod schedule;
 pub mod signing;
 pub mod terraform;
 mod varint;
-pub mod when;
+pub mod wrap;
 
-pub use mesh_view::{expected, pace};
+pub use mesh_view::{estimate, timings};
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use mesh_runtime::telemetry;
 
-use crate::args::{Cli, habits};
+use crate::args::{Cli, parser};
 use crate::exit::Exit;
 use crate::output::Output;
 
@@ -44,13 +44,13 @@ const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 pub fn run(cli: Cli) -> Exit {
     let output = Output::new(cli.json);
     let context = commands::Context { output, profile: cli.profile, timeout: cli.timeout.map(Duration::from_secs) };
-    carry_out(&output, commands::dispatch(&context, cli.command))
+    execute(&output, commands::dispatch(&context, cli.command))
 }
 
 /// Runs a command to its end on a new runtime, and prints its error.
-pub fn carry_out(output: &Output, command: impl Future<Output = failure::Outcome>) -> Exit {
-    let traced = std::env::var(OTLP_ENDPOINT).ok();
-    let runtime = match &traced {
+pub fn execute(output: &Output, command: impl Future<Output = failure::CommandResult>) -> Exit {
+    let otlp_endpoint = std::env::var(OTLP_ENDPOINT).ok();
+    let runtime = match &otlp_endpoint {
         None => tokio::runtime::Builder::new_current_thread().enable_all().build(),
         // The last spans are sent while this thread waits for them.
         Some(_) => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build(),
@@ -62,17 +62,17 @@ pub fn carry_out(output: &Output, command: impl Future<Output = failure::Outcome
             return Exit::Failed;
         }
     };
-    let dispatched = runtime.block_on(async {
-        let exported = traced.map(|endpoint| telemetry::init_spans(&endpoint, "meshctl"));
-        if let Some(Err(error)) = &exported {
+    let result = runtime.block_on(async {
+        let exporter = otlp_endpoint.map(|endpoint| telemetry::init_spans(&endpoint, "meshctl"));
+        if let Some(Err(error)) = &exporter {
             output.note(&format!("{OTLP_ENDPOINT}: {error}"));
         }
         command.await
     });
-    let exit = match dispatched {
+    let exit = match result {
         Ok(exit) => {
             if exit == Exit::Interrupted {
-                output.failure_value(&failure::Failure::new(exit, exit.meaning()));
+                output.failure_json(&failure::Failure::new(exit, exit.meaning()));
             }
             exit
         }
@@ -87,14 +87,14 @@ pub fn carry_out(output: &Output, command: impl Future<Output = failure::Outcome
 }
 
 /// Prints what is wrong with a command line, or the help that was asked for.
-pub fn wrong_usage(error: &clap::Error, words: &[OsString]) -> ExitCode {
+pub fn print_usage_error(error: &clap::Error, argv: &[OsString]) -> ExitCode {
     let _ = error.print();
     if !error.use_stderr() {
         return Exit::Ok.into();
     }
-    let said = error.to_string();
-    let first = said.split("\n\n").next().unwrap_or(&said);
+    let message = error.to_string();
+    let first = message.split("\n\n").next().unwrap_or(&message);
     let failure = failure::Failure::usage(first.trim_start_matches("error: ")).hint("--help shows how it is used");
-    Output::new(habits::want_json(words)).failure_value(&failure);
+    Output::new(parser::requests_json(argv)).failure_json(&failure);
     Exit::Usage.into()
 }

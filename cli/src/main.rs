@@ -6,9 +6,9 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let words: Vec<_> = std::env::args_os().collect();
-    match meshctl::args::habits::parse(words.iter().cloned()) {
+    let argv: Vec<_> = std::env::args_os().collect();
+    match meshctl::args::parser::parse(argv.iter().cloned()) {
         Ok(cli) => meshctl::run(cli).into(),
-        Err(error) => meshctl::wrong_usage(&error, &words),
+        Err(error) => meshctl::print_usage_error(&error, &argv),
     }
 }

@@ -9,7 +9,7 @@ use mesh_proto::{plan_hash, v1};
 use prost::Message;
 
 use crate::failure::Failure;
-use crate::mesh::{Planned, Plans};
+use crate::mesh::{Plans, ServicePlan};
 
 /// Larger than any plan that a message can carry.
 const PLAN_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -42,15 +42,15 @@ pub fn load_of_kind(
 
 /// `to`: the region that the person named, if any.
 pub fn load(path: &Path, to: Option<&RegionId>, services: &[ServiceId]) -> Result<Plans, Failure> {
-    let refuse = |error: std::io::Error| Failure::file(path, "read", &error);
+    let to_failure = |error: std::io::Error| Failure::file(path, "read", &error);
     let mut bytes = Vec::new();
-    std::fs::File::open(path).map_err(refuse)?.take(PLAN_BYTES_MAX).read_to_end(&mut bytes).map_err(refuse)?;
-    let no_plan = |why: String| Failure::usage(format!("{} holds no plan: {why}", path.display()));
+    std::fs::File::open(path).map_err(to_failure)?.take(PLAN_BYTES_MAX).read_to_end(&mut bytes).map_err(to_failure)?;
+    let no_plan = |reason: String| Failure::usage(format!("{} holds no plan: {reason}", path.display()));
     let wire = v1::Plan::decode(bytes.as_slice()).map_err(|error| no_plan(error.to_string()))?;
     let plan = Plan::try_from(wire).map_err(|error| no_plan(error.to_string()))?;
     if to.is_some_and(|to| plan.to != *to) || services.iter().any(|service| *service != plan.service) {
         return Err(Failure::usage(format!("{} is a plan to move {} to {}", path.display(), plan.service, plan.to)));
     }
     let hash = plan_hash(&plan);
-    Ok(Plans { planned: vec![Planned { plan, hash, wave: 0, existing_run: None }], skipped: Vec::new() })
+    Ok(Plans { planned: vec![ServicePlan { plan, hash, wave: 0, existing_run: None }], skipped: Vec::new() })
 }

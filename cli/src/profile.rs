@@ -26,12 +26,12 @@ pub fn default_path() -> Option<PathBuf> {
     config.map(|config| config.join("mesh/profile.toml"))
 }
 
-pub fn load(given: Option<&Path>) -> Result<Profile, Failure> {
-    let path = given
+pub fn load(explicit: Option<&Path>) -> Result<Profile, Failure> {
+    let path = explicit
         .map(Path::to_owned)
         .or_else(default_path)
         .ok_or_else(|| Failure::usage("no profile: neither --profile nor HOME is set"))?;
-    if given.is_none() && !path.exists() {
+    if explicit.is_none() && !path.exists() {
         return Err(Failure::usage(format!("no profile at {}", path.display()))
             .hint("give one with --profile FILE or MESH_PROFILE; docs/cli.md shows its three entries"));
     }

@@ -1,21 +1,21 @@
 //! A recording of one service's signals and state over time: JSON lines that `record` writes and `replay` reads.
 //!
 //! A leader keeps observations only in memory, so a recording holds its answers to a request each second: the newest
-//! signals, when each agent was heard, and its judgement, whose views show from when each observer's failures count.
+//! signals, when each agent was heard, and its evaluation, whose views show from when each observer's failures count.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use mesh_core::alerts::notification::Episodes;
+use mesh_core::alerts::notification::Alerts;
 use mesh_core::controller::drill::Drill;
-use mesh_core::controller::evaluation::JudgementRecord;
+use mesh_core::controller::evaluation::EvaluationRecord;
 use mesh_core::health::signal::{Reading, Signal};
-use mesh_core::health::{Doubt, Evidence, Observer, Sees, Sight, View};
+use mesh_core::health::{Degradation, Evidence, Observation, ObservedResult, Observer, ObserverReport};
 use mesh_core::manifest::Manifest;
 use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::shift::Shares;
-use mesh_core::state::{Fleet, Freeze, Service};
+use mesh_core::state::{ClusterState, Freeze, Service};
 use serde::{Deserialize, Serialize};
 
 pub const FORMAT: &str = "mesh-recording/1";
@@ -26,68 +26,68 @@ pub const LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const LAGS_MAX: usize = 64;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Moment {
+pub struct Sample {
     pub format: String,
     /// The leader's time.
     pub at: Timestamp,
     /// Present only if it differs from the previous moment's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<State>,
-    pub agents: Vec<Heard>,
+    pub state: Option<RecordedState>,
+    pub agents: Vec<AgentLastSeen>,
     pub signals: Vec<Signal>,
-    pub judgement: JudgementRecord,
+    pub evaluation: EvaluationRecord,
 }
 
-/// The part of a service's replicated state that a judgement depends on.
+/// The part of a service's replicated state that an evaluation depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct State {
+pub struct RecordedState {
     pub manifest: Manifest,
     pub applied_at: Timestamp,
     /// The Unix epoch in older recordings, which lack this field.
     #[serde(default)]
     pub checks_since: Timestamp,
     pub active: RegionId,
-    pub armed: bool,
+    pub enabled: bool,
     pub run: Option<RunId>,
     pub automatic_at: Option<Timestamp>,
     pub acknowledged_at: Option<Timestamp>,
     pub freeze: Option<Freeze>,
     /// The freeze of the whole mesh.
     pub mesh_freeze: Option<Freeze>,
-    /// The notices that people had received.
+    /// The notifications that people had received.
     #[serde(default)]
-    pub episodes: Episodes,
+    pub alerts: Alerts,
     #[serde(default)]
     pub drills: Vec<Drill>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Heard {
+pub struct AgentLastSeen {
     pub agent: AgentId,
     pub region: RegionId,
     pub ms_ago: Option<u64>,
 }
 
-impl State {
+impl RecordedState {
     pub fn from_service(service: &Service, mesh_freeze: Option<Freeze>) -> Self {
         Self {
             manifest: service.manifest.clone(),
             applied_at: service.applied_at,
             checks_since: service.checks_since,
             active: service.active.clone(),
-            armed: service.armed,
+            enabled: service.enabled,
             run: service.current_run.clone(),
-            automatic_at: service.automatic_at,
+            automatic_at: service.last_automatic_at,
             acknowledged_at: service.acknowledged_at,
             freeze: service.freeze.clone(),
             mesh_freeze,
-            episodes: service.episodes.clone(),
+            alerts: service.alerts.clone(),
             drills: service.drills.clone(),
         }
     }
 
     /// With this policy, the recorded one or another, and what people have been notified of by then.
-    pub fn fleet(&self, manifest: &Manifest, episodes: Episodes) -> Fleet {
+    pub fn to_cluster_state(&self, manifest: &Manifest, alerts: Alerts) -> ClusterState {
         let service = Service {
             manifest: manifest.clone(),
             version: 1,
@@ -102,105 +102,106 @@ impl State {
             current_run: None,
             procedure: None,
             workflows: Default::default(),
-            closing: BTreeMap::new(),
-            left_behind: Vec::new(),
+            fence_runs: BTreeMap::new(),
+            lost_writes: Vec::new(),
             unconfirmed: false,
-            unheard: None,
-            named: false,
-            newer: None,
+            missing_reports: None,
+            writer_designated: false,
+            newer_generation: None,
             open_calls: Vec::new(),
-            armed: self.armed,
-            asks: Vec::new(),
-            merged_asks: None,
-            lease_longest: Duration::ZERO,
+            enabled: self.enabled,
+            lease_peers: Vec::new(),
+            merged_lease_peers: None,
+            longest_lease: Duration::ZERO,
             unreplicated: Default::default(),
             rejoined: Default::default(),
-            automatic_at: self.automatic_at,
+            last_automatic_at: self.automatic_at,
             acknowledged_at: self.acknowledged_at,
             freeze: self.freeze.clone(),
             scheduled: None,
-            episodes,
+            alerts,
             shares: Shares::default(),
             rollout: None,
             drills: self.drills.clone(),
             ttls: Default::default(),
         };
         let services = BTreeMap::from([(manifest.service.clone(), service)]);
-        Fleet { services, freeze: self.mesh_freeze.clone(), ..Fleet::default() }
+        ClusterState { services, freeze: self.mesh_freeze.clone(), ..ClusterState::default() }
     }
 }
 
 /// Builds the evidence for successive moments. Lags of earlier moments are kept, as a leader keeps them.
 #[derive(Default)]
-pub struct Eyes {
-    lags: BTreeMap<(AgentId, RegionId, String), VecDeque<Sight>>,
+pub struct EvidenceBuilder {
+    lags: BTreeMap<(AgentId, RegionId, String), VecDeque<Observation>>,
 }
 
-impl Eyes {
-    pub fn evidence(&mut self, moment: &Moment) -> Evidence {
-        let at = moment.at;
-        let observers: BTreeMap<AgentId, Observer> = moment
+impl EvidenceBuilder {
+    pub fn evidence(&mut self, sample: &Sample) -> Evidence {
+        let at = sample.at;
+        let observers: BTreeMap<AgentId, Observer> = sample
             .agents
             .iter()
-            .map(|heard| {
-                let heard_at = heard.ms_ago.map(|ago| at.minus(Duration::from_millis(ago)));
-                let doubt = doubt(&moment.judgement, &heard.agent);
-                (heard.agent.clone(), Observer { region: heard.region.clone(), heard_at, doubt })
+            .map(|agent| {
+                let last_seen_at = agent.ms_ago.map(|ago| at.minus(Duration::from_millis(ago)));
+                let degradation = degradation(&sample.evaluation, &agent.agent);
+                (agent.agent.clone(), Observer { region: agent.region.clone(), last_seen_at, degradation })
             })
             .collect();
-        let mut sights = Vec::new();
-        for signal in &moment.signals {
-            let heard_at = observers.get(&signal.observer).and_then(|observer| observer.heard_at).unwrap_or_default();
-            let sight = sight(signal, view(&moment.judgement, signal), at, heard_at);
+        let mut observations = Vec::new();
+        for signal in &sample.signals {
+            let last_seen_at =
+                observers.get(&signal.observer).and_then(|observer| observer.last_seen_at).unwrap_or_default();
+            let observation = observation(signal, find_report(&sample.evaluation, signal), at, last_seen_at);
             match signal.reading {
-                Reading::ReplicaLag { .. } => self.keep(sight),
+                Reading::ReplicaLag { .. } => self.record_lag(observation),
                 Reading::Passing { .. }
                 | Reading::Failing { .. }
                 | Reading::Items { .. }
                 | Reading::Fence { .. }
                 | Reading::Drift { .. }
                 | Reading::Unknown { .. } => {
-                    sights.push(sight);
+                    observations.push(observation);
                 }
             }
         }
-        sights.extend(self.lags.values().flatten().cloned());
-        Evidence::new(at, Timestamp::default(), observers, sights)
+        observations.extend(self.lags.values().flatten().cloned());
+        Evidence::new(at, Timestamp::default(), observers, observations)
     }
 
-    fn keep(&mut self, sight: Sight) {
-        let signal = &sight.signal;
+    fn record_lag(&mut self, observation: Observation) {
+        let signal = &observation.signal;
         let key = (signal.observer.clone(), signal.region.clone(), signal.subject.clone());
-        let known = self.lags.entry(key).or_default();
-        if known.iter().all(|other| other.signal.at != signal.at) {
-            if known.len() >= LAGS_MAX {
-                known.pop_front();
+        let history = self.lags.entry(key).or_default();
+        if history.iter().all(|other| other.signal.at != signal.at) {
+            if history.len() >= LAGS_MAX {
+                history.pop_front();
             }
-            known.push_back(sight);
+            history.push_back(observation);
         }
     }
 }
 
-fn sight(signal: &Signal, view: Option<&View>, at: Timestamp, heard_at: Timestamp) -> Sight {
-    let failing_since = match (&signal.reading, view.map(|view| &view.sees)) {
-        (Reading::Failing { .. }, _) if view.is_some_and(View::is_recovering) => None,
-        (Reading::Failing { .. }, Some(Sees::Failing { since, .. })) => Some(*since),
+fn observation(signal: &Signal, report: Option<&ObserverReport>, at: Timestamp, received_at: Timestamp) -> Observation {
+    let failing_since = match (&signal.reading, report.map(|report| &report.result)) {
+        (Reading::Failing { .. }, _) if report.is_some_and(ObserverReport::is_recovering) => None,
+        (Reading::Failing { .. }, Some(ObservedResult::Failing { since, .. })) => Some(*since),
         (Reading::Failing { since, .. }, _) => Some(*since),
         _ => None,
     };
     // Use the observer's wall clock. The leader uses ages instead, but does not report them.
     let observed_at = signal.at.min(at);
-    Sight { signal: std::sync::Arc::new(signal.clone()), observed_at, failing_since, heard_at, alternations: 0 }
+    Observation { signal: std::sync::Arc::new(signal.clone()), observed_at, failing_since, received_at, flaps: 0 }
 }
 
-fn view<'a>(judgement: &'a JudgementRecord, signal: &Signal) -> Option<&'a View> {
-    let of_region = judgement.regions.get(&signal.region)?;
-    of_region.views.iter().find(|view| view.observer == signal.observer && view.subject == signal.subject)
+fn find_report<'a>(evaluation: &'a EvaluationRecord, signal: &Signal) -> Option<&'a ObserverReport> {
+    let health = evaluation.regions.get(&signal.region)?;
+    health.reports.iter().find(|report| report.observer == signal.observer && report.subject == signal.subject)
 }
 
 /// Reconstructs an observer's self-doubt from its views. The kind of doubt is not recorded and does not affect the
 /// votes.
-fn doubt(judgement: &JudgementRecord, agent: &AgentId) -> Option<Doubt> {
-    let mut views = judgement.regions.values().flat_map(|region| &region.views);
-    views.any(|view| view.observer == *agent && view.doubts_itself()).then_some(Doubt::TimersSlip)
+fn degradation(evaluation: &EvaluationRecord, agent: &AgentId) -> Option<Degradation> {
+    let mut reports = evaluation.regions.values().flat_map(|region| &region.reports);
+    reports.any(|report| report.observer == *agent && report.is_degraded()).then_some(Degradation::TimersLate)
 }

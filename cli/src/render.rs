@@ -1,16 +1,16 @@
 //! Text for people, as pure functions of what the mesh answered.
 
-pub mod attention;
+pub mod alerts;
 pub mod copy;
 pub mod diff;
 pub mod document;
 pub mod drill;
-pub mod home;
+pub mod failback;
 pub mod live;
 pub mod migration;
 pub mod plan;
+pub mod preflight;
 pub mod progress;
-pub mod rehearsal;
 pub mod replay;
 pub mod report;
 pub mod rollout;

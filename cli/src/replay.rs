@@ -1,31 +1,33 @@
 //! Where two policies decided differently about one recording.
 
-use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleState};
+use mesh_core::controller::evaluation::{Conclusion, EvaluationRecord, RuleState};
 use mesh_core::model::time::Timestamp;
 
-use crate::recording::Moment;
+use crate::recording::Sample;
 
 /// The decision at one moment, reduced to what can differ between two policies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decision {
-    Nothing,
+pub enum PolicyDecision {
+    NoAction,
     /// The rules that block a failover.
     Blocked(Vec<String>),
     Notify(String),
-    Act(String),
+    Failover(String),
 }
 
-impl Decision {
-    pub fn from_judgement(judged: &JudgementRecord) -> Self {
-        match &judged.conclusion {
-            Conclusion::Nothing { .. } => Self::Nothing,
+impl PolicyDecision {
+    pub fn from_evaluation(evaluation: &EvaluationRecord) -> Self {
+        match &evaluation.conclusion {
+            Conclusion::NoAction { .. } => Self::NoAction,
             Conclusion::Blocked { .. } => {
-                let stops =
-                    judged.rules.iter().filter(|rule| matches!(rule.state, RuleState::Blocks | RuleState::Missing));
-                Self::Blocked(stops.map(|rule| rule.rule.clone()).collect())
+                let blocking = evaluation
+                    .rules
+                    .iter()
+                    .filter(|rule| matches!(rule.state, RuleState::Blocking | RuleState::Missing));
+                Self::Blocked(blocking.map(|rule| rule.rule.clone()).collect())
             }
             Conclusion::Notify { to, .. } => Self::Notify(to.to_string()),
-            Conclusion::Act { to, .. } => Self::Act(to.to_string()),
+            Conclusion::Failover { to, .. } => Self::Failover(to.to_string()),
         }
     }
 }
@@ -35,51 +37,56 @@ impl Decision {
 pub struct Difference {
     pub from: Timestamp,
     pub until: Timestamp,
-    pub recorded: JudgementRecord,
-    pub changed: JudgementRecord,
+    pub recorded: EvaluationRecord,
+    pub changed: EvaluationRecord,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Replayed {
-    pub moments: usize,
+pub struct ReplayResult {
+    pub samples: usize,
     pub from: Timestamp,
     pub until: Timestamp,
     /// The number of moments at which the recorded policy reproduces the leader's decision.
-    pub agree: usize,
+    pub matching_samples: usize,
     /// First moment at which each would have acted.
-    pub acts: Option<Timestamp>,
-    pub acts_changed: Option<Timestamp>,
+    pub recorded_failover_at: Option<Timestamp>,
+    pub changed_failover_at: Option<Timestamp>,
     pub differences: Vec<Difference>,
     /// Why it ends before the recording does.
-    pub ends: Option<String>,
+    pub end_reason: Option<String>,
     /// Checks of the changed manifest that have no data in the recording.
-    pub unseen: Vec<String>,
+    pub unrecorded_checks: Vec<String>,
 }
 
-impl Replayed {
-    pub fn note(&mut self, moment: &Moment, old: JudgementRecord, new: JudgementRecord) {
-        self.moments += 1;
-        self.until = moment.at;
-        let (was, is) = (Decision::from_judgement(&old), Decision::from_judgement(&new));
-        self.agree += usize::from(was == Decision::from_judgement(&moment.judgement));
-        if matches!(was, Decision::Act(_)) {
-            self.acts.get_or_insert(moment.at);
+impl ReplayResult {
+    pub fn record(&mut self, sample: &Sample, old: EvaluationRecord, new: EvaluationRecord) {
+        self.samples += 1;
+        self.until = sample.at;
+        let (old_decision, new_decision) =
+            (PolicyDecision::from_evaluation(&old), PolicyDecision::from_evaluation(&new));
+        self.matching_samples += usize::from(old_decision == PolicyDecision::from_evaluation(&sample.evaluation));
+        if matches!(old_decision, PolicyDecision::Failover(_)) {
+            self.recorded_failover_at.get_or_insert(sample.at);
         }
         // Once a policy has acted, the rest of the recording no longer applies to it.
-        let over = self.acts.is_some_and(|at| at < moment.at) || self.acts_changed.is_some_and(|at| at < moment.at);
-        if matches!(is, Decision::Act(_)) {
-            self.acts_changed.get_or_insert(moment.at);
+        let has_failed_over = self.recorded_failover_at.is_some_and(|at| at < sample.at)
+            || self.changed_failover_at.is_some_and(|at| at < sample.at);
+        if matches!(new_decision, PolicyDecision::Failover(_)) {
+            self.changed_failover_at.get_or_insert(sample.at);
         }
-        if was == is || over {
+        if old_decision == new_decision || has_failed_over {
             return;
         }
         match self.differences.last_mut() {
             Some(last)
-                if (Decision::from_judgement(&last.recorded), Decision::from_judgement(&last.changed)) == (was, is) =>
+                if (
+                    PolicyDecision::from_evaluation(&last.recorded),
+                    PolicyDecision::from_evaluation(&last.changed),
+                ) == (old_decision, new_decision) =>
             {
-                last.until = moment.at;
+                last.until = sample.at;
             }
-            _ => self.differences.push(Difference { from: moment.at, until: moment.at, recorded: old, changed: new }),
+            _ => self.differences.push(Difference { from: sample.at, until: sample.at, recorded: old, changed: new }),
         }
     }
 }

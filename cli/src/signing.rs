@@ -141,9 +141,10 @@ fn decode<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Failure> {
 }
 
 fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
-    let refuse = |error: std::io::Error| Failure::file(path, "write", &error);
-    let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path).map_err(refuse)?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(refuse)
+    let to_failure = |error: std::io::Error| Failure::file(path, "write", &error);
+    let mut file =
+        std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path).map_err(to_failure)?;
+    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(to_failure)
 }
 
 #[cfg(test)]
@@ -164,8 +165,8 @@ mod tests {
             signer.sign("demo", "membership remove 3", Timestamp::from_millis(1000), Duration::from_secs(60));
         let approval = approval.expect("signed");
         let expires_at = Timestamp::from_millis(61_000);
-        let holds = approval::verify(&bytes, "demo", "membership remove 3", expires_at, &approval.signature);
-        assert!(holds, "the enrolled key must verify it");
+        let is_valid = approval::verify(&bytes, "demo", "membership remove 3", expires_at, &approval.signature);
+        assert!(is_valid, "the enrolled key must verify it");
     }
 
     #[test]

@@ -12,19 +12,19 @@ use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, copy, sink};
 use tokio::process::{ChildStderr, Command};
 
-use crate::args::terraform::Part;
+use crate::args::terraform::PlanArgs;
 use crate::failure::Failure;
-use lock::Lock;
-use turn::{Turn, make_private, private};
+use lock::StateLock;
+use session::{Session, create_private_dir, private_file_options};
 
 mod lock;
-mod turn;
+mod session;
 
 /// How long Terraform waits for someone else's lock.
 const LOCK_TIMEOUT: &str = "-lock-timeout=60s";
 /// The exit code of `plan -detailed-exitcode` if there are changes.
-const DIFFERS: i32 = 2;
-const SAID_MAX: u64 = 64 * 1024;
+const EXIT_CHANGES: i32 = 2;
+const STDERR_BYTES_MAX: u64 = 64 * 1024;
 const LINES_MAX: usize = 20;
 
 pub struct Terraform {
@@ -32,39 +32,39 @@ pub struct Terraform {
     pub directory: PathBuf,
     pub workspace: Option<String>,
     /// Its data, plans and old states.
-    pub home: PathBuf,
+    pub state_dir: PathBuf,
     /// Does a person see what it prints?
-    pub shows: bool,
+    pub show_output: bool,
 }
 
 /// The changes that `apply` is allowed to make.
 #[derive(Clone, Copy)]
-pub struct Allowed {
+pub struct AllowedChanges {
     pub delete: bool,
     pub destroy: bool,
 }
 
-pub struct Applied {
+pub struct ApplyResult {
     pub resources: usize,
     /// The state before it, if there was one.
     pub state: Option<PathBuf>,
 }
 
-struct Ended {
+struct ProcessOutput {
     /// The exit code; `None` if Terraform was killed.
     code: Option<i32>,
-    said: String,
+    stderr: String,
 }
 
 /// A plan as `show -json` prints it.
 #[derive(Deserialize)]
-struct Planned {
+struct PlanJson {
     #[serde(default)]
-    resource_changes: Vec<Changing>,
+    resource_changes: Vec<ResourceChange>,
 }
 
 #[derive(Deserialize)]
-struct Changing {
+struct ResourceChange {
     address: String,
     change: Change,
 }
@@ -78,110 +78,110 @@ impl Terraform {
     /// Applies the configuration. `confirm` gets the number of changed resources. Returns `None` if nothing differs.
     pub async fn apply(
         &self,
-        part: &Part,
-        allowed: Allowed,
+        plan_args: &PlanArgs,
+        allowed: AllowedChanges,
         confirm: impl AsyncFnOnce(usize) -> Result<(), Failure>,
-    ) -> Result<Option<Applied>, Failure> {
-        make_private(&self.home)?;
-        let mut turn = Turn::wait(&self.home).await?;
-        let applied = self.apply_in(&mut turn, part, allowed, confirm).await;
-        turn.end().await;
+    ) -> Result<Option<ApplyResult>, Failure> {
+        create_private_dir(&self.state_dir)?;
+        let mut session = Session::acquire(&self.state_dir).await?;
+        let applied = self.apply_in_session(&mut session, part, allowed, confirm).await;
+        session.release().await;
         applied
     }
 
-    async fn apply_in(
+    async fn apply_in_session(
         &self,
-        turn: &mut Turn,
-        part: &Part,
-        allowed: Allowed,
+        session: &mut Session,
+        plan_args: &PlanArgs,
+        allowed: AllowedChanges,
         confirm: impl AsyncFnOnce(usize) -> Result<(), Failure>,
-    ) -> Result<Option<Applied>, Failure> {
-        self.prepare(turn).await?;
-        let file = self.home.join("plan");
-        let mut plan = words(&["plan", "-no-color", "-input=false", "-detailed-exitcode", LOCK_TIMEOUT]);
+    ) -> Result<Option<ApplyResult>, Failure> {
+        self.initialize(turn).await?;
+        let file = self.state_dir.join("plan");
+        let mut plan = argv(&["plan", "-no-color", "-input=false", "-detailed-exitcode", LOCK_TIMEOUT]);
         plan.push(option("-out=", &file));
         plan.extend(allowed.destroy.then(|| OsString::from("-destroy")));
         plan.extend(options(part));
-        let ended = self.changing(turn, &plan).await?;
-        match ended.code {
+        let output = self.run_locking(turn, &plan).await?;
+        match output.code {
             Some(0) => return Ok(None),
-            Some(DIFFERS) => {}
-            _ => return Err(ended.failure("plan")),
+            Some(EXIT_CHANGES) => {}
+            _ => return Err(output.failure("plan")),
         }
-        let planned = self.read(&file).await?.resource_changes;
-        let doing = |action: &'static str| {
-            planned.iter().filter(move |resource| resource.change.actions.iter().any(|own| own == action))
+        let planned = self.read_plan(&file).await?.resource_changes;
+        let with_action = |action: &'static str| {
+            planned.iter().filter(move |resource| resource.change.actions.iter().any(|candidate| candidate == action))
         };
-        let deleted: Vec<String> = doing("delete").map(|resource| resource.address.clone()).collect();
+        let deleted: Vec<String> = with_action("delete").map(|resource| resource.address.clone()).collect();
         if !deleted.is_empty() && !allowed.delete && !allowed.destroy {
-            let some = deleted.iter().take(LINES_MAX).cloned().collect();
+            let sample = deleted.iter().take(LINES_MAX).cloned().collect();
             return Err(Failure::refused(format!("the plan deletes or replaces {} resources", deleted.len()))
-                .details(some)
+                .details(sample)
                 .hint("check the list, then allow it with --delete"));
         }
-        let resources = planned.len() - doing("no-op").chain(doing("read")).count();
+        let resources = planned.len() - with_action("no-op").chain(with_action("read")).count();
         confirm(resources).await?;
-        let state = self.keep_state().await?;
-        let mut apply = words(&["apply", "-no-color", "-input=false", LOCK_TIMEOUT]);
+        let state = self.back_up_state().await?;
+        let mut apply = argv(&["apply", "-no-color", "-input=false", LOCK_TIMEOUT]);
         apply.push(file.clone().into());
-        let ended = self.changing(turn, &apply).await?;
+        let output = self.run_locking(turn, &apply).await?;
         let _ = std::fs::remove_file(&file);
-        ended.well("apply")?;
-        Ok(Some(Applied { resources, state }))
+        output.require_success("apply")?;
+        Ok(Some(ApplyResult { resources, state }))
     }
 
-    pub async fn differs(&self, part: &Part) -> Result<bool, Failure> {
-        self.be_ready().await?;
-        let mut plan = words(&["plan", "-no-color", "-input=false", "-detailed-exitcode", "-lock=false"]);
+    pub async fn has_changes(&self, plan_args: &PlanArgs) -> Result<bool, Failure> {
+        self.ensure_initialized().await?;
+        let mut plan = argv(&["plan", "-no-color", "-input=false", "-detailed-exitcode", "-lock=false"]);
         plan.extend(options(part));
-        let ended = self.run(&plan, self.shown()).await?;
-        match ended.code {
+        let output = self.run(&plan, self.stdout()).await?;
+        match output.code {
             Some(0) => Ok(false),
-            Some(DIFFERS) => Ok(true),
-            _ => Err(ended.failure("plan")),
+            Some(EXIT_CHANGES) => Ok(true),
+            _ => Err(output.failure("plan")),
         }
     }
 
     /// Prints it as Terraform does.
     pub async fn output(&self, name: &str, json: bool) -> Result<(), Failure> {
-        self.be_ready().await?;
-        let form = if json { "-json" } else { "-raw" };
-        self.run(&words(&["output", "-no-color", form, name]), Stdio::inherit()).await?.well("output")
+        self.ensure_initialized().await?;
+        let format_flag = if json { "-json" } else { "-raw" };
+        self.run(&argv(&["output", "-no-color", format_flag, name]), Stdio::inherit()).await?.require_success("output")
     }
 
     pub async fn unlock(&self, lock: &str) -> Result<(), Failure> {
-        self.be_ready().await?;
+        self.ensure_initialized().await?;
         self.remove_lock(lock).await
     }
 
     async fn remove_lock(&self, lock: &str) -> Result<(), Failure> {
-        self.run(&words(&["force-unlock", "-force", lock]), self.shown()).await?.well("force-unlock")
+        self.run(&argv(&["force-unlock", "-force", lock]), self.stdout()).await?.require_success("force-unlock")
     }
 
     /// Initializes Terraform for read-only commands, unless `apply` has already done that here.
-    async fn be_ready(&self) -> Result<(), Failure> {
-        if self.home.join("data").is_dir() {
+    async fn ensure_initialized(&self) -> Result<(), Failure> {
+        if self.state_dir.join("data").is_dir() {
             return Ok(());
         }
-        make_private(&self.home)?;
-        let mut turn = Turn::wait(&self.home).await?;
-        let ready = self.prepare(&mut turn).await;
-        turn.end().await;
+        create_private_dir(&self.state_dir)?;
+        let mut session = Session::acquire(&self.state_dir).await?;
+        let ready = self.initialize(&mut session).await;
+        session.release().await;
         ready
     }
 
-    async fn prepare(&self, turn: &mut Turn) -> Result<(), Failure> {
-        self.run(&words(&["init", "-no-color", "-input=false"]), self.shown()).await?.well("init")?;
+    async fn initialize(&self, session: &mut Session) -> Result<(), Failure> {
+        self.run(&argv(&["init", "-no-color", "-input=false"]), self.stdout()).await?.require_success("init")?;
         let Some(workspace) = &self.workspace else { return Ok(()) };
-        let select = words(&["workspace", "select", "-no-color", "-or-create", workspace]);
-        self.changing(turn, &select).await?.well("workspace select")
+        let select = argv(&["workspace", "select", "-no-color", "-or-create", workspace]);
+        self.run_locking(turn, &select).await?.require_success("workspace select")
     }
 
     /// The state as it is before a change.
-    async fn keep_state(&self) -> Result<Option<PathBuf>, Failure> {
+    async fn back_up_state(&self) -> Result<Option<PathBuf>, Failure> {
         let name = text::time(unix_now()).replace([' ', ':'], "-");
-        let path = self.home.join(format!("{name}.tfstate"));
-        self.run(&words(&["state", "pull"]), into(&path)?).await?.well("state pull")?;
+        let path = self.state_dir.join(format!("{name}.tfstate"));
+        self.run(&argv(&["state", "pull"]), redirect_to(&path)?).await?.require_success("state pull")?;
         let text = std::fs::metadata(&path).map_err(|error| Failure::file(&path, "read", &error))?;
         // For a new workspace Terraform prints an empty line.
         if text.len() > 1 {
@@ -191,11 +191,11 @@ impl Terraform {
         Ok(None)
     }
 
-    async fn read(&self, plan: &Path) -> Result<Planned, Failure> {
-        let path = self.home.join("plan.json");
-        let mut show = words(&["show", "-json"]);
+    async fn read_plan(&self, plan: &Path) -> Result<PlanJson, Failure> {
+        let path = self.state_dir.join("plan.json");
+        let mut show = argv(&["show", "-json"]);
         show.push(plan.into());
-        self.run(&show, into(&path)?).await?.well("show")?;
+        self.run(&show, redirect_to(&path)?).await?.require_success("show")?;
         let file = File::open(&path).map_err(|error| Failure::file(&path, "read", &error))?;
         let planned = serde_json::from_reader(BufReader::new(file));
         let _ = std::fs::remove_file(&path);
@@ -203,37 +203,37 @@ impl Terraform {
     }
 
     /// A command that locks the state. A lock that an earlier attempt has left is removed.
-    async fn changing(&self, turn: &mut Turn, arguments: &[OsString]) -> Result<Ended, Failure> {
-        let mut ended = self.run(arguments, self.shown()).await?;
-        if let Some(lock) = Lock::read(&ended.said).filter(|_| ended.code == Some(1)) {
-            if !turn.has_left(&lock) {
-                return Err(self.locked(&lock));
+    async fn run_locking(&self, session: &mut Session, arguments: &[OsString]) -> Result<ProcessOutput, Failure> {
+        let mut output = self.run(arguments, self.stdout()).await?;
+        if let Some(lock) = StateLock::parse(&output.stderr).filter(|_| output.code == Some(1)) {
+            if !turn.owns_stale_lock(&lock) {
+                return Err(self.lock_error(&lock));
             }
             self.remove_lock(&lock.id).await?;
-            ended = self.run(arguments, self.shown()).await?;
+            output = self.run(arguments, self.stdout()).await?;
         }
-        turn.note_end(ended.code.is_some());
-        Ok(ended)
+        turn.record_exit(output.code.is_some());
+        Ok(output)
     }
 
-    fn locked(&self, lock: &Lock) -> Failure {
+    fn lock_error(&self, lock: &StateLock) -> Failure {
         let workspace = self.workspace.as_ref().map(|name| format!(" --workspace {name}")).unwrap_or_default();
-        Failure::refused(format!("{} holds a lock on the state since {}", lock.who, lock.created)).hint(format!(
+        Failure::refused(format!("{} holds a lock on the state since {}", lock.owner, lock.created)).hint(format!(
             "if that Terraform no longer runs: meshctl tools terraform unlock -C {}{workspace} {}",
             self.directory.display(),
             lock.id
         ))
     }
 
-    fn shown(&self) -> Stdio {
-        if self.shows { Stdio::inherit() } else { Stdio::null() }
+    fn stdout(&self) -> Stdio {
+        if self.show_output { Stdio::inherit() } else { Stdio::null() }
     }
 
-    async fn run(&self, arguments: &[OsString], stdout: Stdio) -> Result<Ended, Failure> {
+    async fn run(&self, arguments: &[OsString], stdout: Stdio) -> Result<ProcessOutput, Failure> {
         let mut command = Command::new(&self.program);
         command.args(arguments).current_dir(&self.directory).stdin(Stdio::null()).stdout(stdout).stderr(Stdio::piped());
         // Use a separate data directory, so that someone working in the directory cannot switch the workspace.
-        command.env("TF_DATA_DIR", self.home.join("data")).env("TF_INPUT", "0").env("TF_IN_AUTOMATION", "1");
+        command.env("TF_DATA_DIR", self.state_dir.join("data")).env("TF_INPUT", "0").env("TF_IN_AUTOMATION", "1");
         if let Some(workspace) = &self.workspace {
             // These two refuse the variable, or a workspace that does not exist yet.
             match arguments.first().is_some_and(|first| first == "init" || first == "workspace") {
@@ -244,8 +244,8 @@ impl Terraform {
         let program = self.program.display();
         let mut child =
             command.spawn().map_err(|error| Failure::usage(format!("{program} cannot be started: {error}")))?;
-        let heard = heard(child.stderr.take());
-        let ended = async {
+        let stderr_reader = read_stderr(child.stderr.take());
+        let output = async {
             loop {
                 tokio::select! {
                     status = child.wait() => break status,
@@ -254,48 +254,49 @@ impl Terraform {
                 }
             }
         };
-        let (status, said) = tokio::join!(ended, heard);
+        let (status, stderr) = tokio::join!(output, stderr_reader);
         let status = status.map_err(|error| Failure::failed(format!("{program} was lost: {error}")))?;
-        Ok(Ended { code: status.code(), said })
+        Ok(ProcessOutput { code: status.code(), stderr })
     }
 }
 
-impl Ended {
-    fn well(&self, what: &str) -> Result<(), Failure> {
-        if self.code == Some(0) { Ok(()) } else { Err(self.failure(what)) }
+impl ProcessOutput {
+    fn require_success(&self, subcommand: &str) -> Result<(), Failure> {
+        if self.code == Some(0) { Ok(()) } else { Err(self.failure(subcommand)) }
     }
 
-    fn failure(&self, what: &str) -> Failure {
-        let how = self.code.map_or_else(|| "was killed".to_owned(), |code| format!("ended with exit code {code}"));
-        let lines = self.said.lines().map(|line| line.trim_matches(is_frame)).filter(|line| !line.is_empty());
+    fn failure(&self, subcommand: &str) -> Failure {
+        let status = self.code.map_or_else(|| "was killed".to_owned(), |code| format!("ended with exit code {code}"));
+        let lines = self.stderr.lines().map(|line| line.trim_matches(is_border)).filter(|line| !line.is_empty());
         // Warnings come first.
         let mut lines = lines.skip_while(|line| !line.starts_with("Error:")).take(LINES_MAX).map(str::to_owned);
         let first = lines.next().map(|line| format!(": {line}")).unwrap_or_default();
-        Failure::failed(format!("terraform {what} {how}{first}")).details(lines.collect())
+        Failure::failed(format!("terraform {subcommand} {status}{first}")).details(lines.collect())
     }
 }
 
 /// Terraform draws a frame around its error messages.
-fn is_frame(letter: char) -> bool {
+fn is_border(letter: char) -> bool {
     letter.is_whitespace() || matches!(letter, '╷' | '│' | '╵')
 }
 
-async fn heard(pipe: Option<ChildStderr>) -> String {
+async fn read_stderr(pipe: Option<ChildStderr>) -> String {
     let Some(mut pipe) = pipe else { return String::new() };
-    let mut said = Vec::new();
-    let _ = (&mut pipe).take(SAID_MAX).read_to_end(&mut said).await;
+    let mut stderr = Vec::new();
+    let _ = (&mut pipe).take(STDERR_BYTES_MAX).read_to_end(&mut stderr).await;
     // Keep reading, because a full pipe would block Terraform.
     let _ = copy(&mut pipe, &mut sink()).await;
-    String::from_utf8_lossy(&said).into_owned()
+    String::from_utf8_lossy(&stderr).into_owned()
 }
 
-fn into(path: &Path) -> Result<Stdio, Failure> {
-    let file = private().truncate(true).open(path).map_err(|error| Failure::file(path, "write", &error))?;
+fn redirect_to(path: &Path) -> Result<Stdio, Failure> {
+    let file =
+        private_file_options().truncate(true).open(path).map_err(|error| Failure::file(path, "write", &error))?;
     Ok(file.into())
 }
 
-fn words(of: &[&str]) -> Vec<OsString> {
-    of.iter().map(OsString::from).collect()
+fn argv(arguments: &[&str]) -> Vec<OsString> {
+    arguments.iter().map(OsString::from).collect()
 }
 
 fn option(name: &str, value: &Path) -> OsString {
@@ -304,7 +305,7 @@ fn option(name: &str, value: &Path) -> OsString {
     option
 }
 
-fn options(part: &Part) -> impl Iterator<Item = OsString> {
-    let targets = part.target.iter().map(|address| OsString::from(format!("-target={address}")));
-    targets.chain(part.var.iter().map(|value| OsString::from(format!("-var={value}"))))
+fn options(plan_args: &PlanArgs) -> impl Iterator<Item = OsString> {
+    let targets = plan_args.target.iter().map(|address| OsString::from(format!("-target={address}")));
+    targets.chain(plan_args.var.iter().map(|value| OsString::from(format!("-var={value}"))))
 }

@@ -16,9 +16,9 @@ use mesh_core::model::time::Timestamp;
 use tokio::time::Instant;
 
 /// While the wall clock is behind the mesh's time, the mesh's time runs slower by this factor.
-const SLOWER_BY: u32 = 2;
+const SLOWDOWN_DIVISOR: u32 = 2;
 /// While the wall clock is ahead, the mesh's time gains the elapsed time divided by this.
-const CATCH_UP_BY: u32 = 8;
+const CATCH_UP_DIVISOR: u32 = 8;
 
 #[derive(Debug, Default)]
 pub struct MeshClock(Mutex<State>);
@@ -35,30 +35,30 @@ impl MeshClock {
     /// Returns the time to stamp now. `committed` is the last command's time, and `wall` is this node's clock.
     pub fn stamp(&self, committed: Timestamp, wall: Timestamp, now: Instant) -> Timestamp {
         let mut state = self.state();
-        let (committed, wall) = (exact(committed), exact(wall));
-        let Some((before, at)) = state.last else { return rounded(committed) };
-        let passed = now.saturating_duration_since(at);
-        let slowest = before.saturating_add(passed / SLOWER_BY);
-        let fastest = before.saturating_add(passed).saturating_add(passed / CATCH_UP_BY);
+        let (committed, wall) = (to_duration(committed), to_duration(wall));
+        let Some((before, at)) = state.last else { return to_timestamp(committed) };
+        let elapsed = now.saturating_duration_since(at);
+        let slowest = before.saturating_add(elapsed / SLOWDOWN_DIVISOR);
+        let fastest = before.saturating_add(elapsed).saturating_add(elapsed / CATCH_UP_DIVISOR);
         let stamp = wall.clamp(slowest, fastest).max(committed);
         state.last = Some((stamp, now));
-        rounded(stamp)
+        to_timestamp(stamp)
     }
 
     /// Adopts the time `leaders` from the leader of `term`. Returns false if a leader of a later term was already
     /// heard.
-    pub fn follow(&self, term: u64, leaders: Timestamp, now: Instant) -> bool {
+    pub fn sync_to_leader(&self, term: u64, leader_time: Timestamp, now: Instant) -> bool {
         let mut state = self.state();
         let is_current = term >= state.term;
         if is_current {
-            *state = State { last: Some((exact(leaders), now)), term };
+            *state = State { last: Some((to_duration(leader_time), now)), term };
         }
         is_current
     }
 
     /// Sets the initial time after a start. Ignored once a leader has been heard.
-    pub fn begin(&self, at: Timestamp, now: Instant) {
-        self.state().last.get_or_insert((exact(at), now));
+    pub fn initialize(&self, at: Timestamp, now: Instant) {
+        self.state().last.get_or_insert((to_duration(at), now));
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -68,16 +68,16 @@ impl MeshClock {
 
 /// The median of several clocks. With two in the middle it takes the earlier, because a wait may last longer but must
 /// not end early.
-pub fn believable(mut clocks: Vec<Timestamp>) -> Option<Timestamp> {
+pub fn lower_median(mut clocks: Vec<Timestamp>) -> Option<Timestamp> {
     clocks.sort_unstable();
     clocks.get(clocks.len().checked_sub(1)? / 2).copied()
 }
 
-fn exact(time: Timestamp) -> Duration {
+fn to_duration(time: Timestamp) -> Duration {
     Duration::from_millis(time.as_millis())
 }
 
-fn rounded(time: Duration) -> Timestamp {
+fn to_timestamp(time: Duration) -> Timestamp {
     Timestamp::from_millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
 }
 
@@ -89,42 +89,42 @@ mod tests {
         Timestamp::from_millis(seconds * 1000)
     }
 
-    fn begun(wall: Timestamp, now: Instant) -> MeshClock {
+    fn initialized_clock(wall: Timestamp, now: Instant) -> MeshClock {
         let clock = MeshClock::default();
-        clock.begin(wall, now);
+        clock.initialize(wall, now);
         clock
     }
 
     #[test]
-    fn time_stands_still_until_a_start_knows_better() {
+    fn time_does_not_advance_until_the_clock_is_initialized() {
         let (clock, start) = (MeshClock::default(), Instant::now());
         assert_eq!(clock.stamp(at(100), at(9_000), start), at(100), "its own clock proves nothing yet");
-        clock.begin(at(200), start);
+        clock.initialize(at(200), start);
         assert_eq!(clock.stamp(at(100), at(200), start), at(200));
     }
 
     #[test]
-    fn a_follower_goes_on_with_its_leaders_time_whatever_its_own_clock_says() {
+    fn a_follower_continues_from_the_leaders_time_regardless_of_its_own_clock() {
         let (clock, start) = (MeshClock::default(), Instant::now());
-        assert!(clock.follow(3, at(1_000), start));
+        assert!(clock.sync_to_leader(3, at(1_000), start));
         let later = start + Duration::from_secs(8);
         assert_eq!(clock.stamp(at(900), at(9_000), later), at(1_009), "a step of two hours is followed by an eighth");
-        assert!(!clock.follow(2, at(5_000), later), "a leader of the past says nothing");
+        assert!(!clock.sync_to_leader(2, at(5_000), later), "a leader of the past says nothing");
         assert_eq!(clock.stamp(at(900), at(1_009), later), at(1_009));
     }
 
     #[test]
-    fn one_wrong_clock_of_three_is_not_believed_and_of_two_the_earlier_is() {
-        assert_eq!(believable(vec![at(9_000), at(100), at(101)]), Some(at(101)));
-        assert_eq!(believable(vec![at(100), at(101), at(1)]), Some(at(100)));
-        assert_eq!(believable(vec![at(9_000), at(100)]), Some(at(100)));
-        assert_eq!(believable(Vec::new()), None);
+    fn the_lower_median_ignores_one_wrong_clock() {
+        assert_eq!(lower_median(vec![at(9_000), at(100), at(101)]), Some(at(101)));
+        assert_eq!(lower_median(vec![at(100), at(101), at(1)]), Some(at(100)));
+        assert_eq!(lower_median(vec![at(9_000), at(100)]), Some(at(100)));
+        assert_eq!(lower_median(Vec::new()), None);
     }
 
     #[test]
-    fn time_goes_on_after_a_leader_whose_clock_was_ahead_and_the_clocks_catch_up() {
+    fn time_advances_and_converges_after_a_leader_whose_clock_was_ahead() {
         let start = Instant::now();
-        let clock = begun(at(0), start);
+        let clock = initialized_clock(at(0), start);
         let (mut committed, mut at_second, mut behind) = (at(3_600), 0, None);
         for second in 0..8_000 {
             let (wall, now) = (at(second), start + Duration::from_secs(second));
@@ -149,7 +149,7 @@ mod tests {
     /// The stamps of each second while the wall clock is off by what `step` says.
     fn stamps(seconds: u64, step: impl Fn(u64) -> i64) -> Vec<u64> {
         let start = Instant::now();
-        let clock = begun(at(100_000), start);
+        let clock = initialized_clock(at(100_000), start);
         let mut stamps = Vec::new();
         for second in 0..seconds {
             let wall = (100_000 + second).saturating_add_signed(step(second));
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_jumps_back_lets_time_go_on_and_no_wait_ends_early() {
+    fn a_backward_clock_jump_neither_stops_time_nor_shortens_a_wait() {
         let stamps = stamps(700, |second| if second < 50 { 0 } else { -300 });
         assert!(stamps.windows(2).all(|pair| pair[0] <= pair[1]), "it ran backwards");
         assert_eq!(stamps[650] - stamps[50], 300, "half speed until the clock has caught up");
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_of_the_clock_that_is_taken_back_leaves_nothing_behind() {
+    fn a_reverted_clock_step_leaves_no_offset() {
         let stamps = stamps(400, |second| if (50..60).contains(&second) { 3_600 } else { 0 });
         assert_eq!(stamps[399], 100_399);
         assert!(stamps[60] <= 100_062, "ten seconds of a wrong clock were followed for {}", stamps[60] - 100_060);

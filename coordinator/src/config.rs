@@ -14,17 +14,17 @@ use mesh_runtime::telemetry::LogConfig;
 use mesh_runtime::tls::TlsFiles;
 use serde::Deserialize;
 
-use crate::consensus::{ConsensusConfig, Founder, SNAPSHOT_EVERY_DEFAULT};
+use crate::consensus::{ConsensusConfig, NodeInfo, SNAPSHOT_EVERY_DEFAULT};
 use crate::store::{StoreOptions, snapshot};
 use crate::web::WebConfig;
 
 /// With a lower value snapshots keep the disk busy; with a higher one a restart replays a long log.
-const SNAPSHOT_EVERY: RangeInclusive<u64> = 100..=1_000_000;
+const SNAPSHOT_EVERY_RANGE: RangeInclusive<u64> = 100..=1_000_000;
 /// In milliseconds. One second is for tests; with more than a day a lost replica would be noticed too late.
-const PROTECTION: RangeInclusive<u64> = 1_000..=86_400_000;
-const SNAPSHOTS_KEPT: RangeInclusive<usize> = snapshot::KEPT..=16;
+const READINESS_INTERVAL_RANGE: RangeInclusive<u64> = 1_000..=86_400_000;
+const SNAPSHOTS_KEPT_RANGE: RangeInclusive<usize> = snapshot::KEPT..=16;
 /// Coordinators of one mesh: 3 or 5, and 7 only while one set replaces another.
-const FOUNDERS_MAX: usize = 7;
+const INITIAL_MEMBERS_MAX: usize = 7;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -36,7 +36,7 @@ pub struct Config {
     pub advertise: String,
     pub data_dir: PathBuf,
     #[serde(default)]
-    pub bootstrap: Vec<FounderConfig>,
+    pub bootstrap: Vec<InitialMemberConfig>,
     pub tls: TlsConfig,
     #[serde(default)]
     pub log: LogConfig,
@@ -52,7 +52,7 @@ pub struct Config {
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct FounderConfig {
+pub struct InitialMemberConfig {
     pub id: u64,
     pub address: String,
     pub region: RegionId,
@@ -78,7 +78,7 @@ pub struct TimingConfig {
     pub election_max: u64,
     pub agent_silence: u64,
     /// Maximum time between two checks of whether a service's standby could take over.
-    pub protection: u64,
+    pub readiness_interval: u64,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -100,24 +100,30 @@ impl Default for TimingConfig {
     fn default() -> Self {
         // Heartbeat and election allow for 150 ms round trips. An agent's permission ends 5 s after its last answered
         // ping, and clocks drift. Standbys are checked every few minutes, which costs a few reads.
-        Self { heartbeat: 300, election_min: 1000, election_max: 1500, agent_silence: 6_000, protection: 300_000 }
+        Self {
+            heartbeat: 300,
+            election_min: 1000,
+            election_max: 1500,
+            agent_silence: 6_000,
+            readiness_interval: 300_000,
+        }
     }
 }
 
 impl Config {
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let config: Self = config::load(path)?;
-        match config.broken_rule() {
+        match config.first_violation() {
             None => Ok(config),
             Some((key, reason)) => {
                 let text = fs::read_to_string(path).unwrap_or_default();
-                Err(config::refuse(path, &text, key, &reason))
+                Err(config::error_at_key(path, &text, key, &reason))
             }
         }
     }
 
     /// Checks the rules that the types cannot express. Returns the key and the reason of the first violation.
-    fn broken_rule(&self) -> Option<(&'static str, String)> {
+    fn first_violation(&self) -> Option<(&'static str, String)> {
         let refuse = |key, reason: &str| Some((key, reason.to_owned()));
         let timing = &self.timing;
         if let Err(error) = RegionId::new(self.mesh.as_str()) {
@@ -129,13 +135,13 @@ impl Config {
         if !is_host_and_port(&self.advertise) {
             return refuse("advertise", "must be HOST:PORT that the others can dial, with a port above 0");
         }
-        if self.bootstrap.len() > FOUNDERS_MAX {
-            return Some(("id", format!("[[bootstrap]] lists more than {FOUNDERS_MAX} coordinators")));
+        if self.bootstrap.len() > INITIAL_MEMBERS_MAX {
+            return Some(("id", format!("[[bootstrap]] lists more than {INITIAL_MEMBERS_MAX} coordinators")));
         }
-        if let Some(founder) = self.bootstrap.iter().find(|founder| !is_host_and_port(&founder.address)) {
-            return Some(("address", format!("[[bootstrap]] {}: must be HOST:PORT", founder.id)));
+        if let Some(member) = self.bootstrap.iter().find(|member| !is_host_and_port(&member.address)) {
+            return Some(("address", format!("[[bootstrap]] {}: must be HOST:PORT", member.id)));
         }
-        if let Some(reason) = self.founders_problem() {
+        if let Some(reason) = self.bootstrap_problem() {
             return Some(("id", reason));
         }
         if self.tls.issuing_certificate.is_some() != self.tls.issuing_key.is_some() {
@@ -159,32 +165,32 @@ impl Config {
         if Duration::from_millis(timing.agent_silence) <= PERMIT_FOR {
             return refuse("agent_silence", "must be above 5000 ms: a silent agent may still act for up to 5 s");
         }
-        if !PROTECTION.contains(&timing.protection) {
+        if !READINESS_INTERVAL_RANGE.contains(&timing.readiness_interval) {
             return refuse(
                 "protection",
                 "must be 1000 to 86400000 ms: it is the interval between checks of whether a standby could take over",
             );
         }
-        if !SNAPSHOT_EVERY.contains(&self.storage.snapshot_every) {
-            let (least, most) = (SNAPSHOT_EVERY.start(), SNAPSHOT_EVERY.end());
-            return Some(("snapshot_every", format!("must be {least} to {most} entries")));
+        if !SNAPSHOT_EVERY_RANGE.contains(&self.storage.snapshot_every) {
+            let (min, max) = (SNAPSHOT_EVERY_RANGE.start(), SNAPSHOT_EVERY_RANGE.end());
+            return Some(("snapshot_every", format!("must be {min} to {max} entries")));
         }
-        if !SNAPSHOTS_KEPT.contains(&self.storage.snapshots_kept) {
-            let (least, most) = (SNAPSHOTS_KEPT.start(), SNAPSHOTS_KEPT.end());
-            return Some(("snapshots_kept", format!("must be {least} to {most}: one snapshot may be damaged")));
+        if !SNAPSHOTS_KEPT_RANGE.contains(&self.storage.snapshots_kept) {
+            let (min, max) = (SNAPSHOTS_KEPT_RANGE.start(), SNAPSHOTS_KEPT_RANGE.end());
+            return Some(("snapshots_kept", format!("must be {min} to {max}: one snapshot may be damaged")));
         }
         None
     }
 
-    fn founders_problem(&self) -> Option<String> {
-        let mut seen = std::collections::BTreeSet::new();
-        if let Some(twice) = self.bootstrap.iter().find(|founder| !seen.insert(founder.id)) {
-            return Some(format!("[[bootstrap]] lists id {} twice", twice.id));
+    fn bootstrap_problem(&self) -> Option<String> {
+        let mut ids = std::collections::BTreeSet::new();
+        if let Some(duplicate) = self.bootstrap.iter().find(|member| !ids.insert(member.id)) {
+            return Some(format!("[[bootstrap]] lists id {} twice", duplicate.id));
         }
-        if let Some(zero) = self.bootstrap.iter().find(|founder| founder.id == 0) {
+        if let Some(zero) = self.bootstrap.iter().find(|member| member.id == 0) {
             return Some(format!("[[bootstrap]] {}: an id must be at least 1", zero.address));
         }
-        let own = self.bootstrap.iter().find(|founder| founder.id == self.node_id)?;
+        let own = self.bootstrap.iter().find(|member| member.id == self.node_id)?;
         if own.address != self.advertise {
             return Some(format!(
                 "[[bootstrap]] gives this node the address {}, but advertise says {}",
@@ -204,10 +210,10 @@ impl Config {
     }
 
     pub fn consensus(&self) -> ConsensusConfig {
-        let founder = |founder: &FounderConfig| Founder {
-            id: founder.id,
-            address: founder.address.clone(),
-            region: founder.region.to_string(),
+        let member = |member: &InitialMemberConfig| NodeInfo {
+            id: member.id,
+            address: member.address.clone(),
+            region: member.region.to_string(),
         };
         ConsensusConfig {
             mesh: self.mesh.clone(),
@@ -215,7 +221,7 @@ impl Config {
             region: self.region.to_string(),
             advertise: self.advertise.clone(),
             data_dir: self.data_dir.clone(),
-            bootstrap: self.bootstrap.iter().map(founder).collect(),
+            bootstrap: self.bootstrap.iter().map(member).collect(),
             heartbeat: Duration::from_millis(self.timing.heartbeat),
             election_min: Duration::from_millis(self.timing.election_min),
             election_max: Duration::from_millis(self.timing.election_max),
@@ -259,7 +265,7 @@ heartbeat = 300
     }
 
     #[test]
-    fn a_good_file_is_taken_with_defaults() {
+    fn a_valid_file_is_loaded_with_defaults() {
         let config = load(GOOD).expect("a configuration");
         assert_eq!(config.timing.election_min, 1000);
         assert_eq!(config.consensus().bootstrap.len(), 1);

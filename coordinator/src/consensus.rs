@@ -1,7 +1,7 @@
 //! The replicated log and state of the coordinators.
 //!
 //! The rest of the coordinator uses only [`Consensus`]; openraft is named nowhere else. Commands are submitted with
-//! [`Consensus::propose`], the state is read with [`Consensus::with_fleet`], and anything that leaves the process (a
+//! [`Consensus::propose`], the state is read with [`Consensus::with_cluster`], and anything that leaves the process (a
 //! read that must not be stale, a permission for an agent) waits for [`Consensus::read_index`] first: a node that
 //! believes it leads may already have been replaced.
 
@@ -13,8 +13,8 @@ use std::time::Duration;
 use futures::FutureExt;
 use mesh_core::model::ids::Hash32;
 use mesh_core::model::time::Timestamp;
-use mesh_core::state::level::LEVEL;
-use mesh_core::state::{Command, Fleet, Reply};
+use mesh_core::state::cluster_version::CLUSTER_VERSION;
+use mesh_core::state::{ClusterState, Command, Reply};
 use mesh_proto::v1;
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::tls::Identities;
@@ -25,15 +25,15 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::store::fatal::Fatal;
+use crate::store::fatal::FatalHandler;
 use crate::store::identity::{self, DiskIdentity, GroupId};
-use crate::store::snapshot::Part;
-use crate::store::wal::{Disk, Wal};
+use crate::store::snapshot::PartialFile;
+use crate::store::wal::{SyncScheduler, Wal};
 use crate::store::{Store, StoreError, StoreOptions, machine as store_machine};
-use admission::{Admission, Group};
-use errors::{forwarded, stopped};
-use heard::Heard;
-use network::{Network, Peers};
+use admission::{Admission, GroupCell};
+use errors::{not_leader, stopped};
+use last_contact::LastContact;
+use network::{Network, RaftPeers};
 use time::MeshTime;
 use types::{LogBytes, Raft};
 
@@ -41,25 +41,25 @@ pub use errors::ConsensusError;
 pub use history::send_file;
 pub use members::MembershipChange;
 pub use network::Dial;
-pub use running::running;
+pub use survivors::find_survivors;
 
 mod admission;
-mod agreement;
-mod confirm;
+mod bootstrap;
+mod consistency;
 pub mod convert;
 mod errors;
-mod footing;
-mod found;
-mod founders;
-mod heard;
 mod history;
+mod initial_members;
+mod last_contact;
 pub mod log;
 pub mod machine;
 mod members;
 mod network;
 mod observe;
-mod running;
+mod read_index;
 mod service;
+mod status;
+mod survivors;
 mod time;
 pub mod types;
 
@@ -80,7 +80,7 @@ const API_QUEUE_MAX: u64 = 4_096;
 
 /// One of the coordinators that found a new mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Founder {
+pub struct NodeInfo {
     pub id: u64,
     /// `host:port` that the other coordinators dial.
     pub address: String,
@@ -96,7 +96,7 @@ pub struct ConsensusConfig {
     pub data_dir: PathBuf,
     /// The nodes with which [`Consensus::found`] founds a mesh; every founder lists the same set. Empty for a node that
     /// joins later.
-    pub bootstrap: Vec<Founder>,
+    pub bootstrap: Vec<NodeInfo>,
     pub heartbeat: Duration,
     pub election_min: Duration,
     pub election_max: Duration,
@@ -116,7 +116,7 @@ pub struct Leadership {
 
 /// A backup file on this node's disk. Dropping this value deletes the file.
 pub struct Backup {
-    pub part: Part,
+    pub part: PartialFile,
     _permit: tokio::sync::OwnedSemaphorePermit,
 }
 
@@ -124,50 +124,58 @@ pub struct Consensus {
     config: ConsensusConfig,
     raft: Raft,
     store: Arc<Store>,
-    peers: Arc<Peers>,
+    peers: Arc<RaftPeers>,
     admission: Arc<Admission>,
-    heard: Arc<Heard>,
-    differing: Arc<watch::Sender<agreement::Differing>>,
+    leader_contact: Arc<LastContact>,
+    divergent: Arc<watch::Sender<consistency::DivergentReplicas>>,
     /// The other voters that reported an overdue renewal at the last comparison, and when each certificate expires.
     overdue: watch::Sender<BTreeMap<u64, u64>>,
-    own_overdue: Overdue,
+    own_overdue: OverdueExpiryFn,
     leadership: watch::Sender<Leadership>,
     proposals: Semaphore,
-    rounds: confirm::Rounds,
+    rounds: read_index::ReadIndexBatcher,
     time: Arc<MeshTime>,
     started: Instant,
-    level_of: fn(&Command) -> u32,
+    required_version: fn(&Command) -> u32,
     /// One backup at a time: each is a file as large as the whole history, until it has been sent.
     backups: Arc<Semaphore>,
     tasks: std::sync::Mutex<Vec<AbortOnDropHandle<()>>>,
 }
 
 /// This node's wall clock.
-pub type Wall = Arc<dyn Fn() -> Timestamp + Send + Sync>;
+pub type WallClock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// Returns when this node's certificate expires, if its renewal is overdue.
-pub type Overdue = Arc<dyn Fn() -> Option<Timestamp> + Send + Sync>;
+pub type OverdueExpiryFn = Arc<dyn Fn() -> Option<Timestamp> + Send + Sync>;
 
 /// The environment that consensus runs in: network, clock and disk. Tests and simulations supply their own.
 #[derive(Clone)]
-pub struct Surroundings {
+pub struct Environment {
     pub dial: Dial,
     /// What happens when the disk fails.
-    pub fatal: Fatal,
-    pub wall: Wall,
-    pub overdue: Overdue,
+    pub fatal: FatalHandler,
+    pub wall: WallClock,
+    pub overdue: OverdueExpiryFn,
     /// Controls when the log is synced. With `None`, background threads sync it.
-    pub disk: Option<Arc<dyn Disk>>,
+    pub disk: Option<Arc<dyn SyncScheduler>>,
     /// The highest level that this node's version can apply. Tests and simulations set it to mimic other versions.
-    pub level: u32,
+    pub supported_version: u32,
     /// The level that a command needs in this node's version.
-    pub level_of: fn(&Command) -> u32,
+    pub required_version: fn(&Command) -> u32,
 }
 
-impl Surroundings {
-    pub fn new(dial: Dial, fatal: Fatal) -> Self {
-        let overdue: Overdue = Arc::new(|| None);
-        Self { dial, fatal, wall: Arc::new(unix_now), overdue, disk: None, level: LEVEL, level_of: Command::level }
+impl Environment {
+    pub fn new(dial: Dial, fatal: FatalHandler) -> Self {
+        let overdue: OverdueExpiryFn = Arc::new(|| None);
+        Self {
+            dial,
+            fatal,
+            wall: Arc::new(unix_now),
+            overdue,
+            disk: None,
+            supported_version: CLUSTER_VERSION,
+            required_version: Command::min_cluster_version,
+        }
     }
 }
 
@@ -178,21 +186,21 @@ impl Consensus {
     /// Opens the data on disk and starts to take part in consensus. A disk failure ends the process.
     pub async fn start(config: ConsensusConfig, identities: Arc<Identities>) -> Result<Arc<Self>, ConsensusError> {
         let own = Arc::clone(&identities);
-        let overdue: Overdue = Arc::new(move || own.overdue_until(unix_now()));
+        let overdue: OverdueExpiryFn = Arc::new(move || own.overdue_expiry(unix_now()));
         let dial: Dial = Arc::new(move |address| grpc::connect(address, &identities).map_err(|e| e.to_string()));
-        Self::start_in(config, Surroundings { overdue, ..Surroundings::new(dial, Fatal::exit_process()) }).await
+        Self::start_in(config, Environment { overdue, ..Environment::new(dial, FatalHandler::exit_process()) }).await
     }
 
     /// Like [`Consensus::start`], with the given surroundings.
-    pub async fn start_in(config: ConsensusConfig, surroundings: Surroundings) -> Result<Arc<Self>, ConsensusError> {
-        let Surroundings { dial, fatal, wall, overdue, disk, level, level_of } = surroundings;
+    pub async fn start_in(config: ConsensusConfig, environment: Environment) -> Result<Arc<Self>, ConsensusError> {
+        let Environment { dial, fatal, wall, overdue, disk, supported_version, required_version } = surroundings;
         let raft_config = Arc::new(raft_config(&config)?);
         let opened = {
             let (config, fatal) = (config.clone(), fatal.clone());
-            blocking::run(move || open(&config, fatal, disk, level)).await
+            blocking::run(move || open(&config, fatal, disk, supported_version)).await
         };
-        let (wal, store, admitted) = opened.map_err(storage)?.map_err(storage)?;
-        let group: Arc<Group> = Arc::new(admitted.map_or_else(Group::new, Group::from));
+        let (wal, store, admitted) = opened.map_err(storage_error)?.map_err(storage_error)?;
+        let group: Arc<GroupCell> = Arc::new(admitted.map_or_else(GroupCell::new, GroupCell::from));
         let time = Arc::new(MeshTime::new(wall));
         let admission = Arc::new(Admission::new(
             config.data_dir.clone(),
@@ -201,10 +209,10 @@ impl Consensus {
             Arc::clone(&wal),
             Arc::clone(&store),
             Arc::clone(&time),
-            level,
+            supported_version,
         ));
-        let peers = Peers::new(config.node_id, dial, group, Arc::clone(&time));
-        agreement::take_over(&config, &store, &peers).await?;
+        let peers = RaftPeers::new(config.node_id, dial, group, Arc::clone(&time));
+        consistency::repair_if_diverged(&config, &store, &peers).await?;
         let raft = Raft::new(
             config.node_id,
             raft_config,
@@ -215,14 +223,14 @@ impl Consensus {
         let raft = raft.await.map_err(stopped)?;
         let consensus = Arc::new(Self {
             leadership: watch::Sender::new(Leadership::default()),
-            differing: Arc::new(watch::Sender::new(agreement::Differing::default())),
+            divergent: Arc::new(watch::Sender::new(consistency::DivergentReplicas::default())),
             overdue: watch::Sender::default(),
             own_overdue: overdue,
             proposals: Semaphore::new(PROPOSALS_MAX),
-            rounds: confirm::Rounds::default(),
+            rounds: read_index::ReadIndexBatcher::default(),
             time,
             started: Instant::now(),
-            level_of,
+            required_version,
             backups: Arc::new(Semaphore::new(1)),
             tasks: std::sync::Mutex::default(),
             config,
@@ -230,29 +238,34 @@ impl Consensus {
             store,
             peers,
             admission,
-            heard: Arc::default(),
+            leader_contact: Arc::default(),
         });
         consensus.spawn_tasks(fatal);
         Ok(consensus)
     }
 
-    fn spawn_tasks(self: &Arc<Self>, fatal: Fatal) {
+    fn spawn_tasks(self: &Arc<Self>, fatal: FatalHandler) {
         let (admission, peers) = (Arc::clone(&self.admission), Arc::clone(&self.peers));
         let tasks = vec![
             tokio::spawn(observe::publish(self.raft.clone(), self.leadership.clone(), fatal.clone())),
-            tokio::spawn(agreement::watch(Arc::clone(self), fatal)),
-            tokio::spawn(agreement::notify(Arc::clone(self))),
-            tokio::spawn(admission::explain(admission, Arc::clone(&peers), self.config.bootstrap.clone())),
-            tokio::spawn(time::compare(Arc::clone(&self.time), self.config.node_id, Arc::clone(&self.store), peers)),
+            tokio::spawn(consistency::watch(Arc::clone(self), fatal)),
+            tokio::spawn(consistency::notify(Arc::clone(self))),
+            tokio::spawn(admission::log_until_admitted(admission, Arc::clone(&peers), self.config.bootstrap.clone())),
+            tokio::spawn(time::sync_with_peers(
+                Arc::clone(&self.time),
+                self.config.node_id,
+                Arc::clone(&self.store),
+                peers,
+            )),
             tokio::spawn(observe::name_mesh(Arc::clone(self))),
-            tokio::spawn(observe::raise_level(Arc::clone(self))),
-            tokio::spawn(history::tend(
+            tokio::spawn(observe::raise_cluster_version(Arc::clone(self))),
+            tokio::spawn(history::maintain(
                 self.config.node_id,
                 Arc::clone(&self.store),
                 self.raft.clone(),
                 Arc::clone(&self.peers),
             )),
-            tokio::spawn(founders::bring_in(Arc::clone(self))),
+            tokio::spawn(initial_members::add_after_restore(Arc::clone(self))),
         ];
         self.tasks
             .lock()
@@ -266,8 +279,8 @@ impl Consensus {
             self.raft.clone(),
             Arc::clone(&self.store),
             Arc::clone(&self.admission),
-            service::Leader { heard: Arc::clone(&self.heard), time: Arc::clone(&self.time) },
-            Arc::clone(&self.differing),
+            service::LeaderTracker { last_contact: Arc::clone(&self.leader_contact), time: Arc::clone(&self.time) },
+            Arc::clone(&self.divergent),
             Arc::clone(&self.own_overdue),
         );
         let server = v1::raft_server::RaftServer::new(handler);
@@ -276,13 +289,13 @@ impl Consensus {
 
     /// The mesh's time, as the next command would be stamped.
     pub fn now(&self) -> Timestamp {
-        self.time.stamp(self.with_fleet(|fleet| fleet.now))
+        self.time.stamp(self.with_cluster(|cluster| cluster.now))
     }
 
     /// Commits one command and applies it. Leader only. `Unavailable` means unknown: it may still commit.
     pub async fn propose(&self, command: Command) -> Result<Reply, ConsensusError> {
-        self.has_time().await?;
-        if (self.level_of)(&command) > self.with_fleet(|fleet| fleet.level) {
+        self.wait_for_time().await?;
+        if (self.required_version)(&command) > self.with_cluster(|cluster| cluster.cluster_version) {
             return Err(refused(
                 "some coordinator still runs a version that does not know this: install the new one on all of them first"
                     .to_owned(),
@@ -290,15 +303,15 @@ impl Consensus {
         }
         let at = self.now();
         let bytes = store_machine::encode_command(at, &command);
-        check_command(&bytes, &command, self.store.level())?;
+        check_command(&bytes, &command, self.store.supported_version())?;
         let proposed = async {
             let _permit = self.proposals.acquire().await;
             self.raft.client_write(LogBytes(bytes.into())).await
         };
-        let late = |_| ConsensusError::Unavailable("the proposal has not committed in time".to_owned());
-        match tokio::time::timeout(PROPOSE_DEADLINE, proposed).await.map_err(late)? {
-            Ok(written) => written.data.0.ok_or_else(|| storage("a command was applied without a reply")),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(forwarded(to)),
+        let timed_out = |_| ConsensusError::Unavailable("the proposal has not committed in time".to_owned());
+        match tokio::time::timeout(PROPOSE_DEADLINE, proposed).await.map_err(timed_out)? {
+            Ok(written) => written.data.0.ok_or_else(|| storage_error("a command was applied without a reply")),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(not_leader(to)),
             Err(RaftError::APIError(error)) => Err(ConsensusError::Unavailable(error.to_string())),
             Err(RaftError::Fatal(fatal)) => Err(stopped(fatal)),
         }
@@ -307,26 +320,26 @@ impl Consensus {
     /// Proves that this node leads, by a quorum round that begins after the call. Then waits until the local state
     /// includes everything that was committed before.
     pub async fn read_index(&self) -> Result<(), ConsensusError> {
-        self.has_time().await?;
-        let late = |_| ConsensusError::Unavailable("no quorum has confirmed this leader in time".to_owned());
+        self.wait_for_time().await?;
+        let timed_out = |_| ConsensusError::Unavailable("no quorum has confirmed this leader in time".to_owned());
         let raft = self.raft.clone();
         let round = self.rounds.join(move || {
-            let round = tokio::time::timeout(READ_DEADLINE, confirm(raft));
-            async move { round.await.map_err(late)? }.boxed()
+            let round = tokio::time::timeout(READ_DEADLINE, confirm_leadership(raft));
+            async move { round.await.map_err(timed_out)? }.boxed()
         });
-        tokio::time::timeout(READ_DEADLINE, round).await.map_err(late)?
+        tokio::time::timeout(READ_DEADLINE, round).await.map_err(timed_out)?
     }
 
     /// Waits until this node has the mesh's time, so that no decision relies on the clock of a node that just started.
-    async fn has_time(&self) -> Result<(), ConsensusError> {
-        let late =
+    async fn wait_for_time(&self) -> Result<(), ConsensusError> {
+        let timed_out =
             |_| ConsensusError::Unavailable("this coordinator has not compared its clock with others yet".to_owned());
-        tokio::time::timeout(READ_DEADLINE, self.time.begun()).await.map_err(late)
+        tokio::time::timeout(READ_DEADLINE, self.time.wait_initialized()).await.map_err(timed_out)
     }
 
     /// Reads this node's own state, which may be stale. `read` must be short: it holds up the next apply.
-    pub fn with_fleet<T>(&self, read: impl FnOnce(&Fleet) -> T) -> T {
-        self.store.with_machine(|machine| read(&machine.fleet))
+    pub fn with_cluster<T>(&self, read: impl FnOnce(&ClusterState) -> T) -> T {
+        self.store.with_machine(|machine| read(&machine.cluster))
     }
 
     /// Index of the last applied entry; changes after each apply.
@@ -339,8 +352,8 @@ impl Consensus {
     }
 
     /// Whether this node received entries or a heartbeat from a leader within the last few heartbeat intervals.
-    pub fn hears_leader(&self) -> bool {
-        self.heard.within(self.config.heartbeat.saturating_mul(HEARTBEATS_MISSED))
+    pub fn has_leader_contact(&self) -> bool {
+        self.leader_contact.is_within(self.config.heartbeat.saturating_mul(HEARTBEATS_MISSED))
     }
 
     /// The hash of the state after the last applied entry.
@@ -354,13 +367,13 @@ impl Consensus {
         let permit = Arc::clone(&self.backups).try_acquire_owned().map_err(busy)?;
         let (store, mesh, now) = (Arc::clone(&self.store), self.config.mesh.clone(), self.now());
         let written = blocking::run(move || {
-            let view = store.view();
-            match store.lacks_room(&view).map_err(storage)? {
+            let view = store.capture();
+            match store.disk_space_problem(&view).map_err(storage_error)? {
                 Some(reason) => Err(ConsensusError::Refused(reason)),
-                None => store.write_backup(&view, &mesh, now).map_err(storage),
+                None => store.write_backup(&view, &mesh, now).map_err(storage_error),
             }
         });
-        Ok(Backup { part: written.await.map_err(storage)??, _permit: permit })
+        Ok(Backup { part: written.await.map_err(storage_error)??, _permit: permit })
     }
 
     pub fn store(&self) -> &Arc<Store> {
@@ -369,7 +382,7 @@ impl Consensus {
 
     /// At most `limit` audit records with an index of at least `from_index`, in order.
     pub fn audit(&self, from_index: u64, limit: usize) -> Result<Vec<v1::AuditRecord>, ConsensusError> {
-        self.store.audit(from_index, limit).map_err(storage)
+        self.store.audit(from_index, limit).map_err(storage_error)
     }
 
     /// Stops consensus on this node. Everything that was acknowledged is on disk.
@@ -388,10 +401,10 @@ impl Consensus {
     }
 }
 
-async fn confirm(raft: Raft) -> Result<(), ConsensusError> {
+async fn confirm_leadership(raft: Raft) -> Result<(), ConsensusError> {
     match raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
         Ok(_) => Ok(()),
-        Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(forwarded(to)),
+        Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(not_leader(to)),
         Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
             Err(ConsensusError::Unavailable("too few coordinators answer this one".to_owned()))
         }
@@ -399,7 +412,7 @@ async fn confirm(raft: Raft) -> Result<(), ConsensusError> {
     }
 }
 
-fn storage(error: impl ToString) -> ConsensusError {
+fn storage_error(error: impl ToString) -> ConsensusError {
     ConsensusError::Storage(error.to_string())
 }
 
@@ -408,23 +421,23 @@ fn refused(reason: String) -> ConsensusError {
 }
 
 /// Decodes a command before it is proposed, because every replica must always be able to read what is committed.
-fn check_command(bytes: &[u8], command: &Command, level: u32) -> Result<(), ConsensusError> {
+fn check_command(bytes: &[u8], command: &Command, supported_version: u32) -> Result<(), ConsensusError> {
     if bytes.len() > COMMAND_BYTES_MAX {
         let length = bytes.len();
         return Err(ConsensusError::Refused(format!("a command of {length} bytes; {COMMAND_BYTES_MAX} are allowed")));
     }
-    match store_machine::decode_command_up_to(level, bytes) {
-        Ok((_, read)) if read == *command => Ok(()),
+    match store_machine::decode_command_with_version(supported_version, bytes) {
+        Ok((_, decoded)) if decoded == *command => Ok(()),
         Ok(_) => Err(ConsensusError::Refused("the command cannot be decoded after it was encoded".to_owned())),
         Err(reason) => Err(ConsensusError::Refused(reason)),
     }
 }
 
-fn voters(membership: &v1::RaftMembership) -> Vec<Founder> {
+fn voters(membership: &v1::RaftMembership) -> Vec<NodeInfo> {
     let ids: BTreeSet<u64> = membership.configs.iter().flat_map(|voters| voters.ids.iter().copied()).collect();
     let node = |id: u64| {
         let node = membership.nodes.get(&id)?;
-        Some(Founder { id, address: node.address.clone(), region: node.region.clone() })
+        Some(NodeInfo { id, address: node.address.clone(), region: node.region.clone() })
     };
     ids.into_iter().filter_map(node).collect()
 }
@@ -434,9 +447,14 @@ fn disk_identity(config: &ConsensusConfig) -> DiskIdentity {
 }
 
 /// The log, the store, and the group that this node is in.
-type Opened = (Arc<Wal>, Arc<Store>, Option<GroupId>);
+type OpenedStorage = (Arc<Wal>, Arc<Store>, Option<GroupId>);
 
-fn open(config: &ConsensusConfig, fatal: Fatal, disk: Option<Arc<dyn Disk>>, level: u32) -> Result<Opened, StoreError> {
+fn open(
+    config: &ConsensusConfig,
+    fatal: FatalHandler,
+    disk: Option<Arc<dyn SyncScheduler>>,
+    supported_version: u32,
+) -> Result<OpenedStorage, StoreError> {
     let dir = &config.data_dir;
     // The directory is private because it holds everything that was ever in a manifest.
     files::private_dir(dir).map_err(|source| StoreError::io("make", dir, source))?;
@@ -451,7 +469,7 @@ fn open(config: &ConsensusConfig, fatal: Fatal, disk: Option<Arc<dyn Disk>>, lev
     }
     // A simulated older version only reports a lower level. The simulation checks that it gets no newer commands.
     #[allow(clippy::unnecessary_min_or_max, reason = "the level is zero only until the first release raises it")]
-    let store = Store::open_up_to(level.max(LEVEL), dir, &wal, config.store, fatal)?;
+    let store = Store::open_with_version(supported_version.max(CLUSTER_VERSION), dir, &wal, config.store, fatal)?;
     Ok((wal, store, admitted))
 }
 
@@ -472,7 +490,7 @@ fn millis(duration: Duration) -> u64 {
 
 fn raft_config(config: &ConsensusConfig) -> Result<Config, ConsensusError> {
     let (election_min, election_max) = election_bounds(config);
-    let wrong = |error: openraft::ConfigError| ConsensusError::Refused(format!("timing: {error}"));
+    let invalid = |error: openraft::ConfigError| ConsensusError::Refused(format!("timing: {error}"));
     let raft_config = Config {
         cluster_name: config.mesh.clone(),
         heartbeat_interval: millis(config.heartbeat),
@@ -492,7 +510,7 @@ fn raft_config(config: &ConsensusConfig) -> Result<Config, ConsensusError> {
         quorum_loss_probe_interval: Some(election_max.saturating_mul(2)),
         ..Config::default()
     };
-    raft_config.validate().map_err(wrong)
+    raft_config.validate().map_err(invalid)
 }
 
 #[cfg(test)]
@@ -517,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_stands_between_the_bounds_that_were_set() {
+    fn a_follower_starts_an_election_within_the_configured_bounds() {
         for (heartbeat, min, max) in [(300, 1000, 1500), (100, 1000, 2000), (50, 150, 300), (10, 20, 21)] {
             let config = config(heartbeat, min, max);
             let (own_min, own_max) = election_bounds(&config);

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_core::apply::coordinators_due;
-use mesh_core::auth::denied::{Denied, Holder};
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::denied::{DenyList, Principal};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::state::{Command, Reply};
 use mesh_proto::v1;
 use tonic::Status;
@@ -20,18 +20,18 @@ use crate::refusal;
 use crate::sessions::Session;
 
 /// The interval between checks of the members' certificates.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// If a member was heard within this time, the certificate seen at its address is taken to be its own.
-const HEARD_WITHIN_MS: u64 = 2_000;
+const LAST_SEEN_MAX_MS: u64 = 2_000;
 /// One round records the names, and the next retires those of former members.
 const ROUNDS_MAX: usize = 3;
 
 /// Refuses these identities from now on. A denied agent loses its session. So does an agent whose session is passed on by a
 /// denied coordinator.
-pub fn take(node: &Node, denied: Denied) {
+pub fn enforce(node: &Node, denied: DenyList) {
     node.peers.denials().set(denied);
     for session in node.sessions.live() {
-        if is_refused(node, &session) {
+        if is_denied(node, &session) {
             info!(agent = %session.agent, "the certificate of the agent, or of the coordinator that passes its session on, is denied");
             session.end("its certificate, or that of the coordinator that passes it on, is denied");
         }
@@ -39,7 +39,7 @@ pub fn take(node: &Node, denied: Denied) {
 }
 
 /// Is the agent's certificate denied, or that of the coordinator that passes its session on?
-pub fn is_refused(node: &Node, session: &Session) -> bool {
+pub fn is_denied(node: &Node, session: &Session) -> bool {
     let identity = |role, name: &str| Identity {
         mesh: node.mesh.clone(),
         region: session.region.clone(),
@@ -48,8 +48,8 @@ pub fn is_refused(node: &Node, session: &Session) -> bool {
     };
     let refused = |identity: Identity| node.peers.denials().refusal(&identity).is_some();
     let via = session.via.as_ref().and_then(|via| via.split(' ').next());
-    refused(identity(Role::Agent, session.agent.as_str()))
-        || via.is_some_and(|name| refused(identity(Role::Coordinator, name)))
+    refused(identity(AccessRole::Agent, session.agent.as_str()))
+        || via.is_some_and(|name| refused(identity(AccessRole::Coordinator, name)))
 }
 
 /// While this node leads: commits which certificates the members have, and retires those of former members.
@@ -57,22 +57,22 @@ pub async fn run(node: Arc<Node>) {
     loop {
         tokio::select! {
             () = node.draining.cancelled() => return,
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
-        if !node.leads() {
+        if !node.is_leader() {
             continue;
         }
-        if let Err(error) = settle(&node, "mesh").await {
+        if let Err(error) = sync_member_certificates(&node, "mesh").await {
             info!(%error, "the coordinators' certificates are not recorded yet");
         }
     }
 }
 
 /// Commits changes to the coordinators' certificates until no more are due. `by` is who changed the membership.
-pub async fn settle(node: &Node, by: &str) -> Result<(), ConsensusError> {
+pub async fn sync_member_certificates(node: &Node, by: &str) -> Result<(), ConsensusError> {
     for _ in 0..ROUNDS_MAX {
         let members = members(node);
-        let due = node.replica.with_fleet(|fleet| coordinators_due(fleet, &members, by));
+        let due = node.replica.with_cluster(|cluster| coordinators_due(cluster, &members, by));
         if due.is_empty() {
             return Ok(());
         }
@@ -92,15 +92,15 @@ fn members(node: &Node) -> BTreeMap<u64, Option<String>> {
         if member.id == node.id {
             return Some(node.peers.own_name());
         }
-        let is_there = member.last_heard_ms_ago.is_some_and(|ago| ago <= HEARD_WITHIN_MS);
-        is_there.then(|| node.peers.identity_at(&member.address)).flatten().map(|identity| identity.name)
+        let is_reachable = member.last_seen_ms_ago.is_some_and(|ago| ago <= LAST_SEEN_MAX_MS);
+        is_reachable.then(|| node.peers.identity_at(&member.address)).flatten().map(|identity| identity.name)
     };
     node.replica.membership().members.iter().map(|member| (member.id, name(member))).collect()
 }
 
 /// Refuses a new coordinator whose certificate is denied, because it could neither vote nor lead. Call the node first,
 /// so that its certificate is known.
-pub fn check_newcomer(node: &Node, address: &str) -> Result<(), Status> {
+pub fn check_new_member(node: &Node, address: &str) -> Result<(), Status> {
     let refused = node.peers.identity_at(address).and_then(|identity| node.peers.denials().refusal(&identity));
     refused.map_or(Ok(()), |reason| Err(Status::failed_precondition(format!("{address}: {reason}"))))
 }
@@ -110,19 +110,19 @@ pub async fn deny_identity(
     caller: &Identity,
     request: v1::DenyIdentityRequest,
 ) -> Result<v1::DenyIdentityResponse, Status> {
-    let holder: Holder =
-        request.holder.parse().map_err(|error| Status::invalid_argument(format!("whose certificate: {error}")))?;
-    if holder.name == caller.name && holder.role.is_none_or(|role| role == caller.role) {
+    let principal: Principal =
+        request.principal.parse().map_err(|error| Status::invalid_argument(format!("whose certificate: {error}")))?;
+    if principal.name == caller.name && principal.role.is_none_or(|role| role == caller.role) {
         return Err(Status::failed_precondition(
             "this is your own certificate: without it you could not undo a mistake. Let another admin deny it",
         ));
     }
-    let name = holder.name.clone();
-    let command = Command::DenyIdentity { holder, reason: request.reason, by: caller.to_string() };
+    let name = principal.name.clone();
+    let command = Command::DenyIdentity { principal, reason: request.reason, by: caller.to_string() };
     refusal::commit(node, command).await?;
-    let keys = node.replica.with_fleet(|fleet| {
-        let of_name = fleet.keys.iter().filter(|(_, key)| key.owner == name);
-        of_name.map(|(id, _)| id.to_string()).collect()
+    let keys = node.replica.with_cluster(|cluster| {
+        let owned_keys = cluster.keys.iter().filter(|(_, key)| key.owner == name);
+        owned_keys.map(|(id, _)| id.to_string()).collect()
     });
     Ok(v1::DenyIdentityResponse { keys })
 }

@@ -2,79 +2,89 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::controller::evaluation::{self, Judgement};
-use mesh_core::health::{self, Evidence, Observer, Observers, Sight};
+use mesh_core::controller::evaluation::{self, FailoverEvaluation};
+use mesh_core::health::{self, Evidence, Observation, Observer, Observers};
 use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
 use mesh_core::model::time::{Timestamp, duration_millis};
-use mesh_core::state::{Fleet, Service};
+use mesh_core::state::{ClusterState, Service};
 use tokio::time::Instant;
 
 use crate::node::Node;
 
 /// A snapshot of all observers, shared by the judging of many services.
-pub struct Snapshot {
+pub struct ObserverSnapshot {
     now: Timestamp,
-    led_since: Timestamp,
+    leader_since: Timestamp,
     /// The same moment as `now`.
     instant: Instant,
     observers: Observers,
 }
 
-impl Snapshot {
+impl ObserverSnapshot {
     /// Do not call this while reading the replicated state: it reads the mesh's time from that state too.
-    pub fn take(node: &Node, led_since: Timestamp) -> Self {
+    pub fn take(node: &Node, leader_since: Timestamp) -> Self {
         // Read the instant before the mesh's time, so that ages are rounded up.
         let (instant, now) = (Instant::now(), node.now());
-        let observers = node.replica.with_fleet(|fleet| observers(node, fleet, now, instant));
-        Self { now, led_since, instant, observers: observers.into() }
+        let observers = node.replica.with_cluster(|cluster| observers(node, cluster, now, instant));
+        Self { now, leader_since, instant, observers: observers.into() }
     }
 
     /// The evidence that agents reported about `services`.
     pub fn evidence<'a>(&self, node: &Node, services: impl IntoIterator<Item = &'a ServiceId>) -> Evidence {
-        let (mut sights, mut looks) = (Vec::<Sight>::new(), BTreeMap::new());
+        let (mut observations, mut readiness_checks) = (Vec::<Observation>::new(), BTreeMap::new());
         for service in services {
-            sights.extend(node.signals.sights_of(service, self.now, self.instant));
-            looks.extend(node.judgements.looks(service).map(|found| (service.clone(), found)));
+            observations.extend(node.signals.observations(service, self.now, self.instant));
+            readiness_checks.extend(node.evaluations.readiness_checks(service).map(|checks| (service.clone(), checks)));
         }
-        Evidence { looks, ..Evidence::new(self.now, self.led_since, self.observers.clone(), sights) }
+        Evidence {
+            readiness_checks,
+            ..Evidence::new(self.now, self.leader_since, self.observers.clone(), observations)
+        }
     }
 }
 
 /// Every registered observer. This runs for every snapshot, so it copies only what it returns.
-fn observers(node: &Node, fleet: &Fleet, now: Timestamp, instant: Instant) -> BTreeMap<AgentId, Observer> {
-    let (heard, doubts) = (node.sessions.heard_of(fleet.agents.keys()), node.signals.doubts());
-    let registered = fleet.agents.iter().zip(heard).map(|((agent, record), heard)| {
-        let heard_at = heard.map(|heard| {
-            let ago = duration_millis(instant.saturating_duration_since(heard));
+fn observers(node: &Node, cluster: &ClusterState, now: Timestamp, instant: Instant) -> BTreeMap<AgentId, Observer> {
+    let (last_seen, degradations) =
+        (node.sessions.last_seen_times(cluster.agents.keys()), node.signals.degraded_observers());
+    let registered = cluster.agents.iter().zip(last_seen).map(|((agent, record), last_seen)| {
+        let last_seen_at = last_seen.map(|last_seen| {
+            let ago = duration_millis(instant.saturating_duration_since(last_seen));
             Timestamp::from_millis(now.as_millis().saturating_sub(ago))
         });
-        let doubt = doubts.get(agent).copied();
-        (agent.clone(), Observer { region: record.region.clone(), heard_at, doubt })
+        let degradation = degradations.get(agent).copied();
+        (agent.clone(), Observer { region: record.region.clone(), last_seen_at, degradation })
     });
     registered.collect()
 }
 
 /// Judges the service, optionally for a target that a person asks about. Returns `None` if there is no such service.
-pub fn judge(node: &Node, seen: &Snapshot, service: &ServiceId, to: Option<&RegionId>) -> Option<Judgement> {
-    node.replica.with_fleet(|fleet| Some(judge_in(node, seen, fleet, fleet.services.get(service)?, to).0))
+pub fn evaluate(
+    node: &Node,
+    snapshot: &ObserverSnapshot,
+    service: &ServiceId,
+    to: Option<&RegionId>,
+) -> Option<FailoverEvaluation> {
+    node.replica
+        .with_cluster(|cluster| Some(evaluate_in(node, snapshot, cluster, cluster.services.get(service)?, to).0))
 }
 
-/// The judgement of a service of `fleet`, and the evidence for it.
-pub fn judge_in(
+/// The evaluation of a service of `fleet`, and the evidence for it.
+pub fn evaluate_in(
     node: &Node,
-    seen: &Snapshot,
-    fleet: &Fleet,
+    snapshot: &ObserverSnapshot,
+    cluster: &ClusterState,
     service: &Service,
     to: Option<&RegionId>,
-) -> (Judgement, Evidence) {
-    let evidence = seen.evidence(node, &with_needed(fleet, service));
-    let verdicts = health::assess(service, &evidence);
-    (evaluation::judge_to(fleet, &service.manifest.service, to, &verdicts, &evidence), evidence)
+) -> (FailoverEvaluation, Evidence) {
+    let evidence = snapshot.evidence(node, &with_dependencies(cluster, service));
+    let region_health = health::assess(service, &evidence);
+    (evaluation::evaluate_target(cluster, &service.manifest.service, to, &region_health, &evidence), evidence)
 }
 
 /// The service, and its direct and indirect dependencies in the same region. One rule checks their health.
-pub(crate) fn with_needed(fleet: &Fleet, service: &Service) -> BTreeSet<ServiceId> {
-    let mut needed = evaluation::order::dependencies_in(fleet, service, &service.active);
-    needed.insert(service.manifest.service.clone());
-    needed
+pub(crate) fn with_dependencies(cluster: &ClusterState, service: &Service) -> BTreeSet<ServiceId> {
+    let mut services = evaluation::order::dependencies_in(cluster, service, &service.active);
+    services.insert(service.manifest.service.clone());
+    services
 }

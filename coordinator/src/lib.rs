@@ -5,18 +5,19 @@
 //! [`replicated::Replicated`]. [`serve`] starts them.
 
 pub mod agents;
-pub mod ahead;
 pub mod clock;
 pub mod config;
 pub mod consensus;
 pub mod denials;
 pub mod driver;
+pub mod evaluations;
 pub mod evidence;
-pub mod flights;
-pub mod judgements;
+pub mod in_flight;
+pub mod monitoring;
 pub mod node;
 pub mod operator;
 pub mod peers;
+pub mod pipelining;
 pub mod pki;
 pub mod refusal;
 pub mod replicated;
@@ -26,5 +27,4 @@ pub mod sessions;
 pub mod sign_in;
 pub mod store;
 pub mod view;
-pub mod watched;
 pub mod web;

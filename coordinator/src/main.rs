@@ -12,10 +12,10 @@ use mesh_coordinator::consensus::{Consensus, MembershipChange};
 use mesh_coordinator::node::{Node, Timing};
 use mesh_coordinator::peers::Peers;
 use mesh_coordinator::pki::IssuingFiles;
-use mesh_coordinator::{restore, serve, watched, web};
-use mesh_core::auth::Role;
-use mesh_runtime::monitor::ask::{self, Check};
-use mesh_runtime::monitor::{Monitor, Watched};
+use mesh_coordinator::{monitoring, restore, serve, web};
+use mesh_core::auth::AccessRole;
+use mesh_runtime::monitor::probe::{self, ProbeKind};
+use mesh_runtime::monitor::{HealthSource, Monitor};
 use mesh_runtime::shutdown::{DRAIN_DEFAULT, Shutdown};
 use mesh_runtime::systemd::{self, Systemd};
 use mesh_runtime::tls::Identities;
@@ -35,12 +35,12 @@ const EXIT_FAILED: u8 = 1;
 /// EX_CONFIG of sysexits.h.
 const EXIT_CONFIG: u8 = 78;
 /// How long a stopping leader tries to hand over before it leaves the others to hold an election.
-const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Two threads, so that one can answer while the other waits for the disk.
 const CONSENSUS_THREADS: usize = 2;
 /// How often the consensus threads report to the watchdog.
-const BEAT_EVERY: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Open files besides connections: those of the log, the state and the snapshots.
 const OTHER_FILES: u64 = 1024;
@@ -63,12 +63,12 @@ struct Args {
     #[arg(long)]
     check_config: bool,
     #[command(subcommand)]
-    command: Option<Other>,
+    command: Option<Maintenance>,
 }
 
 /// The commands besides running as a coordinator.
 #[derive(Subcommand)]
-enum Other {
+enum Maintenance {
     /// Found a new group from a backup, when the old group is lost. Fills only the empty data directory of this node.
     /// Then start this node, and the other founders with empty data directories.
     Restore {
@@ -82,7 +82,7 @@ enum Other {
         /// Restore even if something answers at the address of a former coordinator. Use it only if that is no longer a
         /// coordinator, or can reach no agent and no other coordinator.
         #[arg(long)]
-        despite_answers: bool,
+        force: bool,
     },
     /// Write a backup from the disk of this node, for when no coordinator can start. The node must be stopped. The disk
     /// is not changed.
@@ -105,10 +105,10 @@ enum Other {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    if let Some(Other::Health { address, ready }) = &args.command {
-        let asking = ask::run(address, if *ready { Check::Ready } else { Check::Alive });
+    if let Some(Maintenance::Health { address, ready }) = &args.command {
+        let probe = probe::run(address, if *ready { ProbeKind::Readiness } else { ProbeKind::Liveness });
         return match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(asking),
+            Ok(runtime) => runtime.block_on(probe),
             Err(error) => fail(&anyhow::Error::new(error).context("starting the runtime")),
         };
     }
@@ -118,17 +118,17 @@ fn main() -> ExitCode {
     };
     let config = match Config::load(&path) {
         Ok(config) => config,
-        Err(error) => return refuse(&error),
+        Err(error) => return config_failure(&error),
     };
-    if let Some(Other::Backup { to }) = &args.command {
-        return restore::rescue(&config, to).unwrap_or_else(|error| {
+    if let Some(Maintenance::Backup { to }) = &args.command {
+        return restore::backup_offline(&config, to).unwrap_or_else(|error| {
             eprintln!("mesh-coordinator: {error:#}");
             ExitCode::from(EXIT_FAILED)
         });
     }
-    if let Some(Other::Restore { from, lost_minutes_ago, despite_answers }) = &args.command {
+    if let Some(Maintenance::Restore { from, lost_minutes_ago, force }) = &args.command {
         let lost_ago = Duration::from_secs(lost_minutes_ago.saturating_mul(60));
-        return restore::restore(&config, from, lost_ago, *despite_answers).unwrap_or_else(|error| {
+        return restore::restore(&config, from, lost_ago, *force).unwrap_or_else(|error| {
             eprintln!("mesh-coordinator: {error:#}");
             ExitCode::from(EXIT_FAILED)
         });
@@ -138,19 +138,19 @@ fn main() -> ExitCode {
         Err(error) => return fail(&anyhow::Error::new(error).context("starting the runtime")),
     };
     runtime.block_on(async {
-        let identities = match usable_identity(&config) {
+        let identities = match load_identity(&config) {
             Ok(identities) => identities,
-            Err(error) => return refuse(&format!("{}: {error:#}", path.display())),
+            Err(error) => return config_failure(&format!("{}: {error:#}", path.display())),
         };
         if args.check_config {
             eprintln!("{}: ok", path.display());
             return ExitCode::SUCCESS;
         }
         let labels = [("mesh", config.mesh.clone()), ("node", config.node_id.to_string())];
-        let scraped = telemetry::init_scraped(&config.log, &config.metrics, "mesh-coordinator", &labels);
-        let _telemetry = match scraped {
+        let telemetry = telemetry::init_with_metrics(&config.log, &config.metrics, "mesh-coordinator", &labels);
+        let _telemetry = match telemetry {
             Ok(guard) => guard,
-            Err(error) => return refuse(&format!("{}: {error}", path.display())),
+            Err(error) => return config_failure(&format!("{}: {error}", path.display())),
         };
         match run(config, identities).await {
             Ok(()) => ExitCode::SUCCESS,
@@ -160,10 +160,10 @@ fn main() -> ExitCode {
 }
 
 /// The certificate must be this node's, and the issuing pair, if there is one, must sign for this mesh.
-fn usable_identity(config: &Config) -> anyhow::Result<Arc<Identities>> {
+fn load_identity(config: &Config) -> anyhow::Result<Arc<Identities>> {
     let identities = Identities::load(&config.tls_files(), &config.mesh)?;
     let own = identities.identity();
-    if own.role != Role::Coordinator || own.region != config.region {
+    if own.role != AccessRole::Coordinator || own.region != config.region {
         bail!(
             "the certificate is for {own}, this node is a coordinator of {}: issue one with `meshctl admin pki issue`",
             config.region
@@ -187,19 +187,19 @@ fn issuing(config: &Config) -> Option<IssuingFiles> {
 }
 
 /// Each agent's connection is a file. A lower limit is not fatal: connections beyond it wait.
-fn allow_connections() {
-    let wanted = (grpc::CONNECTIONS_MAX as u64).saturating_add(OTHER_FILES);
-    let files = files::raise_limit(wanted);
-    if files < wanted {
+fn raise_open_file_limit() {
+    let required = (grpc::CONNECTIONS_MAX as u64).saturating_add(OTHER_FILES);
+    let files = files::raise_open_file_limit(required);
+    if files < required {
         warn!(
             files,
-            wanted, "the limit of open files is low (LimitNOFILE, ulimit -Hn): it limits how many agents can connect"
+            required, "the limit of open files is low (LimitNOFILE, ulimit -Hn): it limits how many agents can connect"
         );
     }
 }
 
 async fn run(config: Config, identities: Arc<Identities>) -> anyhow::Result<()> {
-    allow_connections();
+    raise_open_file_limit();
     let signals = Shutdown::on_signals(DRAIN_DEFAULT).context("installing signal handlers")?;
     let listener = TcpListener::bind(config.listen).await.with_context(|| format!("binding {}", config.listen))?;
     let monitor = Monitor::start(&config.metrics).await.context("binding the address of [metrics]")?;
@@ -207,8 +207,8 @@ async fn run(config: Config, identities: Arc<Identities>) -> anyhow::Result<()> 
         Some(web) => Some(web::bind(web, &config.advertise, &identities).await?),
         None => None,
     };
-    let beside = Beside::start().context("starting the runtime of consensus")?;
-    let consensus = beside.spawn(Consensus::start(config.consensus(), Arc::clone(&identities)));
+    let consensus_runtime = ConsensusRuntime::start().context("starting the runtime of consensus")?;
+    let consensus = consensus_runtime.spawn(Consensus::start(config.consensus(), Arc::clone(&identities)));
     let consensus = consensus.await?.context("starting consensus")?;
     let serving = Shutdown::manual(DRAIN_DEFAULT);
     let node = Arc::new(Node {
@@ -218,19 +218,19 @@ async fn run(config: Config, identities: Arc<Identities>) -> anyhow::Result<()> 
         replica: Arc::<Consensus>::clone(&consensus),
         sessions: Default::default(),
         signals: Default::default(),
-        judgements: Default::default(),
+        evaluations: Default::default(),
         pongs: Default::default(),
         sign_ins: Default::default(),
         peers: Peers::new(Arc::clone(&identities)),
         timing: Timing {
             agent_silence: Duration::from_millis(config.timing.agent_silence),
-            protection: Duration::from_millis(config.timing.protection),
+            readiness_interval: Duration::from_millis(config.timing.readiness_interval),
         },
         draining: serving.token(),
     });
-    let coordinator = Arc::new(watched::Coordinator { node: Arc::clone(&node), consensus: Arc::clone(&consensus) });
-    watched::expose(&coordinator);
-    monitor.watch(Arc::clone(&coordinator) as Arc<dyn Watched>);
+    let coordinator = Arc::new(monitoring::Coordinator { node: Arc::clone(&node), consensus: Arc::clone(&consensus) });
+    monitoring::register_metrics(&coordinator);
+    monitor.register(Arc::clone(&coordinator) as Arc<dyn HealthSource>);
     let routes = serve::routes(&node, Some(consensus.raft_service()), issuing(&config)).await?;
     let mut tasks = serve::tasks(&node);
     serve::renewal(&mut tasks, &node, &identities, issuing(&config));
@@ -239,20 +239,20 @@ async fn run(config: Config, identities: Arc<Identities>) -> anyhow::Result<()> 
     }
     let systemd = Systemd::from_environment().context("the socket of systemd")?;
     // The beats run on the consensus threads, because the group stalls if those do.
-    beside.spawn(beats());
+    consensus_runtime.spawn(send_heartbeats());
     tasks.spawn(systemd.serve(coordinator));
     info!(node = config.node_id, region = %config.region, listen = %config.listen, "coordinator runs");
     let served = grpc::serve(listener, identities, routes, serving.clone());
     tokio::pin!(served);
     let ended = tokio::select! {
-        () = signals.begun() => Ok(()),
-        ended = first_end(&mut tasks) => ended,
+        () = signals.wait() => Ok(()),
+        ended = first_task_exit(&mut tasks) => ended,
         served = &mut served => served.context("serving").and_then(|()| bail!("the server ended unexpectedly")),
     };
     if ended.is_ok() {
         // Consensus needs the server until the other node has taken over.
         tokio::select! {
-            () = hand_over(&node) => {}
+            () = transfer_leadership(&node) => {}
             served = &mut served => served.context("serving")?,
         }
         serving.begin();
@@ -264,17 +264,17 @@ async fn run(config: Config, identities: Arc<Identities>) -> anyhow::Result<()> 
     ended
 }
 
-async fn beats() {
+async fn send_heartbeats() {
     loop {
-        systemd::beat("consensus");
-        tokio::time::sleep(BEAT_EVERY).await;
+        systemd::heartbeat("consensus");
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 
 /// The threads of consensus: ten thousand sessions must not delay a heartbeat.
-struct Beside(Option<Runtime>);
+struct ConsensusRuntime(Option<Runtime>);
 
-impl Beside {
+impl ConsensusRuntime {
     fn start() -> std::io::Result<Self> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(CONSENSUS_THREADS).thread_name("consensus").enable_all().build()?;
@@ -286,7 +286,7 @@ impl Beside {
     }
 }
 
-impl Drop for Beside {
+impl Drop for ConsensusRuntime {
     /// Shuts down in the background. Dropping a runtime blocks, which is not allowed inside another runtime.
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
@@ -296,30 +296,30 @@ impl Drop for Beside {
 }
 
 /// A task that ends before the node drains has failed.
-async fn first_end(tasks: &mut JoinSet<()>) -> anyhow::Result<()> {
+async fn first_task_exit(tasks: &mut JoinSet<()>) -> anyhow::Result<()> {
     match tasks.join_next().await {
         Some(Err(error)) => Err(anyhow::Error::new(error).context("a task failed")),
         Some(Ok(())) | None => bail!("a task ended unexpectedly"),
     }
 }
 
-/// A leader that stops hands over first: the others need no election timeout to notice.
-async fn hand_over(node: &Node) {
-    if !node.leads() {
+/// A leader that stops hands over first: the others need no election timeout to notification.
+async fn transfer_leadership(node: &Node) {
+    if !node.is_leader() {
         return;
     }
     let members = node.replica.membership().members;
     let others = members.into_iter().filter(|member| member.voter && member.id != node.id);
     let Some(best) = others.max_by_key(|member| member.matched_index) else { return };
-    let handed_over = node.replica.change_membership(MembershipChange::TransferLeader(best.id));
-    match timeout(HAND_OVER_MAX, handed_over).await {
+    let transfer = node.replica.change_membership(MembershipChange::TransferLeader(best.id));
+    match timeout(LEADER_TRANSFER_TIMEOUT, transfer).await {
         Ok(Ok(())) => info!(to = best.id, "leadership handed over"),
         Ok(Err(error)) => info!(to = best.id, %error, "leadership not handed over"),
         Err(_) => info!(to = best.id, "leadership not handed over in time"),
     }
 }
 
-fn refuse(error: &dyn std::fmt::Display) -> ExitCode {
+fn config_failure(error: &dyn std::fmt::Display) -> ExitCode {
     eprintln!("mesh-coordinator: {error}");
     ExitCode::from(EXIT_CONFIG)
 }

@@ -6,11 +6,11 @@ use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 use tokio_util::sync::CancellationToken;
 
-use crate::judgements::Judgements;
+use crate::evaluations::Evaluations;
 use crate::peers::Peers;
 use crate::replicated::Replicated;
 use crate::sessions::Sessions;
-use crate::sessions::pongs::Pongs;
+use crate::sessions::pongs::PingQueue;
 use crate::sessions::signals::Signals;
 use crate::sign_in::SignIns;
 
@@ -21,9 +21,9 @@ pub struct Node {
     pub replica: Arc<dyn Replicated>,
     pub sessions: Sessions,
     pub signals: Signals,
-    /// This node's judgement of each service, while it leads.
-    pub judgements: Judgements,
-    pub pongs: Pongs,
+    /// This node's evaluation of each service, while it leads.
+    pub evaluations: Evaluations,
+    pub pongs: PingQueue,
     pub peers: Peers,
     /// People's sign-ins to this node's web page.
     pub sign_ins: SignIns,
@@ -36,7 +36,7 @@ pub struct Node {
 pub struct Timing {
     pub agent_silence: std::time::Duration,
     /// Maximum time between two checks of whether a service's standby could take over.
-    pub protection: std::time::Duration,
+    pub readiness_interval: std::time::Duration,
 }
 
 impl Node {
@@ -45,7 +45,7 @@ impl Node {
         self.replica.now()
     }
 
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.replica.leadership().borrow().is_self
     }
 

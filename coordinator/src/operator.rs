@@ -5,31 +5,31 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use mesh_proto::v1;
-use mesh_view::page::sign_in::LINK_ACTS;
+use mesh_view::page::sign_in::LINK_ALLOWS_ACTIONS;
 use tonic::{Request, Response, Status};
 
 use crate::denials;
 use crate::node::Node;
 
+pub mod agent_query;
 pub mod approvals;
 pub mod audit;
 pub mod backup;
 pub mod check;
 pub mod control;
+pub mod diagnostics;
 pub mod drills;
-pub mod fit;
-pub mod looking;
 pub mod membership;
-pub mod naming;
 pub mod plans;
 pub mod reads;
 pub mod route;
-pub mod survey;
+pub mod truncate;
 pub mod watch;
 pub mod why;
+pub mod writer_check;
 pub mod writes;
 
-use route::{Asked, Route, pass_on, pass_on_within};
+use route::{CallerRequest, Route, forward, forward_with_timeout};
 
 pub struct OperatorService {
     node: Arc<Node>,
@@ -46,10 +46,10 @@ type StreamOf<T> = Pin<Box<dyn futures::Stream<Item = Result<T, Status>> + Send>
 /// Answers here when this node leads, and has the leader answer otherwise.
 macro_rules! at_leader {
     ($self:ident, $request:ident, $method:ident, $handler:path) => {{
-        let asked = Asked::from_request($request)?;
-        match route::route(&$self.node, asked.passed_on).await? {
-            Route::Here => $handler(&$self.node, &asked.caller, asked.body).await.map(Response::new),
-            Route::There(mut leader) => leader.$method(pass_on(&asked.caller, asked.body)).await,
+        let asked = CallerRequest::from_request($request)?;
+        match route::route(&$self.node, asked.forwarded).await? {
+            Route::Local => $handler(&$self.node, &asked.caller, asked.body).await.map(Response::new),
+            Route::Forward(mut leader) => leader.$method(forward(&asked.caller, asked.body)).await,
         }
     }};
 }
@@ -57,13 +57,13 @@ macro_rules! at_leader {
 /// Like `at_leader`, for a handler that reads nothing and only commits: the commit itself proves who leads.
 macro_rules! commit_at_leader {
     ($self:ident, $request:ident, $method:ident, $handler:path) => {{
-        let asked = Asked::from_request($request)?;
+        let asked = CallerRequest::from_request($request)?;
         if $self.node.leads() {
             return $handler(&$self.node, &asked.caller, asked.body).await.map(Response::new);
         }
-        match route::route(&$self.node, asked.passed_on).await? {
-            Route::Here => $handler(&$self.node, &asked.caller, asked.body).await.map(Response::new),
-            Route::There(mut leader) => leader.$method(pass_on(&asked.caller, asked.body)).await,
+        match route::route(&$self.node, asked.forwarded).await? {
+            Route::Local => $handler(&$self.node, &asked.caller, asked.body).await.map(Response::new),
+            Route::Forward(mut leader) => leader.$method(forward(&asked.caller, asked.body)).await,
         }
     }};
 }
@@ -99,21 +99,21 @@ impl v1::operator_server::Operator for OperatorService {
         &self,
         request: Request<v1::CheckPlanRequest>,
     ) -> Result<Response<v1::CheckPlanResponse>, Status> {
-        let asked = Asked::from_request(request)?;
-        match route::route(&self.node, asked.passed_on).await? {
-            Route::Here => check::check_plan(&self.node, &asked.caller, asked.body).await.map(Response::new),
-            Route::There(mut leader) => {
-                leader.check_plan(pass_on_within(&asked.caller, asked.body, check::CHECK_PLAN_MAX)).await
+        let call = CallerRequest::from_request(request)?;
+        match route::route(&self.node, call.forwarded).await? {
+            Route::Local => check::check_plan(&self.node, &call.caller, call.body).await.map(Response::new),
+            Route::Forward(mut leader) => {
+                leader.check_plan(forward_with_timeout(&call.caller, call.body, check::CHECK_PLAN_TIMEOUT)).await
             }
         }
     }
 
-    async fn survey(&self, request: Request<v1::SurveyRequest>) -> Result<Response<v1::SurveyResponse>, Status> {
-        let asked = Asked::from_request(request)?;
-        match route::route(&self.node, asked.passed_on).await? {
-            Route::Here => survey::survey(&self.node, &asked.caller, asked.body).await.map(Response::new),
-            Route::There(mut leader) => {
-                leader.survey(pass_on_within(&asked.caller, asked.body, survey::SURVEY_MAX)).await
+    async fn diagnose(&self, request: Request<v1::DiagnoseRequest>) -> Result<Response<v1::DiagnoseResponse>, Status> {
+        let call = CallerRequest::from_request(request)?;
+        match route::route(&self.node, call.forwarded).await? {
+            Route::Local => diagnostics::diagnose(&self.node, &call.caller, call.body).await.map(Response::new),
+            Route::Forward(mut leader) => {
+                leader.diagnose(forward_with_timeout(&call.caller, call.body, diagnostics::DIAGNOSTICS_TIMEOUT)).await
             }
         }
     }
@@ -148,19 +148,22 @@ impl v1::operator_server::Operator for OperatorService {
         &self,
         request: Request<v1::GetRunRequest>,
     ) -> Result<Response<StreamOf<v1::GetRunResponse>>, Status> {
-        watch::watch_run(&self.node, Asked::from_request(request)?).await
+        watch::watch_run(&self.node, CallerRequest::from_request(request)?).await
     }
 
     async fn approve(&self, request: Request<v1::ApproveRequest>) -> Result<Response<v1::ApproveResponse>, Status> {
         at_leader!(self, request, approve, approvals::approve)
     }
 
-    async fn set_armed(&self, request: Request<v1::SetArmedRequest>) -> Result<Response<v1::SetArmedResponse>, Status> {
-        let asked = Asked::from_request(request)?;
-        match route::route(&self.node, asked.passed_on).await? {
-            Route::Here => writes::set_armed(&self.node, &asked.caller, asked.body).await.map(Response::new),
-            Route::There(mut leader) => {
-                leader.set_armed(pass_on_within(&asked.caller, asked.body, naming::LOOK_MAX)).await
+    async fn set_enabled(
+        &self,
+        request: Request<v1::SetEnabledRequest>,
+    ) -> Result<Response<v1::SetEnabledResponse>, Status> {
+        let call = CallerRequest::from_request(request)?;
+        match route::route(&self.node, call.forwarded).await? {
+            Route::Local => writes::set_enabled(&self.node, &call.caller, call.body).await.map(Response::new),
+            Route::Forward(mut leader) => {
+                leader.set_enabled(forward_with_timeout(&call.caller, call.body, writer_check::CHECK_TIMEOUT)).await
             }
         }
     }
@@ -215,7 +218,7 @@ impl v1::operator_server::Operator for OperatorService {
         &self,
         request: Request<v1::ExportAuditRequest>,
     ) -> Result<Response<StreamOf<v1::AuditRecord>>, Status> {
-        audit::export_audit(&self.node, Asked::from_request(request)?).await
+        audit::export_audit(&self.node, CallerRequest::from_request(request)?).await
     }
 
     async fn erase_audit(
@@ -239,16 +242,16 @@ impl v1::operator_server::Operator for OperatorService {
         at_leader!(self, request, change_membership, membership::change_membership)
     }
 
-    async fn found_mesh(
+    async fn bootstrap(
         &self,
-        request: Request<v1::FoundMeshRequest>,
-    ) -> Result<Response<v1::FoundMeshResponse>, Status> {
-        let asked = Asked::from_request(request)?;
-        membership::found_mesh(&self.node, &asked.caller).await.map(Response::new)
+        request: Request<v1::BootstrapRequest>,
+    ) -> Result<Response<v1::BootstrapResponse>, Status> {
+        let call = CallerRequest::from_request(request)?;
+        membership::bootstrap_mesh(&self.node, &call.caller).await.map(Response::new)
     }
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<StreamOf<v1::BackupChunk>>, Status> {
-        backup::backup(&self.node, Asked::from_request(request)?).await
+        backup::backup(&self.node, CallerRequest::from_request(request)?).await
     }
 
     async fn why(&self, request: Request<v1::WhyRequest>) -> Result<Response<v1::WhyResponse>, Status> {
@@ -274,25 +277,25 @@ impl v1::operator_server::Operator for OperatorService {
         at_leader!(self, request, acknowledge, why::freeze::acknowledge)
     }
 
-    async fn test_notices(
+    async fn test_notifications(
         &self,
-        request: Request<v1::TestNoticesRequest>,
-    ) -> Result<Response<v1::TestNoticesResponse>, Status> {
-        at_leader!(self, request, test_notices, control::test_notices)
+        request: Request<v1::TestNotificationsRequest>,
+    ) -> Result<Response<v1::TestNotificationsResponse>, Status> {
+        at_leader!(self, request, test_notifications, control::test_notifications)
     }
 
-    async fn acknowledge_notices(
+    async fn acknowledge_notifications(
         &self,
-        request: Request<v1::AcknowledgeNoticesRequest>,
-    ) -> Result<Response<v1::AcknowledgeNoticesResponse>, Status> {
-        at_leader!(self, request, acknowledge_notices, control::acknowledge_notices)
+        request: Request<v1::AcknowledgeNotificationsRequest>,
+    ) -> Result<Response<v1::AcknowledgeNotificationsResponse>, Status> {
+        at_leader!(self, request, acknowledge_notifications, control::acknowledge_notifications)
     }
 
-    async fn reconcile(
+    async fn resolve_lost_writes(
         &self,
-        request: Request<v1::ReconcileRequest>,
-    ) -> Result<Response<v1::ReconcileResponse>, Status> {
-        at_leader!(self, request, reconcile, control::reconcile)
+        request: Request<v1::ResolveLostWritesRequest>,
+    ) -> Result<Response<v1::ResolveLostWritesResponse>, Status> {
+        at_leader!(self, request, resolve_lost_writes, control::resolve_lost_writes)
     }
 
     /// Answered locally, not by the leader, because a link points to the coordinator that made it.
@@ -300,9 +303,9 @@ impl v1::operator_server::Operator for OperatorService {
         &self,
         request: Request<v1::MakeWebLinkRequest>,
     ) -> Result<Response<v1::MakeWebLinkResponse>, Status> {
-        let acts = request.metadata().contains_key(LINK_ACTS);
-        let asked = Asked::from_request(request)?;
+        let allows_actions = request.metadata().contains_key(LINK_ALLOWS_ACTIONS);
+        let call = CallerRequest::from_request(request)?;
         // A link that a coordinator got in a person's name would still work after that coordinator was denied.
-        self.node.sign_ins.make_link(asked.caller, acts && !asked.passed_on).map(Response::new)
+        self.node.sign_ins.make_link(call.caller, allows_actions && !call.forwarded).map(Response::new)
     }
 }

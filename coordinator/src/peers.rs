@@ -10,9 +10,9 @@ use mesh_runtime::tls::{Denials, Identities};
 use tonic::Status;
 use tonic::transport::Channel;
 
-pub mod lanes;
+pub mod relay_pool;
 
-use lanes::Lanes;
+use relay_pool::RelayPool;
 
 /// More addresses than a mesh has coordinators (5), their predecessors included.
 const CHANNELS_MAX: usize = 32;
@@ -21,26 +21,26 @@ pub struct Peers {
     identities: Arc<Identities>,
     channels: Mutex<BTreeMap<String, Channel>>,
     /// For agents' sessions that this node passes on.
-    pub lanes: Lanes,
+    pub relay_pool: RelayPool,
 }
 
 impl Peers {
     pub fn new(identities: Arc<Identities>) -> Self {
-        let lanes = Lanes::new(Arc::clone(&identities));
-        Self { identities, channels: Mutex::default(), lanes }
+        let relay_pool = RelayPool::new(Arc::clone(&identities));
+        Self { identities, channels: Mutex::default(), relay_pool }
     }
 
     /// When this node's own certificate expires.
-    pub fn certificate_until(&self) -> Timestamp {
+    pub fn certificate_expiry(&self) -> Timestamp {
         self.identities.not_after()
     }
 
     /// The same, but only if its renewal is overdue.
-    pub fn overdue_until(&self, now: Timestamp) -> Option<Timestamp> {
-        self.identities.overdue_until(now)
+    pub fn overdue_expiry(&self, now: Timestamp) -> Option<Timestamp> {
+        self.identities.overdue_expiry(now)
     }
 
-    pub fn authority_until(&self) -> Timestamp {
+    pub fn authority_expiry(&self) -> Timestamp {
         self.identities.authority_not_after()
     }
 
@@ -56,7 +56,7 @@ impl Peers {
 
     /// The coordinator that answered last at `address`, by its certificate.
     pub fn identity_at(&self, address: &str) -> Option<Identity> {
-        self.identities.answered_at(address)
+        self.identities.server_identity(address)
     }
 
     pub fn channel(&self, address: &str) -> Result<Channel, Status> {

@@ -88,14 +88,14 @@ pub async fn renew_own(node: Arc<Node>, identities: Arc<Identities>, issuing: Op
                     let subject = identities.current().subject.clone();
                     Ok(issuing.sign(&csr, &subject.identity, &subject.names)?)
                 }
-                None => renew::through(&others(&node, &identities)?, csr).await,
+                None => renew::via_coordinators(&peer_client(&node, &identities)?, csr).await,
             }
         }
     };
     renew::run(Arc::clone(&identities), files, renewer, node.draining.clone()).await;
 }
 
-fn others(node: &Node, identities: &Arc<Identities>) -> Result<MeshClient, RenewError> {
+fn peer_client(node: &Node, identities: &Arc<Identities>) -> Result<MeshClient, RenewError> {
     let members = node.replica.membership().members;
     let addresses: Vec<String> =
         members.into_iter().filter(|member| member.id != node.id).map(|member| member.address).collect();

@@ -5,9 +5,9 @@ use mesh_core::state::{Command, Refusal, RefusalCode, Reply};
 use tonic::{Code, Status};
 use tracing::{Instrument, info_span};
 
-use crate::ahead;
 use crate::consensus::ConsensusError;
 use crate::node::Node;
+use crate::pipelining;
 
 /// Metadata of a refusal for lack of approvals. It holds the subject that has to be signed.
 pub const NEEDS_APPROVAL: &str = "mesh-needs-approval";
@@ -35,7 +35,7 @@ pub fn from_consensus(error: &ConsensusError) -> Status {
 /// Commits a command; a refusal comes back as the status to answer with.
 pub async fn commit(node: &Node, command: Command) -> Result<Reply, Status> {
     let subject = subject(&command);
-    match ahead::commit(node, command).instrument(info_span!("commit")).await {
+    match pipelining::commit(node, command).instrument(info_span!("commit")).await {
         Err(error) => Err(from_consensus(&error)),
         Ok(Reply::Refused(refusal)) => {
             let mut status = to_status(&refusal);
@@ -54,39 +54,39 @@ fn subject(command: &Command) -> Option<String> {
     match command {
         Command::EnrollKey { key, owner, public_key, .. } => Some(enroll_subject(key, owner, &hex::encode(public_key))),
         Command::RevokeKey { key, .. } => Some(revoke_subject(key)),
-        Command::NoteMembership { text, .. } => Some(membership_subject(text)),
+        Command::RecordMembership { text, .. } => Some(membership_subject(text)),
         Command::Erase { records, .. } => Some(erase_subject(records)),
         Command::AcceptWriter { service, writer, .. } => Some(writer_subject(service, writer)),
         Command::Approve { approval, .. } => Some(approval.subject.clone()),
         Command::NameMesh { .. }
         | Command::ApplyManifest { .. }
-        | Command::SetArmed { .. }
+        | Command::SetEnabled { .. }
         | Command::RemoveService { .. }
         | Command::RetireAgent { .. }
-        | Command::NoteNewer { .. }
-        | Command::NoteUnheard { .. }
-        | Command::EndOthers { .. }
+        | Command::RecordNewerGeneration { .. }
+        | Command::RecordMissingReports { .. }
+        | Command::RevokeOthers { .. }
         | Command::ConfirmWriter { .. }
         | Command::BindJournal { .. }
         | Command::ForgetJournal { .. }
         | Command::DenyIdentity { .. }
-        | Command::NoteCoordinator { .. }
+        | Command::RecordCoordinator { .. }
         | Command::RetireCoordinator { .. }
         | Command::Restored { .. }
         | Command::RegisterAgent { .. }
         | Command::StartRun { .. }
         | Command::ChangeTarget { .. }
         | Command::OpenIntent { .. }
-        | Command::CloseIntent { .. }
+        | Command::FinishIntent { .. }
         | Command::FailStep { .. }
         | Command::Grant { .. }
         | Command::FinishWait { .. }
         | Command::Recheck { .. }
         | Command::Revoke { .. }
-        | Command::ProveClosed { .. }
-        | Command::SetAskList { .. }
-        | Command::RetireAskLists { .. }
-        | Command::NoteAddress { .. }
+        | Command::ProveFenced { .. }
+        | Command::SetLeasePeers { .. }
+        | Command::RetireLeasePeers { .. }
+        | Command::RecordAddress { .. }
         | Command::Pause { .. }
         | Command::Resume { .. }
         | Command::Abort { .. }
@@ -95,24 +95,24 @@ fn subject(command: &Command) -> Option<String> {
         | Command::Unfreeze { .. }
         | Command::Acknowledge { .. }
         | Command::SetTtls { .. }
-        | Command::NoteOverdueDrill { .. }
+        | Command::RecordOverdueDrill { .. }
         | Command::RecordGates { .. }
         | Command::RaiseAlert { .. }
-        | Command::TestNotices { .. }
-        | Command::AcknowledgeNotices { .. }
-        | Command::NoteAwsEvent { .. }
-        | Command::NoteAutomatic { .. }
-        | Command::NoteUnprotected { .. }
-        | Command::NoteDrift { .. }
-        | Command::FenceAgain { .. }
-        | Command::EndEpisode { .. }
-        | Command::NoteReplicas { .. }
-        | Command::NoteCertificate { .. }
-        | Command::NoteStall { .. }
-        | Command::AskNotice { .. }
-        | Command::CloseNotice { .. }
-        | Command::Reconcile { .. }
-        | Command::NoteLoss { .. }
-        | Command::RaiseLevel { .. } => None,
+        | Command::TestNotifications { .. }
+        | Command::AcknowledgeNotifications { .. }
+        | Command::RecordAwsEvent { .. }
+        | Command::RecordFailoverNeeded { .. }
+        | Command::RecordNotReady { .. }
+        | Command::RecordDrift { .. }
+        | Command::Refence { .. }
+        | Command::ResolveAlert { .. }
+        | Command::RecordDivergence { .. }
+        | Command::RecordCertificateExpiry { .. }
+        | Command::RecordStall { .. }
+        | Command::AssignNotification { .. }
+        | Command::FinishNotification { .. }
+        | Command::ResolveLostWrites { .. }
+        | Command::RecordLoss { .. }
+        | Command::RaiseClusterVersion { .. } => None,
     }
 }

@@ -1,11 +1,11 @@
 //! The trait through which the server uses consensus. It lets the services, the sessions and the driver be tested
-//! against one process that applies commands to a `Fleet` at once.
+//! against one process that applies commands to a `ClusterState` at once.
 
 use std::sync::Arc;
 
 use mesh_core::model::ids::{Hash32, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
-use mesh_core::state::{Command, Fleet, Reply};
+use mesh_core::state::{ClusterState, Command, Reply};
 use mesh_proto::v1;
 use mesh_runtime::blocking;
 use tokio::sync::watch;
@@ -23,7 +23,7 @@ pub trait Replicated: Send + Sync + 'static {
     async fn read_index(&self) -> Result<(), ConsensusError>;
 
     /// Calls `look` exactly once, with the applied state. It must be quick: nothing applies meanwhile.
-    fn look(&self, look: &mut dyn FnMut(&Fleet));
+    fn read_state(&self, read_state: &mut dyn FnMut(&ClusterState));
 
     /// The mesh's time, never before the last command's.
     fn now(&self) -> Timestamp;
@@ -34,7 +34,7 @@ pub trait Replicated: Send + Sync + 'static {
     fn leadership(&self) -> watch::Receiver<Leadership>;
 
     /// Whether a leader has contacted this node recently. This is only a hint, for operations that may fail anyway.
-    fn hears_leader(&self) -> bool;
+    fn has_leader_contact(&self) -> bool;
 
     fn membership(&self) -> v1::Membership;
 
@@ -44,7 +44,7 @@ pub trait Replicated: Send + Sync + 'static {
     async fn change_membership(&self, change: MembershipChange) -> Result<(), ConsensusError>;
 
     /// Founds a new mesh with the other founders that this node's configuration lists.
-    async fn found(&self) -> Result<(), ConsensusError>;
+    async fn bootstrap(&self) -> Result<(), ConsensusError>;
 
     fn state_hash(&self) -> Hash32;
 
@@ -66,11 +66,11 @@ pub trait Replicated: Send + Sync + 'static {
 }
 
 impl dyn Replicated {
-    pub fn with_fleet<T>(&self, look: impl FnOnce(&Fleet) -> T) -> T {
-        let mut look = Some(look);
-        let mut seen = None;
-        self.look(&mut |fleet| seen = look.take().map(|look| look(fleet)));
-        seen.expect("look calls its argument exactly once")
+    pub fn with_cluster<T>(&self, read: impl FnOnce(&ClusterState) -> T) -> T {
+        let mut read = Some(read);
+        let mut result = None;
+        self.read_state(&mut |cluster| result = read.take().map(|read| read(cluster)));
+        result.expect("look calls its argument exactly once")
     }
 }
 
@@ -84,8 +84,8 @@ impl Replicated for Consensus {
         Self::read_index(self).await
     }
 
-    fn look(&self, look: &mut dyn FnMut(&Fleet)) {
-        Self::with_fleet(self, look);
+    fn read_state(&self, read_state: &mut dyn FnMut(&ClusterState)) {
+        Self::with_cluster(self, read_state);
     }
 
     fn now(&self) -> Timestamp {
@@ -100,8 +100,8 @@ impl Replicated for Consensus {
         Self::leadership(self)
     }
 
-    fn hears_leader(&self) -> bool {
-        Self::hears_leader(self)
+    fn has_leader_contact(&self) -> bool {
+        Self::has_leader_contact(self)
     }
 
     fn membership(&self) -> v1::Membership {
@@ -112,8 +112,8 @@ impl Replicated for Consensus {
         self.check_change(change).await
     }
 
-    async fn found(&self) -> Result<(), ConsensusError> {
-        Self::found(self).await
+    async fn bootstrap(&self) -> Result<(), ConsensusError> {
+        Self::bootstrap(self).await
     }
 
     async fn change_membership(&self, change: MembershipChange) -> Result<(), ConsensusError> {
@@ -132,12 +132,12 @@ impl Replicated for Consensus {
     }
 
     async fn audit(&self, from: u64, limit: usize) -> Result<Vec<v1::AuditRecord>, ConsensusError> {
-        reading(self, move |store| store.audit(from, limit)).await
+        read_blocking(self, move |store| store.audit(from, limit)).await
     }
 
     async fn retired_run(&self, id: &RunId) -> Result<Option<v1::Run>, ConsensusError> {
         let id = id.clone();
-        reading(self, move |store| store.retired_run(&id)).await
+        read_blocking(self, move |store| store.retired_run(&id)).await
     }
 
     async fn retired_runs(
@@ -146,7 +146,7 @@ impl Replicated for Consensus {
         limit: usize,
     ) -> Result<Vec<v1::RunSummary>, ConsensusError> {
         let service = service.cloned();
-        reading(self, move |store| store.retired_runs(service.as_ref(), limit)).await
+        read_blocking(self, move |store| store.retired_runs(service.as_ref(), limit)).await
     }
 
     async fn backup(&self) -> Result<Backup, ConsensusError> {
@@ -155,7 +155,7 @@ impl Replicated for Consensus {
 }
 
 /// Reads the store on a blocking thread, because the history is on disk.
-async fn reading<T: Send + 'static>(
+async fn read_blocking<T: Send + 'static>(
     consensus: &Consensus,
     read: impl FnOnce(&Store) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, ConsensusError> {

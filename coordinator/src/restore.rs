@@ -11,66 +11,67 @@ use mesh_runtime::clock::unix_now;
 use mesh_runtime::tls::Identities;
 
 use crate::config::Config;
-use crate::consensus::running;
-use crate::store::backup::{self, Contents, NewMember, Restore};
-use crate::store::rescue::{self, Rescued};
+use crate::consensus::find_survivors;
+use crate::store::backup::{self, BackupInfo, NewMember, RestoreParams};
+use crate::store::offline_backup::{self, OfflineBackup};
 
-/// `despite_answers` asserts that the old group is gone, even if something answers at its addresses.
-pub fn restore(config: &Config, from: &Path, lost_ago: Duration, despite_answers: bool) -> anyhow::Result<ExitCode> {
+/// `force` asserts that the old group is gone, even if something answers at its addresses.
+pub fn restore(config: &Config, from: &Path, lost_ago: Duration, force: bool) -> anyhow::Result<ExitCode> {
     let consensus = config.consensus();
-    let Some(own) = consensus.bootstrap.iter().find(|founder| founder.id == config.node_id) else {
+    let Some(own) = consensus.bootstrap.iter().find(|member| member.id == config.node_id) else {
         bail!(
             "[[bootstrap]] does not list node {}: list every coordinator of the new group there, with new ids, the same \
              list on each",
             config.node_id
         );
     };
-    if !despite_answers {
-        refuse_beside_others(config, from)?;
+    if !force {
+        check_no_survivors(config, from)?;
     }
     let by = format!("restore on {} as node {}", config.advertise, config.node_id);
     let now = unix_now();
     let lost_at = Timestamp::from_millis(now.as_millis().saturating_sub(duration_millis(lost_ago)));
-    let order = Restore {
+    let params = RestoreParams {
         file: from,
         data_dir: &config.data_dir,
         mesh: &config.mesh,
         own: NewMember { id: own.id, address: own.address.clone(), region: own.region.clone() },
-        founders: consensus.bootstrap.iter().map(|founder| founder.id).collect(),
+        initial_members: consensus.bootstrap.iter().map(|member| member.id).collect(),
         by,
         now,
         lost_at,
         options: consensus.store,
     };
-    let contents = backup::restore(&order).with_context(|| format!("restoring {}", from.display()))?;
-    print!("{}", describe_restore(config, &contents, &order));
+    let contents = backup::restore(&params).with_context(|| format!("restoring {}", from.display()))?;
+    print!("{}", describe_restore(config, &contents, &params));
     Ok(ExitCode::SUCCESS)
 }
 
 /// Refuses to restore while old coordinators answer. Two groups would each direct the agents that they reach, and could
 /// let different regions write.
-fn refuse_beside_others(config: &Config, from: &Path) -> anyhow::Result<()> {
+fn check_no_survivors(config: &Config, from: &Path) -> anyhow::Result<()> {
     let (_, contents) = backup::read(from, |_| Ok(())).with_context(|| format!("reading {}", from.display()))?;
     let identities = Identities::load(&config.tls_files(), &config.mesh)
         .context("without a certificate this node cannot check whether old coordinators still run")?;
-    let founders = config.consensus().bootstrap;
+    let initial_members = config.consensus().bootstrap;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let running = runtime.block_on(running(&identities, &contents.summary.membership, &founders));
-    if running.is_empty() {
+    let survivors = runtime.block_on(find_survivors(&identities, &contents.summary.membership, &initial_members));
+    if survivors.is_empty() {
         return Ok(());
     }
     bail!(
         "coordinators of the old group still answer at {}. If a majority of them is left, the mesh is not lost: \
-         replace the others with `meshctl admin cluster add`. Otherwise stop them all for good first, so that they \
+         replace the others with `meshctl admin cluster add`. Otherwise stop them all permanently first, so that they \
          cannot direct agents beside the new group. If something else answers there, use --despite-answers",
-        running.into_iter().collect::<Vec<_>>().join(", ")
+        survivors.into_iter().collect::<Vec<_>>().join(", ")
     )
 }
 
 /// `mesh-coordinator backup`: writes the content of this node's disk to one file.
-pub fn rescue(config: &Config, to: &Path) -> anyhow::Result<ExitCode> {
-    let rescued = rescue::rescue(&config.data_dir, &config.mesh, to, config.consensus().store);
-    let Rescued { contents, without_log } = rescued.with_context(|| format!("saving {}", config.data_dir.display()))?;
+pub fn backup_offline(config: &Config, to: &Path) -> anyhow::Result<ExitCode> {
+    let backup = offline_backup::create_backup(&config.data_dir, &config.mesh, to, config.consensus().store);
+    let OfflineBackup { contents, log_error } =
+        backup.with_context(|| format!("saving {}", config.data_dir.display()))?;
     println!(
         "{}: {} services, {} runs and {} older ones, decided until {}.\nchecksum {}",
         to.display(),
@@ -80,7 +81,7 @@ pub fn rescue(config: &Config, to: &Path) -> anyhow::Result<ExitCode> {
         contents.made_at,
         contents.checksum
     );
-    if let Some(reason) = without_log {
+    if let Some(reason) = log_error {
         println!("The log is damaged ({reason}): what was decided after the newest snapshot is missing.");
     }
     println!(
@@ -91,14 +92,14 @@ pub fn rescue(config: &Config, to: &Path) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn describe_restore(config: &Config, contents: &Contents, order: &Restore<'_>) -> String {
-    let minutes = order.now.since(contents.made_at).as_secs() / 60;
-    let wait = CALL_LIFETIME.saturating_sub(order.now.since(order.lost_at)).as_secs().div_ceil(60);
+fn describe_restore(config: &Config, contents: &BackupInfo, params: &RestoreParams<'_>) -> String {
+    let minutes = params.now.since(contents.made_at).as_secs() / 60;
+    let wait = CALL_LIFETIME.saturating_sub(params.now.since(params.lost_at)).as_secs().div_ceil(60);
     let others: Vec<String> = config
         .bootstrap
         .iter()
-        .filter(|founder| founder.id != config.node_id)
-        .map(|founder| format!("node {} at {}", founder.id, founder.address))
+        .filter(|member| member.id != config.node_id)
+        .map(|member| format!("node {} at {}", member.id, member.address))
         .collect();
     let others = if others.is_empty() { "none is listed".to_owned() } else { others.join(", ") };
     format!(
@@ -119,7 +120,7 @@ fn describe_restore(config: &Config, contents: &Contents, order: &Restore<'_>) -
          2. Start this node. Start the others with EMPTY data directories and the same [[bootstrap]] list: {others}.\n\
          \u{20}  They join automatically; `meshctl admin cluster members` shows three voters.\n\
          3. At once, repeat every later `meshctl admin pki revoke` and `meshctl admin key revoke`; then every later `admin key enroll` and `apply`.\n\
-         4. Retire agents that are gone for good: `meshctl admin cluster retire-agent NAME`. The others reconnect automatically.\n\
+         4. Retire agents that are gone permanently: `meshctl admin cluster retire-agent NAME`. The others reconnect automatically.\n\
          5. For each service find out which region's database accepts writes. If several do, close all but the one with the \
          newest writes.\n\
          6. `meshctl service enable NAME --writer REGION`, with that region. It may write once no other can; until then no region gets a \

@@ -13,7 +13,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use crate::agents::service::AgentSessionService;
-use crate::agents::{answers, pongs, relay, watchlist};
+use crate::agents::{pongs, relay, routing, watchlist};
 use crate::consensus::RaftService;
 use crate::denials;
 use crate::driver;
@@ -22,7 +22,7 @@ use crate::operator::OperatorService;
 use crate::pki::{self, IssuingFiles, PkiService};
 
 /// Names under which health is reported; the empty one is the process as a whole.
-const REPORTED: [&str; 4] = ["", "mesh.v1.Operator", "mesh.v1.AgentSession", "mesh.v1.Pki"];
+const HEALTH_SERVICES: [&str; 4] = ["", "mesh.v1.Operator", "mesh.v1.AgentSession", "mesh.v1.Pki"];
 
 /// All services. `raft` is absent only where consensus is a single process.
 pub async fn routes(
@@ -61,7 +61,7 @@ async fn report_draining(node: Arc<Node>, reporter: HealthReporter) {
 }
 
 async fn report(reporter: &HealthReporter, status: ServingStatus) {
-    for name in REPORTED {
+    for name in HEALTH_SERVICES {
         reporter.set_service_status(name, status).await;
     }
 }
@@ -71,7 +71,7 @@ pub fn tasks(node: &Arc<Node>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(driver::run(Arc::clone(node)));
     tasks.spawn(pongs::run(Arc::clone(node)));
-    tasks.spawn(answers::run(Arc::clone(node)));
+    tasks.spawn(routing::run(Arc::clone(node)));
     tasks.spawn(relay::run(Arc::clone(node)));
     tasks.spawn(watchlist::run(Arc::clone(node)));
     tasks.spawn(denials::run(Arc::clone(node)));

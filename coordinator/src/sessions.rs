@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::alerts::stall::Reported;
-use mesh_core::health::roll::Roll;
+use mesh_core::alerts::stall::StallReports;
+use mesh_core::health::sorted_cursor::SortedCursor;
 use mesh_core::model::ids::{AgentId, IntentSeq, RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::run::Stall;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::flights::Ahead;
+use crate::in_flight::InFlightProposals;
 
-pub mod lease_book;
 pub mod pongs;
 pub mod session;
 pub mod signals;
+pub mod term_leases;
 pub mod watchlists;
 
 pub use session::Session;
@@ -28,31 +28,31 @@ pub const AGENTS_MAX: usize = 10_000;
 const _: () = assert!(AGENTS_MAX < mesh_runtime::grpc::CONNECTIONS_MAX, "every agent must be able to connect");
 
 pub struct Sessions {
-    known: Mutex<Known>,
+    registry: Mutex<Registry>,
     changed: watch::Sender<u64>,
-    pub ahead: Ahead,
-    pub leases: lease_book::LeaseBook,
+    pub in_flight: InFlightProposals,
+    pub leases: term_leases::TermLeases,
     pub watchlists: watchlists::Watchlists,
 }
 
 #[derive(Default)]
-struct Known {
+struct Registry {
     live: BTreeMap<AgentId, Arc<Session>>,
     /// Agents whose session has ended, and when each was last heard.
-    gone: BTreeMap<AgentId, Gone>,
+    disconnected: BTreeMap<AgentId, DisconnectedAgent>,
 }
 
 #[derive(Clone, Debug)]
-struct Gone {
+struct DisconnectedAgent {
     region: RegionId,
-    heard: Instant,
+    last_seen: Instant,
 }
 
 /// What is known of an agent's presence at this node.
 #[derive(Clone, Debug)]
 pub struct Presence {
     pub region: RegionId,
-    pub heard: Instant,
+    pub last_seen: Instant,
     pub connected: bool,
     /// The coordinator that passes its session on.
     pub via: Option<String>,
@@ -60,22 +60,28 @@ pub struct Presence {
 
 impl Default for Sessions {
     fn default() -> Self {
-        let leases = lease_book::LeaseBook::default();
+        let leases = term_leases::TermLeases::default();
         let changed = watch::channel(0).0;
-        Self { known: Mutex::default(), changed, ahead: Ahead::default(), leases, watchlists: Default::default() }
+        Self {
+            registry: Mutex::default(),
+            changed,
+            in_flight: InFlightProposals::default(),
+            leases,
+            watchlists: Default::default(),
+        }
     }
 }
 
 impl Sessions {
     /// Registers `session` as the agent's current session. Returns false if there are too many agents.
-    pub fn enter(&self, session: &Arc<Session>) -> bool {
+    pub fn register(&self, session: &Arc<Session>) -> bool {
         let replaced = {
-            let mut known = self.lock();
-            if known.live.len() >= AGENTS_MAX && !known.live.contains_key(&session.agent) {
+            let mut registry = self.lock();
+            if registry.live.len() >= AGENTS_MAX && !registry.live.contains_key(&session.agent) {
                 return false;
             }
-            known.gone.remove(&session.agent);
-            known.live.insert(session.agent.clone(), Arc::clone(session))
+            registry.disconnected.remove(&session.agent);
+            registry.live.insert(session.agent.clone(), Arc::clone(session))
         };
         if let Some(older) = replaced {
             older.end("a newer session of this agent has begun");
@@ -85,19 +91,23 @@ impl Sessions {
     }
 
     /// Forgets `session`, unless a newer one has taken its place.
-    pub fn leave(&self, session: &Arc<Session>) {
+    pub fn unregister(&self, session: &Arc<Session>) {
         {
-            let mut known = self.lock();
-            if !known.live.get(&session.agent).is_some_and(|live| Arc::ptr_eq(live, session)) {
+            let mut registry = self.lock();
+            if !registry.live.get(&session.agent).is_some_and(|live| Arc::ptr_eq(live, session)) {
                 return;
             }
-            known.live.remove(&session.agent);
-            if known.gone.len() >= AGENTS_MAX {
-                let oldest = known.gone.iter().min_by_key(|(_, gone)| gone.heard).map(|(agent, _)| agent.clone());
-                oldest.map(|agent| known.gone.remove(&agent));
+            registry.live.remove(&session.agent);
+            if registry.disconnected.len() >= AGENTS_MAX {
+                let oldest = registry
+                    .disconnected
+                    .iter()
+                    .min_by_key(|(_, disconnected)| disconnected.last_seen)
+                    .map(|(agent, _)| agent.clone());
+                oldest.map(|agent| registry.disconnected.remove(&agent));
             }
-            let gone = Gone { region: session.region.clone(), heard: session.heard() };
-            known.gone.insert(session.agent.clone(), gone);
+            let disconnected = DisconnectedAgent { region: session.region.clone(), last_seen: session.last_seen() };
+            registry.disconnected.insert(session.agent.clone(), disconnected);
         }
         self.wake_driver();
     }
@@ -107,7 +117,7 @@ impl Sessions {
     }
 
     /// Waits for the agent's next session after `ended`.
-    pub async fn after(&self, ended: &Arc<Session>) -> Arc<Session> {
+    pub async fn wait_for_next(&self, ended: &Arc<Session>) -> Arc<Session> {
         let mut changes = self.changed.subscribe();
         loop {
             match self.for_agent(&ended.agent) {
@@ -122,18 +132,18 @@ impl Sessions {
     }
 
     /// Regions in which an agent was heard within `within`, but no agent has a session now.
-    pub fn lately_silent(&self, within: Duration) -> Vec<RegionId> {
-        let known = self.lock();
-        let mut gone: Vec<RegionId> = known
-            .gone
+    pub fn recently_disconnected_regions(&self, within: Duration) -> Vec<RegionId> {
+        let registry = self.lock();
+        let mut disconnected: Vec<RegionId> = registry
+            .disconnected
             .values()
-            .filter(|gone| gone.heard.elapsed() <= within)
-            .map(|gone| gone.region.clone())
-            .filter(|region| known.live.values().all(|session| session.region != *region))
+            .filter(|disconnected| disconnected.last_seen.elapsed() <= within)
+            .map(|disconnected| disconnected.region.clone())
+            .filter(|region| registry.live.values().all(|session| session.region != *region))
             .collect();
-        gone.sort();
-        gone.dedup();
-        gone
+        disconnected.sort();
+        disconnected.dedup();
+        disconnected
     }
 
     pub fn in_region(&self, region: &RegionId) -> Vec<Arc<Session>> {
@@ -145,41 +155,50 @@ impl Sessions {
     }
 
     /// The number of agents that are connected via another coordinator.
-    pub fn passed_on(&self) -> usize {
+    pub fn forwarded_count(&self) -> usize {
         self.lock().live.values().filter(|session| session.via.is_some()).count()
     }
 
     /// When each of these agents was last heard, if ever. `agents` must be sorted by name.
-    pub fn heard_of<'a>(&self, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Option<Instant>> {
-        let known = self.lock();
-        let (mut live, mut gone) = (Roll::new(&known.live), Roll::new(&known.gone));
-        let heard = |agent| match live.find(agent) {
-            Some(session) => Some(session.heard()),
-            None => gone.find(agent).map(|gone| gone.heard),
+    pub fn last_seen_times<'a>(&self, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Option<Instant>> {
+        let registry = self.lock();
+        let (mut live, mut disconnected) =
+            (SortedCursor::new(&registry.live), SortedCursor::new(&registry.disconnected));
+        let last_seen = |agent| match live.find(agent) {
+            Some(session) => Some(session.last_seen()),
+            None => disconnected.find(agent).map(|disconnected| disconnected.last_seen),
         };
-        agents.map(heard).collect()
+        agents.map(last_seen).collect()
     }
 
     /// Every agent that has or had a session here.
     pub fn presence(&self) -> BTreeMap<AgentId, Presence> {
-        let known = self.lock();
-        let gone = known.gone.iter().map(|(agent, gone)| {
-            (agent.clone(), Presence { region: gone.region.clone(), heard: gone.heard, connected: false, via: None })
+        let registry = self.lock();
+        let disconnected = registry.disconnected.iter().map(|(agent, disconnected)| {
+            (
+                agent.clone(),
+                Presence {
+                    region: disconnected.region.clone(),
+                    last_seen: disconnected.last_seen,
+                    connected: false,
+                    via: None,
+                },
+            )
         });
-        let live = known.live.values().map(|session| {
+        let live = registry.live.values().map(|session| {
             let (region, via) = (session.region.clone(), session.via.clone());
-            let presence = Presence { region, heard: session.heard(), connected: true, via };
+            let presence = Presence { region, last_seen: session.last_seen(), connected: true, via };
             (session.agent.clone(), presence)
         });
-        gone.chain(live).collect()
+        disconnected.chain(live).collect()
     }
 
     /// The intents that agents report as stalled, with times converted to the mesh's time.
-    pub fn stalls(&self, now: Timestamp) -> Reported {
+    pub fn stalls(&self, now: Timestamp) -> StallReports {
         let reported = self.live().into_iter().filter_map(|session| Some((session.agent.clone(), session.stalls()?)));
-        let stall = |(intent, one): ((ServiceId, IntentSeq), session::Stalled)| {
-            let since = now.minus(one.since.elapsed());
-            (intent, Stall { kind: one.kind, reason: one.reason, since })
+        let stall = |(intent, stalled): ((ServiceId, IntentSeq), session::StalledIntent)| {
+            let since = now.minus(stalled.since.elapsed());
+            (intent, Stall { kind: stalled.kind, reason: stalled.reason, since })
         };
         reported.map(|(agent, stalls)| (agent, stalls.into_iter().map(stall).collect())).collect()
     }
@@ -194,7 +213,7 @@ impl Sessions {
         self.changed.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Registry> {
+        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,69 +5,69 @@ use std::collections::BTreeMap;
 use mesh_core::controller::engine::{self, AgentPresence, first_change};
 use mesh_core::model::ids::AgentId;
 use mesh_core::model::time::Timestamp;
-use mesh_core::policy::guard::Health;
-use mesh_core::state::{Command, Fleet};
+use mesh_core::policy::guard::GuardHealth;
+use mesh_core::state::{ClusterState, Command};
 
 use crate::node::Node;
 
 /// Two views. An agent whose connection broke a moment ago may still act, so its intents are not lost yet: `all` has
 /// it. But it must not be given new ones: `connected` leaves it out.
-pub struct View {
-    pub all: engine::View,
-    pub connected: engine::View,
+pub struct LeaderView {
+    pub all: engine::LeaderView,
+    pub connected: engine::LeaderView,
 }
 
-pub fn build(node: &Node, led_since: Timestamp) -> View {
+pub fn build(node: &Node, leader_since: Timestamp) -> LeaderView {
     let now = node.now();
     let presence = node.sessions.presence();
     let (mut all, mut connected, mut active) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     let mut health = BTreeMap::new();
-    node.replica.with_fleet(|fleet| {
-        health.extend(fleet.live_runs().filter_map(|(_, run)| {
-            let judgement = node.judgements.for_service(&run.plan.service)?;
-            Some((run.plan.service.clone(), Health::from_judgement(&judgement)))
+    node.replica.with_cluster(|cluster| {
+        health.extend(cluster.live_runs().filter_map(|(_, run)| {
+            let evaluation = node.evaluations.for_service(&run.plan.service)?;
+            Some((run.plan.service.clone(), GuardHealth::from_evaluation(&evaluation)))
         }));
-        let ahead = fleet.live_runs().filter(|(service, run)| first_change::is_ahead(service, run));
-        active.extend(ahead.filter_map(|(service, run)| {
-            let judgement = node.judgements.for_service(&run.plan.service)?;
-            Some((run.plan.service.clone(), judgement.regions.get(&service.active)?.verdict))
+        let before_first_change = cluster.live_runs().filter(|(service, run)| first_change::is_pending(service, run));
+        active.extend(before_first_change.filter_map(|(service, run)| {
+            let evaluation = node.evaluations.for_service(&run.plan.service)?;
+            Some((run.plan.service.clone(), evaluation.regions.get(&service.active)?.health))
         }));
-        let open = open_intents(fleet);
-        for (agent, present) in presence {
-            let since = mesh_core::model::time::duration_millis(present.heard.elapsed());
-            let seen = AgentPresence {
-                region: present.region,
-                last_heard: Timestamp::from_millis(now.as_millis().saturating_sub(since)),
+        let open = open_intents(cluster);
+        for (agent, entry) in presence {
+            let since = mesh_core::model::time::duration_millis(entry.last_seen.elapsed());
+            let agent_presence = AgentPresence {
+                region: entry.region,
+                last_seen: Timestamp::from_millis(now.as_millis().saturating_sub(since)),
                 load: open.get(&agent).copied().unwrap_or_default(),
             };
-            if present.connected {
-                connected.insert(agent.clone(), seen.clone());
+            if entry.connected {
+                connected.insert(agent.clone(), agent_presence.clone());
             }
-            all.insert(agent, seen);
+            all.insert(agent, agent_presence);
         }
     });
-    let agent_silence = node.timing.agent_silence;
+    let agent_timeout = node.timing.agent_silence;
     let view = |agents: BTreeMap<AgentId, AgentPresence>| {
-        let (active, health) = (active.clone(), health.clone());
-        engine::View { now, agents, agent_silence, led_since, active, health }
+        let (active_health, health) = (active.clone(), health.clone());
+        engine::LeaderView { now, agents, agent_timeout, leader_since, active_health, health }
     };
-    View { all: view(all), connected: view(connected) }
+    LeaderView { all: view(all), connected: view(connected) }
 }
 
-impl View {
-    pub fn due(&self, fleet: &Fleet) -> Vec<Command> {
-        let opens = |command: &Command| matches!(command, Command::OpenIntent { .. });
+impl LeaderView {
+    pub fn due(&self, cluster: &ClusterState) -> Vec<Command> {
+        let opens_intent = |command: &Command| matches!(command, Command::OpenIntent { .. });
         let mut due: Vec<Command> =
-            engine::next(fleet, &self.all).into_iter().filter(|command| !opens(command)).collect();
-        due.extend(engine::next(fleet, &self.connected).into_iter().filter(opens));
+            engine::next(cluster, &self.all).into_iter().filter(|command| !opens_intent(command)).collect();
+        due.extend(engine::next(cluster, &self.connected).into_iter().filter(opens_intent));
         due
     }
 }
 
 /// The number of open intents of each agent that has any. Only runs that have not ended can have open intents.
-pub fn open_intents(fleet: &Fleet) -> BTreeMap<&AgentId, u32> {
+pub fn open_intents(cluster: &ClusterState) -> BTreeMap<&AgentId, u32> {
     let mut open: BTreeMap<&AgentId, u32> = BTreeMap::new();
-    for (_, _, intent) in fleet.live_runs().flat_map(|(_, run)| run.open_intents()) {
+    for (_, _, intent) in cluster.live_runs().flat_map(|(_, run)| run.open_intents()) {
         let count = open.entry(&intent.agent).or_default();
         *count = count.saturating_add(1);
     }

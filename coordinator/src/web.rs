@@ -15,25 +15,25 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use mesh_core::auth::{Identity, Role};
-use mesh_runtime::https::{self, Visitor};
+use mesh_core::auth::{AccessRole, Identity};
+use mesh_runtime::https::{self, ClientIdentity};
 use mesh_runtime::tls::Identities;
-use mesh_runtime::tls::browser::{BrowserTls, Pair};
+use mesh_runtime::tls::browser::{BrowserTls, CertificateFiles};
 use mesh_view::page;
 use serde::Deserialize;
 use tokio::net::TcpListener;
 
 use crate::node::Node;
-use crate::sign_in::{self, Admitted};
+use crate::sign_in::{self, Principal};
 
-mod act;
+mod actions;
 mod api;
-mod forms;
+mod csrf;
 mod pages;
 mod read;
 
-use forms::Forms;
-use read::Reader;
+use csrf::CsrfGuard;
+use read::StatusReader;
 
 /// Longest body of a request. The longest form has a reason of 1,024 bytes.
 const BODY_BYTES_MAX: usize = 16 * 1024;
@@ -66,8 +66,8 @@ pub enum WebRisk {
 struct BrowserKeys(bool);
 
 impl WebConfig {
-    fn pair(&self) -> Option<Pair> {
-        Some(Pair { certificate: self.certificate.clone()?, key: self.key.clone()? })
+    fn pair(&self) -> Option<CertificateFiles> {
+        Some(CertificateFiles { certificate: self.certificate.clone()?, key: self.key.clone()? })
     }
 
     fn url(&self, advertise: &str, port: u16) -> String {
@@ -77,11 +77,11 @@ impl WebConfig {
 }
 
 /// The listener, bound and not serving yet.
-pub struct Bound {
+pub struct WebListener {
     listener: TcpListener,
     tls: Arc<BrowserTls>,
     url: String,
-    forms: Arc<Forms>,
+    forms: Arc<CsrfGuard>,
     browser_keys: BrowserKeys,
 }
 
@@ -91,25 +91,25 @@ pub fn load(config: &WebConfig, identities: &Identities) -> anyhow::Result<Brows
 }
 
 /// Binds the listener early, so that startup fails if the address is in use.
-pub async fn bind(config: &WebConfig, advertise: &str, identities: &Identities) -> anyhow::Result<Bound> {
+pub async fn bind(config: &WebConfig, advertise: &str, identities: &Identities) -> anyhow::Result<WebListener> {
     let tls = load(config, identities)?;
     let listener = TcpListener::bind(config.listen).await;
     let listener = listener.with_context(|| format!("binding {} of [web]", config.listen))?;
     let url = config.url(advertise, listener.local_addr()?.port());
     tracing::info!(%url, "the web page listens");
     let browser_keys = BrowserKeys(config.accepted_risks.contains(&WebRisk::CoordinatorCanUseBrowserKeys));
-    Ok(Bound { listener, tls: Arc::new(tls), forms: Arc::new(Forms::new(url.clone())?), url, browser_keys })
+    Ok(WebListener { listener, tls: Arc::new(tls), forms: Arc::new(CsrfGuard::new(url.clone())?), url, browser_keys })
 }
 
 /// Serves until the node drains.
-pub async fn serve(bound: Bound, node: Arc<Node>) {
-    node.sign_ins.open(bound.url);
-    let reader = Arc::new(Reader::new(Arc::clone(&node)));
+pub async fn serve(bound: WebListener, node: Arc<Node>) {
+    node.sign_ins.enable(bound.url);
+    let reader = Arc::new(StatusReader::new(Arc::clone(&node)));
     let stop = node.draining.clone();
     let routes = routes(Arc::clone(&reader), bound.forms).layer(Extension(bound.browser_keys));
     tokio::select! {
         () = https::serve(bound.listener, bound.tls, routes, stop.clone()) => {}
-        () = reader.keep() => {}
+        () = reader.run_refresh_loop() => {}
     }
     stop.cancelled().await;
 }
@@ -118,39 +118,39 @@ pub async fn serve(bound: Bound, node: Arc<Node>) {
 #[derive(Clone, Debug)]
 struct Viewer(Identity);
 
-fn routes(reader: Arc<Reader>, forms: Arc<Forms>) -> Router {
+fn routes(reader: Arc<StatusReader>, forms: Arc<CsrfGuard>) -> Router {
     let signed_in = Router::new()
         .route("/", get(pages::overview))
         .route("/services/{service}", get(pages::service))
         .route("/runs", get(pages::runs))
         .route("/runs/{run}", get(pages::run))
-        .route("/notices", get(pages::notices))
+        .route("/notifications", get(pages::notifications))
         .route("/audit", get(pages::audit))
-        .route("/act/{verb}", get(act::ask).post(act::confirm))
-        .route("/key", get(act::key))
+        .route("/act/{verb}", get(actions::show_form).post(actions::confirm))
+        .route("/key", get(actions::key))
         .route("/api/status", get(api::status))
         .route("/api/services/{service}", get(api::service))
         .route("/api/services/{service}/why-not", get(api::why_not))
         .route("/api/runs", get(api::runs))
         .route("/api/runs/{run}", get(api::run))
-        .route("/api/notices", get(api::notices))
+        .route("/api/notifications", get(api::notifications))
         .route("/api/audit", get(api::audit))
-        .fallback(pages::missing)
-        .layer(middleware::from_fn_with_state(Arc::clone(&reader), admit));
+        .fallback(pages::not_found)
+        .layer(middleware::from_fn_with_state(Arc::clone(&reader), authenticate));
     let open = Router::new()
-        .route("/enter/{token}", get(pages::ask_to_enter))
-        .route("/enter", post(pages::enter))
-        .route("/leave", post(pages::leave));
+        .route("/enter/{token}", get(pages::sign_in_form))
+        .route("/enter", post(pages::redeem_link))
+        .route("/leave", post(pages::sign_out));
     open.merge(signed_in)
-        .layer(middleware::from_fn(refuse_other_sites))
+        .layer(middleware::from_fn(reject_cross_origin))
         .layer(Extension(forms))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .layer(middleware::map_response(protect))
+        .layer(middleware::map_response(add_security_headers))
         .with_state(reader)
 }
 
 /// Refuses a form that another site has sent, so that it cannot sign a browser in or out either.
-async fn refuse_other_sites(Extension(forms): Extension<Arc<Forms>>, request: Request, next: Next) -> Response {
+async fn reject_cross_origin(Extension(forms): Extension<Arc<CsrfGuard>>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     if request.method() == Method::POST && headers.contains_key(header::ORIGIN) && !forms.is_own_origin(headers) {
         return (StatusCode::FORBIDDEN, "Nothing was changed: the request came from another site.").into_response();
@@ -159,20 +159,20 @@ async fn refuse_other_sites(Extension(forms): Extension<Arc<Forms>>, request: Re
 }
 
 /// Admits people who are signed in and not denied.
-async fn admit(
-    State(reader): State<Arc<Reader>>,
-    Extension(Visitor(certified)): Extension<Visitor>,
+async fn authenticate(
+    State(reader): State<Arc<StatusReader>>,
+    Extension(ClientIdentity(certified)): Extension<ClientIdentity>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let node = reader.node();
-    let signed_in = || node.sign_ins.person(&sign_in::cookies(request.headers(), node.id));
-    let certified = certified.map(|person| Admitted { role: person.role, person });
-    let Some(Admitted { person, role }) = certified.or_else(signed_in) else {
+    let signed_in = || node.sign_ins.authenticate(&sign_in::cookies(request.headers(), node.id));
+    let certified = certified.map(|person| Principal { role: person.role, person });
+    let Some(Principal { person, role }) = certified.or_else(signed_in) else {
         let reason = "You are not signed in, or your session has ended.";
         return pages::refuse(node, request.uri().path(), StatusCode::UNAUTHORIZED, reason);
     };
-    if matches!(person.role, Role::Agent | Role::Coordinator) {
+    if matches!(person.role, AccessRole::Agent | AccessRole::Coordinator) {
         let reason = format!("The certificate is of a program ({person}). This page is for people.");
         return pages::refuse(node, request.uri().path(), StatusCode::FORBIDDEN, &reason);
     }
@@ -183,11 +183,12 @@ async fn admit(
     next.run(request).await
 }
 
-static POLICY: LazyLock<HeaderValue> =
-    LazyLock::new(|| HeaderValue::from_str(&page::policy()).expect("a policy is ASCII without line breaks"));
+static CONTENT_SECURITY_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
+    HeaderValue::from_str(&page::content_security_policy()).expect("a policy is ASCII without line breaks")
+});
 
 /// Adds the security headers that every response has.
-async fn protect(mut response: Response) -> Response {
+async fn add_security_headers(mut response: Response) -> Response {
     const FIXED: [(HeaderName, HeaderValue); 6] = [
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
@@ -199,7 +200,7 @@ async fn protect(mut response: Response) -> Response {
     ];
     let headers = response.headers_mut();
     headers.extend(FIXED);
-    headers.insert(header::CONTENT_SECURITY_POLICY, POLICY.clone());
+    headers.insert(header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY.clone());
     response
 }
 
@@ -210,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_names_the_host_that_others_dial_unless_it_is_given() {
+    fn a_link_defaults_to_the_advertised_host() {
         let config = |url: Option<&str>| WebConfig {
             listen: "0.0.0.0:0".parse().expect("an address"),
             url: url.map(str::to_owned),
@@ -224,9 +225,9 @@ mod tests {
     }
 
     #[test]
-    fn the_page_asks_nothing_that_a_viewer_may_not_ask() {
+    fn the_page_makes_only_calls_that_a_viewer_may_make() {
         for call in ["GetStatus", "GetRun", "ListRuns", "WhyNot", "ExportAudit", "ListKeys"] {
-            assert!(is_allowed(Role::Viewer, &format!("/mesh.v1.Operator/{call}")), "{call}");
+            assert!(is_allowed(AccessRole::Viewer, &format!("/mesh.v1.Operator/{call}")), "{call}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The I/O half of every kind of resource. `KIND/provider.rs` implements [`Kind`]; the list at the end of this file routes
+//! The I/O half of every kind of resource. `KIND/provider.rs` implements [`ResourceProvider`]; the list at the end of this file routes
 //! steps, resources and DNS names to it. Nothing here decides: providers observe and call.
 
 #![cfg_attr(test, allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants"))]
@@ -8,26 +8,26 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::health::signal::{FenceState, NameDrift};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
+use mesh_core::health::signal::{DnsDrift, FenceState};
 use mesh_core::kinds::dns::DnsStep;
 use mesh_core::kinds::postgres::Postgresql;
 use mesh_core::kinds::rds::Rds;
 use mesh_core::kinds::{ResourceSpec, ResourceStep};
-use mesh_core::manifest::{Manifest, Steer, TrafficRecord};
+use mesh_core::manifest::{Manifest, Routing, TrafficRecord};
 use mesh_core::model::ids::{RegionId, ServiceId};
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, Step};
 use mesh_provider_api::config::{ProvidersConfig, SetupError};
-use mesh_provider_api::probe::{Answer, Question, ResourceQuestion};
+use mesh_provider_api::probe::{ProbeRequest, ProbeResult, ResourceProbe};
 use mesh_provider_api::{Lag, Probes, Provider, Replica};
 use mesh_providers::aws::Aws;
 use mesh_providers::aws::error::ReadError;
-use mesh_providers::common::{Common, fences};
+use mesh_providers::common::{CommonProvider, fences};
+use mesh_providers::diagnostics::{DiagnosticContext, Discovery, ProviderRegistry};
 use mesh_providers::dns::Resolver;
-use mesh_providers::kind::{Context, Kind};
-use mesh_providers::survey::{Discovery, Kinds, Scene};
-use mesh_providers::trouble::Trouble;
+use mesh_providers::kind::{ProviderContext, ResourceProvider};
+use mesh_providers::probe_error::ProbeError;
 
 mod api_gateway {
     pub(crate) mod provider;
@@ -82,21 +82,21 @@ mod tests;
 pub use postgres::provider::state::last_switch;
 
 /// The pause before counting again. Counts may differ only because writes are still being replicated.
-const RECOUNT_AFTER: Duration = Duration::from_secs(2);
+const RECOUNT_DELAY: Duration = Duration::from_secs(2);
 /// A count that took longer than this is not repeated immediately.
-const RECOUNT_WITHIN: Duration = Duration::from_secs(5);
+const RECOUNT_DURATION_MAX: Duration = Duration::from_secs(5);
 
 #[async_trait]
 impl Provider for Providers {
-    async fn observe(&self, job: &Job, accepted: Option<&str>) -> Observation {
-        match self.common.misplaced(job) {
-            Some(reason) => Observation::blocked(reason),
-            None => self.route_observe(job, accepted).await.unwrap_or_else(Observation::from),
+    async fn observe(&self, job: &Job, accepted: Option<&str>) -> ResourceObservation {
+        match self.common.placement_error(job) {
+            Some(reason) => ResourceObservation::blocked(reason),
+            None => self.route_observe(job, accepted).await.unwrap_or_else(ResourceObservation::from),
         }
     }
 
     async fn call(&self, job: &Job, before: &str) -> CallResult {
-        match self.common.misplaced(job) {
+        match self.common.placement_error(job) {
             Some(reason) => CallResult::Rejected { reason },
             None => self.route_call(job, before).await,
         }
@@ -105,13 +105,13 @@ impl Provider for Providers {
 
 #[async_trait]
 impl Probes for Providers {
-    async fn ask(&self, question: &Question, about: &RegionId, timeout: Duration) -> Answer {
-        let result = if let Question::Resource(question) = question {
-            self.route_probe(question, about, timeout).await
+    async fn probe(&self, probe: &ProbeRequest, region: &RegionId, timeout: Duration) -> ProbeResult {
+        let result = if let ProbeRequest::Resource(probe) = probe {
+            self.route_probe(probe, region, timeout).await
         } else {
-            self.common.probe(question, about, timeout).await
+            self.common.probe(probe, region, timeout).await
         };
-        result.map_or_else(Answer::from, |latency| Answer::Passed { latency })
+        result.map_or_else(ProbeResult::from, |latency| ProbeResult::Passed { latency })
     }
 
     async fn lag(&self, replica: &Replica, timeout: Duration) -> Result<Option<Lag>, String> {
@@ -120,16 +120,16 @@ impl Probes for Providers {
 
     /// If the counts differ, counts once more after replication has had time to catch up.
     async fn count(&self, replica: &Replica, table: Option<&str>) -> Result<(u64, u64), String> {
-        let began = Instant::now();
-        let (there, here) = self.route_count(replica, table).await.map_err(ReadError::reason)?;
-        if there == here || began.elapsed() > RECOUNT_WITHIN {
-            return Ok((there, here));
+        let started_at = Instant::now();
+        let (active_count, replica_count) = self.route_count(replica, table).await.map_err(ReadError::reason)?;
+        if active_count == replica_count || started_at.elapsed() > RECOUNT_DURATION_MAX {
+            return Ok((active_count, replica_count));
         }
-        tokio::time::sleep(RECOUNT_AFTER).await;
+        tokio::time::sleep(RECOUNT_DELAY).await;
         self.route_count(replica, table).await.map_err(ReadError::reason)
     }
 
-    async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, String> {
+    async fn record_drift(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<DnsDrift>, String> {
         self.route_drift(traffic, active).await.map_err(ReadError::reason)
     }
 
@@ -149,7 +149,7 @@ macro_rules! kinds {
     )+) => {
         /// The providers of one agent.
         pub struct Providers {
-            common: Common,
+            common: CommonProvider,
             $( $kind: $kind::provider::$Type, )+
         }
 
@@ -158,11 +158,11 @@ macro_rules! kinds {
             pub async fn new(config: ProvidersConfig) -> Result<Arc<Self>, SetupError> {
                 config.aws.check()?;
                 let aws = Arc::new(Aws::load(&config).await);
-                let context = Context { resolver: Resolver::new(config.nameservers.clone()), aws, config };
-                Ok(Arc::new(Self { common: Common::new(&context), $( $kind: Kind::new(&context).await, )+ }))
+                let context = ProviderContext { resolver: Resolver::new(config.nameservers.clone()), aws, config };
+                Ok(Arc::new(Self { common: CommonProvider::new(&context), $( $kind: ResourceProvider::new(&context).await, )+ }))
             }
 
-            async fn route_observe(&self, job: &Job, accepted: Option<&str>) -> Result<Observation, ReadError> {
+            async fn route_observe(&self, job: &Job, accepted: Option<&str>) -> Result<ResourceObservation, ReadError> {
                 $( if let $steps = &job.action {
                     return self.$kind.observe(job, $step, accepted).await;
                 } )+
@@ -186,10 +186,10 @@ macro_rules! kinds {
 
             async fn route_probe(
                 &self,
-                question: &ResourceQuestion,
+                question: &ResourceProbe,
                 region: &RegionId,
                 timeout: Duration,
-            ) -> Result<Duration, Trouble> {
+            ) -> Result<Duration, ProbeError> {
                 match &question.resource {
                     $($( $resources => self.$kind.probe($resource, question, region, timeout).await, )?)+
                 }
@@ -203,25 +203,25 @@ macro_rules! kinds {
                 match &replica.resource { $($( $resources => self.$kind.count($resource, replica, table).await, )?)+ }
             }
 
-            async fn route_drift(&self, name: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, ReadError> {
-                match name.steer { $($( $names => self.$kind.drift(name, active).await, )?)+ }
+            async fn route_drift(&self, name: &TrafficRecord, active: &RegionId) -> Result<Option<DnsDrift>, ReadError> {
+                match name.routing { $($( $names => self.$kind.drift(name, active).await, )?)+ }
             }
         }
 
         #[async_trait]
-        impl Kinds for Providers {
+        impl ProviderRegistry for Providers {
             fn calls_aws(&self, manifest: &Manifest) -> bool {
                 #[expect(unused_variables, reason = "the patterns bind the resource")]
                 let for_resources = manifest.resources.iter().any(|it| match &it.kind {
                     $($( $resources => $kind::provider::$Type::CALLS_AWS, )?)+
                 });
-                let for_names = manifest.traffic.iter().any(|name| match name.steer {
+                let for_names = manifest.traffic.iter().any(|name| match name.routing {
                     $($( $names => $kind::provider::$Type::CALLS_AWS, )?)+
                 });
                 for_resources || for_names || manifest.fence.throttled().next().is_some()
             }
 
-            async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
+            async fn diagnose(&self, scene: &DiagnosticContext<'_>, examination: &DiagnoseParams) -> Vec<Diagnostic> {
                 join_all([$( self.$kind.diagnose(scene, examination), )+]).await.concat()
             }
 
@@ -234,8 +234,8 @@ macro_rules! kinds {
 
 // The first entry whose pattern matches a step gets it.
 kinds! { |step, resource|
-    rds::Databases { steps: Action::Resource(ResourceStep::Rds(step)), resources: ResourceSpec::Rds(Rds { instances: resource, .. }) }
-    postgres::Servers { steps: Action::Resource(ResourceStep::Postgresql(step)), resources: ResourceSpec::Postgresql(Postgresql { instances: resource }) }
+    rds::RdsProvider { steps: Action::Resource(ResourceStep::Rds(step)), resources: ResourceSpec::Rds(Rds { instances: resource, .. }) }
+    postgres::PostgresProvider { steps: Action::Resource(ResourceStep::Postgresql(step)), resources: ResourceSpec::Postgresql(Postgresql { instances: resource }) }
     dynamodb::DynamodbProvider {
         steps: Action::Resource(ResourceStep::DynamodbGlobalTable(step)),
         resources: ResourceSpec::DynamodbGlobalTable(resource)
@@ -268,14 +268,14 @@ kinds! { |step, resource|
         steps: Action::Resource(ResourceStep::LambdaEventSource(step)),
         resources: ResourceSpec::LambdaEventSource(resource)
     }
-    api_gateway::Stages { steps: Action::Resource(ResourceStep::ApiGateway(step)) }
-    rfc2136::Zones {
+    api_gateway::ApiGatewayProvider { steps: Action::Resource(ResourceStep::ApiGateway(step)) }
+    rfc2136::Rfc2136Provider {
         steps: Action::Resource(ResourceStep::Dns(step @ (DnsStep::DnsCheck { .. } | DnsStep::DnsReplace { .. } | DnsStep::DnsCreateToken { .. }))),
-        names: Steer::Rfc2136
+        names: Routing::Rfc2136
     }
-    mesh_dns::NameServers {
+    mesh_dns::MeshDnsProvider {
         steps: Action::Resource(ResourceStep::Dns(step @ (DnsStep::MeshDnsCheck { .. } | DnsStep::MeshDnsAnswer { .. }))),
-        names: Steer::MeshDns
+        names: Routing::MeshDns
     }
-    route53::Records { steps: Action::Resource(ResourceStep::Dns(step)), names: Steer::Route53Records | Steer::Route53Health }
+    route53::Route53Provider { steps: Action::Resource(ResourceStep::Dns(step)), names: Routing::Route53Records | Routing::Route53Health }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -28,12 +28,12 @@ mod shared {
     pub mod writer;
 }
 
-pub use shared::context::Context;
+pub use shared::context::ServiceContext;
 pub use shared::kind::ResourceKind;
-pub use shared::permissions::{Arn, Change, Permissions};
+pub use shared::permissions::{Arn, IamStatement, Permissions};
 pub use shared::settings::{Percent, RegionRole, Risk, WriterMode};
-pub use shared::step::{CALL_LIFETIME, Draft, FenceUse, SETTLE, StepProperties, StepSpec};
-pub use shared::template::{Object, PartOf, StepInfo, StepParams, Template, TemplateStep};
+pub use shared::step::{CALL_LIFETIME, FencePurpose, SETTLE_TIME, StepDraft, StepProperties, StepSpec};
+pub use shared::template::{PlanScope, StepInfo, StepParams, TargetObject, Template, TemplateStep};
 pub use shared::{problems, writer};
 
 pub mod api_gateway {
@@ -102,14 +102,14 @@ kinds! {
     resources {
         Rds(rds::Rds, rds::RdsStep),
         Postgresql(postgres::Postgresql, postgres::PostgresStep),
-        DynamodbGlobalTable(dynamodb::DynamodbGlobalTable, StepParams<dynamodb::DynamodbGlobalTable, dynamodb::Step>),
-        Eks(eks::Eks, StepParams<eks::Eks, eks::Step>),
-        Ecs(ecs::Ecs, StepParams<ecs::Ecs, ecs::Step>),
-        Msk(msk::Msk, StepParams<msk::Msk, msk::Step>),
-        Aurora(aurora::Aurora, StepParams<aurora::Aurora, aurora::Step>),
-        Elasticache(elasticache::Elasticache, StepParams<elasticache::Elasticache, elasticache::Step>),
-        AutoScaling(auto_scaling::AutoScaling, StepParams<auto_scaling::AutoScaling, auto_scaling::Step>),
-        LambdaEventSource(lambda::LambdaEventSource, StepParams<lambda::LambdaEventSource, lambda::Step>),
+        DynamodbGlobalTable(dynamodb::DynamodbGlobalTable, StepParams<dynamodb::DynamodbGlobalTable, dynamodb::DynamodbStep>),
+        Eks(eks::Eks, StepParams<eks::Eks, eks::EksStep>),
+        Ecs(ecs::Ecs, StepParams<ecs::Ecs, ecs::EcsStep>),
+        Msk(msk::Msk, StepParams<msk::Msk, msk::MskStep>),
+        Aurora(aurora::Aurora, StepParams<aurora::Aurora, aurora::AuroraStep>),
+        Elasticache(elasticache::Elasticache, StepParams<elasticache::Elasticache, elasticache::ElasticacheStep>),
+        AutoScaling(auto_scaling::AutoScaling, StepParams<auto_scaling::AutoScaling, auto_scaling::AutoScalingStep>),
+        LambdaEventSource(lambda::LambdaEventSource, StepParams<lambda::LambdaEventSource, lambda::LambdaStep>),
     }
     others {
         ApiGateway(api_gateway::ApiGateway<'_>, api_gateway::StageStep),
@@ -118,11 +118,11 @@ kinds! {
 }
 
 /// A resource or a step of any kind as `serde` maps it, for the wire and for drafts.
-pub type Keys = serde_json::Map<String, Value>;
+pub type FieldMap = serde_json::Map<String, Value>;
 
 impl ResourceSpec {
     /// `None`: no such kind, or keys that do not fit it.
-    pub fn read(kind: &str, keys: &Keys) -> Option<Self> {
+    pub fn read(kind: &str, keys: &FieldMap) -> Option<Self> {
         serde_json::from_value(serde_json::json!({ kind: keys })).ok()
     }
 
@@ -132,37 +132,37 @@ impl ResourceSpec {
 
     /// Whether the resource has one writer, which a failover moves by a promotion.
     pub fn is_promoted(&self) -> bool {
-        self.database().is_some() || self.template_roles().contains(&Role::Promote)
+        self.database().is_some() || self.template_roles().contains(&StepRole::Promote)
     }
 
     /// Whether a move takes it away from the active region, and does not only add to the target.
-    pub fn is_taken(&self) -> bool {
-        let takes = [Role::Fence, Role::StopRequests, Role::Promote, Role::Admit];
-        self.database().is_some() || self.template_roles().iter().any(|role| takes.contains(role))
+    pub fn is_exclusive(&self) -> bool {
+        let exclusive_roles = [StepRole::Fence, StepRole::StopRequests, StepRole::Promote, StepRole::Unfence];
+        self.database().is_some() || self.template_roles().iter().any(|role| exclusive_roles.contains(role))
     }
 
     /// Whether a move only checks it.
-    pub fn is_only_looked_at(&self) -> bool {
+    pub fn is_check_only(&self) -> bool {
         let roles = self.template_roles();
-        !roles.is_empty() && roles.iter().all(|role| matches!(role, Role::LookAtTarget | Role::Look))
+        !roles.is_empty() && roles.iter().all(|role| matches!(role, StepRole::TargetPreflight | StepRole::Preflight))
     }
 
     /// The steps that examine its part in `here`, while `active` serves. They change nothing. A copy that accepts writes is
     /// compared with the active region's, and that one with any other.
-    pub fn checks(&self, active: &RegionId, here: &RegionId) -> Vec<Box<dyn TemplateStep>> {
-        let others = self.names().into_keys().filter(|region| *region != here);
+    pub fn checks(&self, active: &RegionId, local_region: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        let others = self.names().into_keys().filter(|region| *region != local_region);
         let from = if self.is_multi_writer() { others.min_by_key(|region| *region != active) } else { Some(active) };
-        let mut steps = from.map(|from| self.templates(from, here)).unwrap_or_default();
-        steps.retain(|step| step.is_check() && step.has_object());
+        let mut steps = from.map(|from| self.templates(from, local_region)).unwrap_or_default();
+        steps.retain(|step| step.is_check() && step.has_target_object());
         steps
     }
 
-    fn template_roles(&self) -> Vec<Role> {
+    fn template_roles(&self) -> Vec<StepRole> {
         let steps = self.regions().first().map(|region| self.templates(region, region)).unwrap_or_default();
         steps.iter().map(|step| step.info().role).collect()
     }
 }
 
-fn keys(value: &impl Serialize) -> Keys {
-    if let Ok(Value::Object(keys)) = serde_json::to_value(value) { keys } else { Keys::new() }
+fn keys(value: &impl Serialize) -> FieldMap {
+    if let Ok(Value::Object(keys)) = serde_json::to_value(value) { keys } else { FieldMap::new() }
 }

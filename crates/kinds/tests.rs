@@ -6,6 +6,6 @@ mod aws;
 mod double;
 mod postgres;
 mod probe;
-mod steer;
+mod routing;
 pub(crate) mod test_jobs;
 mod wire;

@@ -3,7 +3,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: mesh-agent
-  namespace: maip-services
+  namespace: shop-services
 rules:
   - apiGroups: [apps]
     resources: [deployments]
@@ -24,7 +24,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: mesh-agent
-  namespace: maip-services
+  namespace: shop-services
 subjects:
   - kind: Group
     name: mesh-agents

@@ -49,7 +49,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.region }} has fewer connected agents than the mesh counts on"
-          description: "`meshctl status` names them. One that is gone for good: `meshctl admin cluster retire-agent AGENT`."
+          description: "`meshctl status` names them. One that is gone permanently: `meshctl admin cluster retire-agent AGENT`."
 
       - alert: MeshServiceOutage
         expr: max by (mesh, service) (mesh_service_outage) == 1
@@ -59,7 +59,7 @@ groups:
           description: "`meshctl status` names the region and the commands that help; `meshctl why {{ $labels.service }}` shows each check."
 
       - alert: MeshRegionNotClosed
-        expr: max by (mesh, service, region) (mesh_service_unclosed) == 1
+        expr: max by (mesh, service, region) (mesh_service_unfenced) == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.service }}: {{ $labels.region }} was left and may still accept writes"

@@ -6,7 +6,7 @@
 
 use mesh_core::model::ids::Hash32;
 use mesh_core::model::time::Timestamp;
-use mesh_core::state::audit::AuditNote;
+use mesh_core::state::audit::AuditSummary;
 use prost::Message;
 
 use crate::hash::sha256;
@@ -37,15 +37,15 @@ pub enum ChainBreak {
     #[error("audit record {index}: its content does not match its hash, so it was edited")]
     Edited { index: u64 },
     #[error("audit record {index}: it does not follow record {after}: one was dropped, swapped or inserted")]
-    NotFollowing { index: u64, after: u64 },
+    BrokenLink { index: u64, after: u64 },
     #[error("audit record {index}: its command does not match its command hash")]
     CommandEdited { index: u64 },
     #[error("audit record {index}: {field} has {len} bytes, 32 are needed")]
     Malformed { index: u64, field: &'static str, len: usize },
-    #[error("the chain ends at record {index}, before the known head at {known}")]
-    Truncated { index: u64, known: u64 },
-    #[error("the record at the known head {known} is another one")]
-    Forked { known: u64 },
+    #[error("the chain ends at record {index}, before the known head at {checkpoint_index}")]
+    Truncated { index: u64, checkpoint_index: u64 },
+    #[error("the record at the known head {checkpoint_index} is another one")]
+    Forked { checkpoint_index: u64 },
 }
 
 /// Makes the next record of a chain. `command` is the encoded `LogCommand` as it stands in the log.
@@ -53,7 +53,7 @@ pub fn next_record(
     head: &ChainHead,
     index: u64,
     at: Timestamp,
-    note: &AuditNote,
+    note: &AuditSummary,
     command: Vec<u8>,
     state_hash: Hash32,
 ) -> AuditRecord {
@@ -80,7 +80,7 @@ pub fn next_record(
 
 /// SHA-256 over the encoding of the record with `hash`, `command`, `text` and `erased_bytes` empty.
 pub fn audit_hash(record: &AuditRecord) -> Hash32 {
-    let facts = AuditRecord {
+    let hashed_fields = AuditRecord {
         index: record.index,
         at: record.at,
         previous: record.previous.clone(),
@@ -96,11 +96,11 @@ pub fn audit_hash(record: &AuditRecord) -> Hash32 {
         command: Vec::new(),
         erased_bytes: 0,
     };
-    sha256(&facts.encode_to_vec())
+    sha256(&hashed_fields.encode_to_vec())
 }
 
 /// Takes the content out of a record. Its hashes stay, and so does the chain.
-pub fn remove_content(record: &mut AuditRecord) {
+pub fn erase_content(record: &mut AuditRecord) {
     record.erased_bytes = command_bytes(record);
     record.command.clear();
     record.text.clear();
@@ -112,41 +112,43 @@ pub fn command_bytes(record: &AuditRecord) -> u64 {
 }
 
 /// Whether the record's command was erased, so that only its hash remains.
-pub fn is_without_content(record: &AuditRecord) -> bool {
+pub fn is_erased(record: &AuditRecord) -> bool {
     record.command.is_empty()
 }
 
 /// Verifies a whole chain, from its first record.
 pub fn verify_chain(records: impl IntoIterator<Item = AuditRecord>) -> Result<ChainHead, ChainBreak> {
-    records.into_iter().try_fold(ChainHead::default(), |head, record| head.follow(&record))
+    records.into_iter().try_fold(ChainHead::default(), |head, record| head.advance(&record))
 }
 
 /// Verifies a whole chain and that it reaches, unchanged, a head that was known before.
-pub fn verify_chain_beyond(
-    known: &ChainHead,
+pub fn verify_chain_against(
+    checkpoint: &ChainHead,
     records: impl IntoIterator<Item = AuditRecord>,
 ) -> Result<ChainHead, ChainBreak> {
     let mut head = ChainHead::default();
-    let mut seen = known.records == 0;
+    let mut reached_checkpoint = checkpoint.records == 0;
     for record in records {
-        head = head.follow(&record)?;
-        if head.index == known.index {
-            if head.hash != known.hash {
-                return Err(ChainBreak::Forked { known: known.index });
+        head = head.advance(&record)?;
+        if head.index == checkpoint.index {
+            if head.hash != checkpoint.hash {
+                return Err(ChainBreak::Forked { checkpoint_index: checkpoint.index });
             }
-            seen = true;
+            reached_checkpoint = true;
         }
     }
-    match seen {
+    match reached_checkpoint {
         true => Ok(head),
-        false if head.index < known.index => Err(ChainBreak::Truncated { index: head.index, known: known.index }),
-        false => Err(ChainBreak::Forked { known: known.index }),
+        false if head.index < checkpoint.index => {
+            Err(ChainBreak::Truncated { index: head.index, checkpoint_index: checkpoint.index })
+        }
+        false => Err(ChainBreak::Forked { checkpoint_index: checkpoint.index }),
     }
 }
 
 impl ChainHead {
     /// The head after `record`, if it is the one that follows.
-    pub fn follow(&self, record: &AuditRecord) -> Result<Self, ChainBreak> {
+    pub fn advance(&self, record: &AuditRecord) -> Result<Self, ChainBreak> {
         let index = record.index;
         let hash = bytes32(index, "hash", &record.hash)?;
         let previous = bytes32(index, "previous", &record.previous)?;
@@ -156,16 +158,16 @@ impl ChainHead {
             return Err(ChainBreak::Edited { index });
         }
         if previous != self.hash || index <= self.index {
-            return Err(ChainBreak::NotFollowing { index, after: self.index });
+            return Err(ChainBreak::BrokenLink { index, after: self.index });
         }
-        if !is_without_content(record) && sha256(&record.command) != command_hash {
+        if !is_erased(record) && sha256(&record.command) != command_hash {
             return Err(ChainBreak::CommandEdited { index });
         }
         Ok(Self { records: self.records.saturating_add(1), index, hash })
     }
 }
 
-fn bytes32(index: u64, field: &'static str, given: &[u8]) -> Result<Hash32, ChainBreak> {
-    let malformed = |_| ChainBreak::Malformed { index, field, len: given.len() };
-    given.try_into().map(Hash32).map_err(malformed)
+fn bytes32(index: u64, field: &'static str, bytes: &[u8]) -> Result<Hash32, ChainBreak> {
+    let malformed = |_| ChainBreak::Malformed { index, field, len: bytes.len() };
+    bytes.try_into().map(Hash32).map_err(malformed)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// A text that somebody gives: a URL, a description, a reason.
 pub const TEXT_BYTES_MAX: usize = 8 * 1024;
-/// A text that the core composes: a title, a line of the timeline, a notice with `{region}` filled in.
+/// A text that the core composes: a title, a line of the timeline, a notification with `{region}` filled in.
 pub const COMPOSED_BYTES_MAX: usize = 64 * 1024;
 /// A JSON document that shows what a provider answered. 64 steps of these fit into one gRPC message.
 pub const DOCUMENT_BYTES_MAX: usize = 32 * 1024;
@@ -19,6 +19,6 @@ pub const HISTORY_LEN_MAX: usize = 4096;
 pub const DURATION_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// The beginning of `text` that fits `bytes_max`, whole characters only.
-pub fn clip(text: &str, bytes_max: usize) -> &str {
+pub fn truncate(text: &str, bytes_max: usize) -> &str {
     text.get(..text.floor_char_boundary(bytes_max)).unwrap_or(text)
 }

@@ -4,19 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::auth::denied::Holder;
+use mesh_core::auth::denied::Principal;
 use mesh_core::manifest::{Predicate, Window};
 use mesh_core::model::ids::{
-    AgentId, Generation, Hash32, HolderName, IntentSeq, KeyId, RegionId, RunId, ServiceId, StepId,
+    AgentId, Generation, Hash32, IntentSeq, KeyId, PrincipalName, RegionId, RunId, ServiceId, StepId,
 };
 use mesh_core::model::time::{Timestamp, duration_millis};
 
 use crate::bounds::{
     COMPOSED_BYTES_MAX, DOCUMENT_BYTES_MAX, DURATION_MAX, HISTORY_LEN_MAX, LIST_LEN_MAX, SOURCE_BYTES_MAX,
-    TEXT_BYTES_MAX, clip,
+    TEXT_BYTES_MAX, truncate,
 };
 use crate::error::Decoded;
-use crate::path::At;
+use crate::path::FieldPath;
 
 /// For a field whose declaration names no codec.
 pub(crate) const PLAIN: Limits = Limits { bytes: TEXT_BYTES_MAX, entries: LIST_LEN_MAX, duration: DURATION_MAX };
@@ -38,7 +38,7 @@ pub(crate) const HTTP_STATUS: Custom<u16, u32> = Custom {
 /// Converts one field between `C` in the core and `W` on the wire.
 pub(crate) trait Codec<C, W> {
     fn encode(self, core: &C) -> W;
-    fn decode(self, wire: W, at: At<'_>) -> Decoded<C>;
+    fn decode(self, wire: W, at: FieldPath<'_>) -> Decoded<C>;
 }
 
 /// A core type that is encoded as `W`. If it takes several fields on the wire, `W` is a tuple and `at` is the first.
@@ -49,7 +49,7 @@ pub(crate) trait Field<W>: Sized {
     const IS_FREE_TEXT: bool = false;
 
     fn to_wire(&self) -> W;
-    fn from_wire(wire: W, at: At<'_>, limits: Limits) -> Decoded<Self>;
+    fn from_wire(wire: W, at: FieldPath<'_>, limits: Limits) -> Decoded<Self>;
 }
 
 /// The most that one field may hold. Limits apply to the members of a list or map, but not inside another message.
@@ -69,7 +69,7 @@ impl Limits {
         Self { entries, ..self }
     }
 
-    pub fn check_len(self, len: usize, at: At<'_>) -> Decoded<()> {
+    pub fn check_len(self, len: usize, at: FieldPath<'_>) -> Decoded<()> {
         if len > self.entries {
             return Err(at.refuse(format!("has {len} entries, at most {} are accepted", self.entries)));
         }
@@ -82,7 +82,7 @@ impl<C: Field<W>, W> Codec<C, W> for Limits {
         core.to_wire()
     }
 
-    fn decode(self, wire: W, at: At<'_>) -> Decoded<C> {
+    fn decode(self, wire: W, at: FieldPath<'_>) -> Decoded<C> {
         C::from_wire(wire, at, self)
     }
 }
@@ -90,7 +90,7 @@ impl<C: Field<W>, W> Codec<C, W> for Limits {
 /// Both directions, written by hand.
 pub(crate) struct Custom<C, W> {
     pub encode: fn(&C) -> W,
-    pub decode: fn(W, At<'_>) -> Decoded<C>,
+    pub decode: fn(W, FieldPath<'_>) -> Decoded<C>,
 }
 
 impl<C, W> Codec<C, W> for Custom<C, W> {
@@ -98,20 +98,20 @@ impl<C, W> Codec<C, W> for Custom<C, W> {
         (self.encode)(core)
     }
 
-    fn decode(self, wire: W, at: At<'_>) -> Decoded<C> {
+    fn decode(self, wire: W, at: FieldPath<'_>) -> Decoded<C> {
         (self.decode)(wire, at)
     }
 }
 
 /// A text that the sender truncates to this many bytes, so that the receiver does not refuse it.
-pub(crate) struct Clipped(pub usize);
+pub(crate) struct Truncated(pub usize);
 
-impl Codec<String, String> for Clipped {
+impl Codec<String, String> for Truncated {
     fn encode(self, text: &String) -> String {
-        clip(text, self.0).to_owned()
+        truncate(text, self.0).to_owned()
     }
 
-    fn decode(self, wire: String, at: At<'_>) -> Decoded<String> {
+    fn decode(self, wire: String, at: FieldPath<'_>) -> Decoded<String> {
         PLAIN.bytes(self.0).decode(wire, at)
     }
 }
@@ -124,7 +124,7 @@ impl Codec<Duration, u64> for ZeroFor {
         if *duration == self.0 { 0 } else { duration_millis(*duration) }
     }
 
-    fn decode(self, wire: u64, at: At<'_>) -> Decoded<Duration> {
+    fn decode(self, wire: u64, at: FieldPath<'_>) -> Decoded<Duration> {
         if wire == 0 { Ok(self.0) } else { PLAIN.decode(wire, at) }
     }
 }
@@ -137,20 +137,20 @@ impl<const N: usize> Codec<Vec<u8>, Vec<u8>> for Exactly<N> {
         bytes.clone()
     }
 
-    fn decode(self, wire: Vec<u8>, at: At<'_>) -> Decoded<Vec<u8>> {
+    fn decode(self, wire: Vec<u8>, at: FieldPath<'_>) -> Decoded<Vec<u8>> {
         Ok(array::<N>(&wire, at)?.to_vec())
     }
 }
 
-pub(crate) fn array<const N: usize>(wire: &[u8], at: At<'_>) -> Decoded<[u8; N]> {
+pub(crate) fn array<const N: usize>(wire: &[u8], at: FieldPath<'_>) -> Decoded<[u8; N]> {
     wire.try_into().map_err(|_| at.refuse(format!("has {} bytes, {N} are needed", wire.len())))
 }
 
-pub(crate) fn required<W>(wire: Option<W>, at: At<'_>) -> Decoded<W> {
+pub(crate) fn required<W>(wire: Option<W>, at: FieldPath<'_>) -> Decoded<W> {
     wire.ok_or_else(|| at.refuse("is missing"))
 }
 
-pub(crate) fn known<W: TryFrom<i32>>(wire: i32, at: At<'_>) -> Decoded<W> {
+pub(crate) fn decode_enum<W: TryFrom<i32>>(wire: i32, at: FieldPath<'_>) -> Decoded<W> {
     W::try_from(wire).map_err(|_| at.refuse(format!("has the unknown value {wire}")))
 }
 
@@ -163,7 +163,7 @@ macro_rules! unchecked {
                 encode(*self)
             }
 
-            fn from_wire(wire: $wire, _: At<'_>, _: Limits) -> Decoded<Self> {
+            fn from_wire(wire: $wire, _: FieldPath<'_>, _: Limits) -> Decoded<Self> {
                 let decode: fn($wire) -> Self = $decode;
                 Ok(decode(wire))
             }
@@ -189,14 +189,14 @@ macro_rules! parsed {
                 self.to_string()
             }
 
-            fn from_wire(wire: String, at: At<'_>, _: Limits) -> Decoded<Self> {
+            fn from_wire(wire: String, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
                 Self::try_from(wire).map_err(|error| at.refuse(error.to_string()))
             }
         })+
     };
 }
 
-parsed!(AgentId, Holder, HolderName, KeyId, Predicate, RegionId, RunId, ServiceId, StepId, Window);
+parsed!(AgentId, Principal, PrincipalName, KeyId, Predicate, RegionId, RunId, ServiceId, StepId, Window);
 
 impl Field<String> for String {
     const IS_FREE_TEXT: bool = true;
@@ -205,7 +205,7 @@ impl Field<String> for String {
         self.clone()
     }
 
-    fn from_wire(wire: String, at: At<'_>, limits: Limits) -> Decoded<Self> {
+    fn from_wire(wire: String, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
         if wire.len() > limits.bytes {
             return Err(at.refuse(format!("has {} bytes, at most {} are accepted", wire.len(), limits.bytes)));
         }
@@ -218,7 +218,7 @@ impl Field<u64> for Duration {
         duration_millis(*self)
     }
 
-    fn from_wire(millis: u64, at: At<'_>, limits: Limits) -> Decoded<Self> {
+    fn from_wire(millis: u64, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
         let duration = Self::from_millis(millis);
         if duration > limits.duration {
             return Err(at.refuse(format!("is {millis} ms, longer than 366 days")));
@@ -232,7 +232,7 @@ impl Field<Vec<u8>> for Hash32 {
         self.0.to_vec()
     }
 
-    fn from_wire(wire: Vec<u8>, at: At<'_>, _: Limits) -> Decoded<Self> {
+    fn from_wire(wire: Vec<u8>, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
         array(&wire, at).map(Self)
     }
 }
@@ -244,7 +244,7 @@ impl<C: Field<W>, W> Field<W> for Box<C> {
         C::to_wire(self)
     }
 
-    fn from_wire(wire: W, at: At<'_>, limits: Limits) -> Decoded<Self> {
+    fn from_wire(wire: W, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
         C::from_wire(wire, at, limits).map(Self::new)
     }
 }
@@ -254,7 +254,7 @@ impl<C: Field<W>, W> Field<Option<W>> for Option<C> {
         self.as_ref().map(C::to_wire)
     }
 
-    fn from_wire(wire: Option<W>, at: At<'_>, limits: Limits) -> Decoded<Self> {
+    fn from_wire(wire: Option<W>, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
         wire.map(|wire| C::from_wire(wire, at, limits)).transpose()
     }
 }
@@ -264,11 +264,11 @@ impl<C: Field<W>, W> Field<Vec<W>> for Vec<C> {
         self.iter().map(C::to_wire).collect()
     }
 
-    fn from_wire(wire: Vec<W>, at: At<'_>, limits: Limits) -> Decoded<Self> {
+    fn from_wire(wire: Vec<W>, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
         limits.check_len(wire.len(), at)?;
         let mut list = Self::with_capacity(wire.len());
         for (index, member) in wire.into_iter().enumerate() {
-            list.push(C::from_wire(member, if C::IS_MESSAGE { At::Index(&at, index) } else { at }, limits)?);
+            list.push(C::from_wire(member, if C::IS_MESSAGE { FieldPath::Index(&at, index) } else { at }, limits)?);
         }
         Ok(list)
     }
@@ -279,7 +279,7 @@ impl<C: Field<W> + Ord, W> Field<Vec<W>> for BTreeSet<C> {
         self.iter().map(C::to_wire).collect()
     }
 
-    fn from_wire(wire: Vec<W>, at: At<'_>, limits: Limits) -> Decoded<Self> {
+    fn from_wire(wire: Vec<W>, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
         let len = wire.len();
         let set: Self = Vec::<C>::from_wire(wire, at, limits)?.into_iter().collect();
         if set.len() == len { Ok(set) } else { Err(at.refuse("holds a member twice")) }
@@ -291,7 +291,7 @@ impl<K: Field<String> + Ord, C: Field<W>, W> Field<BTreeMap<String, W>> for BTre
         self.iter().map(|(key, value)| (key.to_wire(), value.to_wire())).collect()
     }
 
-    fn from_wire(wire: BTreeMap<String, W>, at: At<'_>, limits: Limits) -> Decoded<Self> {
+    fn from_wire(wire: BTreeMap<String, W>, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
         limits.check_len(wire.len(), at)?;
         let mut map = Self::new();
         for (key, value) in wire {

@@ -3,41 +3,41 @@
 
 mod action;
 mod agent;
+mod alert_condition;
 mod approval;
-mod attention;
 mod aws_event;
 mod channel;
 mod clients;
+mod cluster_state;
 mod command;
+mod diagnostics;
 mod drill;
-mod fleet;
+mod evaluation;
 mod infrastructure;
-mod judgement;
 mod kinds;
 mod lease;
 mod manifest;
-mod notice;
+mod notification;
 mod plan;
 mod policy;
 mod probe;
-mod protection;
+mod readiness;
 mod reply;
 mod rollout;
 mod run;
 mod soak;
 mod steps;
-mod survey;
 mod traffic;
 mod work;
 
 pub use agent::call_ended;
 pub use command::log_command;
-pub use lease::{ack as lease_ack, standing as lease_standing};
+pub use lease::{decode_ack as lease_ack, encode_status as lease_standing};
 
 /// What every declaration needs.
 mod prelude {
     pub(super) use crate::codec::*;
     pub(super) use crate::error::Decoded;
-    pub(super) use crate::path::At;
+    pub(super) use crate::path::FieldPath;
     pub(super) use crate::v1;
 }

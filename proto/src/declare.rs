@@ -33,7 +33,7 @@ macro_rules! messages {
                 encode_fields!([$message] [$($($wire_only)+)?] $($field [$(($($wire)+))? ($field)] [$($codec)?])*)
             }
 
-            fn from_wire(wire: v1::$message, at: At<'_>, _: Limits) -> Decoded<Self> {
+            fn from_wire(wire: v1::$message, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
                 $(let wire = $upgrade(wire);)?
                 let decoded = decode_fields!(
                     wire, at, [$message] [Self] [$($($core_only)+)?] $($field [$(($($wire)+))? ($field)] [$($codec)?])*
@@ -55,12 +55,12 @@ macro_rules! messages {
 ///         Waiting,                         // the member is `Nothing`
 ///         Failed(reason: COMPOSED),        // the member is the variant's only field; `0` for a tuple variant
 ///         Backoff { until, reason },       // the member is a message of its own name, with fields as in `messages!`
-///         Asked as Sent { at } in Notice,  // another name for the member, and for its message
+///         Asked as Sent { at } in Notification,  // another name for the member, and for its message
 ///     };
 /// }
 /// ```
 ///
-/// `paths(...)` before the variants chooses another form of [`crate::path::Paths`].
+/// `paths(...)` before the variants chooses another form of [`crate::path::PathStyle`].
 macro_rules! oneofs {
     ($(
         $core:ident => $module:ident::$oneof:ident $(in $holder:ident.$held:ident)? $(paths($paths:expr))? {$(
@@ -83,8 +83,8 @@ macro_rules! oneofs {
             }
 
             #[allow(clippy::init_numbered_fields, reason = "one form serves tuple variants and the others")]
-            fn from_wire(wire: Option<v1::$module::$oneof>, at: At<'_>, _: Limits) -> Decoded<Self> {
-                let paths = first!($($paths,)? crate::path::Paths::Member,);
+            fn from_wire(wire: Option<v1::$module::$oneof>, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
+                let paths = first!($($paths,)? crate::path::PathStyle::Member,);
                 Ok(match crate::codec::required(wire, at)? {$(
                     member!($module::$oneof [$($member)? $variant] wire) => decode_member!(
                         wire,
@@ -128,7 +128,7 @@ macro_rules! enums {
                 <$wire>::from(*self).into()
             }
 
-            fn from_wire(wire: i32, at: crate::path::At<'_>, _: crate::codec::Limits) -> crate::error::Decoded<Self> {
+            fn from_wire(wire: i32, at: crate::path::FieldPath<'_>, _: crate::codec::Limits) -> crate::error::Decoded<Self> {
                 Self::try_from(crate::codec::known::<$wire>(wire, at)?).map_err(|error| at.adopt(error))
             }
         })+
@@ -146,7 +146,7 @@ macro_rules! flag {
                 }
             }
 
-            fn from_wire(wire: bool, _: At<'_>, _: Limits) -> Decoded<Self> {
+            fn from_wire(wire: bool, _: FieldPath<'_>, _: Limits) -> Decoded<Self> {
                 Ok(if wire { Self::$yes } else { Self::$no })
             }
         }
@@ -163,7 +163,7 @@ macro_rules! by_hand {
                 self.into()
             }
 
-            fn from_wire(wire: v1::$message, at: At<'_>, _: Limits) -> Decoded<Self> {
+            fn from_wire(wire: v1::$message, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
                 Self::try_from(wire).map_err(|error| at.adopt(error))
             }
         }
@@ -196,7 +196,7 @@ macro_rules! standalone {
             type Error = crate::error::DecodeError;
 
             fn try_from(wire: v1::$message) -> Decoded<Self> {
-                Self::from_wire(wire, At::Message(stringify!($message)), PLAIN)
+                Self::from_wire(wire, FieldPath::Message(stringify!($message)), PLAIN)
             }
         }
 
@@ -215,7 +215,7 @@ macro_rules! required {
                 Some(self.to_wire())
             }
 
-            fn from_wire(wire: Option<v1::$message>, at: At<'_>, limits: Limits) -> Decoded<Self> {
+            fn from_wire(wire: Option<v1::$message>, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
                 Self::from_wire(crate::codec::required(wire, at)?, at, limits)
             }
         }
@@ -232,7 +232,7 @@ macro_rules! holder {
                 v1::$message { $field: self.to_wire() }
             }
 
-            fn from_wire(wire: v1::$message, at: At<'_>, limits: Limits) -> Decoded<Self> {
+            fn from_wire(wire: v1::$message, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
                 Self::from_wire(wire.$field, at.field(stringify!($field)), limits)
             }
         }

@@ -18,33 +18,33 @@ impl Fields {
         DecodeError::new(self.0, field, reason)
     }
 
-    pub fn text(self, field: &str, given: String) -> Decoded<String> {
-        self.text_max(field, given, TEXT_BYTES_MAX)
+    pub fn text(self, field: &str, value: String) -> Decoded<String> {
+        self.text_max(field, value, TEXT_BYTES_MAX)
     }
 
-    pub fn text_max(self, field: &str, given: String, bytes_max: usize) -> Decoded<String> {
-        if given.len() > bytes_max {
-            return Err(self.refuse(field, format!("has {} bytes, at most {bytes_max} are accepted", given.len())));
+    pub fn text_max(self, field: &str, value: String, bytes_max: usize) -> Decoded<String> {
+        if value.len() > bytes_max {
+            return Err(self.refuse(field, format!("has {} bytes, at most {bytes_max} are accepted", value.len())));
         }
-        Ok(given)
+        Ok(value)
     }
 
-    pub fn texts(self, field: &str, given: Vec<String>) -> Decoded<Vec<String>> {
-        self.len(field, given.len(), LIST_LEN_MAX)?;
-        given.into_iter().map(|text| self.text(field, text)).collect()
+    pub fn texts(self, field: &str, value: Vec<String>) -> Decoded<Vec<String>> {
+        self.len(field, value.len(), LIST_LEN_MAX)?;
+        value.into_iter().map(|text| self.text(field, text)).collect()
     }
 
-    pub fn text_set(self, field: &str, given: Vec<String>) -> Decoded<BTreeSet<String>> {
-        self.set(field, self.texts(field, given)?)
+    pub fn text_set(self, field: &str, value: Vec<String>) -> Decoded<BTreeSet<String>> {
+        self.set(field, self.texts(field, value)?)
     }
 
-    pub fn name<T: TryFrom<String, Error = NameError>>(self, field: &str, given: String) -> Decoded<T> {
-        T::try_from(given).map_err(|e| self.refuse(field, e.to_string()))
+    pub fn name<T: TryFrom<String, Error = NameError>>(self, field: &str, value: String) -> Decoded<T> {
+        T::try_from(value).map_err(|e| self.refuse(field, e.to_string()))
     }
 
-    fn set<T: Ord>(self, field: &str, given: Vec<T>) -> Decoded<BTreeSet<T>> {
-        let len = given.len();
-        let set: BTreeSet<T> = given.into_iter().collect();
+    fn set<T: Ord>(self, field: &str, value: Vec<T>) -> Decoded<BTreeSet<T>> {
+        let len = value.len();
+        let set: BTreeSet<T> = value.into_iter().collect();
         if set.len() == len { Ok(set) } else { Err(self.refuse(field, "holds a member twice")) }
     }
 
@@ -55,46 +55,46 @@ impl Fields {
         Ok(())
     }
 
-    pub fn required<T>(self, field: &str, given: Option<T>) -> Decoded<T> {
-        given.ok_or_else(|| self.refuse(field, "is missing"))
+    pub fn required<T>(self, field: &str, value: Option<T>) -> Decoded<T> {
+        value.ok_or_else(|| self.refuse(field, "is missing"))
     }
 
-    pub fn message<W, C: TryFrom<W, Error = DecodeError>>(self, field: &str, given: Option<W>) -> Decoded<C> {
-        self.nested(field, self.required(field, given)?)
+    pub fn message<W, C: TryFrom<W, Error = DecodeError>>(self, field: &str, value: Option<W>) -> Decoded<C> {
+        self.nested(field, self.required(field, value)?)
     }
 
-    pub fn nested<W, C: TryFrom<W, Error = DecodeError>>(self, field: &str, given: W) -> Decoded<C> {
-        C::try_from(given).map_err(|e| e.within(self.0, field))
+    pub fn nested<W, C: TryFrom<W, Error = DecodeError>>(self, field: &str, value: W) -> Decoded<C> {
+        C::try_from(value).map_err(|e| e.within(self.0, field))
     }
 
-    pub fn list<W, C: TryFrom<W, Error = DecodeError>>(self, field: &str, given: Vec<W>) -> Decoded<Vec<C>> {
-        self.list_max(field, given, LIST_LEN_MAX)
+    pub fn list<W, C: TryFrom<W, Error = DecodeError>>(self, field: &str, value: Vec<W>) -> Decoded<Vec<C>> {
+        self.list_max(field, value, LIST_LEN_MAX)
     }
 
     pub fn list_max<W, C: TryFrom<W, Error = DecodeError>>(
         self,
         field: &str,
-        given: Vec<W>,
+        value: Vec<W>,
         len_max: usize,
     ) -> Decoded<Vec<C>> {
-        self.len(field, given.len(), len_max)?;
+        self.len(field, value.len(), len_max)?;
         let member = |(i, message)| self.nested(&format!("{field}[{i}]"), message);
-        given.into_iter().enumerate().map(member).collect()
+        value.into_iter().enumerate().map(member).collect()
     }
 
     /// Decodes an enum. Unspecified and unknown numbers are refused.
-    pub fn enumeration<W, C>(self, field: &str, given: i32) -> Decoded<C>
+    pub fn enumeration<W, C>(self, field: &str, value: i32) -> Decoded<C>
     where
         W: TryFrom<i32>,
         C: TryFrom<W, Error = DecodeError>,
     {
-        let wire = W::try_from(given).map_err(|_| self.refuse(field, format!("has the unknown value {given}")))?;
+        let wire = W::try_from(value).map_err(|_| self.refuse(field, format!("has the unknown value {value}")))?;
         self.nested(field, wire)
     }
 
-    pub fn status(self, field: &str, given: u32) -> Decoded<u16> {
-        let wrong = || self.refuse(field, format!("{given} is no HTTP status (100 to 599)"));
-        u16::try_from(given).ok().filter(|status| (100..=599).contains(status)).ok_or_else(wrong)
+    pub fn status(self, field: &str, value: u32) -> Decoded<u16> {
+        let invalid = || self.refuse(field, format!("{value} is no HTTP status (100 to 599)"));
+        u16::try_from(value).ok().filter(|status| (100..=599).contains(status)).ok_or_else(invalid)
     }
 }
 

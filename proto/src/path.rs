@@ -3,18 +3,18 @@
 use crate::DecodeError;
 
 #[derive(Clone, Copy)]
-pub(crate) enum At<'a> {
+pub(crate) enum FieldPath<'a> {
     Message(&'static str),
     /// A field, or the key of a map.
-    Field(&'a At<'a>, &'a str),
+    Field(&'a FieldPath<'a>, &'a str),
     /// A member of a oneof, by its name in Rust.
-    Member(&'a At<'a>, &'static str),
-    Index(&'a At<'a>, usize),
+    Member(&'a FieldPath<'a>, &'static str),
+    Index(&'a FieldPath<'a>, usize),
 }
 
 /// How errors name a field of a member of a oneof.
 #[derive(Clone, Copy)]
-pub(crate) enum Paths {
+pub(crate) enum PathStyle {
     /// `WorkState.backoff.reason`
     Member,
     /// `Check.probe.urls`
@@ -23,22 +23,22 @@ pub(crate) enum Paths {
     Message,
 }
 
-impl<'a> At<'a> {
+impl<'a> FieldPath<'a> {
     pub fn field(&'a self, name: &'a str) -> Self {
         Self::Field(self, name)
     }
 
     /// Another field of the same message.
-    pub fn beside(&'a self, name: &'a str) -> Self {
+    pub fn sibling(&'a self, name: &'a str) -> Self {
         Self::Field(self.parent(), name)
     }
 
     /// The member of this oneof that is set, and the type of its message.
-    pub fn member(&'a self, paths: Paths, member: &'static str, message: &'static str) -> Self {
+    pub fn member(&'a self, paths: PathStyle, member: &'static str, message: &'static str) -> Self {
         match paths {
-            Paths::Member => Self::Member(self.parent(), member),
-            Paths::Oneof => *self,
-            Paths::Message => Self::Message(message),
+            PathStyle::Member => Self::Member(self.parent(), member),
+            PathStyle::Oneof => *self,
+            PathStyle::Message => Self::Message(message),
         }
     }
 
@@ -49,7 +49,7 @@ impl<'a> At<'a> {
     }
 
     /// The error of a message at this path that was decoded on its own.
-    pub fn adopt(self, error: DecodeError) -> DecodeError {
+    pub fn wrap_error(self, error: DecodeError) -> DecodeError {
         if error.path.is_empty() { self.refuse(error.reason) } else { self.field(&error.path).refuse(error.reason) }
     }
 

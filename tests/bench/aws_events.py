@@ -30,7 +30,7 @@ from botocore.exceptions import ClientError  # noqa: E402
 from doubled import Doubled  # noqa: E402
 from stand import NEW, OLD, wait_for  # noqa: E402
 
-MESH, PEER, ON_CALL = "mesh-aws-health", "checklist", "maip-prod-oncall.fifo"
+MESH, PEER, ON_CALL = "mesh-aws-health", "checklist", "shop-prod-oncall.fifo"
 WORKERS = 10
 WARM_UP = 20
 COST_MAX = 15
@@ -38,7 +38,7 @@ SETTLED_WITHIN = 300
 
 
 def topic(region):
-    return f"arn:aws:sns:{region}:123456789012:maip-prod-alerts.fifo"
+    return f"arn:aws:sns:{region}:123456789012:shop-prod-alerts.fifo"
 
 
 class Site(Doubled):
@@ -117,7 +117,7 @@ def event(name):
 
 
 def load(site, queue, who, rate, seconds):
-    """When each event was in a queue, and when its notice was."""
+    """When each event was in a queue, and when its notification was."""
     names = [f"bench-{who}-{rate}-{nth}" for nth in range(rate * seconds)]
     clients = {region: site.client("sqs", region) for region in (OLD, NEW)}
     began = time.monotonic()
@@ -140,7 +140,7 @@ def load(site, queue, who, rate, seconds):
         time.sleep(1)
         return set(names) <= set(site.arrived(ON_CALL))
 
-    wait_for(f"{len(names)} notices", all_shown, SETTLED_WITHIN)
+    wait_for(f"{len(names)} notifications", all_shown, SETTLED_WITHIN)
     sent, shown = site.arrived(queue), site.arrived(ON_CALL)
     return {name: (sent[name], shown[name]) for name in names}
 
@@ -160,7 +160,7 @@ def stages(site, times):
     for at, line in sorted(site.logged("AWS event reported"), key=lambda one: one[0]):
         reports.setdefault(line["event"], (at - line["commit_ms"], at))
     calls = {line["intent"].rsplit(".", 1)[-1]: at for at, line in site.logged("calling")}
-    for at, line in site.logged("notice offered"):
+    for at, line in site.logged("notification offered"):
         offers.setdefault(line.get("key", "").rsplit("/", 1)[-1], (at, calls.get(line["intent"], at)))
     ways = [(sent, *reports[name], *offers[name], shown) for name, (sent, shown) in times.items() if name in reports and name in offers]
     names = ["queue_to_leader", "commit", "until_offered", "look_and_journal", "publish"] if ways else []
@@ -182,7 +182,7 @@ service: web
 writer: multi
 regions: {{ {OLD}: primary, {NEW}: standby }}
 objectives: {{ rto: 15m, rpo: 30s }}
-notices:
+notifications:
   - name: oncall
     sns: {{ {OLD}: "{topic(OLD)}", {NEW}: "{topic(NEW)}" }}
 """

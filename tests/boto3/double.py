@@ -14,13 +14,13 @@ import boto3
 from botocore.config import Config
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-WORLD = ROOT / "tests" / "double" / "worlds" / "maip.json"
+WORLD = ROOT / "tests" / "double" / "worlds" / "shop.json"
 EAST, WEST, WITNESS = "us-east-1", "us-west-2", "eu-central-1"
 ZONE = "ZMAIP0000000000"
-NAME = "api.maip.example.com."
-PRIMARY, REPLICA = "maip-prod-postgres", "maip-prod-postgres-replica"
-EAST_ALB = "maip-prod-alb.us-east-1.elb.amazonaws.com."
-WEST_ALB = "maip-prod-dr-alb.us-west-2.elb.amazonaws.com."
+NAME = "api.shop.example.com."
+PRIMARY, REPLICA = "shop-prod-postgres", "shop-prod-postgres-replica"
+EAST_ALB = "shop-prod-alb.us-east-1.elb.amazonaws.com."
+WEST_ALB = "shop-prod-dr-alb.us-west-2.elb.amazonaws.com."
 EAST_ALB_ZONE, WEST_ALB_ZONE = "Z35SXDOTRQ7X7K", "Z1H1FL5HABSF5"
 START_SECONDS = 20
 WAIT_SECONDS = 20

@@ -53,13 +53,13 @@ class Kube:
         assert status == 200, found
         return found
 
-    def deployment(self, name, namespace="maip-services"):
+    def deployment(self, name, namespace="shop-services"):
         return self.get(f"/apis/apps/v1/namespaces/{namespace}/deployments/{name}")
 
-    def pods(self, name, namespace="maip-services"):
+    def pods(self, name, namespace="shop-services"):
         return self.get(f"/api/v1/namespaces/{namespace}/pods?labelSelector=app%3D{name}")["items"]
 
-    def patch(self, name, body, kind=MERGE, namespace="maip-services", **how):
+    def patch(self, name, body, kind=MERGE, namespace="shop-services", **how):
         return self.ask("PATCH", f"/apis/apps/v1/namespaces/{namespace}/deployments/{name}", body, kind, **how)
 
     def scale(self, name, replicas, **how):

@@ -219,7 +219,7 @@ def test_the_log_says_what_was_asked_of_what_and_by_whom(double):
 
 
 def test_a_batch_is_logged_change_by_change(double):
-    record = {"Name": "a.maip.example.com.", "Type": "A", "TTL": 60, "ResourceRecords": [{"Value": "192.0.2.1"}]}
+    record = {"Name": "a.shop.example.com.", "Type": "A", "TTL": 60, "ResourceRecords": [{"Value": "192.0.2.1"}]}
     changes = [{"Action": "CREATE", "ResourceRecordSet": record}]
     double.client("route53").change_resource_record_sets(HostedZoneId="ZMAIP0000000000", ChangeBatch={"Changes": changes})
     (effect,) = double.effects("ChangeResourceRecordSets")

@@ -19,14 +19,14 @@ def minute(ago=0):
     return now().replace(second=0, microsecond=0) - datetime.timedelta(minutes=ago)
 
 
-def put(client, *points, name="Errors", namespace="Maip"):
+def put(client, *points, name="Errors", namespace="Shop"):
     data = [{"MetricName": name, "Timestamp": at, "Value": value, "Unit": "Count"} for at, value in points]
     client.put_metric_data(Namespace=namespace, MetricData=data)
 
 
 def get(client, period=60, start=None, end=None, statistics=("Average",), name="Errors"):
     answer = client.get_metric_statistics(
-        Namespace="Maip",
+        Namespace="Shop",
         MetricName=name,
         StartTime=start or minute(10),
         EndTime=end or minute(-1),
@@ -71,12 +71,12 @@ def test_the_namespaces_of_aws_are_its_own(cloudwatch):
 def test_regions_do_not_share_metrics(double, cloudwatch):
     put(cloudwatch, (minute(1), 1.0))
     assert get(double.client("cloudwatch", WEST)) == []
-    assert [one["MetricName"] for one in cloudwatch.list_metrics(Namespace="Maip")["Metrics"]] == ["Errors"]
+    assert [one["MetricName"] for one in cloudwatch.list_metrics(Namespace="Shop")["Metrics"]] == ["Errors"]
 
 
 def test_metric_data_has_the_newest_first(cloudwatch):
     put(cloudwatch, (minute(4), 1.0), (minute(3), 2.0))
-    metric = {"Namespace": "Maip", "MetricName": "Errors"}
+    metric = {"Namespace": "Shop", "MetricName": "Errors"}
     query = {"Id": "q", "MetricStat": {"Metric": metric, "Period": 60, "Stat": "Sum"}}
     answer = cloudwatch.get_metric_data(MetricDataQueries=[query], StartTime=minute(10), EndTime=minute())
     (result,) = answer["MetricDataResults"]
@@ -88,7 +88,7 @@ def test_statistic_sets_and_value_arrays_are_summed_up(cloudwatch):
     data = {"MetricName": "Errors", "Timestamp": at, "Unit": "Count"}
     sums = {"SampleCount": 4, "Sum": 10, "Minimum": 1, "Maximum": 5}
     cloudwatch.put_metric_data(
-        Namespace="Maip",
+        Namespace="Shop",
         MetricData=[{**data, "StatisticValues": sums}, {**data, "Values": [7, 2], "Counts": [1, 3]}, {**data, "Value": 0.5}],
     )
     (found,) = get(cloudwatch, statistics=("Average", "Maximum", "Minimum", "Sum", "SampleCount"))
@@ -97,7 +97,7 @@ def test_statistic_sets_and_value_arrays_are_summed_up(cloudwatch):
 
 def test_data_that_do_not_make_sense_are_refused(cloudwatch):
     def put_one(**datum):
-        cloudwatch.put_metric_data(Namespace="Maip", MetricData=[{"MetricName": "Errors", **datum}])
+        cloudwatch.put_metric_data(Namespace="Shop", MetricData=[{"MetricName": "Errors", **datum}])
 
     with refused("InvalidParameterCombination"):
         put_one(Value=1, Values=[1])
@@ -114,7 +114,7 @@ def test_data_that_do_not_make_sense_are_refused(cloudwatch):
     ):
         with refused("InvalidParameterValue", 400):
             put_one(**wrong)
-    assert cloudwatch.list_metrics(Namespace="Maip")["Metrics"] == []
+    assert cloudwatch.list_metrics(Namespace="Shop")["Metrics"] == []
 
 
 def test_old_data_are_kept_by_longer_periods_only(cloudwatch):
@@ -129,10 +129,10 @@ def test_metrics_are_chosen_by_dimension(cloudwatch):
     for value in ("a", "b"):
         dimensions = [{"Name": "Service", "Value": value}, {"Name": "Kind", "Value": "x"}]
         datum = {"MetricName": "Errors", "Value": 1, "Dimensions": dimensions}
-        cloudwatch.put_metric_data(Namespace="Maip", MetricData=[datum])
+        cloudwatch.put_metric_data(Namespace="Shop", MetricData=[datum])
 
     def count(*dimensions):
-        return len(cloudwatch.list_metrics(Namespace="Maip", Dimensions=list(dimensions))["Metrics"])
+        return len(cloudwatch.list_metrics(Namespace="Shop", Dimensions=list(dimensions))["Metrics"])
 
     assert count({"Name": "Service"}) == 2 and count({"Name": "Service", "Value": "a"}) == 1
     assert count({"Name": "Service", "Value": "a"}, {"Name": "Kind", "Value": "y"}) == 0
@@ -140,7 +140,7 @@ def test_metrics_are_chosen_by_dimension(cloudwatch):
 
 def test_metric_data_come_in_pages(cloudwatch):
     put(cloudwatch, *[(minute(ago), float(ago)) for ago in range(2, 7)])
-    metric = {"Namespace": "Maip", "MetricName": "Errors"}
+    metric = {"Namespace": "Shop", "MetricName": "Errors"}
     stat = {"Metric": metric, "Period": 60, "Stat": "Sum"}
     queries = [{"Id": "a", "MetricStat": stat}, {"Id": "b", "MetricStat": stat, "Label": "again"}]
     asked = dict(MetricDataQueries=queries, StartTime=minute(10), EndTime=minute())
@@ -155,7 +155,7 @@ def test_metric_data_come_in_pages(cloudwatch):
 
 
 def test_metric_queries_that_do_not_make_sense_are_refused(cloudwatch):
-    stat = {"Metric": {"Namespace": "Maip", "MetricName": "Errors"}, "Period": 60, "Stat": "Sum"}
+    stat = {"Metric": {"Namespace": "Shop", "MetricName": "Errors"}, "Period": 60, "Stat": "Sum"}
 
     def ask(*queries, **more):
         cloudwatch.get_metric_data(MetricDataQueries=list(queries), StartTime=minute(10), EndTime=minute(), **more)
@@ -170,7 +170,7 @@ def test_metric_queries_that_do_not_make_sense_are_refused(cloudwatch):
         ask({"Id": "a", "MetricStat": stat}, NextToken="x")
 
 
-ALARM = dict(Namespace="Maip", MetricName="Errors", Threshold=1.0, Period=60, EvaluationPeriods=1, Statistic="Sum")
+ALARM = dict(Namespace="Shop", MetricName="Errors", Threshold=1.0, Period=60, EvaluationPeriods=1, Statistic="Sum")
 
 
 def put_alarm(client, name="a", **more):
@@ -244,7 +244,7 @@ def test_alarms_that_do_not_make_sense_are_refused(cloudwatch):
         with refused("ValidationError"):
             put_alarm(cloudwatch, **wrong)
     with refused("UnsupportedByDouble"):
-        put_alarm(cloudwatch, AlarmActions=["arn:aws:sns:us-east-1:123456789012:maip-prod-alerts.fifo"])
+        put_alarm(cloudwatch, AlarmActions=["arn:aws:sns:us-east-1:123456789012:shop-prod-alerts.fifo"])
 
 
 def test_metrics_are_sampled_while_nobody_asks(double):

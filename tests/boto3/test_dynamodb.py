@@ -7,7 +7,7 @@ import pytest
 from double import EAST, WEST, WITNESS, WORLD, Double, eventually
 from errors import refused
 
-TABLE = "maip-prod-merchant-analytics"
+TABLE = "shop-prod-merchant-analytics"
 ON_DEMAND = {"BillingMode": "PAY_PER_REQUEST"}
 STREAM = {"StreamSpecification": {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}}
 

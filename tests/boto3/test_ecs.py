@@ -5,7 +5,7 @@ import pytest
 from double import EAST, WEST, eventually
 from errors import refused
 
-CLUSTER, SERVICE = "maip-prod-dr-ecs", "maip-reports"
+CLUSTER, SERVICE = "shop-prod-dr-ecs", "shop-reports"
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def test_clusters_and_services_are_listed(double, ecs):
     assert (found["status"], found["activeServicesCount"]) == ("ACTIVE", 1)
     (arn,) = ecs.list_services(cluster=CLUSTER)["serviceArns"]
     assert ecs.describe_services(cluster=CLUSTER, services=[arn])["services"][0]["serviceName"] == SERVICE
-    assert counts(service(double.client("ecs", EAST), "maip-prod-ecs")) == (2, 2, 0)
+    assert counts(service(double.client("ecs", EAST), "shop-prod-ecs")) == (2, 2, 0)
 
 
 def test_tasks_are_pending_then_running_and_the_deployment_completes(double, ecs):

@@ -8,7 +8,7 @@ from double import EAST, WEST, eventually
 from errors import refused
 from kube import Kube
 
-EAST_CLUSTER, CLUSTER, GROUP = "maip-prod-eks-cluster", "maip-prod-dr-eks-cluster", "maip-prod-dr-nodegroup"
+EAST_CLUSTER, CLUSTER, GROUP = "shop-prod-eks-cluster", "shop-prod-dr-eks-cluster", "shop-prod-dr-nodegroup"
 
 
 @pytest.fixture
@@ -123,11 +123,11 @@ def test_pods_of_machines_that_are_taken_away_wait_for_room(double):
     kube = Kube(double, EAST, EAST_CLUSTER)
     double.settings(nodegroup_update_ms=50, pod_ready_ms=50)
     sizes = {"minSize": 1, "desiredSize": 2}
-    eks.update_nodegroup_config(clusterName=EAST_CLUSTER, nodegroupName="maip-prod-nodegroup", scalingConfig=sizes)
+    eks.update_nodegroup_config(clusterName=EAST_CLUSTER, nodegroupName="shop-prod-nodegroup", scalingConfig=sizes)
     eventually(lambda: len(kube.get("/api/v1/nodes")["items"]) == 2, "two are left")
     names = ["api", "gateway", "worker"]
     eventually(lambda: sum(kube.ready(name) for name in names) == 8, "eight pods find room")
-    waiting = kube.get("/api/v1/namespaces/maip-services/pods?fieldSelector=status.phase%3DPending")["items"]
+    waiting = kube.get("/api/v1/namespaces/shop-services/pods?fieldSelector=status.phase%3DPending")["items"]
     assert len(waiting) == 4 and not any("nodeName" in pod["spec"] for pod in waiting)
 
 

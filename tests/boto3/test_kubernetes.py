@@ -10,9 +10,9 @@ import pytest
 from double import EAST, WEST, WITNESS, eventually
 from kube import MERGE, STRATEGIC, Kube, token
 
-EAST_CLUSTER, CLUSTER, GROUP = "maip-prod-eks-cluster", "maip-prod-dr-eks-cluster", "maip-prod-dr-nodegroup"
-PODS = "/api/v1/namespaces/maip-services/pods"
-DEPLOYMENTS = "/apis/apps/v1/namespaces/maip-services/deployments"
+EAST_CLUSTER, CLUSTER, GROUP = "shop-prod-eks-cluster", "shop-prod-dr-eks-cluster", "shop-prod-dr-nodegroup"
+PODS = "/api/v1/namespaces/shop-services/pods"
+DEPLOYMENTS = "/apis/apps/v1/namespaces/shop-services/deployments"
 LOST = (OSError, ssl.SSLError)
 
 
@@ -84,7 +84,7 @@ def test_access_is_by_entry(double):
         entry = next(one for one in double.world["access_keys"] if one["name"] == name)
         return Kube(double, WEST, CLUSTER, entry["id"], entry["secret"])
 
-    agent = {"namespace": "maip-services", "apiGroups": ["apps"], "resources": ["deployments"], "verbs": ["get", "list", "patch"]}
+    agent = {"namespace": "shop-services", "apiGroups": ["apps"], "resources": ["deployments"], "verbs": ["get", "list", "patch"]}
     entries = {"use1-a": "view", "usw2-a": "edit", "euc1-a": "none", "euc1-b": [agent]}
     double.control("POST", f"access/{WEST}/{CLUSTER}", entries)
     assert of("usw2-b").ask("GET", PODS)[0] == 401, "no entry"
@@ -92,7 +92,7 @@ def test_access_is_by_entry(double):
     assert of("use1-a").ask("GET", PODS)[0] == 200
     status, refusal = of("use1-a").scale("api", 2)
     assert status == 403
-    assert 'cannot patch resource "deployments" in API group "apps" in the namespace "maip-services"' in refusal["message"]
+    assert 'cannot patch resource "deployments" in API group "apps" in the namespace "shop-services"' in refusal["message"]
     assert refusal["details"] == {"name": "api", "group": "apps", "kind": "deployments"}
     assert of("usw2-a").scale("api", 2)[0] == 200
     assert of("euc1-b").scale("api", 1)[0] == 200
@@ -120,7 +120,7 @@ def test_what_does_not_exist(kube):
     assert (status, refusal["reason"], refusal["message"]) == (404, "NotFound", 'deployments.apps "gone" not found')
     status, refusal = kube.ask("GET", "/api/v1/namespaces/gone")
     assert (status, refusal["message"]) == (404, 'namespaces "gone" not found')
-    assert kube.get("/api/v1/namespaces/maip-services")["status"]["phase"] == "Active"
+    assert kube.get("/api/v1/namespaces/shop-services")["status"]["phase"] == "Active"
     assert kube.ask("GET", "/apis/gone/v1/things")[0] == 404
     assert kube.get("/api/v1/namespaces/gone/pods")["items"] == [], "a namespace that is not there lists as empty"
 
@@ -154,7 +154,7 @@ def test_a_scaled_deployment_is_seen_then_filled_then_ready(double, kube, kind):
     assert seen["status"]["unavailableReplicas"] == 1
     eventually(lambda: kube.ready("api") == 2, "ready")
     (activity,) = [one for one in double.activities("deployment-scaling")]
-    assert activity["resource"] == f"{WEST}/{CLUSTER}/maip-services/api"
+    assert activity["resource"] == f"{WEST}/{CLUSTER}/shop-services/api"
     assert activity["ended_ms"] - activity["started_ms"] >= 600
 
 
@@ -166,7 +166,7 @@ def test_pods_without_room_wait_and_say_so(double, kube):
     (condition,) = waiting[0]["status"]["conditions"]
     assert (condition["type"], condition["status"], condition["reason"]) == ("PodScheduled", "False", "Unschedulable")
     assert condition["message"].startswith("0/1 nodes are available: 1 Too many pods.")
-    events = kube.get("/api/v1/namespaces/maip-services/events")["items"]
+    events = kube.get("/api/v1/namespaces/shop-services/events")["items"]
     assert {one["reason"] for one in events} == {"FailedScheduling"} and len(events) == 2
     assert kube.deployment("api")["status"]["conditions"][1]["status"] == "False", "not enough are available"
     sizes = {"minSize": 1, "desiredSize": 2}
@@ -224,7 +224,7 @@ def test_the_scale_of_a_deployment(kube):
     status, answer = kube.ask("PATCH", path, {"spec": {"replicas": 2}}, MERGE)
     assert (status, answer["kind"], answer["spec"]) == (200, "Scale", {"replicas": 2})
     assert kube.ask("PUT", path, scale)[0] == 409, "it is of an older version"
-    status, answer = kube.ask("PUT", path, {"metadata": {"name": "api", "namespace": "maip-services"}, "spec": {}})
+    status, answer = kube.ask("PUT", path, {"metadata": {"name": "api", "namespace": "shop-services"}, "spec": {}})
     assert (status, answer["spec"]) == (200, {}), "zero is left out"
     assert kube.deployment("api")["spec"]["replicas"] == 0
 
@@ -248,20 +248,20 @@ def test_a_patch_that_makes_no_sense_is_refused(kube):
 
 
 def test_a_quota_shows_as_a_replica_failure(double, kube):
-    double.control("POST", f"kubernetes/{WEST}/{CLUSTER}/maip-services", {"pods_max": 3})
+    double.control("POST", f"kubernetes/{WEST}/{CLUSTER}/shop-services", {"pods_max": 3})
     kube.scale("api", 2)
     failing = lambda: [one for one in kube.deployment("api")["status"]["conditions"] if one["type"] == "ReplicaFailure"]
     (condition,) = eventually(failing, "refused")
     assert (condition["reason"], "exceeded quota" in condition["message"]) == ("FailedCreate", True)
-    double.control("POST", f"kubernetes/{WEST}/{CLUSTER}/maip-services", {"pods_max": -1})
+    double.control("POST", f"kubernetes/{WEST}/{CLUSTER}/shop-services", {"pods_max": -1})
     eventually(lambda: kube.ready("api") == 2 and not failing(), "admitted")
 
 
 def test_a_quota_of_requests_refuses_pods_like_one_of_their_number(double, kube):
     requests = kube.deployment("api")["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]
     assert requests["cpu"] == "250m"
-    double.control("POST", f"kubernetes/{WEST}/{CLUSTER}/maip-services", {"cpu_milli_max": 1000})
-    quotas = kube.get("/api/v1/namespaces/maip-services/resourcequotas")
+    double.control("POST", f"kubernetes/{WEST}/{CLUSTER}/shop-services", {"cpu_milli_max": 1000})
+    quotas = kube.get("/api/v1/namespaces/shop-services/resourcequotas")
     assert quotas["items"][0]["status"]["hard"] == {"requests.cpu": "1000m"}
     kube.scale("api", 4)
     failing = lambda: [one for one in kube.deployment("api")["status"]["conditions"] if one["type"] == "ReplicaFailure"]
@@ -275,7 +275,7 @@ def test_a_deployment_can_be_paused_and_resumed(kube):
 
 
 def test_without_autoscalers_there_are_none(kube):
-    listed = kube.get("/apis/autoscaling/v2/namespaces/maip-services/horizontalpodautoscalers")
+    listed = kube.get("/apis/autoscaling/v2/namespaces/shop-services/horizontalpodautoscalers")
     assert (listed["kind"], listed["items"]) == ("HorizontalPodAutoscalerList", [])
 
 
@@ -292,7 +292,7 @@ def test_the_log_names_the_deployment(double, kube):
     kube.deployment("api")
     (write,) = double.effects("PatchDeployment")
     assert (write["service"], write["region"], write["mutating"]) == ("kubernetes", WEST, True)
-    assert write["resource"] == f"{CLUSTER}/maip-services/api"
+    assert write["resource"] == f"{CLUSTER}/shop-services/api"
     assert (write["parameters"], write["outcome"]) == ({"spec": {"replicas": 2}}, "applied")
     assert write["access_key"] == "test"
     assert not double.effects("GetDeployment")[0]["mutating"]

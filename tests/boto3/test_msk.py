@@ -5,7 +5,7 @@ import pytest
 from double import WEST
 from errors import refused
 
-CLUSTER = "maip-prod-dr-kafka"
+CLUSTER = "shop-prod-dr-kafka"
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def test_the_second_version_of_the_api_tells_the_same(kafka):
 
 
 def test_a_name_filter_is_a_prefix(kafka):
-    assert len(kafka.list_clusters(ClusterNameFilter="maip")["ClusterInfoList"]) == 1
+    assert len(kafka.list_clusters(ClusterNameFilter="shop")["ClusterInfoList"]) == 1
     assert kafka.list_clusters(ClusterNameFilter="dr-kafka")["ClusterInfoList"] == []
 
 
@@ -46,7 +46,7 @@ def test_what_does_not_exist(kafka):
     with refused("NotFoundException", 404):
         kafka.describe_cluster(ClusterArn=arn(kafka) + "0")
     with refused("BadRequestException", 400):
-        kafka.describe_cluster(ClusterArn="maip-prod-dr-kafka")
+        kafka.describe_cluster(ClusterArn="shop-prod-dr-kafka")
 
 
 def test_a_state_that_msk_does_not_have_is_refused(double):

@@ -57,7 +57,7 @@ def test_the_refusal_names_user_action_and_resource(double, limited):
 
 
 def test_a_resource_is_one_of_those_named(double, limited):
-    limited(allow("rds:PromoteReadReplica", f"arn:aws:rds:{WEST}:{ACCOUNT}:db:maip-prod-*"))
+    limited(allow("rds:PromoteReadReplica", f"arn:aws:rds:{WEST}:{ACCOUNT}:db:shop-prod-*"))
     rds = double.client("rds", WEST)
     rds.promote_read_replica(DBInstanceIdentifier=REPLICA)
     with refused("AccessDenied"):
@@ -78,7 +78,7 @@ def test_a_denial_outweighs(double, limited):
     cluster = eks.list_clusters()["clusters"][0]
     with refused("AccessDeniedException", 403, says="with an explicit deny in an identity-based policy"):
         eks.update_nodegroup_config(
-            clusterName=cluster, nodegroupName="maip-prod-dr-nodegroup", scalingConfig={"desiredSize": 2}
+            clusterName=cluster, nodegroupName="shop-prod-dr-nodegroup", scalingConfig={"desiredSize": 2}
         )
 
 
@@ -92,7 +92,7 @@ def test_a_condition_on_the_region(double, limited):
 
 
 def test_a_condition_on_what_a_batch_changes(double, limited):
-    names = {"route53:ChangeResourceRecordSetsNormalizedRecordNames": ["api.maip.example.com"]}
+    names = {"route53:ChangeResourceRecordSetsNormalizedRecordNames": ["api.shop.example.com"]}
     limited(allow("route53:ChangeResourceRecordSets", Condition={"ForAllValues:StringEquals": names}))
     route53 = double.client("route53")
 
@@ -101,13 +101,13 @@ def test_a_condition_on_what_a_batch_changes(double, limited):
         changes = [{"Action": "CREATE", "ResourceRecordSet": record}]
         route53.change_resource_record_sets(HostedZoneId=ZONE, ChangeBatch={"Changes": changes})
 
-    change("api.maip.example.com.")
+    change("api.shop.example.com.")
     with refused("AccessDenied"):
-        change("other.maip.example.com.")
+        change("other.shop.example.com.")
 
 
 def test_a_node_groups_arn_carries_its_cluster(double, limited):
-    cluster, group = "maip-prod-dr-eks-cluster", "maip-prod-dr-nodegroup"
+    cluster, group = "shop-prod-dr-eks-cluster", "shop-prod-dr-nodegroup"
     limited(allow("eks:DescribeNodegroup", f"arn:aws:eks:{WEST}:{ACCOUNT}:nodegroup/{cluster}/{group}/*"))
     eks = double.client("eks", WEST)
     assert eks.describe_nodegroup(clusterName=cluster, nodegroupName=group)["nodegroup"]

@@ -218,7 +218,7 @@ def test_a_parameter_that_is_not_modelled_is_refused(east):
 
 # Replicas that are made.
 
-NEW = "maip-prod-postgres-new"
+NEW = "shop-prod-postgres-new"
 SOURCE_ARN = f"arn:aws:rds:{EAST}:123456789012:db:{PRIMARY}"
 
 
@@ -258,9 +258,9 @@ def test_a_failed_over_database_is_followed_back(double, west, east):
     back = f"arn:aws:rds:{WEST}:123456789012:db:{REPLICA}"
     with refused("DBInstanceAlreadyExists", 400):
         replica(east, PRIMARY, back)
-    replica(east, "maip-prod-postgres-2", back)
-    available(east, "maip-prod-postgres-2")
-    assert describe(east, "maip-prod-postgres-2")["ReadReplicaSourceDBInstanceIdentifier"] == back
+    replica(east, "shop-prod-postgres-2", back)
+    available(east, "shop-prod-postgres-2")
+    assert describe(east, "shop-prod-postgres-2")["ReadReplicaSourceDBInstanceIdentifier"] == back
 
 
 def test_a_source_without_backups_is_refused(east, west):
@@ -324,7 +324,7 @@ def test_an_instance_is_renamed_and_its_name_is_free_only_at_the_end(double, eas
     double.settings(rename_ms=1500, replica_creation_ms=300)
     session = double.session(EAST, PRIMARY)
     answer = east.modify_db_instance(
-        DBInstanceIdentifier=PRIMARY, NewDBInstanceIdentifier="maip-prod-postgres-old", ApplyImmediately=True
+        DBInstanceIdentifier=PRIMARY, NewDBInstanceIdentifier="shop-prod-postgres-old", ApplyImmediately=True
     )["DBInstance"]
     assert (answer["DBInstanceIdentifier"], answer["DBInstanceStatus"]) == (PRIMARY, "renaming")
     assert session.ask("PING") is None, "it restarts"
@@ -334,10 +334,10 @@ def test_an_instance_is_renamed_and_its_name_is_free_only_at_the_end(double, eas
     def names():
         return [one["DBInstanceIdentifier"] for one in east.describe_db_instances()["DBInstances"]]
 
-    eventually(lambda: names() == ["maip-prod-postgres-old"], "renamed")
+    eventually(lambda: names() == ["shop-prod-postgres-old"], "renamed")
     with refused("DBInstanceNotFound", 404):
         describe(east, PRIMARY)
-    assert describe(west, REPLICA)["ReadReplicaSourceDBInstanceIdentifier"].endswith(":maip-prod-postgres-old")
+    assert describe(west, REPLICA)["ReadReplicaSourceDBInstanceIdentifier"].endswith(":shop-prod-postgres-old")
     with refused("DBInstanceAlreadyExists", 400):
         west.modify_db_instance(
             DBInstanceIdentifier=REPLICA, NewDBInstanceIdentifier=REPLICA.upper(), ApplyImmediately=True

@@ -8,13 +8,13 @@ from double import EAST, EAST_ALB, EAST_ALB_ZONE, NAME, WEST, WEST_ALB, WEST_ALB
 from errors import refused
 
 
-def simple(name="www.maip.example.com.", kind="A", values=("192.0.2.1",), ttl=60, **more):
+def simple(name="www.shop.example.com.", kind="A", values=("192.0.2.1",), ttl=60, **more):
     records = [{"Value": value} for value in values]
     return {"Name": name, "Type": kind, "TTL": ttl, "ResourceRecords": records, **more}
 
 
 def weighted(identifier, weight, value="192.0.2.1", **more):
-    return simple("w.maip.example.com.", values=(value,), SetIdentifier=identifier, Weight=weight, **more)
+    return simple("w.shop.example.com.", values=(value,), SetIdentifier=identifier, Weight=weight, **more)
 
 
 def alias(target=EAST_ALB, zone=EAST_ALB_ZONE, name=NAME, evaluate=True, **more):
@@ -65,10 +65,10 @@ def test_an_unknown_change_id_is_refused(route53):
 def test_name_servers_answer_only_what_is_insync(double, route53):
     double.settings(route53_insync_ms=2000)
     info = change(route53, ("CREATE", simple()))
-    assert records(route53, "www.maip.example.com."), "the API shows it at once"
-    assert double.resolve("www.maip.example.com")[0] == 3, "the name servers do not"
+    assert records(route53, "www.shop.example.com."), "the API shows it at once"
+    assert double.resolve("www.shop.example.com")[0] == 3, "the name servers do not"
     settle(route53, info)
-    assert double.resolve("www.maip.example.com") == (0, [("www.maip.example.com.", 1, 60, "192.0.2.1")])
+    assert double.resolve("www.shop.example.com") == (0, [("www.shop.example.com.", 1, 60, "192.0.2.1")])
 
 
 def test_a_stale_delete_is_refused(route53):
@@ -110,9 +110,9 @@ def test_a_batch_is_all_or_nothing(route53):
     before = records(route53)
     bad = [
         ("CREATE", simple("www.example.org.")),
-        ("DELETE", simple("gone.maip.example.com.")),
+        ("DELETE", simple("gone.shop.example.com.")),
         ("CREATE", simple()),
-        ("CREATE", simple("c.maip.example.com.", kind="CNAME", values=("a.", "b."))),
+        ("CREATE", simple("c.shop.example.com.", kind="CNAME", values=("a.", "b."))),
     ]
     for wrong in bad:
         with refused("InvalidChangeBatch"):
@@ -130,13 +130,13 @@ def test_delete_and_create_in_one_batch_replaces(double, route53):
 
 def test_a_token_works_as_compare_and_swap(route53):
     def token(value):
-        return simple("_mesh.api.maip.example.com.", "TXT", (f'"{value}"',))
+        return simple("_mesh.api.shop.example.com.", "TXT", (f'"{value}"',))
 
     change(route53, ("CREATE", token("1.a")))
     change(route53, ("DELETE", token("1.a")), ("CREATE", token("2.b")), ("DELETE", alias()), ("CREATE", alias(WEST_ALB, WEST_ALB_ZONE)))
     with refused("InvalidChangeBatch"):
         change(route53, ("DELETE", token("1.a")), ("CREATE", token("1.c")))
-    assert records(route53, "_mesh.api.maip.example.com.")[0]["ResourceRecords"] == [{"Value": '"2.b"'}]
+    assert records(route53, "_mesh.api.shop.example.com.")[0]["ResourceRecords"] == [{"Value": '"2.b"'}]
 
 
 def test_one_set_twice_in_a_batch_is_refused(route53):
@@ -149,9 +149,9 @@ def test_one_set_twice_in_a_batch_is_refused(route53):
 def test_weighted_and_simple_do_not_mix(route53):
     change(route53, ("CREATE", weighted("a", 1)))
     with refused("InvalidChangeBatch"):
-        change(route53, ("CREATE", simple("w.maip.example.com.")))
+        change(route53, ("CREATE", simple("w.shop.example.com.")))
     with refused("InvalidChangeBatch"):
-        change(route53, ("CREATE", alias(name="w.maip.example.com.", SetIdentifier="p", Failover="PRIMARY")))
+        change(route53, ("CREATE", alias(name="w.shop.example.com.", SetIdentifier="p", Failover="PRIMARY")))
 
 
 def test_a_weight_is_between_0_and_255(route53):
@@ -167,24 +167,24 @@ def test_a_name_outside_the_zone_is_refused(route53):
 
 
 def test_a_cname_stands_alone(route53):
-    change(route53, ("CREATE", simple("c.maip.example.com.", "CNAME", ("x.example.org.",))))
+    change(route53, ("CREATE", simple("c.shop.example.com.", "CNAME", ("x.example.org.",))))
     with refused("InvalidChangeBatch", says="conflicts"):
-        change(route53, ("CREATE", simple("c.maip.example.com.")))
+        change(route53, ("CREATE", simple("c.shop.example.com.")))
     with refused("InvalidChangeBatch", says="apex"):
-        change(route53, ("CREATE", simple("maip.example.com.", "CNAME", ("x.example.org.",))))
+        change(route53, ("CREATE", simple("shop.example.com.", "CNAME", ("x.example.org.",))))
 
 
 def test_an_alias_has_no_ttl_and_an_existing_target(route53):
     with refused("InvalidInput"):
         change(route53, ("UPSERT", alias(TTL=60)))
-    for target, zone in ((EAST_ALB, WEST_ALB_ZONE), ("other.us-east-1.elb.amazonaws.com.", EAST_ALB_ZONE), ("gone.maip.example.com.", ZONE)):
+    for target, zone in ((EAST_ALB, WEST_ALB_ZONE), ("other.us-east-1.elb.amazonaws.com.", EAST_ALB_ZONE), ("gone.shop.example.com.", ZONE)):
         with refused("InvalidChangeBatch", says="alias"):
             change(route53, ("UPSERT", alias(target, zone)))
 
 
 def test_a_thousand_records_and_no_more(route53):
     def batch(count):
-        return [("CREATE", simple(f"n{number}.maip.example.com.")) for number in range(count)]
+        return [("CREATE", simple(f"n{number}.shop.example.com.")) for number in range(count)]
 
     with refused("InvalidChangeBatch", says="limit"):
         change(route53, *batch(1001))
@@ -194,7 +194,7 @@ def test_a_thousand_records_and_no_more(route53):
 
 
 def test_the_apex_keeps_its_soa_and_ns(route53):
-    apex = [one for one in records(route53, "maip.example.com.")]
+    apex = [one for one in records(route53, "shop.example.com.")]
     assert {one["Type"] for one in apex} == {"NS", "SOA"}
     for record in apex:
         with refused("InvalidChangeBatch"):
@@ -203,9 +203,9 @@ def test_the_apex_keeps_its_soa_and_ns(route53):
 
 def test_two_primaries_are_refused(route53):
     primary = {"Failover": "PRIMARY", "HealthCheckId": health_check(route53, "127.0.0.1", 9)}
-    change(route53, ("CREATE", simple("f.maip.example.com.", SetIdentifier="p", **primary)))
+    change(route53, ("CREATE", simple("f.shop.example.com.", SetIdentifier="p", **primary)))
     with refused("InvalidChangeBatch"):
-        change(route53, ("CREATE", simple("f.maip.example.com.", SetIdentifier="q", **primary)))
+        change(route53, ("CREATE", simple("f.shop.example.com.", SetIdentifier="q", **primary)))
 
 
 def test_an_unknown_health_check_is_refused(route53):
@@ -247,18 +247,18 @@ def test_listing_pages_by_name_type_and_identifier(route53):
     paginator = route53.get_paginator("list_resource_record_sets")
     paged = [one for page in paginator.paginate(HostedZoneId=ZONE, PaginationConfig={"PageSize": 2}) for one in page["ResourceRecordSets"]]
     assert paged == records(route53)
-    page = route53.list_resource_record_sets(HostedZoneId=ZONE, StartRecordName="w.maip.example.com.", StartRecordType="A", MaxItems="2")
+    page = route53.list_resource_record_sets(HostedZoneId=ZONE, StartRecordName="w.shop.example.com.", StartRecordType="A", MaxItems="2")
     assert page["NextRecordIdentifier"] == "s2" and page["IsTruncated"]
     rest = route53.list_resource_record_sets(
-        HostedZoneId=ZONE, StartRecordName="w.maip.example.com.", StartRecordType="A", StartRecordIdentifier="s2"
+        HostedZoneId=ZONE, StartRecordName="w.shop.example.com.", StartRecordType="A", StartRecordIdentifier="s2"
     )
     assert rest["ResourceRecordSets"][0]["SetIdentifier"] == "s2"
 
 
 def test_zones_are_listed_and_have_name_servers(route53):
     (zone,) = route53.list_hosted_zones()["HostedZones"]
-    assert (zone["Id"], zone["Name"]) == (f"/hostedzone/{ZONE}", "maip.example.com.")
-    assert route53.list_hosted_zones_by_name(DNSName="maip.example.com")["HostedZones"][0]["Id"] == zone["Id"]
+    assert (zone["Id"], zone["Name"]) == (f"/hostedzone/{ZONE}", "shop.example.com.")
+    assert route53.list_hosted_zones_by_name(DNSName="shop.example.com")["HostedZones"][0]["Id"] == zone["Id"]
     assert len(route53.get_hosted_zone(Id=ZONE)["DelegationSet"]["NameServers"]) == 4
 
 
@@ -269,7 +269,7 @@ def test_changes_of_a_zone_reach_the_name_servers_in_their_order(double, route53
     second = change(route53, ("UPSERT", simple(values=("192.0.2.2",))))
     settle(route53, second)
     assert route53.get_change(Id=first["Id"])["ChangeInfo"]["Status"] == "INSYNC"
-    assert double.resolve("www.maip.example.com")[1][0][3] == "192.0.2.2"
+    assert double.resolve("www.shop.example.com")[1][0][3] == "192.0.2.2"
 
 
 def test_the_control_plane_dies_with_its_region_and_dns_goes_on(double, route53):
@@ -299,7 +299,7 @@ def app_check(double, client, region):
 
 def test_weights_are_honoured_per_query(double, route53):
     settle(route53, change(route53, ("CREATE", weighted("a", 75, "192.0.2.1")), ("CREATE", weighted("b", 25, "192.0.2.2"))))
-    answers = [double.resolve("w.maip.example.com")[1] for _ in range(400)]
+    answers = [double.resolve("w.shop.example.com")[1] for _ in range(400)]
     assert all(len(answer) == 1 for answer in answers)
     first = sum(answer[0][3] == "192.0.2.1" for answer in answers)
     assert 240 < first < 360
@@ -307,12 +307,12 @@ def test_weights_are_honoured_per_query(double, route53):
 
 def test_weight_0_is_not_answered_beside_others(double, route53):
     settle(route53, change(route53, ("CREATE", weighted("a", 1, "192.0.2.1")), ("CREATE", weighted("b", 0, "192.0.2.2"))))
-    assert {double.resolve("w.maip.example.com")[1][0][3] for _ in range(50)} == {"192.0.2.1"}
+    assert {double.resolve("w.shop.example.com")[1][0][3] for _ in range(50)} == {"192.0.2.1"}
 
 
 def test_failover_follows_health(double, route53):
     check = app_check(double, route53, EAST)
-    name = "f.maip.example.com."
+    name = "f.shop.example.com."
     primary = simple(name, values=("192.0.2.1",), SetIdentifier="p", Failover="PRIMARY", HealthCheckId=check)
     secondary = simple(name, values=("192.0.2.2",), SetIdentifier="s", Failover="SECONDARY")
     settle(route53, change(route53, ("CREATE", primary), ("CREATE", secondary)))
@@ -325,7 +325,7 @@ def test_failover_follows_health(double, route53):
 
 def test_none_healthy_is_all_healthy(double, route53):
     dead = health_check(route53, port=9)
-    name = "w.maip.example.com."
+    name = "w.shop.example.com."
     members = [weighted(letter, 1, f"192.0.2.{number}", HealthCheckId=dead) for number, letter in enumerate("ab", 1)]
     settle(route53, change(route53, *[("CREATE", member) for member in members]))
     eventually(lambda: "Failure" in str(route53.get_health_check_status(HealthCheckId=dead)), "the check fails")
@@ -333,7 +333,7 @@ def test_none_healthy_is_all_healthy(double, route53):
 
 
 def test_an_alias_can_follow_its_targets_health(double, route53):
-    name = "g.maip.example.com."
+    name = "g.shop.example.com."
     east = alias(EAST_ALB, EAST_ALB_ZONE, name, SetIdentifier="e", Failover="PRIMARY")
     west = alias(WEST_ALB, WEST_ALB_ZONE, name, SetIdentifier="w", Failover="SECONDARY")
     settle(route53, change(route53, ("CREATE", east), ("CREATE", west)))
@@ -345,21 +345,21 @@ def test_an_alias_can_follow_its_targets_health(double, route53):
 
 def promote(double):
     rds = double.client("rds", WEST)
-    rds.promote_read_replica(DBInstanceIdentifier="maip-prod-postgres-replica")
-    eventually(lambda: not double.instance(WEST, "maip-prod-postgres-replica")["read_only"], "promoted")
+    rds.promote_read_replica(DBInstanceIdentifier="shop-prod-postgres-replica")
+    eventually(lambda: not double.instance(WEST, "shop-prod-postgres-replica")["read_only"], "promoted")
 
 
 def test_a_cname_is_followed_within_the_zone_and_out_to_a_load_balancer(double, route53):
-    one = simple("one.maip.example.com.", "CNAME", ("two.maip.example.com.",))
-    two = simple("two.maip.example.com.", "CNAME", (WEST_ALB,))
+    one = simple("one.shop.example.com.", "CNAME", ("two.shop.example.com.",))
+    two = simple("two.shop.example.com.", "CNAME", (WEST_ALB,))
     settle(route53, change(route53, ("CREATE", one), ("CREATE", two)))
-    _, answers = double.resolve("one.maip.example.com")
+    _, answers = double.resolve("one.shop.example.com")
     assert [kind for _, kind, _, _ in answers] == [5, 5, 1]
     assert answers[-1][3] == double.app_ip(WEST)
 
 
 def test_names_that_are_not_there(double):
-    assert double.resolve("gone.maip.example.com")[0] == 3
+    assert double.resolve("gone.shop.example.com")[0] == 3
     assert double.resolve(NAME, "AAAA") == (0, [])
     assert double.resolve("www.example.org")[0] == 5
     assert double.resolve(EAST_ALB, tcp=True)[1][0][3] == double.app_ip(EAST)
@@ -403,7 +403,7 @@ def test_health_checks_have_the_bounds_of_the_service_model(route53):
 
 
 def test_both_unhealthy_is_answered_by_the_primary(double, route53):
-    name = "f.maip.example.com."
+    name = "f.shop.example.com."
     dead, also_dead = health_check(route53, port=9), health_check(route53, port=11)
     primary = simple(name, values=("192.0.2.1",), SetIdentifier="p", Failover="PRIMARY", HealthCheckId=dead)
     secondary = simple(name, values=("192.0.2.2",), SetIdentifier="s", Failover="SECONDARY", HealthCheckId=also_dead)
@@ -427,7 +427,7 @@ def unchecked(client):
 
 
 def test_a_primary_that_is_no_alias_needs_a_health_check(route53):
-    pair = {"Name": "f.maip.example.com.", "SetIdentifier": "one", "Failover": "PRIMARY"}
+    pair = {"Name": "f.shop.example.com.", "SetIdentifier": "one", "Failover": "PRIMARY"}
     with refused("InvalidChangeBatch", 400, "must have an associated health check"):
         change(route53, ("CREATE", {**simple(), **pair}))
     change(route53, ("CREATE", {**alias(), **pair}))
@@ -443,7 +443,7 @@ def test_a_protected_record_refuses_the_whole_batch_until_its_protection_is_dele
     batch = [("CREATE", simple()), ("UPSERT", alias(WEST_ALB, WEST_ALB_ZONE))]
     with refused("InvalidChangeBatch", 400):
         change(route53, *batch)
-    assert not records(route53, "www.maip.example.com."), "nothing of the batch is applied"
+    assert not records(route53, "www.shop.example.com."), "nothing of the batch is applied"
     route53.delete_resource_record_set_protections(**asked)
     with refused("InvalidResourceRecordSetProtectionBatch", 400):
         route53.delete_resource_record_set_protections(**asked)

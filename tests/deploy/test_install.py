@@ -142,7 +142,7 @@ def test_every_command_of_the_page_runs_and_says_what_the_page_says(site):
             (tmp_path / "site" / f"{net}.{number}").mkdir(exist_ok=True)
         if language == "sh":
             said = shell.run(text)
-            fill(tmp_path / "repository" / "maip.yaml")
+            fill(tmp_path / "repository" / "shop.yaml")
             if "admin cluster init" in text:
                 # The reader takes longer to read on than the agents to come in.
                 shell.run(UNTIL_AGENTS_ARE_IN)
@@ -182,4 +182,4 @@ def fill(draft):
     text = draft.read_text()
     for region in ("us-east-1", "us-west-2"):
         text = text.replace(f'"<closed security group in {region}>"', f"sg-closed-{region}")
-    draft.write_text(text.replace('"<DNS name of the load balancer in us-west-2>"', "maip-prod-dr-alb.us-west-2.elb.amazonaws.com"))
+    draft.write_text(text.replace('"<DNS name of the load balancer in us-west-2>"', "shop-prod-dr-alb.us-west-2.elb.amazonaws.com"))

@@ -84,7 +84,7 @@ def test_prometheus_can_read_it(scraped, name):
 # They are exposed only while something is wrong, once it has changed, or for services with leases.
 RARE = {
     "mesh_agent_lease_remaining_seconds",
-    "mesh_service_unclosed",
+    "mesh_service_unfenced",
     "mesh_service_attention",
     "mesh_service_verdict_changes_total",
     "mesh_judging_duration_seconds_bucket",

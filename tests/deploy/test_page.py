@@ -43,13 +43,13 @@ def test_a_person_sees_a_region_die_and_the_service_move_without_a_reload(progra
         browser.pictures("quiet")
         browser.run("window.untouched = true")
         program("mesh-demo", "kill", "us-east-1", "--dir", demo, env=env)
-        browser.until("maip needs you", "working on maip", "DOWN")
+        browser.until("shop needs you", "working on shop", "DOWN")
         browser.pictures("down")
         program("meshctl", "failover", "--to", "us-west-2", "--yes", "--no-wait", env=env)
         browser.until("steps done")
         browser.pictures("failover")
         assert browser.run("return window.untouched"), "the page was loaded again"
-        for path in ("services/maip", "runs", "notices", "audit"):
+        for path in ("services/shop", "runs", "notifications", "audit"):
             browser.open(browser.run("return location.origin") + "/" + path)
             browser.until("As of")
             browser.pictures(path.replace("/", "-"))

@@ -134,7 +134,7 @@ def test_the_tarball_installs_what_its_units_start_and_its_checksums_cover_every
     subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=unpacked, check=True)
     summed = {unpacked / line.split()[1] for line in (unpacked / "SHA256SUMS").read_text().splitlines()}
     assert summed == {path for path in unpacked.rglob("*") if path.is_file()} - {unpacked / "SHA256SUMS"}
-    assert {unpacked / "mesh.cdx.json", unpacked / "examples" / "maip.yaml"} <= summed
+    assert {unpacked / "mesh.cdx.json", unpacked / "examples" / "shop.yaml"} <= summed
 
     shims, root = tmp_path / "shims", tmp_path / "root"
     shims.mkdir()

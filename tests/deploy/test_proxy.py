@@ -101,7 +101,7 @@ class Region:
             self.process.wait(WITHIN)
 
     def reload(self):
-        def begun():  # a process that has only begun to start takes no notice of the signal
+        def begun():  # a process that has only begun to start takes no notification of the signal
             self.process.send_signal(signal.SIGUSR2)
             time.sleep(0.5)
             return "Reloading HAProxy" in self.log.read_text()

@@ -1,4 +1,4 @@
-"""What notices are sent to: an HTTP receiver that answers as it is told, and a mail server."""
+"""What notifications are sent to: an HTTP receiver that answers as it is told, and a mail server."""
 
 import contextlib
 import http.server

@@ -11,7 +11,7 @@ from stand import NEW, OLD, wait_for
 from test_failover import adopt, manifest
 
 QUEUE = TABLE = "mesh-aws-health"
-NOTICES = "notices:\n  - name: chat\n    webhook: { payload: json, secret-file: chat }\n"
+NOTIFICATIONS = "notifications:\n  - name: chat\n    webhook: { payload: json, secret-file: chat }\n"
 MARK = "You may get this twice"
 
 
@@ -19,7 +19,7 @@ MARK = "You may get this twice"
 def chat(stand):
     receiver = Webhook()
     (stand.credentials / "chat").write_text(receiver.url)
-    adopt(stand, "web", manifest("web", "multi", "", NOTICES))
+    adopt(stand, "web", manifest("web", "multi", "", NOTIFICATIONS))
     for region in (OLD, NEW):
         stand.client("sqs", region).create_queue(QueueName=QUEUE)
         make_table(stand, region)
@@ -88,7 +88,7 @@ def test_each_event_is_notified_once(stand, chat):
     # 1: both regions hear of it.
     send(stand, OLD, "both")
     send(stand, NEW, "both")
-    wait_for("the notice", lambda: keys(chat) == ["both"])
+    wait_for("the notification", lambda: keys(chat) == ["both"])
     wait_for("both queues are empty", lambda: left(stand, OLD) + left(stand, NEW) == 0)
     item = noted(stand, OLD)["both"]
     assert item["region"]["S"] == OLD and item["environment"]["S"] == "moto"
@@ -98,14 +98,14 @@ def test_each_event_is_notified_once(stand, chat):
 
     # 2: the rule of one region is disabled.
     send(stand, NEW, "one")
-    wait_for("the notice", lambda: keys(chat) == ["both", "one"])
+    wait_for("the notification", lambda: keys(chat) == ["both", "one"])
 
     # 4: a hundred at once, in both regions.
     names = [f"many-{nth:03}" for nth in range(100)]
     for name in names:
         send(stand, OLD, name)
         send(stand, NEW, name)
-    wait_for("a hundred notices", lambda: len(keys(chat)) >= 102)
+    wait_for("a hundred notifications", lambda: len(keys(chat)) >= 102)
     wait_for("both queues are empty", lambda: left(stand, OLD) + left(stand, NEW) == 0)
     assert keys(chat) == ["both", *names, "one"], "each once"
     assert set(names) <= set(noted(stand, OLD)) and set(names) <= set(noted(stand, NEW))
@@ -116,10 +116,10 @@ def test_a_throttled_table_keeps_nobody_from_hearing_of_an_event_and_is_filled_i
     # 3.
     stand, chat = doubled
     (stand.credentials / "chat").write_text(chat.url)
-    adopt(stand, "web", manifest("web", "multi", "", NOTICES))
+    adopt(stand, "web", manifest("web", "multi", "", NOTIFICATIONS))
     fault = stand.double.fault(service="dynamodb", kind="throttle", count=0)
     send(stand, OLD, "throttled")
-    wait_for("the notice", lambda: keys(chat) == ["throttled"])
+    wait_for("the notification", lambda: keys(chat) == ["throttled"])
 
     def logs():
         return "".join(path.read_text(errors="replace") for path in stand.dir.glob(f"{OLD}-*.log"))
@@ -150,6 +150,6 @@ def test_without_a_quorum_the_agents_notify_people_once(stand, chat):
     send(stand, OLD, "earlier", age=60)
     time.sleep(15)
     send(stand, OLD, "dark")
-    wait_for("the notices", lambda: keys(chat) == ["dark", "earlier"])
+    wait_for("the notifications", lambda: keys(chat) == ["dark", "earlier"])
     assert json.loads(wait_for("the table names the agent", lambda: noted(stand, OLD)["dark"].get("sentBy"))["S"])["agent"].startswith(OLD)
     assert {body["key"].rsplit("/", 1)[-1]: MARK in body["message"] for body in chat.taken()} == {"dark": False, "earlier": True}

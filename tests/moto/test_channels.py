@@ -7,7 +7,7 @@ from receivers import Mail, Webhook
 from stand import NEW, OLD, wait_for
 from test_failover import adopt, manifest
 
-CHANNELS = """notices:
+CHANNELS = """notifications:
   - name: chat
     webhook: { payload: slack, secret-file: chat }
   - name: pager
@@ -36,7 +36,7 @@ def receivers(stand):
 
 def results(stand, **more):
     tried = stand.ctl("alert", "test", "web", json_output=True, **more)
-    return {line["channel"]: line for line in tried["notices"]}
+    return {line["channel"]: line for line in tried["notifications"]}
 
 
 def test_every_channel_is_tried_and_each_result_is_shown(stand, receivers):
@@ -99,7 +99,7 @@ def test_every_channel_is_tried_and_each_result_is_shown(stand, receivers):
 
 def test_an_agent_of_another_region_sends_what_the_first_cannot(stand, receivers):
     chat, *_ = receivers
-    alone = "notices:\n  - name: chat\n    webhook: { payload: slack, secret-file: chat }\n"
+    alone = "notifications:\n  - name: chat\n    webhook: { payload: slack, secret-file: chat }\n"
     adopt(stand, "web", manifest("web", "multi", "", alone))
     # The agents of the active region have no such file any more.
     lost = stand.dir / "lost"

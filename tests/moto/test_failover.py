@@ -60,13 +60,13 @@ verify:
   - name: api
     url: http://{NAME}:{stand.port}/health
     body-contains: '"region":"{{region}}"'
-notices:
+notifications:
   - name: oncall
     sns: {{ {OLD}: "{topics[OLD]}", {NEW}: "{topics[NEW]}" }}
 """
 
 
-def test_a_service_of_records_fails_over_with_verification_and_notice(stand):
+def test_a_service_of_records_fails_over_with_verification_and_notification(stand):
     zone_id = zone(stand)
     topics, traffic = traffic_of(stand, zone_id)
     sqs = stand.client("sqs", NEW)
@@ -85,8 +85,8 @@ def test_a_service_of_records_fails_over_with_verification_and_notice(stand):
     now = records(stand, zone_id)
     assert now[(NAME, "A")] == ["127.0.0.2"]
     assert now[(f"_mesh.{NAME}", "TXT")][0].startswith('"2.'), "the token is of the second generation"
-    [notice] = sqs.receive_message(QueueUrl=queue, MaxNumberOfMessages=10)["Messages"]
-    assert json.loads(notice["Body"])["Subject"] == f"web now runs in {NEW}"
+    [notification] = sqs.receive_message(QueueUrl=queue, MaxNumberOfMessages=10)["Messages"]
+    assert json.loads(notification["Body"])["Subject"] == f"web now runs in {NEW}"
     stand.ctl("admin", "audit", "verify")
 
 
@@ -127,8 +127,8 @@ def test_a_database_is_fenced_and_not_promoted_without_proof(stand):
   - name: database
     rds:
       instances:
-        {OLD}: {{ instance: orders, security-groups: [{groups[OLD][0]}], closed-security-group: {groups[OLD][1]} }}
-        {NEW}: {{ instance: orders-replica, security-groups: [{groups[NEW][0]}], closed-security-group: {groups[NEW][1]} }}
+        {OLD}: {{ instance: orders, security-groups: [{groups[OLD][0]}], fence-security-group: {groups[OLD][1]} }}
+        {NEW}: {{ instance: orders-replica, security-groups: [{groups[NEW][0]}], fence-security-group: {groups[NEW][1]} }}
 policy:
   fence-timeout: 15s
 """

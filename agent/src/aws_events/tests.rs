@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use mesh_core::manifest::{
-    Channel, Manifest, Notice, Objectives, Outlet, Payload, Policy, RegionRole, Severity, WriterMode,
+    Channel, Manifest, Notification, Objectives, Payload, Policy, Receiver, RegionRole, Severity, WriterMode,
 };
 use mesh_core::model::ids::ServiceId;
-use mesh_core::state::aws_event::intake::Known;
+use mesh_core::state::aws_event::intake::ClaimState;
 use mesh_core::state::aws_event::{MissedChannel, REPEAT_WARNING};
 
 use mesh_core::plan::Action;
@@ -16,26 +16,26 @@ use super::*;
 
 /// The table, and the queue.
 #[derive(Default)]
-struct Table {
-    entries: Mutex<BTreeMap<String, Known>>,
+struct FakeInbox {
+    entries: Mutex<BTreeMap<String, ClaimState>>,
     /// It answers nothing.
     down: AtomicBool,
     /// Messages that left the queue.
     deleted: Mutex<Vec<String>>,
 }
 
-impl Table {
-    fn entries(&self) -> Result<MutexGuard<'_, BTreeMap<String, Known>>, String> {
+impl FakeInbox {
+    fn entries(&self) -> Result<MutexGuard<'_, BTreeMap<String, ClaimState>>, String> {
         match self.down.load(Ordering::SeqCst) {
             true => Err("it is throttled".to_owned()),
             false => Ok(self.entries.lock().expect("no test panics while it holds this")),
         }
     }
 
-    fn add(&self, id: &str, known: Known) -> Result<bool, String> {
+    fn add(&self, id: &str, state: ClaimState) -> Result<bool, String> {
         let mut entries = self.entries()?;
         let is_new = !entries.contains_key(id);
-        entries.entry(id.to_owned()).or_insert(known);
+        entries.entry(id.to_owned()).or_insert(state);
         Ok(is_new)
     }
 
@@ -45,8 +45,8 @@ impl Table {
 }
 
 #[async_trait]
-impl Inbox for Table {
-    async fn receive(&self) -> Result<Vec<Received>, String> {
+impl Inbox for FakeInbox {
+    async fn receive(&self) -> Result<Vec<InboxMessage>, String> {
         Ok(Vec::new())
     }
 
@@ -55,25 +55,25 @@ impl Inbox for Table {
         Ok(())
     }
 
-    async fn known(&self, id: &str) -> Result<Known, String> {
-        Ok(self.entries()?.get(id).cloned().unwrap_or(Known::Nobody))
+    async fn lookup(&self, id: &str) -> Result<ClaimState, String> {
+        Ok(self.entries()?.get(id).cloned().unwrap_or(ClaimState::Unclaimed))
     }
 
-    async fn enter(&self, id: &str) -> Result<(), String> {
-        self.add(id, Known::Nobody).map(drop)
+    async fn record(&self, id: &str) -> Result<(), String> {
+        self.add(id, ClaimState::Unclaimed).map(drop)
     }
 
     async fn claim(&self, id: &str, _: &str) -> Result<bool, String> {
-        self.add(id, Known::Claimed)
+        self.add(id, ClaimState::Claimed)
     }
 
-    async fn confirm(&self, id: &str, sent_by: &SentBy) -> Result<(), String> {
-        self.entries()?.insert(id.to_owned(), Known::Sent(sent_by.clone()));
+    async fn confirm(&self, id: &str, sent_by: &DirectDelivery) -> Result<(), String> {
+        self.entries()?.insert(id.to_owned(), ClaimState::Sent(sent_by.clone()));
         Ok(())
     }
 
-    async fn take_back(&self, id: &str, _: &str) -> Result<(), String> {
-        self.entries()?.retain(|known, state| known != id || *state != Known::Claimed);
+    async fn release(&self, id: &str, _: &str) -> Result<(), String> {
+        self.entries()?.retain(|key, state| key != id || *state != ClaimState::Claimed);
         Ok(())
     }
 
@@ -83,23 +83,23 @@ impl Inbox for Table {
 }
 
 /// Every call to a receiver ends like this.
-struct Receiver {
+struct FakeReceiver {
     result: CallResult,
-    heard: Said,
+    messages: Messages,
 }
 
 /// The messages that people got.
-type Said = Arc<Mutex<Vec<String>>>;
+type Messages = Arc<Mutex<Vec<String>>>;
 
 #[async_trait]
-impl Provider for Receiver {
-    async fn observe(&self, _: &Job, _: Option<&str>) -> Observation {
-        Observation::Ready { before: "{}".to_owned() }
+impl Provider for FakeReceiver {
+    async fn observe(&self, _: &Job, _: Option<&str>) -> ResourceObservation {
+        ResourceObservation::Ready { before: "{}".to_owned() }
     }
 
     async fn call(&self, job: &Job, _: &str) -> CallResult {
-        let Action::Notify { alert, .. } = &job.action else { panic!("{job:?} is no notice to a webhook") };
-        self.heard.lock().expect("no test panics while it holds this").push(alert.message.clone());
+        let Action::Notify { alert, .. } = &job.action else { panic!("{job:?} is no notification to a webhook") };
+        self.messages.lock().expect("no test panics while it holds this").push(alert.message.clone());
         self.result.clone()
     }
 }
@@ -108,26 +108,26 @@ fn region() -> RegionId {
     RegionId::new("us-east-1").expect("a name")
 }
 
-fn watched() -> Watched {
+fn watched() -> WatchedService {
     let second = Duration::from_secs(1);
-    let outlet = Outlet::Webhook { payload: Payload::Slack, secret: "chat-url".to_owned() };
+    let receiver = Receiver::Webhook { payload: Payload::Slack, secret: "chat-url".to_owned() };
     let manifest = Manifest {
-        service: ServiceId::new("maip").expect("a name"),
+        service: ServiceId::new("shop").expect("a name"),
         description: String::new(),
         writer: WriterMode::Single,
         regions: BTreeMap::from([(region(), RegionRole::Primary)]),
         standbys: BTreeMap::new(),
         depends_on: BTreeSet::new(),
-        objectives: Objectives { rto: second, rpo: second, protected_again: None },
+        objectives: Objectives { rto: second, rpo: second, max_time_without_standby: None },
         checks: Vec::new(),
         resources: Vec::new(),
         traffic: Vec::new(),
         verify: Vec::new(),
-        notices: vec![Notice {
+        notifications: vec![Notification {
             name: "chat".to_owned(),
             severity: Severity::Info,
             repeat: None,
-            channel: Channel::Outlet(outlet),
+            channel: Channel::Receiver(receiver),
         }],
         policy: Policy::default(),
         fence: Default::default(),
@@ -142,50 +142,50 @@ fn watched() -> Watched {
         clients: Default::default(),
         rollouts: Vec::new(),
     };
-    Watched { manifest, active: region() }
+    WatchedService { manifest, active: region() }
 }
 
-fn events(table: &Arc<Table>, watched: Vec<Watched>, result: CallResult) -> Events {
-    Events {
+fn events(table: &Arc<FakeInbox>, watched: Vec<WatchedService>, result: CallResult) -> EventConsumer {
+    EventConsumer {
         agent: AgentId::new("use1-a").expect("a name"),
         region: region(),
         inbox: Arc::clone(table) as Arc<dyn Inbox>,
-        provider: Arc::new(Receiver { result, heard: Said::default() }),
+        provider: Arc::new(FakeReceiver { result, messages: Messages::default() }),
         reports: Arc::default(),
         watched: watch::Sender::new(Arc::new(watched)).subscribe(),
-        alone: Mutex::default(),
-        alone_after: Duration::from_millis(50),
+        direct_delivery: Mutex::default(),
+        direct_delivery_after: Duration::from_millis(50),
     }
 }
 
 /// An agent with the channel of [`watched`], whose messages are kept in `heard`.
-fn agent(name: &str, place: &str, table: &Arc<Table>, heard: &Said) -> Events {
+fn agent(name: &str, region: &str, table: &Arc<FakeInbox>, messages: &Messages) -> EventConsumer {
     let result = CallResult::Accepted { reference: "ok".to_owned() };
-    Events {
+    EventConsumer {
         agent: AgentId::new(name).expect("a name"),
-        region: RegionId::new(place).expect("a name"),
-        provider: Arc::new(Receiver { result: result.clone(), heard: Arc::clone(heard) }),
+        region: RegionId::new(region).expect("a name"),
+        provider: Arc::new(FakeReceiver { result: result.clone(), messages: Arc::clone(messages) }),
         ..events(table, vec![watched()], result)
     }
 }
 
-fn message(receipt: &str) -> Received {
-    Received { receipt: receipt.to_owned(), event: Ok(("c-1".to_owned(), AwsFacts::default())), age: None }
+fn message(receipt: &str) -> InboxMessage {
+    InboxMessage { receipt: receipt.to_owned(), event: Ok(("c-1".to_owned(), AwsEventDetails::default())), age: None }
 }
 
 /// The agent has heard no leader for a minute, and the event is `age` seconds old.
-async fn take_without_leader(events: &Events, age: u64) {
-    let heard = Instant::now().checked_sub(Duration::from_secs(60));
-    *events.reports.leader_heard.lock().expect("no test panics while it holds this") = heard;
-    events.take(Received { age: Some(Duration::from_secs(age)), ..message("first") }).await;
+async fn handle_without_leader(events: &EventConsumer, age: u64) {
+    let last_seen = Instant::now().checked_sub(Duration::from_secs(60));
+    *events.reports.leader_last_seen.lock().expect("no test panics while it holds this") = last_seen;
+    events.handle_message(InboxMessage { age: Some(Duration::from_secs(age)), ..message("first") }).await;
 }
 
 /// The mesh has a quorum again: it takes what the agent reports. Returns the report.
-async fn answered(events: &Events, receipt: &str) -> v1::AwsEventReport {
-    tokio::join!(events.take(message(receipt)), answer(events)).1
+async fn handle_with_quorum(events: &EventConsumer, receipt: &str) -> v1::AwsEventReport {
+    tokio::join!(events.handle_message(message(receipt)), acknowledge(events)).1
 }
 
-async fn answer(events: &Events) -> v1::AwsEventReport {
+async fn acknowledge(events: &EventConsumer) -> v1::AwsEventReport {
     let mut changes = events.reports.changes();
     let report = loop {
         match events.reports.all().pop() {
@@ -193,76 +193,76 @@ async fn answer(events: &Events) -> v1::AwsEventReport {
             None => changes.changed().await.expect("the agent owns the sender"),
         }
     };
-    events.reports.hear(&v1::AwsEventNoted { id: report.id.clone(), duplicate: false, later: false });
+    events.reports.handle_ack(&v1::AwsEventAck { id: report.id.clone(), duplicate: false, retry_later: false });
     report
 }
 
 #[tokio::test]
-async fn an_event_counts_as_sent_only_if_people_may_have_heard_of_it() {
+async fn an_event_counts_as_sent_only_if_people_may_have_been_notified() {
     let text = || "its answer".to_owned();
-    let chat = MissedChannel { service: "maip".parse().expect("a name"), step: "notify-chat".parse().expect("a name") };
-    let sent = |missed| Some(SentBy { missed, ..SentBy::complete("use1-a") });
-    for (knows_channels, result, sent_by) in [
+    let chat = MissedChannel { service: "shop".parse().expect("a name"), step: "notify-chat".parse().expect("a name") };
+    let sent = |missed| Some(DirectDelivery { missed, ..DirectDelivery::complete("use1-a") });
+    for (has_channels, result, sent_by) in [
         (true, CallResult::Accepted { reference: text() }, sent(Vec::new())),
         (true, CallResult::Unknown { reason: text() }, sent(vec![chat])),
         (true, CallResult::Rejected { reason: text() }, None),
         (false, CallResult::Accepted { reference: text() }, None),
     ] {
-        let table = Arc::new(Table::default());
-        let watched = if knows_channels { vec![watched()] } else { Vec::new() };
+        let table = Arc::new(FakeInbox::default());
+        let watched = if has_channels { vec![watched()] } else { Vec::new() };
         let events = events(&table, watched, result.clone());
-        events.take(message("first")).await;
-        let case = format!("{result:?}, knows channels: {knows_channels}");
-        let wanted = sent_by.clone().map_or(Known::Nobody, Known::Sent);
-        assert_eq!(table.known("c-1").await, Ok(wanted), "{case}");
+        events.handle_message(message("first")).await;
+        let case = format!("{result:?}, knows channels: {has_channels}");
+        let expected = sent_by.clone().map_or(ClaimState::Unclaimed, ClaimState::Sent);
+        assert_eq!(table.lookup("c-1").await, Ok(expected), "{case}");
         assert_eq!(table.claim("c-1", "use1-b").await, Ok(sent_by.is_none()), "{case}: another agent notifies people");
     }
 }
 
 #[tokio::test]
-async fn with_neither_quorum_nor_table_each_region_notifies_people_once_and_says_that_it_may_be_repeated() {
-    let (table, heard) = (Arc::new(Table::default()), Said::default());
-    let said = || heard.lock().expect("no test panics while it holds this").clone();
+async fn with_neither_quorum_nor_table_each_region_notifies_people_once_and_warns_that_it_may_be_repeated() {
+    let (table, messages) = (Arc::new(FakeInbox::default()), Messages::default());
+    let delivered = || messages.lock().expect("no test panics while it holds this").clone();
     table.down.store(true, Ordering::SeqCst);
     let (east, central) =
-        (agent("use1-a", "us-east-1", &table, &heard), agent("euc1-a", "eu-central-1", &table, &heard));
-    tokio::join!(east.take(message("east-1")), central.take(message("central-1")));
-    assert_eq!(said().len(), 2, "{:?}", said());
-    assert!(said().iter().all(|message| message.contains(REPEAT_WARNING)), "{:?}", said());
+        (agent("use1-a", "us-east-1", &table, &messages), agent("euc1-a", "eu-central-1", &table, &messages));
+    tokio::join!(east.handle_message(message("east-1")), central.handle_message(message("central-1")));
+    assert_eq!(delivered().len(), 2, "{:?}", delivered());
+    assert!(delivered().iter().all(|message| message.contains(REPEAT_WARNING)), "{:?}", delivered());
     assert_eq!(table.deleted(), [""; 0], "the mesh and the table have to hear of it");
-    east.take(message("east-2")).await;
-    assert_eq!(said().len(), 2, "an agent does not repeat itself");
+    east.handle_message(message("east-2")).await;
+    assert_eq!(delivered().len(), 2, "an agent does not repeat itself");
 
     // The table answers again. The agent that has the message next enters what it did, and another one reads it there.
     table.down.store(false, Ordering::SeqCst);
-    east.take(message("east-3")).await;
-    let neighbour = agent("use1-b", "us-east-1", &table, &heard);
-    neighbour.take(message("east-4")).await;
-    assert_eq!(said().len(), 2, "{:?}", said());
+    east.handle_message(message("east-3")).await;
+    let neighbour = agent("use1-b", "us-east-1", &table, &messages);
+    neighbour.handle_message(message("east-4")).await;
+    assert_eq!(delivered().len(), 2, "{:?}", delivered());
 
     // The quorum is back: it hears that people know of the event.
-    let report = answered(&neighbour, "east-5").await;
-    assert_eq!(report.sent_by, Some(SentBy::complete("use1-a").into()));
-    assert_eq!((table.deleted(), said().len()), (vec!["east-5".to_owned()], 2));
+    let report = handle_with_quorum(&neighbour, "east-5").await;
+    assert_eq!(report.sent_by, Some(DirectDelivery::complete("use1-a").into()));
+    assert_eq!((table.deleted(), delivered().len()), (vec!["east-5".to_owned()], 2));
 }
 
 /// Answers its first call only when it may.
-struct Slow {
-    heard: Said,
+struct SlowReceiver {
+    messages: Messages,
     may_answer: Arc<Semaphore>,
 }
 
 #[async_trait]
-impl Provider for Slow {
-    async fn observe(&self, _: &Job, _: Option<&str>) -> Observation {
-        Observation::Ready { before: "{}".to_owned() }
+impl Provider for SlowReceiver {
+    async fn observe(&self, _: &Job, _: Option<&str>) -> ResourceObservation {
+        ResourceObservation::Ready { before: "{}".to_owned() }
     }
 
     async fn call(&self, job: &Job, _: &str) -> CallResult {
         let calls = {
-            let mut heard = self.heard.lock().expect("no test panics while it holds this");
-            heard.push(job.key.clone());
-            heard.len()
+            let mut messages = self.messages.lock().expect("no test panics while it holds this");
+            messages.push(job.key.clone());
+            messages.len()
         };
         if calls == 1 {
             drop(self.may_answer.acquire().await);
@@ -273,122 +273,127 @@ impl Provider for Slow {
 
 #[tokio::test]
 async fn an_agent_does_not_notify_people_again_while_a_channel_hangs() {
-    let (table, heard, may_answer) = (Arc::new(Table::default()), Said::default(), Arc::new(Semaphore::new(0)));
+    let (table, messages, may_answer) =
+        (Arc::new(FakeInbox::default()), Messages::default(), Arc::new(Semaphore::new(0)));
     table.down.store(true, Ordering::SeqCst);
-    let slow = Slow { heard: Arc::clone(&heard), may_answer: Arc::clone(&may_answer) };
-    let east = Events { provider: Arc::new(slow), ..agent("use1-a", "us-east-1", &table, &heard) };
-    let sent = || heard.lock().expect("no test panics while it holds this").len();
+    let slow = SlowReceiver { messages: Arc::clone(&messages), may_answer: Arc::clone(&may_answer) };
+    let east = EventConsumer { provider: Arc::new(slow), ..agent("use1-a", "us-east-1", &table, &messages) };
+    let sent = || messages.lock().expect("no test panics while it holds this").len();
     let again = async {
         while sent() == 0 {
             tokio::task::yield_now().await;
         }
-        east.take(message("second")).await;
+        east.handle_message(message("second")).await;
         may_answer.add_permits(1);
     };
-    tokio::join!(east.take(message("first")), again);
+    tokio::join!(east.handle_message(message("first")), again);
     assert_eq!(sent(), 1);
-    east.take(message("third")).await;
+    east.handle_message(message("third")).await;
     assert_eq!(sent(), 1, "people know of it");
 }
 
 #[tokio::test]
 async fn without_a_quorum_the_first_in_the_table_notifies_people_and_nobody_else() {
-    let (table, heard) = (Arc::new(Table::default()), Said::default());
-    let agents = [agent("use1-a", "us-east-1", &table, &heard), agent("euc1-a", "eu-central-1", &table, &heard)];
-    tokio::join!(take_without_leader(&agents[0], 0), take_without_leader(&agents[1], 0));
-    let said = heard.lock().expect("no test panics while it holds this").clone();
-    assert!(matches!(&said[..], [message] if !message.contains(REPEAT_WARNING)), "{said:?}");
+    let (table, messages) = (Arc::new(FakeInbox::default()), Messages::default());
+    let agents = [agent("use1-a", "us-east-1", &table, &messages), agent("euc1-a", "eu-central-1", &table, &messages)];
+    tokio::join!(handle_without_leader(&agents[0], 0), handle_without_leader(&agents[1], 0));
+    let delivered = messages.lock().expect("no test panics while it holds this").clone();
+    assert!(matches!(&delivered[..], [message] if !message.contains(REPEAT_WARNING)), "{delivered:?}");
 }
 
 #[tokio::test]
 async fn an_event_from_before_the_loss_of_the_quorum_is_marked_though_the_table_has_no_entry() {
-    let (table, heard) = (Arc::new(Table::default()), Said::default());
-    take_without_leader(&agent("use1-a", "us-east-1", &table, &heard), 120).await;
-    let said = heard.lock().expect("no test panics while it holds this").clone();
-    assert!(matches!(&said[..], [message] if message.contains(REPEAT_WARNING)), "{said:?}");
+    let (table, messages) = (Arc::new(FakeInbox::default()), Messages::default());
+    handle_without_leader(&agent("use1-a", "us-east-1", &table, &messages), 120).await;
+    let delivered = messages.lock().expect("no test panics while it holds this").clone();
+    assert!(matches!(&delivered[..], [message] if message.contains(REPEAT_WARNING)), "{delivered:?}");
 }
 
 #[tokio::test]
 async fn without_the_table_an_event_is_marked_only_if_an_agent_may_have_sent_it() {
     for (age, marked) in [(1, false), (120, true)] {
-        let (table, heard) = (Arc::new(Table::default()), Said::default());
+        let (table, messages) = (Arc::new(FakeInbox::default()), Messages::default());
         table.down.store(true, Ordering::SeqCst);
-        let agent = agent("use1-a", "us-east-1", &table, &heard);
-        let message = Received { age: Some(Duration::from_secs(age)), ..message("first") };
-        let ((), report) = tokio::join!(agent.take(message), answer(&agent));
-        assert_eq!(report.facts.is_some_and(|facts| facts.possible_repeat), marked, "{age} s old");
+        let agent = agent("use1-a", "us-east-1", &table, &messages);
+        let message = InboxMessage { age: Some(Duration::from_secs(age)), ..message("first") };
+        let ((), report) = tokio::join!(agent.handle_message(message), acknowledge(&agent));
+        assert_eq!(report.details.is_some_and(|facts| facts.possible_repeat), marked, "{age} s old");
     }
 }
 
 #[tokio::test]
 async fn an_event_that_another_agent_sent_while_it_waited_for_a_leader_is_reported_as_sent() {
-    let (table, heard) = (Arc::new(Table::default()), Said::default());
-    let agent = agent("use1-a", "us-east-1", &table, &heard);
+    let (table, messages) = (Arc::new(FakeInbox::default()), Messages::default());
+    let agent = agent("use1-a", "us-east-1", &table, &messages);
     let mesh = async {
         assert_eq!(agent.reports.all().len(), 1);
-        table.confirm("c-1", &SentBy::complete("euc1-a")).await.expect("it answers");
+        table.confirm("c-1", &DirectDelivery::complete("euc1-a")).await.expect("it answers");
         agent.reports.begin_session();
-        answer(&agent).await
+        acknowledge(&agent).await
     };
-    let ((), report) = tokio::join!(agent.take(message("first")), mesh);
-    assert_eq!(report.sent_by, Some(SentBy::complete("euc1-a").into()));
+    let ((), report) = tokio::join!(agent.handle_message(message("first")), mesh);
+    assert_eq!(report.sent_by, Some(DirectDelivery::complete("euc1-a").into()));
 }
 
 #[tokio::test]
 async fn a_table_that_does_not_answer_keeps_the_event_in_the_queue_and_notifies_nobody_twice() {
-    let (table, heard) = (Arc::new(Table::default()), Said::default());
+    let (table, messages) = (Arc::new(FakeInbox::default()), Messages::default());
     table.down.store(true, Ordering::SeqCst);
-    let agent = agent("use1-a", "us-east-1", &table, &heard);
-    answered(&agent, "first").await;
+    let agent = agent("use1-a", "us-east-1", &table, &messages);
+    handle_with_quorum(&agent, "first").await;
     assert_eq!(table.deleted(), [""; 0]);
     table.down.store(false, Ordering::SeqCst);
-    answered(&agent, "second").await;
+    handle_with_quorum(&agent, "second").await;
     assert_eq!(table.deleted(), ["second"]);
     assert_eq!(table.claim("c-1", "use1-b").await, Ok(false), "it is in the table");
-    assert!(heard.lock().expect("no test panics while it holds this").is_empty(), "the mesh has it sent");
+    assert!(messages.lock().expect("no test panics while it holds this").is_empty(), "the mesh has it sent");
 }
 
 #[tokio::test]
 async fn an_event_that_the_mesh_has_and_the_table_missed_is_not_sent_again_when_the_quorum_is_lost() {
-    let (table, heard) = (Arc::new(Table::default()), Said::default());
+    let (table, messages) = (Arc::new(FakeInbox::default()), Messages::default());
     table.down.store(true, Ordering::SeqCst);
-    let (first, other) = (agent("use1-a", "us-east-1", &table, &heard), agent("use1-b", "us-east-1", &table, &heard));
-    answered(&first, "first").await;
-    take_without_leader(&first, 120).await;
-    first.fill_table().await;
+    let (first, other) =
+        (agent("use1-a", "us-east-1", &table, &messages), agent("use1-b", "us-east-1", &table, &messages));
+    handle_with_quorum(&first, "first").await;
+    handle_without_leader(&first, 120).await;
+    first.backfill_table().await;
     table.down.store(false, Ordering::SeqCst);
-    first.fill_table().await;
-    take_without_leader(&other, 240).await;
-    assert!(heard.lock().expect("no test panics while it holds this").is_empty());
+    first.backfill_table().await;
+    handle_without_leader(&other, 240).await;
+    assert!(messages.lock().expect("no test panics while it holds this").is_empty());
 }
 
 #[tokio::test]
 async fn of_two_messages_of_one_event_the_newer_waits_for_the_mesh() {
-    let reports = Reports::default();
-    let report = v1::AwsEventReport { id: "c-1".to_owned(), facts: None, sent_by: None };
-    let noted = async {
+    let reports = EventReports::default();
+    let report = v1::AwsEventReport { id: "c-1".to_owned(), details: None, sent_by: None };
+    let ack = async {
         tokio::task::yield_now().await;
-        reports.hear(&v1::AwsEventNoted { id: "c-1".to_owned(), duplicate: false, later: false });
+        reports.handle_ack(&v1::AwsEventAck { id: "c-1".to_owned(), duplicate: false, retry_later: false });
     };
-    let (older, newer, ()) = tokio::join!(reports.commit(report.clone()), reports.commit(report), noted);
-    let committed = Some(Answer::Committed { duplicate: false });
+    let (older, newer, ()) = tokio::join!(reports.commit(report.clone()), reports.commit(report), ack);
+    let committed = Some(ReportResult::Committed { duplicate: false });
     assert_eq!((older, newer), (None, committed), "the older one does not wait until it takes the quorum for lost");
 }
 
 #[tokio::test]
 async fn an_event_that_the_mesh_has_no_room_for_stays_in_the_queue_and_nobody_is_notified_without_the_mesh() {
-    let (table, heard) = (Arc::new(Table::default()), Said::default());
-    let agent = Events { alone_after: Duration::from_secs(3600), ..agent("use1-a", "us-east-1", &table, &heard) };
+    let (table, messages) = (Arc::new(FakeInbox::default()), Messages::default());
+    let agent = EventConsumer {
+        direct_delivery_after: Duration::from_secs(3600),
+        ..agent("use1-a", "us-east-1", &table, &messages)
+    };
     let full = async {
         let mut changes = agent.reports.changes();
         while agent.reports.all().is_empty() {
             changes.changed().await.expect("the agent owns the sender");
         }
-        agent.reports.hear(&v1::AwsEventNoted { id: "c-1".to_owned(), duplicate: false, later: true });
+        agent.reports.handle_ack(&v1::AwsEventAck { id: "c-1".to_owned(), duplicate: false, retry_later: true });
     };
-    tokio::join!(agent.take(message("first")), full);
+    tokio::join!(agent.handle_message(message("first")), full);
     assert_eq!(table.deleted(), [""; 0]);
-    assert!(heard.lock().expect("no test panics while it holds this").is_empty());
-    answered(&agent, "second").await;
+    assert!(messages.lock().expect("no test panics while it holds this").is_empty());
+    handle_with_quorum(&agent, "second").await;
     assert_eq!(table.deleted(), ["second"], "there is room when it comes again");
 }

@@ -13,55 +13,57 @@ use prost::Message;
 use super::DIRECTORY;
 use crate::journal::frame::{self, Frame};
 
-pub struct Decisions {
+pub struct DecisionLog {
     path: PathBuf,
 }
 
 /// The content of a run's file.
-pub struct Stored {
-    pub begun: v1::EmergencyBegun,
+pub struct StoredOrder {
+    pub initial: v1::EmergencyStarted,
     pub decisions: Vec<(Timestamp, Command)>,
 }
 
-impl Decisions {
+impl DecisionLog {
     /// Opens the log, and returns the earlier decisions if this agent has worked on the run before. Blocking.
-    pub fn open(data_dir: &Path, run: &str) -> Result<(Self, Option<Stored>), String> {
+    pub fn open(data_dir: &Path, run: &str) -> Result<(Self, Option<StoredOrder>), String> {
         let directory = data_dir.join(DIRECTORY);
         let path = directory.join(run);
-        let say = |error: io::Error| format!("{}: {error}", path.display());
-        files::private_dir(&directory).map_err(say)?;
+        let io_error = |error: io::Error| format!("{}: {error}", path.display());
+        files::private_dir(&directory).map_err(io_error)?;
         let bytes = match std::fs::read(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            Err(error) => return Err(say(error)),
+            Err(error) => return Err(io_error(error)),
         };
-        let (records, whole) = whole_frames(&bytes);
-        if whole < bytes.len() {
+        let (records, valid_len) = complete_frames(&bytes);
+        if valid_len < bytes.len() {
             // A crash tore the last record, so nothing has acted on it.
-            let file = OpenOptions::new().write(true).open(&path).map_err(say)?;
-            file.set_len(u64::try_from(whole).unwrap_or(u64::MAX)).and_then(|()| file.sync_all()).map_err(say)?;
+            let file = OpenOptions::new().write(true).open(&path).map_err(io_error)?;
+            file.set_len(u64::try_from(valid_len).unwrap_or(u64::MAX))
+                .and_then(|()| file.sync_all())
+                .map_err(io_error)?;
         }
-        let wrong = |error: String| format!("{}: {error}", path.display());
+        let decode_error = |error: String| format!("{}: {error}", path.display());
         let mut records = records.into_iter();
         let Some(first) = records.next() else { return Ok((Self { path }, None)) };
-        let begun = v1::EmergencyBegun::decode(first).map_err(|error| wrong(error.to_string()))?;
+        let initial = v1::EmergencyStarted::decode(first).map_err(|error| decode_error(error.to_string()))?;
         let decisions = records.map(|record| {
-            let command = v1::LogCommand::decode(record).map_err(|error| wrong(error.to_string()))?;
-            <(Timestamp, Command)>::try_from(command).map_err(|error| wrong(error.to_string()))
+            let command = v1::LogCommand::decode(record).map_err(|error| decode_error(error.to_string()))?;
+            <(Timestamp, Command)>::try_from(command).map_err(|error| decode_error(error.to_string()))
         });
-        let stored = Stored { begun, decisions: decisions.collect::<Result<_, _>>()? };
+        let stored = StoredOrder { initial, decisions: decisions.collect::<Result<_, _>>()? };
         Ok((Self { path }, Some(stored)))
     }
 
     /// Returns when it is on disk.
-    pub async fn begin(&self, begun: &v1::EmergencyBegun) -> Result<(), String> {
+    pub async fn append_initial(&self, initial: &v1::EmergencyStarted) -> Result<(), String> {
         self.append(begun.encode_to_vec()).await?;
         let directory = self.path.parent().map(Path::to_owned).unwrap_or_default();
         let synced = blocking::run(move || File::open(&directory).and_then(|directory| directory.sync_all())).await;
         synced.map_err(|error| error.to_string())?.map_err(|error| format!("{}: {error}", self.path.display()))
     }
 
-    pub async fn decide(&self, at: Timestamp, command: &Command) -> Result<(), String> {
+    pub async fn append_decision(&self, at: Timestamp, command: &Command) -> Result<(), String> {
         self.append(mesh_proto::log_command(at, command).encode_to_vec()).await
     }
 
@@ -79,11 +81,11 @@ impl Decisions {
 }
 
 /// The records before the first incomplete one, and the offset of that one.
-fn whole_frames(bytes: &[u8]) -> (Vec<&[u8]>, usize) {
+fn complete_frames(bytes: &[u8]) -> (Vec<&[u8]>, usize) {
     let (mut records, mut rest) = (Vec::new(), bytes);
-    while let Frame::Whole { body, rest: behind } = frame::decode(rest) {
+    while let Frame::Complete { body, rest: tail } = frame::decode(rest) {
         records.push(body);
-        rest = behind;
+        rest = tail;
     }
     (records, bytes.len().saturating_sub(rest.len()))
 }
@@ -95,22 +97,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_was_decided_is_there_after_a_crash_and_a_torn_record_is_not() {
+    async fn decisions_survive_a_crash_and_a_torn_record_does_not() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (decisions, stored) = Decisions::open(directory.path(), "maip-g1001").expect("it opens");
+        let (decisions, stored) = DecisionLog::open(directory.path(), "shop-g1001").expect("it opens");
         assert!(stored.is_none());
-        decisions.begin(&v1::EmergencyBegun { at: 5, ..Default::default() }).await.expect("written");
-        let command = Command::Retry { run: RunId::new("maip-g1001").expect("a name"), by: "ann".to_owned() };
+        decisions.append_initial(&v1::EmergencyStarted { at: 5, ..Default::default() }).await.expect("written");
+        let command = Command::Retry { run: RunId::new("shop-g1001").expect("a name"), by: "ann".to_owned() };
         let at = Timestamp::from_millis(7);
-        decisions.decide(at, &command).await.expect("written");
-        let path = directory.path().join(DIRECTORY).join("maip-g1001");
+        decisions.append_decision(at, &command).await.expect("written");
+        let path = directory.path().join(DIRECTORY).join("shop-g1001");
         let mut torn = std::fs::read(&path).expect("a file");
         torn.extend_from_slice(&[1, 2, 3]);
         std::fs::write(&path, torn).expect("written");
         for _ in 0..2 {
-            let (_, stored) = Decisions::open(directory.path(), "maip-g1001").expect("it opens");
+            let (_, stored) = DecisionLog::open(directory.path(), "shop-g1001").expect("it opens");
             let stored = stored.expect("it was begun");
-            assert_eq!((stored.begun.at, stored.decisions), (5, vec![(at, command.clone())]));
+            assert_eq!((stored.initial.at, stored.decisions), (5, vec![(at, command.clone())]));
         }
     }
 }

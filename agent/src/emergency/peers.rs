@@ -20,16 +20,16 @@ use tonic::transport::Channel;
 
 use crate::clock::Clock;
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most requests in flight: one to each agent, and one for each of its steps.
-const ASKED_MAX: usize = 128;
+const IN_FLIGHT_MAX: usize = 128;
 
-pub struct Peers {
+pub struct EmergencyPeers {
     clock: Arc<dyn Clock>,
     order: v1::EmergencyOrder,
     peers: BTreeMap<AgentId, Peer>,
-    asked: JoinSet<()>,
-    heard: Arc<Mutex<Heard>>,
+    requests: JoinSet<()>,
+    responses: Arc<Mutex<PeerResponses>>,
 }
 
 struct Peer {
@@ -38,22 +38,22 @@ struct Peer {
 }
 
 #[derive(Default)]
-struct Heard {
+struct PeerResponses {
     /// Requests that are out.
-    out: BTreeSet<(AgentId, Option<IntentSeq>)>,
-    last: BTreeMap<AgentId, Timestamp>,
+    in_flight: BTreeSet<(AgentId, Option<IntentSeq>)>,
+    last_seen: BTreeMap<AgentId, Timestamp>,
     /// Why an agent takes no part: it hears a leader, or knows something newer.
-    refused: Option<(AgentId, String)>,
+    refusal: Option<(AgentId, String)>,
     outcomes: BTreeMap<IntentSeq, Outcome>,
     stalls: BTreeMap<AgentId, BTreeMap<(ServiceId, IntentSeq), Stall>>,
 }
 
-impl Peers {
+impl EmergencyPeers {
     pub fn new(
         clock: Arc<dyn Clock>,
         identities: &Arc<Identities>,
         order: v1::EmergencyOrder,
-        known: &[v1::PeerAgent],
+        agents: &[v1::PeerAgent],
         own: &AgentId,
     ) -> Self {
         let peer = |peer: &v1::PeerAgent| {
@@ -62,45 +62,46 @@ impl Peers {
             let channel = grpc::connect_to_agent(&peer.address, identities, &agent).ok()?;
             Some((agent, Peer { region, channel }))
         };
-        let peers = known.iter().filter_map(peer).collect();
-        Self { clock, order, peers, asked: JoinSet::new(), heard: Arc::default() }
+        let peers = agents.iter().filter_map(peer).collect();
+        Self { clock, order, peers, requests: JoinSet::new(), responses: Arc::default() }
     }
 
     /// The agents that have answered since the order began, and those that have not.
-    pub fn names(&self) -> (Vec<String>, Vec<String>) {
-        let heard = lock(&self.heard);
-        let (joined, silent): (Vec<_>, Vec<_>) = self.peers.keys().partition(|agent| heard.last.contains_key(*agent));
+    pub fn partition_by_response(&self) -> (Vec<String>, Vec<String>) {
+        let responses = lock(&self.responses);
+        let (joined, unresponsive): (Vec<_>, Vec<_>) =
+            self.peers.keys().partition(|agent| responses.last_seen.contains_key(*agent));
         let text = |agents: Vec<&AgentId>| agents.into_iter().map(AgentId::to_string).collect();
-        (text(joined), text(silent))
+        (text(joined), text(unresponsive))
     }
 
     /// The engine's view of the agents outside `own`. In that region, this agent does the work itself.
     pub fn presence(&self, own: &RegionId) -> BTreeMap<AgentId, AgentPresence> {
-        let heard = lock(&self.heard);
+        let responses = lock(&self.responses);
         let others = self.peers.iter().filter(|(_, peer)| peer.region != *own);
         others
             .filter_map(|(agent, peer)| {
-                let last_heard = *heard.last.get(agent)?;
-                Some((agent.clone(), AgentPresence { region: peer.region.clone(), last_heard, load: 0 }))
+                let last_seen = *responses.last_seen.get(agent)?;
+                Some((agent.clone(), AgentPresence { region: peer.region.clone(), last_seen, load: 0 }))
             })
             .collect()
     }
 
-    pub fn refused(&self) -> Option<(AgentId, String)> {
-        lock(&self.heard).refused.clone()
+    pub fn refusal(&self) -> Option<(AgentId, String)> {
+        lock(&self.responses).refusal.clone()
     }
 
     pub fn take_outcomes(&self) -> BTreeMap<IntentSeq, Outcome> {
-        std::mem::take(&mut lock(&self.heard).outcomes)
+        std::mem::take(&mut lock(&self.responses).outcomes)
     }
 
     pub fn stalls(&self) -> BTreeMap<AgentId, BTreeMap<(ServiceId, IntentSeq), Stall>> {
-        lock(&self.heard).stalls.clone()
+        lock(&self.responses).stalls.clone()
     }
 
     /// Asks every agent whether it would take part.
-    pub fn ask(&mut self) {
-        self.send_to_all(&v1::EmergencyJoinRequest { only_asked: true, ..Default::default() });
+    pub fn preflight(&mut self) {
+        self.send_to_all(&v1::EmergencyJoinRequest { dry_run: true, ..Default::default() });
     }
 
     /// Sends the order to every agent, including those that did not answer before.
@@ -109,24 +110,24 @@ impl Peers {
     }
 
     fn send_to_all(&mut self, request: &v1::EmergencyJoinRequest) {
-        while self.asked.try_join_next().is_some() {}
+        while self.requests.try_join_next().is_some() {}
         for (agent, peer) in &self.peers {
-            if self.asked.len() >= ASKED_MAX || !lock(&self.heard).out.insert((agent.clone(), None)) {
+            if self.requests.len() >= IN_FLIGHT_MAX || !lock(&self.responses).in_flight.insert((agent.clone(), None)) {
                 continue;
             }
             let request = v1::EmergencyJoinRequest { order: Some(self.order.clone()), ..request.clone() };
             let (mut client, agent) = (EmergencyClient::new(peer.channel.clone()), agent.clone());
-            let (heard, clock) = (Arc::clone(&self.heard), Arc::clone(&self.clock));
-            self.asked.spawn(async move {
-                let answer = timeout(ANSWER_WITHIN, client.join(request)).await;
-                let mut heard = lock(&heard);
-                heard.out.remove(&(agent.clone(), None));
-                match answer {
-                    Ok(Ok(answer)) => match answer.into_inner().refused {
+            let (responses, clock) = (Arc::clone(&self.responses), Arc::clone(&self.clock));
+            self.requests.spawn(async move {
+                let response = timeout(RESPONSE_TIMEOUT, client.join(request)).await;
+                let mut responses = lock(&responses);
+                responses.in_flight.remove(&(agent.clone(), None));
+                match response {
+                    Ok(Ok(response)) => match response.into_inner().refused {
                         None => {
-                            heard.last.insert(agent, clock.stamp().unix());
+                            responses.last_seen.insert(agent, clock.stamp().unix());
                         }
-                        Some(why) => heard.refused = Some((agent, why)),
+                        Some(reason) => responses.refusal = Some((agent, reason)),
                     },
                     Ok(Err(status)) => {
                         tracing::info!(%agent, reason = status.message(), "an agent takes no part in the order")
@@ -138,29 +139,29 @@ impl Peers {
     }
 
     /// Asks the agent to carry out a step, and to report its status.
-    pub fn carry(&mut self, agent: &AgentId, job: &Job) {
+    pub fn execute(&mut self, agent: &AgentId, job: &Job) {
         let seq = job.token.intent;
-        let Some(peer) = self.peers.get(agent).filter(|_| self.asked.len() < ASKED_MAX) else { return };
-        if !lock(&self.heard).out.insert((agent.clone(), Some(seq))) {
+        let Some(peer) = self.peers.get(agent).filter(|_| self.requests.len() < IN_FLIGHT_MAX) else { return };
+        if !lock(&self.responses).in_flight.insert((agent.clone(), Some(seq))) {
             return;
         }
-        let request = v1::EmergencyCarryRequest { order: Some(self.order.clone()), job: Some(job.into()) };
+        let request = v1::EmergencyExecuteRequest { order: Some(self.order.clone()), job: Some(job.into()) };
         let (mut client, agent, service) =
             (EmergencyClient::new(peer.channel.clone()), agent.clone(), job.service.clone());
-        let (heard, clock) = (Arc::clone(&self.heard), Arc::clone(&self.clock));
-        self.asked.spawn(async move {
-            let answer = timeout(ANSWER_WITHIN, client.carry(request)).await;
+        let (responses, clock) = (Arc::clone(&self.responses), Arc::clone(&self.clock));
+        self.requests.spawn(async move {
+            let response = timeout(RESPONSE_TIMEOUT, client.execute(request)).await;
             let now = clock.stamp().unix();
-            let mut heard = lock(&heard);
-            heard.out.remove(&(agent.clone(), Some(seq)));
-            let Ok(Ok(answer)) = answer else { return };
-            let answer = answer.into_inner();
-            heard.last.insert(agent.clone(), now);
-            if let Some(outcome) = answer.outcome.and_then(|outcome| Outcome::try_from(outcome).ok()) {
-                heard.outcomes.insert(seq, outcome);
+            let mut responses = lock(&responses);
+            responses.in_flight.remove(&(agent.clone(), Some(seq)));
+            let Ok(Ok(response)) = response else { return };
+            let response = response.into_inner();
+            responses.last_seen.insert(agent.clone(), now);
+            if let Some(outcome) = response.outcome.and_then(|outcome| Outcome::try_from(outcome).ok()) {
+                responses.outcomes.insert(seq, outcome);
             }
-            let stalls = heard.stalls.entry(agent).or_default();
-            match answer.stall.and_then(|stall| read_stall(stall, now)) {
+            let stalls = responses.stalls.entry(agent).or_default();
+            match response.stall.and_then(|stall| read_stall(stall, now)) {
                 Some(stall) => stalls.insert((service, seq), stall),
                 None => stalls.remove(&(service, seq)),
             };
@@ -173,6 +174,6 @@ fn read_stall(stall: v1::StalledIntent, now: Timestamp) -> Option<Stall> {
     Some(Stall { kind, reason: stall.reason, since: now.minus(Duration::from_millis(stall.for_ms)) })
 }
 
-fn lock(heard: &Mutex<Heard>) -> MutexGuard<'_, Heard> {
-    heard.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(responses: &Mutex<PeerResponses>) -> MutexGuard<'_, PeerResponses> {
+    responses.lock().unwrap_or_else(PoisonError::into_inner)
 }

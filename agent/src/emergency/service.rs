@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mesh_core::agent::emergency::{self, Order};
+use mesh_core::agent::emergency::{self, EmergencyOrder};
 use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::model::time::duration_millis;
 use mesh_core::plan::job::Job;
@@ -12,46 +12,46 @@ use mesh_proto::v1::emergency_server::{Emergency as Rpc, EmergencyServer};
 use mesh_runtime::identity;
 use tonic::{Request, Response, Status};
 
-use super::conduct::Conductor;
+use super::runner::OrderHandle;
 use super::{Emergency, refusal};
-use crate::executor::Offered;
+use crate::executor::OfferResult;
 use crate::journal::IntentId;
 
-pub struct Served(Arc<Emergency>);
+pub struct EmergencyService(Arc<Emergency>);
 
-pub fn service(emergency: Arc<Emergency>) -> EmergencyServer<Served> {
-    EmergencyServer::new(Served(emergency))
+pub fn service(emergency: Arc<Emergency>) -> EmergencyServer<EmergencyService> {
+    EmergencyServer::new(EmergencyService(emergency))
 }
 
 #[tonic::async_trait]
-impl Rpc for Served {
-    async fn look(
+impl Rpc for EmergencyService {
+    async fn inspect(
         &self,
-        request: Request<v1::EmergencyLookRequest>,
-    ) -> Result<Response<v1::EmergencyLookResponse>, Status> {
+        request: Request<v1::EmergencyInspectRequest>,
+    ) -> Result<Response<v1::EmergencyInspectResponse>, Status> {
         let service = ServiceId::new(request.into_inner().service);
         let service = service.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let known = self.0.known_of(&service)?;
-        Ok(Response::new(v1::EmergencyLookResponse {
+        let snapshot = self.0.service_snapshot(&service)?;
+        Ok(Response::new(v1::EmergencyInspectResponse {
             agent: self.0.agent.to_string(),
             region: self.0.region.to_string(),
-            known: Some(v1::WatchedService {
-                manifest: Some((&known.manifest).into()),
-                active: known.active.to_string(),
-                version: known.version,
-                generation: known.generation.0,
-                moving_to: known.moving_to.as_ref().map(RegionId::to_string),
+            service_state: Some(v1::WatchedService {
+                manifest: Some((&snapshot.manifest).into()),
+                active: snapshot.active.to_string(),
+                version: snapshot.version,
+                generation: snapshot.generation.0,
+                moving_to: snapshot.moving_to.as_ref().map(RegionId::to_string),
             }),
             peers: self
                 .0
-                .known
+                .watchlist_store
                 .list()
                 .peers
                 .iter()
                 .filter(|peer| peer.agent != self.0.agent.as_str())
                 .cloned()
                 .collect(),
-            silent_ms: duration_millis(self.0.gate.silent_for()),
+            silent_ms: duration_millis(self.0.gate.time_since_leader_contact()),
         }))
     }
 
@@ -60,8 +60,8 @@ impl Rpc for Served {
         request: Request<v1::EmergencyRunRequest>,
     ) -> Result<Response<v1::EmergencyRunResponse>, Status> {
         let caller = identity::caller(&request)?;
-        let asked = request.into_inner();
-        let signed = self.0.verify(asked.order.unwrap_or_default())?;
+        let message = request.into_inner();
+        let signed = self.0.verify(message.order.unwrap_or_default())?;
         let (plan, run) = (&signed.order.plan, signed.order.run().map_err(|refused| refusal(&refused))?);
         if plan.to != self.0.region {
             return Err(Status::failed_precondition(format!(
@@ -70,112 +70,119 @@ impl Rpc for Served {
             )));
         }
         // Two people may submit the order at once. The second request attaches to the run that the first has started.
-        let _beginning = self.0.beginning.lock().await;
-        if let Some(shown) = self.0.in_hand(&plan.service, &run, asked.again)? {
-            return Ok(Response::new(shown));
+        let _start_guard = self.0.start_lock.lock().await;
+        if let Some(status) = self.0.active_order_status(&plan.service, &run, message.retry)? {
+            return Ok(Response::new(status));
         }
-        let begun = self.0.has_begun(&signed.order);
-        if let Some(why) = self.0.hears_leader(begun) {
-            return Err(Status::failed_precondition(why));
+        let started = self.0.has_started(&signed.order);
+        if let Some(reason) = self.0.leader_contact_reason(started) {
+            return Err(Status::failed_precondition(reason));
         }
-        let known = self.0.known_of(&plan.service)?;
-        emergency::check(&known, &signed.order, begun, self.0.now()).map_err(|refused| refusal(&refused))?;
+        let snapshot = self.0.service_snapshot(&plan.service)?;
+        emergency::check(&snapshot, &signed.order, started, self.0.now()).map_err(|refused| refusal(&refused))?;
         tracing::warn!(%run, by = %caller.name, "this agent received an order signed by two people");
         let service = plan.service.clone();
-        let conductor = Conductor::begin(&self.0, signed).await?;
-        let shown = conductor.shown();
-        self.0.lock().conductors.insert(service, conductor);
-        Ok(Response::new(shown))
+        let handle = OrderHandle::start(&self.0, signed).await?;
+        let status = handle.status();
+        self.0.lock().orders.insert(service, handle);
+        Ok(Response::new(status))
     }
 
     async fn join(
         &self,
         request: Request<v1::EmergencyJoinRequest>,
     ) -> Result<Response<v1::EmergencyJoinResponse>, Status> {
-        let asked = request.into_inner();
-        let refused = |why: String| Ok(Response::new(v1::EmergencyJoinResponse { refused: Some(why) }));
-        let signed = match self.0.verify(asked.order.unwrap_or_default()) {
+        let message = request.into_inner();
+        let refused = |reason: String| Ok(Response::new(v1::EmergencyJoinResponse { refused: Some(reason) }));
+        let signed = match self.0.verify(message.order.unwrap_or_default()) {
             // The conducting agent may have missed the revocation of a key.
-            Err(status) if asked.only_asked && !self.0.keys().is_empty() => {
+            Err(status) if message.dry_run && !self.0.keys().is_empty() => {
                 return refused(format!("by the keys that it knows, the order is not valid: {}", status.message()));
             }
             verified => verified?,
         };
-        let (plan, begun) = (&signed.order.plan, self.0.has_begun(&signed.order));
-        let current = match self.0.known_of(&plan.service) {
-            Ok(known) if !asked.granted => emergency::check_current(&known, plan, begun).and_then(|()| {
-                emergency::check_own_region(&known.manifest, &signed.order, &self.0.region, &self.0.board.present())
+        let (plan, started) = (&signed.order.plan, self.0.has_started(&signed.order));
+        let current = match self.0.service_snapshot(&plan.service) {
+            Ok(snapshot) if !message.granted => emergency::check_current(&snapshot, plan, started).and_then(|()| {
+                emergency::check_own_region(
+                    &snapshot.manifest,
+                    &signed.order,
+                    &self.0.region,
+                    &self.0.signal_cache.current(),
+                )
             }),
             // Once the target writes, ending the older rights is the safe answer.
-            Ok(_) | Err(_) => emergency::check_generation(self.0.leases.newest(&plan.service).0, plan, begun),
+            Ok(_) | Err(_) => {
+                emergency::check_generation(self.0.leases.latest_generation(&plan.service).0, plan, started)
+            }
         };
-        if let Err(why) = current {
-            return refused(format!("it refuses the order: {why}"));
+        if let Err(reason) = current {
+            return refused(format!("it refuses the order: {reason}"));
         }
-        match self.0.hears_leader(begun) {
+        match self.0.leader_contact_reason(started) {
             // This agent has not looked for a leader yet. The caller retries.
-            Some(why) if !self.0.gate.was_led() => return Err(Status::unavailable(why)),
-            Some(why) => return refused(why),
+            Some(reason) if !self.0.gate.has_seen_leader() => return Err(Status::unavailable(reason)),
+            Some(reason) => return refused(reason),
             None => {}
         }
-        if !asked.only_asked {
-            self.0.join(&signed.order, &signed.approvals, asked.granted).await?;
+        if !message.dry_run {
+            self.0.join(&signed.order, &signed.approvals, message.granted).await?;
         }
         Ok(Response::new(v1::EmergencyJoinResponse { refused: None }))
     }
 
-    async fn carry(
+    async fn execute(
         &self,
-        request: Request<v1::EmergencyCarryRequest>,
-    ) -> Result<Response<v1::EmergencyCarryResponse>, Status> {
-        let asked = request.into_inner();
-        let signed = self.0.verify(asked.order.unwrap_or_default())?;
-        let job = asked.job.ok_or_else(|| Status::invalid_argument("the request names no step"))?;
+        request: Request<v1::EmergencyExecuteRequest>,
+    ) -> Result<Response<v1::EmergencyExecuteResponse>, Status> {
+        let message = request.into_inner();
+        let signed = self.0.verify(message.order.unwrap_or_default())?;
+        let job = message.job.ok_or_else(|| Status::invalid_argument("the request names no step"))?;
         let job = Job::try_from(job).map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.0.check_step(&signed.order, &job)?;
-        if !self.0.has_begun(&signed.order) || !self.0.gate.order(&job.run) {
+        if !self.0.has_started(&signed.order) || !self.0.gate.permit_order(&job.run) {
             return Err(Status::failed_precondition(format!("agent {} takes no part in {}", self.0.agent, job.run)));
         }
         let intent = IntentId::from(&job);
         let outcome = match self.0.executor.offer(job) {
-            Offered::Taken | Offered::Known | Offered::Settled => None,
-            Offered::Finished(report) | Offered::Refused(report) => Some(report.outcome),
+            OfferResult::Accepted | OfferResult::InProgress | OfferResult::Acknowledged => None,
+            OfferResult::Finished(report) | OfferResult::Refused(report) => Some(report.outcome),
         };
-        Ok(Response::new(v1::EmergencyCarryResponse {
+        Ok(Response::new(v1::EmergencyExecuteResponse {
             outcome: outcome.as_ref().map(<v1::Outcome as From<&Outcome>>::from),
-            stall: self.0.stalled(&intent),
+            stall: self.0.stall_of(&intent),
         }))
     }
 }
 
 impl Emergency {
     /// The status of the order, if this agent is conducting it. `again`: a person has just submitted it.
-    fn in_hand(
+    fn active_order_status(
         &self,
         service: &ServiceId,
         run: &RunId,
-        again: bool,
+        retry: bool,
     ) -> Result<Option<v1::EmergencyRunResponse>, Status> {
         let state = self.lock();
-        let Some(conductor) = state.conductors.get(service) else { return Ok(None) };
-        match (conductor.run == *run, conductor.has_ended()) {
-            (true, true) if again => Ok(None),
+        let Some(handle) = state.orders.get(service) else { return Ok(None) };
+        match (handle.run == *run, handle.has_ended()) {
+            (true, true) if retry => Ok(None),
             (true, ended) => {
-                if again && !ended {
-                    conductor.try_again();
+                if retry && !ended {
+                    handle.request_retry();
                 }
-                Ok(Some(conductor.shown()))
+                Ok(Some(handle.status()))
             }
             (false, true) => Ok(None),
             (false, false) => Err(Status::failed_precondition(format!(
                 "agent {} carries out {} already: give that order again",
-                self.agent, conductor.run
+                self.agent, handle.run
             ))),
         }
     }
 
     /// Accepts only a step that two people have signed and that belongs to this region.
-    fn check_step(&self, order: &Order, job: &Job) -> Result<(), Status> {
+    fn check_step(&self, order: &EmergencyOrder, job: &Job) -> Result<(), Status> {
         let run = order.run().map_err(|refused| refusal(&refused))?;
         let step = order.plan.step(&job.step);
         let region: &RegionId = &self.region;
@@ -190,14 +197,14 @@ impl Emergency {
         }
     }
 
-    fn stalled(&self, intent: &IntentId) -> Option<v1::StalledIntent> {
-        let (_, stalled) = self.executor.stalls().into_iter().find(|(known, _)| known == intent)?;
+    fn stall_of(&self, intent: &IntentId) -> Option<v1::StalledIntent> {
+        let (_, stall) = self.executor.stalls().into_iter().find(|(id, _)| id == intent)?;
         Some(v1::StalledIntent {
             service: intent.service.to_string(),
             intent: intent.seq.0,
-            kind: v1::StallKind::from(stalled.kind).into(),
-            reason: stalled.reason,
-            for_ms: duration_millis(stalled.lasted),
+            kind: v1::StallKind::from(stall.kind).into(),
+            reason: stall.reason,
+            for_ms: duration_millis(stall.duration),
         })
     }
 }

@@ -3,37 +3,37 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::agent::execute::{Next, POLL_MIN};
-use mesh_core::agent::executor::{Checks, Work};
+use mesh_core::agent::execute::{NextAction, POLL_MIN};
+use mesh_core::agent::executor::{CallConditions, IntentExecutor};
 use mesh_core::agent::gate::PERMIT_FOR;
-use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, PROGRAM_ALONE};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
+use mesh_core::plan::{Action, PROGRAM_LEADERLESS_TIMEOUT};
 use mesh_core::state::run::Outcome;
 use mesh_provider_api::permit::while_permitted;
-use mesh_runtime::telemetry::runs::{self, Place};
+use mesh_runtime::telemetry::runs::{self, SpanKey};
 use tracing::{Instrument, Span};
 
 use super::{Shared, Task};
-use crate::journal::{Entry, Event, IntentId, JournalError};
+use crate::journal::{IntentId, JournalEntry, JournalError, JournalEvent};
 
 /// How often an agent that runs a program checks whether it still hears a leader.
-const ALONE_STEP: Duration = Duration::from_secs(1);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A leader offers all open intents as soon as a session begins. An intent that is missing for longer was closed.
-const OFFERED_WITHIN: Duration = Duration::from_secs(10);
+const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Worker<'a> {
     shared: &'a Shared,
     intent: IntentId,
-    work: Work,
+    work: IntentExecutor,
 }
 
-pub async fn carry_out(shared: &Shared, job: Job, task: &Task) -> Result<(), JournalError> {
+pub async fn execute(shared: &Shared, job: Job, task: &Task) -> Result<(), JournalError> {
     let intent = IntentId::from(&job);
     if entry(shared, &intent).is_none() {
-        shared.append(Event::Accepted(Box::new(job.clone()))).await?;
+        shared.append(JournalEvent::Accepted(Box::new(job.clone()))).await?;
     }
     let Some(entry) = entry(shared, &intent) else { return Ok(()) };
-    let work = Work::new(job, &entry, shared.clock.stamp());
+    let work = IntentExecutor::new(job, &entry, shared.clock.stamp());
     Worker { shared, intent, work }.run(task).await
 }
 
@@ -43,31 +43,32 @@ impl Worker<'_> {
     async fn run(&mut self, task: &Task) -> Result<(), JournalError> {
         loop {
             let Some(entry) = entry(self.shared, &self.intent) else { return Ok(()) };
-            if let Some(outcome) = self.work.give_up(&entry, self.is_stale(&entry), task.withdrawn.is_cancelled()) {
+            if let Some(outcome) = self.work.abandon(&entry, self.is_stale(&entry), task.withdrawn.is_cancelled()) {
                 return self.finish(outcome).await;
             }
-            self.work.record_look(self.shared.gate.permits(self.job()), self.shared.clock.stamp());
-            task.pulse().record_look(self.shared.clock.stamp());
+            self.work.start_observation(self.shared.gate.permits(self.job()), self.shared.clock.stamp());
+            task.stall_detector().record_observation_start(self.shared.clock.stamp());
             let observation = tokio::select! {
                 biased;
                 observation = self.observe(&entry) => observation,
-                () = task.ended.cancelled() => return Ok(()),
+                () = task.cancelled.cancelled() => return Ok(()),
                 () = task.withdrawn.cancelled() => continue,
             };
             let now = self.shared.clock.stamp();
-            task.pulse().record_observation(&observation, now);
-            let checks = Checks { permitted: self.shared.gate.permits(self.job()), stale: self.is_stale(&entry) };
+            task.stall_detector().record_observation(&observation, now);
+            let checks =
+                CallConditions { permitted: self.shared.gate.permits(self.job()), stale: self.is_stale(&entry) };
             let next = self.work.next(&entry, &observation, checks, now);
             let permitted = self.work.may_call(&entry, checks.permitted);
             tracing::debug!(run = %self.job().run, step = %self.job().step, ?observation, ?next, permitted, "looked");
             match next {
-                Next::Finish(outcome) => return self.finish(outcome).await,
-                Next::Wait(pause) => tokio::select! {
+                NextAction::Finish(outcome) => return self.finish(outcome).await,
+                NextAction::Wait(pause) => tokio::select! {
                     () = self.pause(pause, permitted) => {}
-                    () = task.ended.cancelled() => return Ok(()),
+                    () = task.cancelled.cancelled() => return Ok(()),
                     () = task.withdrawn.cancelled() => {}
                 },
-                Next::Call { before } => self.call(&entry, &before, task).await?,
+                NextAction::Call { before } => self.call(&entry, &before, task).await?,
             }
         }
     }
@@ -76,19 +77,19 @@ impl Worker<'_> {
         self.work.job()
     }
 
-    fn is_stale(&self, entry: &Entry) -> bool {
+    fn is_stale(&self, entry: &JournalEntry) -> bool {
         let mut stale = false;
-        self.shared.log.read(&mut |book| stale = self.work.is_stale(entry, book));
+        self.shared.log.read(&mut |state| stale = self.work.is_stale(entry, state));
         stale
     }
 
-    async fn observe(&self, entry: &Entry) -> Observation {
-        let job = self.as_the_provider_sees_it(entry);
-        let looking = self.shared.provider.observe(&job, entry.progress.accepted.as_deref());
+    async fn observe(&self, entry: &JournalEntry) -> ResourceObservation {
+        let job = self.provider_job(entry);
+        let observing = self.shared.provider.observe(&job, entry.progress.accepted.as_deref());
         tokio::select! {
             biased;
-            observation = looking.instrument(self.span(&tracing::info_span!("look", step = %job.step))) => observation,
-            () = self.shared.clock.sleep(self.shared.settings.observe_deadline) => Observation::Unreadable {
+            observation = observing.instrument(self.span(&tracing::info_span!("look", step = %job.step))) => observation,
+            () = self.shared.clock.sleep(self.shared.settings.observe_deadline) => ResourceObservation::Unreadable {
                 reason: format!("no answer within {:?}", self.shared.settings.observe_deadline),
             },
         }
@@ -105,8 +106,8 @@ impl Worker<'_> {
         }
     }
 
-    async fn call(&mut self, entry: &Entry, before: &str, task: &Task) -> Result<(), JournalError> {
-        let Some(open) = self.shared.gate.begin(self.job()) else {
+    async fn call(&mut self, entry: &JournalEntry, before: &str, task: &Task) -> Result<(), JournalError> {
+        let Some(in_flight) = self.shared.gate.begin_call(self.job()) else {
             self.shared.clock.sleep(POLL_MIN).await;
             return Ok(());
         };
@@ -114,7 +115,9 @@ impl Worker<'_> {
         if self.is_stale(entry) || task.withdrawn.is_cancelled() {
             return Ok(());
         }
-        self.shared.append(Event::CallStarted { intent: self.intent.clone(), before: before.to_owned() }).await?;
+        self.shared
+            .append(JournalEvent::CallStarted { intent: self.intent.clone(), before: before.to_owned() })
+            .await?;
         let result = if self.shared.gate.permits(self.job()) && !self.is_stale(entry) {
             self.send(entry, before, task).await
         } else {
@@ -122,8 +125,8 @@ impl Worker<'_> {
         };
         self.work.record_call_ended(&result, self.shared.clock.stamp());
         tracing::info!(run = %self.job().run, step = %self.job().step, intent = %self.job().token, ?result, "call ended");
-        self.shared.append(Event::CallEnded { intent: self.intent.clone(), result }).await?;
-        drop(open);
+        self.shared.append(JournalEvent::CallEnded { intent: self.intent.clone(), result }).await?;
+        drop(in_flight);
         Ok(())
     }
 
@@ -134,16 +137,16 @@ impl Worker<'_> {
         Arc::new(move || gate.permits(&job))
     }
 
-    async fn send(&self, entry: &Entry, before: &str, task: &Task) -> CallResult {
-        let job = self.as_the_provider_sees_it(entry);
+    async fn send(&self, entry: &JournalEntry, before: &str, task: &Task) -> CallResult {
+        let job = self.provider_job(entry);
         tracing::info!(run = %job.run, step = %job.step, intent = %job.token, "calling");
         if let Action::RunProgram { program } = &job.action {
             // The program gets the rest of the step's time.
             let spent = self.work.elapsed(self.shared.clock.stamp());
             let job = Job { time_left: job.time_left.saturating_sub(spent), ..job.clone() };
             // The program may take hours. Reporting it as pending lets two people continue without it.
-            let running = Observation::Pending { note: "the command is running".to_owned() };
-            task.pulse().record_observation(&running, self.shared.clock.stamp());
+            let running = ResourceObservation::Pending { note: "the command is running".to_owned() };
+            task.stall_detector().record_observation(&running, self.shared.clock.stamp());
             let calling = while_permitted(self.permit(), self.shared.provider.call(&job, before));
             return tokio::select! {
                 biased;
@@ -152,12 +155,13 @@ impl Worker<'_> {
                 () = task.withdrawn.cancelled() => CallResult::Unknown {
                     reason: "it was stopped: the run continues without it".to_owned(),
                 },
-                reason = self.lost_to_another(program.repeatable) => CallResult::Unknown { reason },
+                reason = self.until_ownership_lost(program.repeatable) => CallResult::Unknown { reason },
             };
         }
-        let more = if let Action::Notify { outlet, .. } = &job.action { outlet.more_time() } else { Duration::ZERO };
-        let longest = self.shared.settings.call_deadline + more;
-        let deadline = self.shared.gate.call_deadline(&job).map_or(longest, |leased| leased.min(longest));
+        let extra_time =
+            if let Action::Notify { receiver, .. } = &job.action { receiver.extra_timeout() } else { Duration::ZERO };
+        let deadline_max = self.shared.settings.call_deadline + extra_time;
+        let deadline = self.shared.gate.call_deadline(&job).map_or(deadline_max, |leased| leased.min(deadline_max));
         let calling = while_permitted(self.permit(), self.shared.provider.call(&job, before));
         tokio::select! {
             biased;
@@ -170,15 +174,15 @@ impl Worker<'_> {
 
     /// In the trace of the run, below this attempt.
     fn span(&self, span: &Span) -> Span {
-        runs::join(span, &Place::Intent(&self.job().run, self.job().token.intent));
+        runs::set_parent(span, &SpanKey::Intent(&self.job().run, self.job().token.intent));
         span.clone()
     }
 
     /// Returns when another agent may be given the step or may have it already, with the reason to end the program here.
-    async fn lost_to_another(&self, repeatable: bool) -> String {
+    async fn until_ownership_lost(&self, repeatable: bool) -> String {
         let (mut confirmed, mut missing) = (self.shared.clock.stamp(), None);
         loop {
-            self.shared.clock.sleep(ALONE_STEP).await;
+            self.shared.clock.sleep(LEADER_CHECK_INTERVAL).await;
             let now = self.shared.clock.stamp();
             missing = match self.shared.gate.is_offered(self.job()) {
                 Some(true) => {
@@ -188,19 +192,19 @@ impl Worker<'_> {
                 Some(false) => missing.or(Some(now)),
                 None => None,
             };
-            if missing.is_some_and(|since| now.since(since) >= OFFERED_WITHIN) {
+            if missing.is_some_and(|since| now.since(since) >= OFFER_TIMEOUT) {
                 return "it was stopped: the leader gave the step up while this agent was cut off, and another agent may run it"
                     .to_owned();
             }
-            if !repeatable && now.since(confirmed) >= PROGRAM_ALONE.saturating_sub(PERMIT_FOR) {
+            if !repeatable && now.since(confirmed) >= PROGRAM_LEADERLESS_TIMEOUT.saturating_sub(PERMIT_FOR) {
                 return format!(
-                    "it was stopped: no leader was heard for {PROGRAM_ALONE:?}, and another agent may run it"
+                    "it was stopped: no leader was heard for {PROGRAM_LEADERLESS_TIMEOUT:?}, and another agent may run it"
                 );
             }
         }
     }
 
-    fn as_the_provider_sees_it(&self, entry: &Entry) -> Job {
+    fn provider_job(&self, entry: &JournalEntry) -> Job {
         self.shared.mesh_time().for_provider(entry, self.shared.clock.stamp())
     }
 
@@ -210,15 +214,15 @@ impl Worker<'_> {
             run = %self.job().run, step = %self.job().step, intent = %self.job().token,
             result = ?outcome.result, detail = outcome.detail, calls = outcome.calls, "intent ended"
         );
-        self.shared.append(Event::Outcome { intent: self.intent.clone(), outcome }).await?;
-        self.shared.gate.ended(self.job());
+        self.shared.append(JournalEvent::Outcome { intent: self.intent.clone(), outcome }).await?;
+        self.shared.gate.record_finished(self.job());
         self.shared.outcomes.send_replace(());
         Ok(())
     }
 }
 
-fn entry(shared: &Shared, intent: &IntentId) -> Option<Entry> {
+fn entry(shared: &Shared, intent: &IntentId) -> Option<JournalEntry> {
     let mut entry = None;
-    shared.log.read(&mut |book| entry = book.entry(intent).cloned());
+    shared.log.read(&mut |state| entry = state.entry(intent).cloned());
     entry
 }

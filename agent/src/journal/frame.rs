@@ -10,12 +10,12 @@ pub const HEADER_LEN: usize = 12;
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
     End,
-    Whole {
+    Complete {
         body: &'a [u8],
         rest: &'a [u8],
     },
     /// Not a whole frame. It is a torn tail if no whole frame comes after it.
-    Broken,
+    Invalid,
 }
 
 /// `None` if the body is longer than [`BODY_MAX`].
@@ -33,15 +33,15 @@ pub fn decode(bytes: &[u8]) -> Frame<'_> {
     if bytes.is_empty() {
         return Frame::End;
     }
-    whole(bytes).map_or(Frame::Broken, |(body, rest)| Frame::Whole { body, rest })
+    parse_complete(bytes).map_or(Frame::Invalid, |(body, rest)| Frame::Complete { body, rest })
 }
 
 /// Whether `bytes` contains a whole frame anywhere. If so, damage before it is not a torn last write.
-pub fn holds_a_frame(bytes: &[u8]) -> bool {
-    (0..bytes.len()).any(|at| bytes.get(at..).and_then(whole).is_some())
+pub fn contains_frame(bytes: &[u8]) -> bool {
+    (0..bytes.len()).any(|at| bytes.get(at..).and_then(parse_complete).is_some())
 }
 
-fn whole(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn parse_complete(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<4>()?;
     let (length_sum, rest) = rest.split_first_chunk::<4>()?;
     let (body_sum, rest) = rest.split_first_chunk::<4>()?;
@@ -92,18 +92,18 @@ mod tests {
     #[test]
     fn a_frame_reads_back_and_any_flipped_bit_breaks_it() {
         let frame = encode(b"record").expect("a short body");
-        assert_eq!(decode(&frame), Frame::Whole { body: b"record", rest: b"" });
+        assert_eq!(decode(&frame), Frame::Complete { body: b"record", rest: b"" });
         for bit in 0..frame.len() * 8 {
             let mut damaged = frame.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(decode(&damaged), Frame::Broken, "bit {bit}");
+            assert_eq!(decode(&damaged), Frame::Invalid, "bit {bit}");
         }
     }
 
     #[test]
     fn a_hole_of_zeros_is_no_frame() {
-        assert_eq!(decode(&[0; 64]), Frame::Broken);
-        assert!(!holds_a_frame(&[0; 64]));
+        assert_eq!(decode(&[0; 64]), Frame::Invalid);
+        assert!(!contains_frame(&[0; 64]));
     }
 
     #[test]

@@ -9,21 +9,21 @@ use mesh_runtime::blocking;
 use tokio::sync::watch;
 
 use super::frame::BODY_MAX;
-use super::{Book, Event, Journal, JournalError, Record, record};
+use super::{Journal, JournalError, JournalEvent, JournalRecord, JournalState, record};
 
-/// With this many records unsynced, a notice waits for the disk like any other record.
+/// With this many records unsynced, a notification waits for the disk like any other record.
 const UNSYNCED_MAX: usize = 64;
 
 /// Where the executor writes what it is about to do. A test's log can stop between any two records.
 #[async_trait]
 pub trait Log: Send + Sync {
-    /// Returns when the record is on disk. One exception: the acceptance of a notice outside of runs is written with
-    /// the next record, at the latest with the start of its call. It promises nothing, and the leader offers the notice
+    /// Returns when the record is on disk. One exception: the acceptance of a notification outside of runs is written with
+    /// the next record, at the latest with the start of its call. It promises nothing, and the leader offers the notification
     /// again after a crash.
-    async fn append(&self, record: Record) -> Result<(), JournalError>;
+    async fn append(&self, record: JournalRecord) -> Result<(), JournalError>;
 
     /// Calls `look` with the state that results from the records on disk. `look` must be quick.
-    fn read(&self, look: &mut dyn FnMut(&Book));
+    fn read(&self, reader: &mut dyn FnMut(&JournalState));
 }
 
 #[derive(Clone)]
@@ -35,9 +35,9 @@ pub struct JournalLog {
 struct Inner {
     /// Locked while the disk works. Tasks get it in the order of their records, so none waits for the sync of a later one.
     disk: Arc<tokio::sync::Mutex<Disk>>,
-    waiting: Mutex<Waiting>,
+    pending: Mutex<PendingRecords>,
     /// A copy for readers, who must not wait for the disk.
-    book: Mutex<Book>,
+    state: Mutex<JournalState>,
 }
 
 struct Disk {
@@ -47,18 +47,18 @@ struct Disk {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingRecords {
     /// One for each task that waits, and up to [`UNSYNCED_MAX`] for which none does.
-    records: Vec<Record>,
+    records: Vec<JournalRecord>,
     /// Number of the last record that was added.
     added: u64,
 }
 
 impl JournalLog {
     pub fn new(journal: Journal) -> Self {
-        let book = Mutex::new(journal.book().clone());
+        let state = Mutex::new(journal.state().clone());
         let disk = Arc::new(tokio::sync::Mutex::new(Disk { journal, written: 0 }));
-        let inner = Inner { disk, waiting: Mutex::default(), book };
+        let inner = Inner { disk, pending: Mutex::default(), state };
         Self { inner: Arc::new(inner), failed: watch::Sender::new(false) }
     }
 
@@ -69,7 +69,7 @@ impl JournalLog {
 }
 
 impl Inner {
-    async fn append(self: Arc<Self>, record: Record) -> Result<(), JournalError> {
+    async fn append(self: Arc<Self>, record: JournalRecord) -> Result<(), JournalError> {
         // Refuse it here, so that it does not fail the other records of its batch.
         let bytes = record::encode(&record).len();
         if bytes > BODY_MAX {
@@ -84,31 +84,31 @@ impl Inner {
     }
 
     /// Queues the record and returns its number, or `None` if the caller need not wait for the write.
-    fn add(&self, record: Record) -> Option<u64> {
-        let mut waiting = lock(&self.waiting);
-        let is_notice = matches!(&record.event, Event::Accepted(job) if notification::is_beside_runs(job));
-        let may_wait = is_notice && waiting.records.len() < UNSYNCED_MAX;
-        if may_wait {
+    fn add(&self, record: JournalRecord) -> Option<u64> {
+        let mut pending = lock(&self.pending);
+        let is_notification = matches!(&record.event, JournalEvent::Accepted(job) if notification::is_standalone(job));
+        let may_defer = is_notification && pending.records.len() < UNSYNCED_MAX;
+        if may_defer {
             // It is applied again when it is written, which changes nothing.
-            lock(&self.book).apply(record.clone());
+            lock(&self.state).apply(record.clone());
         }
-        waiting.records.push(record);
-        waiting.added = waiting.added.saturating_add(1);
-        (!may_wait).then_some(waiting.added)
+        pending.records.push(record);
+        pending.added = pending.added.saturating_add(1);
+        (!may_defer).then_some(pending.added)
     }
 
     /// Writes all queued records. After a failed write all later ones fail, so no task mistakes a lost record for
     /// written.
     fn write(&self, disk: &mut Disk) -> Result<(), JournalError> {
         let (records, last) = {
-            let mut waiting = lock(&self.waiting);
-            (std::mem::take(&mut waiting.records), waiting.added)
+            let mut pending = lock(&self.pending);
+            (std::mem::take(&mut pending.records), pending.added)
         };
         disk.journal.append_all(records.clone())?;
         disk.written = last;
-        let mut book = lock(&self.book);
+        let mut state = lock(&self.state);
         for record in records {
-            book.apply(record);
+            state.apply(record);
         }
         Ok(())
     }
@@ -116,7 +116,7 @@ impl Inner {
 
 #[async_trait]
 impl Log for JournalLog {
-    async fn append(&self, record: Record) -> Result<(), JournalError> {
+    async fn append(&self, record: JournalRecord) -> Result<(), JournalError> {
         let result = Arc::clone(&self.inner).append(record).await;
         if let Err(error) = &result {
             tracing::error!(error = error as &dyn std::error::Error, "a record could not be written to the journal");
@@ -126,8 +126,8 @@ impl Log for JournalLog {
         result
     }
 
-    fn read(&self, look: &mut dyn FnMut(&Book)) {
-        look(&lock(&self.inner.book));
+    fn read(&self, reader: &mut dyn FnMut(&JournalState)) {
+        reader(&lock(&self.inner.state));
     }
 }
 

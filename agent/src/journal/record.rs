@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::agent::journal::{Event, IntentId, Ordered, Record};
+use mesh_core::agent::journal::{EmergencyRecord, IntentId, JournalEvent, JournalRecord};
 use mesh_core::lease::holder::Promise;
 use mesh_core::model::ids::{Generation, IntentSeq, JournalId, RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
@@ -11,53 +11,53 @@ use mesh_core::state::run::{Approval, Outcome};
 use mesh_proto::v1;
 use prost::Message;
 
-pub fn encode(record: &Record) -> Vec<u8> {
+pub fn encode(record: &JournalRecord) -> Vec<u8> {
     use v1::journal_record::Record as On;
     let on_disk = match &record.event {
-        Event::Named(id) => On::Name(v1::JournalName { id: id.0.to_vec() }),
-        Event::Accepted(job) => On::Accepted(v1::Job::from(&**job)),
-        Event::CallStarted { intent, before } => On::CallStarted(v1::CallStarted {
+        JournalEvent::Identity(id) => On::Name(v1::JournalName { id: id.0.to_vec() }),
+        JournalEvent::Accepted(job) => On::Accepted(v1::Job::from(&**job)),
+        JournalEvent::CallStarted { intent, before } => On::CallStarted(v1::CallStarted {
             service: intent.service.to_string(),
             intent: intent.seq.0,
             before: before.clone(),
         }),
-        Event::CallEnded { intent, result } => {
-            let (verdict, detail) = match result {
-                CallResult::Accepted { reference } => (v1::CallVerdict::Accepted, reference),
-                CallResult::NotApplied { reason } => (v1::CallVerdict::NotApplied, reason),
-                CallResult::Rejected { reason } => (v1::CallVerdict::Rejected, reason),
-                CallResult::Unknown { reason } => (v1::CallVerdict::Unknown, reason),
+        JournalEvent::CallEnded { intent, result } => {
+            let (call_result, detail) = match result {
+                CallResult::Accepted { reference } => (v1::CallResult::Accepted, reference),
+                CallResult::NotApplied { reason } => (v1::CallResult::NotApplied, reason),
+                CallResult::Rejected { reason } => (v1::CallResult::Rejected, reason),
+                CallResult::Unknown { reason } => (v1::CallResult::Unknown, reason),
             };
             On::CallEnded(v1::CallEnded {
                 service: intent.service.to_string(),
                 intent: intent.seq.0,
-                verdict: verdict.into(),
+                result: call_result.into(),
                 detail: detail.clone(),
             })
         }
-        Event::Outcome { intent, outcome } => On::Outcome(v1::JournalOutcome {
+        JournalEvent::Outcome { intent, outcome } => On::Outcome(v1::JournalOutcome {
             service: intent.service.to_string(),
             intent: intent.seq.0,
             outcome: Some(v1::Outcome::from(outcome)),
         }),
-        Event::Acknowledged { intent } => {
+        JournalEvent::Acknowledged { intent } => {
             On::Acknowledged(v1::OutcomeAck { service: intent.service.to_string(), intent: intent.seq.0 })
         }
-        Event::Floor { service, generation } => {
-            On::Floor(v1::Floor { service: service.to_string(), generation: generation.0 })
+        JournalEvent::MinGeneration { service, generation } => {
+            On::MinGeneration(v1::MinGeneration { service: service.to_string(), generation: generation.0 })
         }
-        Event::Promised { service, promise } => On::Promised(v1::Promised {
+        JournalEvent::Promised { service, promise } => On::Promised(v1::Promised {
             service: service.to_string(),
             generation: promise.generation.0,
             length_ms: mesh_core::model::time::duration_millis(promise.length),
         }),
-        Event::Ordered { service, order } => On::Ordered(v1::Ordered {
+        JournalEvent::EmergencyAccepted { service, order } => On::EmergencyAccepted(v1::EmergencyAccepted {
             service: service.to_string(),
             generation: order.generation.0,
             writes: order.writes,
             approvals: order.approvals.iter().map(Into::into).collect(),
         }),
-        Event::Writers { service, regions } => On::Writers(v1::Writers {
+        JournalEvent::Writers { service, regions } => On::Writers(v1::Writers {
             service: service.to_string(),
             regions: regions.iter().map(RegionId::to_string).collect(),
         }),
@@ -66,7 +66,7 @@ pub fn encode(record: &Record) -> Vec<u8> {
 }
 
 /// The body of one frame with all of `records`.
-pub fn encode_all(records: &[Record]) -> Vec<u8> {
+pub fn encode_all(records: &[JournalRecord]) -> Vec<u8> {
     if let [record] = records {
         return encode(record);
     }
@@ -75,7 +75,7 @@ pub fn encode_all(records: &[Record]) -> Vec<u8> {
 }
 
 /// The records of one frame, in their order.
-pub fn decode_all(body: &[u8]) -> Result<Vec<Record>, String> {
+pub fn decode_all(body: &[u8]) -> Result<Vec<JournalRecord>, String> {
     let record = v1::JournalRecord::decode(body).map_err(|error| error.to_string())?;
     if let Some(v1::journal_record::Record::Batch(batch)) = &record.record {
         return batch.records.iter().map(|body| decode(body)).collect();
@@ -84,51 +84,51 @@ pub fn decode_all(body: &[u8]) -> Result<Vec<Record>, String> {
 }
 
 /// Errors say what is wrong with the record, for people.
-pub fn decode(body: &[u8]) -> Result<Record, String> {
+pub fn decode(body: &[u8]) -> Result<JournalRecord, String> {
     from_wire(v1::JournalRecord::decode(body).map_err(|error| error.to_string())?)
 }
 
-fn from_wire(record: v1::JournalRecord) -> Result<Record, String> {
+fn from_wire(record: v1::JournalRecord) -> Result<JournalRecord, String> {
     use v1::journal_record::Record as On;
     let event = match record.record.ok_or("a record is of a kind that this version does not know")? {
         On::Batch(_) => return Err("found a batch where one record was expected".to_owned()),
         On::Name(name) => {
             let id = name.id.as_slice().try_into().map_err(|_| "a journal's name must have 16 bytes")?;
-            Event::Named(JournalId(id))
+            JournalEvent::Identity(JournalId(id))
         }
-        On::Accepted(job) => Event::Accepted(Box::new(Job::try_from(job).map_err(|error| error.to_string())?)),
+        On::Accepted(job) => JournalEvent::Accepted(Box::new(Job::try_from(job).map_err(|error| error.to_string())?)),
         On::CallStarted(started) => {
-            Event::CallStarted { intent: intent_id(started.service, started.intent)?, before: started.before }
+            JournalEvent::CallStarted { intent: intent_id(started.service, started.intent)?, before: started.before }
         }
         On::CallEnded(ended) => {
             let detail = ended.detail;
-            let result = match v1::CallVerdict::try_from(ended.verdict) {
-                Ok(v1::CallVerdict::Accepted) => CallResult::Accepted { reference: detail },
-                Ok(v1::CallVerdict::NotApplied) => CallResult::NotApplied { reason: detail },
-                Ok(v1::CallVerdict::Rejected) => CallResult::Rejected { reason: detail },
-                Ok(v1::CallVerdict::Unknown) => CallResult::Unknown { reason: detail },
-                Ok(v1::CallVerdict::Unspecified) | Err(_) => {
-                    return Err(format!("call verdict {} is not valid", ended.verdict));
+            let result = match v1::CallResult::try_from(ended.result) {
+                Ok(v1::CallResult::Accepted) => CallResult::Accepted { reference: detail },
+                Ok(v1::CallResult::NotApplied) => CallResult::NotApplied { reason: detail },
+                Ok(v1::CallResult::Rejected) => CallResult::Rejected { reason: detail },
+                Ok(v1::CallResult::Unknown) => CallResult::Unknown { reason: detail },
+                Ok(v1::CallResult::Unspecified) | Err(_) => {
+                    return Err(format!("call verdict {} is not valid", ended.result));
                 }
             };
-            Event::CallEnded { intent: intent_id(ended.service, ended.intent)?, result }
+            JournalEvent::CallEnded { intent: intent_id(ended.service, ended.intent)?, result }
         }
-        On::Outcome(outcome) => Event::Outcome {
+        On::Outcome(outcome) => JournalEvent::Outcome {
             intent: intent_id(outcome.service, outcome.intent)?,
             outcome: Outcome::try_from(outcome.outcome.ok_or("an outcome record without an outcome")?)
                 .map_err(|error| error.to_string())?,
         },
-        On::Acknowledged(ack) => Event::Acknowledged { intent: intent_id(ack.service, ack.intent)? },
-        On::Promised(promised) => Event::Promised {
+        On::Acknowledged(ack) => JournalEvent::Acknowledged { intent: intent_id(ack.service, ack.intent)? },
+        On::Promised(promised) => JournalEvent::Promised {
             service: ServiceId::new(promised.service).map_err(|error| error.to_string())?,
             promise: Promise {
                 generation: Generation(promised.generation),
                 length: Duration::from_millis(promised.length_ms),
             },
         },
-        On::Ordered(ordered) => Event::Ordered {
+        On::EmergencyAccepted(ordered) => JournalEvent::EmergencyAccepted {
             service: ServiceId::new(ordered.service).map_err(|error| error.to_string())?,
-            order: Ordered {
+            order: EmergencyRecord {
                 generation: Generation(ordered.generation),
                 writes: ordered.writes,
                 approvals: ordered
@@ -139,7 +139,7 @@ fn from_wire(record: v1::JournalRecord) -> Result<Record, String> {
                     .map_err(|error| error.to_string())?,
             },
         },
-        On::Writers(writers) => Event::Writers {
+        On::Writers(writers) => JournalEvent::Writers {
             service: ServiceId::new(writers.service).map_err(|error| error.to_string())?,
             regions: writers
                 .regions
@@ -148,12 +148,12 @@ fn from_wire(record: v1::JournalRecord) -> Result<Record, String> {
                 .collect::<Result<_, _>>()
                 .map_err(|error| error.to_string())?,
         },
-        On::Floor(floor) => Event::Floor {
-            service: ServiceId::new(floor.service).map_err(|error| error.to_string())?,
-            generation: Generation(floor.generation),
+        On::MinGeneration(min_generation) => JournalEvent::MinGeneration {
+            service: ServiceId::new(min_generation.service).map_err(|error| error.to_string())?,
+            generation: Generation(min_generation.generation),
         },
     };
-    Ok(Record { at: Timestamp::from_millis(record.at), event })
+    Ok(JournalRecord { at: Timestamp::from_millis(record.at), event })
 }
 
 pub fn intent_id(service: String, seq: u64) -> Result<IntentId, String> {

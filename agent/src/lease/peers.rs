@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::auth::Role;
-use mesh_core::lease::Ask;
+use mesh_core::auth::AccessRole;
+use mesh_core::lease::PromiseRequest;
 use mesh_core::model::ids::{Generation, RegionId, ServiceId};
 use mesh_proto::v1;
 use mesh_proto::v1::agent_peer_server::{AgentPeer, AgentPeerServer};
@@ -14,22 +14,22 @@ use tonic::{Request, Response, Status};
 use super::Leases;
 
 /// Longest promise: that of the longest lease that a manifest may declare.
-const LENGTH_MAX: Duration = Duration::from_secs(60);
+const DURATION_MAX: Duration = Duration::from_secs(60);
 
-pub struct Peers {
+pub struct PromiseService {
     leases: Arc<Leases>,
     region: RegionId,
 }
 
-pub fn service(leases: Arc<Leases>, region: RegionId) -> AgentPeerServer<Peers> {
-    AgentPeerServer::new(Peers { leases, region })
+pub fn service(leases: Arc<Leases>, region: RegionId) -> AgentPeerServer<PromiseService> {
+    AgentPeerServer::new(PromiseService { leases, region })
 }
 
 #[tonic::async_trait]
-impl AgentPeer for Peers {
+impl AgentPeer for PromiseService {
     async fn promise(&self, request: Request<v1::PromiseRequest>) -> Result<Response<v1::PromiseReply>, Status> {
         let caller = identity::caller(&request)?;
-        if caller.role != Role::Agent {
+        if caller.role != AccessRole::Agent {
             return Err(Status::permission_denied(format!(
                 "only agents may ask for promises, and {caller} is not an agent"
             )));
@@ -37,17 +37,18 @@ impl AgentPeer for Peers {
         if caller.region == self.region {
             return Err(Status::permission_denied("promises are given only to agents of other regions"));
         }
-        let wanted = request.into_inner();
-        let service = ServiceId::new(wanted.service).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let length = Duration::from_millis(wanted.length_ms);
-        if length > LENGTH_MAX {
-            return Err(Status::invalid_argument(format!("a promise lasts at most {LENGTH_MAX:?}")));
+        let message = request.into_inner();
+        let service = ServiceId::new(message.service).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let length = Duration::from_millis(message.length_ms);
+        if length > DURATION_MAX {
+            return Err(Status::invalid_argument(format!("a promise lasts at most {DURATION_MAX:?}")));
         }
-        let ask = Ask { generation: Generation(wanted.generation), length, round: wanted.round };
-        let given = self.leases.promise(&service, &caller.region, &ask).await;
-        let given = given.map_err(|error| Status::unavailable(format!("the promise cannot be given: {error}")))?;
-        let refused = given.err().map(|refused| refused.to_string());
-        tracing::debug!(%service, asker = %caller.name, generation = wanted.generation, ?refused, "asked for a promise");
+        let promise_request =
+            PromiseRequest { generation: Generation(message.generation), length, round: message.round };
+        let result = self.leases.promise(&service, &caller.region, &promise_request).await;
+        let result = result.map_err(|error| Status::unavailable(format!("the promise cannot be given: {error}")))?;
+        let refused = result.err().map(|refused| refused.to_string());
+        tracing::debug!(%service, asker = %caller.name, generation = message.generation, ?refused, "asked for a promise");
         Ok(Response::new(v1::PromiseReply { refused }))
     }
 }

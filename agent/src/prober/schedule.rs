@@ -7,12 +7,12 @@ use std::time::Duration;
 use rand::Rng;
 
 /// The fraction of the interval in which a turn's question is asked. The rest allows for waiting for a slot.
-const SPREAD: f64 = 0.9;
+const JITTER_FRACTION: f64 = 0.9;
 /// How much later in its turn a question may be than the previous one, as a fraction of the interval. So two questions
 /// are at most one and a half intervals apart, which `mesh_core::health` relies on.
-const LATER_MAX: f64 = 0.5;
+const OFFSET_INCREASE_MAX: f64 = 0.5;
 /// The fraction of the interval in which the first question is asked: soon, but not all at once.
-const FIRST: f64 = 0.5;
+const INITIAL_DELAY_FRACTION: f64 = 0.5;
 
 /// Times are of the steady clock.
 #[derive(Clone, Debug)]
@@ -22,46 +22,52 @@ pub struct Schedule {
     interval: Duration,
     first: Option<Duration>,
     /// Turns on the grid that were given out or lost.
-    turns: u64,
+    ticks: u64,
     /// The last question's offset within its turn, as a fraction of the interval.
     offset: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Turn {
+pub struct Tick {
     pub at: Duration,
     /// The earliest time of the next question.
-    pub over: Duration,
+    pub ends_at: Duration,
 }
 
 impl Schedule {
     pub fn new(now: Duration, interval: Duration, rng: &mut impl Rng) -> Self {
         let interval = interval.max(Duration::from_millis(1));
         let phase = interval.mul_f64(rng.random_range(0.0..1.0));
-        let anchor = now.saturating_add(phase).saturating_add(interval.mul_f64(FIRST));
-        Self { anchor, interval, first: Some(now.saturating_add(phase.mul_f64(FIRST))), turns: 0, offset: 0.0 }
+        let anchor = now.saturating_add(phase).saturating_add(interval.mul_f64(INITIAL_DELAY_FRACTION));
+        Self {
+            anchor,
+            interval,
+            first: Some(now.saturating_add(phase.mul_f64(INITIAL_DELAY_FRACTION))),
+            ticks: 0,
+            offset: 0.0,
+        }
     }
 
     /// The next turn that is not over, and how many were lost before it.
-    pub fn next(&mut self, now: Duration, rng: &mut impl Rng) -> (Turn, u64) {
+    pub fn next(&mut self, now: Duration, rng: &mut impl Rng) -> (Tick, u64) {
         if let Some(at) = self.first.take() {
-            return (Turn { at, over: self.anchor }, 0);
+            return (Tick { at, ends_at: self.anchor }, 0);
         }
-        let begun = now.checked_sub(self.anchor).map_or(0, |passed| {
-            let turns = passed.as_nanos() / self.interval.as_nanos().max(1);
-            u64::try_from(turns).unwrap_or(u64::MAX).saturating_add(1)
+        let started = now.checked_sub(self.anchor).map_or(0, |elapsed| {
+            let ticks = elapsed.as_nanos() / self.interval.as_nanos().max(1);
+            u64::try_from(ticks).unwrap_or(u64::MAX).saturating_add(1)
         });
         // A turn that has already begun can still be used, if nothing was asked in it.
-        let turn = self.turns.max(begun.saturating_sub(1));
-        let lost = turn.saturating_sub(self.turns);
-        self.turns = turn.saturating_add(1);
-        self.offset = rng.random_range(0.0..(self.offset + LATER_MAX).min(SPREAD));
-        let at = self.grid(turn).saturating_add(self.interval.mul_f64(self.offset)).max(now);
-        (Turn { at, over: self.grid(self.turns) }, lost)
+        let tick = self.ticks.max(started.saturating_sub(1));
+        let skipped = tick.saturating_sub(self.ticks);
+        self.ticks = tick.saturating_add(1);
+        self.offset = rng.random_range(0.0..(self.offset + OFFSET_INCREASE_MAX).min(JITTER_FRACTION));
+        let at = self.tick_start(tick).saturating_add(self.interval.mul_f64(self.offset)).max(now);
+        (Tick { at, ends_at: self.tick_start(self.ticks) }, skipped)
     }
 
-    fn grid(&self, turn: u64) -> Duration {
-        let nanos = self.interval.as_nanos().saturating_mul(u128::from(turn));
+    fn tick_start(&self, tick: u64) -> Duration {
+        let nanos = self.interval.as_nanos().saturating_mul(u128::from(tick));
         self.anchor.saturating_add(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)))
     }
 }
@@ -82,52 +88,52 @@ mod tests {
     }
 
     /// Turns that are taken when each probe takes so long.
-    fn taken(took: impl Fn(u32) -> Duration) -> (Vec<Turn>, u64) {
-        let (mut rng, mut now, mut lost) = (rng(7), START, 0);
+    fn simulate(probe_duration: impl Fn(u32) -> Duration) -> (Vec<Tick>, u64) {
+        let (mut rng, mut now, mut skipped) = (rng(7), START, 0);
         let mut schedule = Schedule::new(now, INTERVAL, &mut rng);
-        let mut turns = Vec::new();
+        let mut ticks = Vec::new();
         for round in 0..ROUNDS {
-            let (turn, missed) = schedule.next(now, &mut rng);
-            lost += missed;
-            now = now.max(turn.at) + took(round);
-            turns.push(turn);
+            let (tick, missed) = schedule.next(now, &mut rng);
+            skipped += missed;
+            now = now.max(tick.at) + probe_duration(round);
+            ticks.push(tick);
         }
-        (turns, lost)
+        (ticks, skipped)
     }
 
     #[test]
-    fn slow_probes_move_no_later_turn() {
-        let (quick, none) = taken(|_| Duration::from_millis(1));
-        let (slow, also_none) = taken(|_| Duration::from_millis(8_900));
+    fn slow_probes_do_not_delay_later_ticks() {
+        let (quick, none) = simulate(|_| Duration::from_millis(1));
+        let (slow, also_none) = simulate(|_| Duration::from_millis(8_900));
         assert_eq!((none, also_none), (0, 0));
-        let last = |turns: &[Turn]| turns.last().expect("a thousand").over;
+        let last = |ticks: &[Tick]| ticks.last().expect("a thousand").ends_at;
         assert_eq!(last(&quick), last(&slow), "the thousandth turn is when it was to be");
         assert!(last(&quick) <= START + INTERVAL * (ROUNDS + 1));
     }
 
     #[test]
-    fn a_probe_longer_than_the_interval_loses_turns_and_never_bursts() {
-        let (turns, lost) = taken(|round| if round % 10 == 3 { INTERVAL * 4 } else { Duration::from_millis(5) });
-        assert!(lost >= 200, "{lost} turns were lost");
-        for pair in turns.windows(2).skip(1) {
+    fn a_probe_longer_than_the_interval_skips_ticks_and_never_bursts() {
+        let (ticks, skipped) = simulate(|round| if round % 10 == 3 { INTERVAL * 4 } else { Duration::from_millis(5) });
+        assert!(skipped >= 200, "{skipped} turns were lost");
+        for pair in ticks.windows(2).skip(1) {
             let [before, after] = pair else { continue };
-            assert!(after.at >= before.over, "two turns in one interval: {before:?} {after:?}");
+            assert!(after.at >= before.ends_at, "two turns in one interval: {before:?} {after:?}");
         }
     }
 
     #[test]
-    fn no_beat_of_an_interval_s_fraction_is_met_by_every_question() {
-        let down = |at: Duration, beat: Duration| (at.as_nanos() / beat.as_nanos()).is_multiple_of(2);
+    fn probes_do_not_synchronize_with_a_periodic_failure() {
+        let down = |at: Duration, period: Duration| (at.as_nanos() / period.as_nanos()).is_multiple_of(2);
         for seed in 0..200 {
             let (mut rng, mut now) = (rng(seed), START);
             let mut schedule = Schedule::new(now, INTERVAL, &mut rng);
-            let mut rows = [0u32; 3];
+            let mut streaks = [0u32; 3];
             let mut longest = 0;
             for _ in 0..100 {
                 now = schedule.next(now, &mut rng).0.at;
-                for (row, beats) in rows.iter_mut().zip([2, 4, 10]) {
-                    *row = if down(now, INTERVAL / beats) { *row + 1 } else { 0 };
-                    longest = longest.max(*row);
+                for (streak, divisor) in streaks.iter_mut().zip([2, 4, 10]) {
+                    *streak = if down(now, INTERVAL / divisor) { *streak + 1 } else { 0 };
+                    longest = longest.max(*streak);
                 }
             }
             assert!(longest < 40, "seed {seed}: {longest} questions in a row met the same half of a beat");
@@ -135,31 +141,31 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_was_stopped_begins_where_the_grid_is_now() {
+    fn a_process_that_was_stopped_resumes_at_the_current_tick() {
         let mut rng = rng(1);
         let mut schedule = Schedule::new(START, INTERVAL, &mut rng);
         let (first, _) = schedule.next(START, &mut rng);
         let (second, _) = schedule.next(first.at, &mut rng);
-        let later = second.over + INTERVAL * 50 + INTERVAL / 2;
-        let (turn, lost) = schedule.next(later, &mut rng);
-        assert_eq!(lost, 50);
-        assert!(turn.at < turn.over && later < turn.over, "the present turn is still asked");
-        let (next, lost) = schedule.next(later, &mut rng);
-        assert_eq!(lost, 0);
-        assert!(next.at >= turn.over);
+        let later = second.ends_at + INTERVAL * 50 + INTERVAL / 2;
+        let (tick, skipped) = schedule.next(later, &mut rng);
+        assert_eq!(skipped, 50);
+        assert!(tick.at < tick.ends_at && later < tick.ends_at, "the present turn is still asked");
+        let (next, skipped) = schedule.next(later, &mut rng);
+        assert_eq!(skipped, 0);
+        assert!(next.at >= tick.ends_at);
     }
 
     #[test]
-    fn questions_that_begin_together_are_spread_over_the_interval() {
+    fn probes_that_begin_together_are_spread_over_the_interval() {
         let mut seeds = rng(3);
         let mut tenths = [0u32; 10];
         for _ in 0..ROUNDS {
             let mut schedule = Schedule::new(START, INTERVAL, &mut seeds);
             let (first, _) = schedule.next(START, &mut seeds);
-            assert!(first.at <= START + INTERVAL.mul_f64(FIRST), "the first answer is early");
+            assert!(first.at <= START + INTERVAL.mul_f64(INITIAL_DELAY_FRACTION), "the first answer is early");
             let (second, _) = schedule.next(first.at, &mut seeds);
-            let place = (second.at - START).as_secs() % INTERVAL.as_secs();
-            if let Some(tenth) = usize::try_from(place).ok().and_then(|place| tenths.get_mut(place)) {
+            let index = (second.at - START).as_secs() % INTERVAL.as_secs();
+            if let Some(tenth) = usize::try_from(index).ok().and_then(|index| tenths.get_mut(index)) {
                 *tenth += 1;
             }
         }
@@ -167,10 +173,10 @@ mod tests {
     }
 
     #[test]
-    fn one_questions_turns_do_not_stay_in_step_with_anothers() {
-        let (turns, _) = taken(|_| Duration::ZERO);
+    fn the_ticks_of_two_probes_do_not_stay_synchronized() {
+        let (ticks, _) = simulate(|_| Duration::ZERO);
         let gaps: Vec<Duration> =
-            turns.windows(2).skip(1).filter_map(|pair| Some(pair.last()?.at - pair.first()?.at)).collect();
+            ticks.windows(2).skip(1).filter_map(|pair| Some(pair.last()?.at - pair.first()?.at)).collect();
         assert!(gaps.iter().all(|gap| *gap <= INTERVAL * 3 / 2), "detection counts on it");
         let distinct: std::collections::BTreeSet<_> = gaps.iter().collect();
         assert!(distinct.len() > 900, "{} different gaps", distinct.len());

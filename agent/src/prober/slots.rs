@@ -8,10 +8,10 @@ use mesh_core::model::ids::RegionId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Each probe holds a connection to a target that may be dead, and so a file descriptor (the default limit is 1,024).
-pub const AT_ONCE: usize = 512;
+pub const CONCURRENCY_MAX: usize = 512;
 /// The most concurrent probes of one region. By default a probe lasts a second and runs every ten, so this allows 2,560
 /// probes of a dead region.
-pub const AT_ONCE_A_REGION: usize = 256;
+pub const REGION_CONCURRENCY_MAX: usize = 256;
 /// Maximum number of regions with their own share, over all services. Further regions share one.
 const REGIONS_MAX: usize = 256;
 
@@ -19,21 +19,21 @@ const REGIONS_MAX: usize = 256;
 pub struct Slots {
     all: Arc<Semaphore>,
     by_region: Mutex<BTreeMap<RegionId, Arc<Semaphore>>>,
-    rest: Arc<Semaphore>,
+    overflow: Arc<Semaphore>,
 }
 
-pub struct Share(#[allow(dead_code, reason = "it is held")] OwnedSemaphorePermit);
+pub struct RegionPermit(#[allow(dead_code, reason = "it is held")] OwnedSemaphorePermit);
 
 /// A probe counts as running while it holds its slot.
 pub struct Slot {
-    _share: Share,
-    _of_all: OwnedSemaphorePermit,
+    _region_permit: RegionPermit,
+    _global_permit: OwnedSemaphorePermit,
 }
 
 impl Default for Slots {
     fn default() -> Self {
-        let rest = Arc::new(Semaphore::new(AT_ONCE_A_REGION));
-        Self { all: Arc::new(Semaphore::new(AT_ONCE)), by_region: Mutex::default(), rest }
+        let overflow = Arc::new(Semaphore::new(REGION_CONCURRENCY_MAX));
+        Self { all: Arc::new(Semaphore::new(CONCURRENCY_MAX)), by_region: Mutex::default(), overflow }
     }
 }
 
@@ -41,22 +41,23 @@ impl Slots {
     /// Waits for a place in the region's share. A full share is normal when the region is dead.
     ///
     /// `None` only if the slots were closed, which never happens.
-    pub async fn share(&self, about: &RegionId) -> Option<Share> {
-        self.share_of(about).acquire_owned().await.ok().map(Share)
+    pub async fn acquire_region_permit(&self, region: &RegionId) -> Option<RegionPermit> {
+        self.region_semaphore(about).acquire_owned().await.ok().map(RegionPermit)
     }
 
     /// Waits for a slot. If none is free although the caller has a share, this agent is overloaded.
-    pub async fn slot(&self, share: Share) -> Option<Slot> {
-        let of_all = Arc::clone(&self.all).acquire_owned().await.ok()?;
-        Some(Slot { _share: share, _of_all: of_all })
+    pub async fn acquire(&self, region_permit: RegionPermit) -> Option<Slot> {
+        let global_permit = Arc::clone(&self.all).acquire_owned().await.ok()?;
+        Some(Slot { _region_permit: share, _global_permit: global_permit })
     }
 
-    fn share_of(&self, region: &RegionId) -> Arc<Semaphore> {
+    fn region_semaphore(&self, region: &RegionId) -> Arc<Semaphore> {
         let mut by_region = self.by_region.lock().unwrap_or_else(PoisonError::into_inner);
         if by_region.len() >= REGIONS_MAX && !by_region.contains_key(region) {
-            return Arc::clone(&self.rest);
+            return Arc::clone(&self.overflow);
         }
-        let made = by_region.entry(region.clone()).or_insert_with(|| Arc::new(Semaphore::new(AT_ONCE_A_REGION)));
-        Arc::clone(made)
+        let semaphore =
+            by_region.entry(region.clone()).or_insert_with(|| Arc::new(Semaphore::new(REGION_CONCURRENCY_MAX)));
+        Arc::clone(semaphore)
     }
 }

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mesh_core::agent::seek::{Seeker, Target};
-use mesh_core::auth::denied::{Denial, Denied};
+use mesh_core::agent::leader_discovery::{ConnectTarget, LeaderLocator};
+use mesh_core::auth::denied::{Denial, DenyList};
 use mesh_core::model::ids::{Generation, RegionId, RunId, ServiceId};
 use mesh_core::model::time::{Timestamp, duration_millis};
 use mesh_core::plan::job::Job;
@@ -25,34 +25,34 @@ use tonic::{Code, Streaming};
 use v1::from_agent::Message as Say;
 use v1::to_agent::Message as Heard;
 
-use super::{Ending, Link, Loss, survey};
-use crate::executor::{Offered, Report};
+use super::{SessionContext, SessionEnd, SessionError, diagnostics};
+use crate::executor::{OfferResult, OutcomeReport};
 use crate::journal::IntentId;
 use crate::journal::record::intent_id;
-use crate::lease::Leased;
-use crate::prober::watched::Watched;
+use crate::lease::LeaseSettings;
+use crate::prober::spec::WatchedService;
 
 /// The most outgoing messages that the leader has not received yet.
 const OUTBOUND_MAX: usize = 256;
 /// The time limit for a connection and for a Welcome.
-pub const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-const PING_EVERY: Duration = Duration::from_secs(1);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Pings per length of the shortest lease, so that one lost answer does not end a right. Leases of 4 s and more are
 /// renewed every second.
-const PING_SHARE: u32 = 4;
-const PING_MIN: Duration = Duration::from_millis(250);
+const PINGS_PER_LEASE: u32 = 4;
+const PING_INTERVAL_MIN: Duration = Duration::from_millis(250);
 /// After this long without a Pong, another coordinator is tried. Permission lasts 5 s, so there is time to find one.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+const PONG_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 /// The silence limit is the shortest lease divided by this, which leaves time to reach the leader another way. The
 /// limit stays longer than the time between two Pongs.
-const SILENCE_SHARE: u32 = 3;
-const SILENCE_MIN: Duration = Duration::from_millis(1_500);
+const PONG_TIMEOUT_DIVISOR: u32 = 3;
+const PONG_TIMEOUT_MIN: Duration = Duration::from_millis(1_500);
 /// An outcome that is not acknowledged is sent again in the same session: its commit may have failed.
-const REPORT_AGAIN: Duration = Duration::from_secs(5);
+const RESEND_INTERVAL: Duration = Duration::from_secs(5);
 /// New observations are reported at least this often. The leader relies on that (`core/health`).
-const SIGNALS_EVERY: Duration = Duration::from_secs(1);
+const SIGNALS_INTERVAL: Duration = Duration::from_secs(1);
 /// Urgent signals within this interval are sent together, since a lost region fails hundreds of probes.
-const SIGNALS_APART: Duration = Duration::from_millis(100);
+const SIGNALS_DEBOUNCE: Duration = Duration::from_millis(100);
 const SIGNALS_PER_MESSAGE: usize = 256;
 /// Halts, checks and acknowledgements that are being worked on.
 const TASKS_MAX: usize = 256;
@@ -61,8 +61,8 @@ const TASKS_MAX: usize = 256;
 const REFUSALS: [Code; 4] =
     [Code::PermissionDenied, Code::Unauthenticated, Code::InvalidArgument, Code::FailedPrecondition];
 
-struct Conversation<'a> {
-    link: &'a Link,
+struct Session<'a> {
+    context: &'a SessionContext,
     outbound: mpsc::Sender<v1::FromAgent>,
     reported: BTreeMap<IntentId, Instant>,
     tasks: JoinSet<()>,
@@ -75,42 +75,46 @@ struct Conversation<'a> {
 }
 
 /// A session that was welcomed.
-pub struct Opened {
+pub struct SessionStreams {
     outbound: mpsc::Sender<v1::FromAgent>,
     inbound: Streaming<v1::ToAgent>,
     /// Another coordinator passes it on.
-    pub passed_on: bool,
+    pub forwarded: bool,
 }
 
-fn silence_max(link: &Link) -> Duration {
-    let share = link.leases.shortest().map_or(SILENCE_MAX, |lease| lease / SILENCE_SHARE);
-    share.clamp(SILENCE_MIN, SILENCE_MAX)
+fn pong_timeout(context: &SessionContext) -> Duration {
+    let share = context.leases.shortest_duration().map_or(PONG_TIMEOUT_MAX, |lease| lease / PONG_TIMEOUT_DIVISOR);
+    share.clamp(PONG_TIMEOUT_MIN, PONG_TIMEOUT_MAX)
 }
 
-fn ping_every(link: &Link) -> Duration {
-    link.leases.shortest().map_or(PING_EVERY, |lease| lease / PING_SHARE).clamp(PING_MIN, PING_EVERY)
+fn ping_interval(context: &SessionContext) -> Duration {
+    context
+        .leases
+        .shortest_duration()
+        .map_or(PING_INTERVAL, |lease| lease / PINGS_PER_LEASE)
+        .clamp(PING_INTERVAL_MIN, PING_INTERVAL)
 }
 
 /// How long to wait for an answer: as long as the leases allow until every coordinator has been tried once, then as
 /// long as the slowest link may take.
-pub fn answer_within(link: &Link, attempts: usize) -> Duration {
-    if attempts < link.coordinators.len() { silence_max(link).min(ANSWER_WITHIN) } else { ANSWER_WITHIN }
+pub fn response_timeout(context: &SessionContext, attempts: usize) -> Duration {
+    if attempts < context.coordinators.len() { pong_timeout(context).min(RESPONSE_TIMEOUT) } else { RESPONSE_TIMEOUT }
 }
 
 /// Opens a session and waits up to `limit` for the Welcome.
-pub async fn begin(
-    link: &Link,
-    target: &Target<String>,
-    seeker: &Mutex<Seeker<String>>,
-    terms: &AtomicU64,
+pub async fn connect(
+    context: &SessionContext,
+    target: &ConnectTarget<String>,
+    locator: &Mutex<LeaderLocator<String>>,
+    highest_term: &AtomicU64,
     limit: Duration,
-) -> Result<Opened, Ending> {
+) -> Result<SessionStreams, SessionEnd> {
     let address = target.address.as_str();
-    let lost = |reason: String, reached| Err(Ending::Lost(Loss { reason, reached, cure: None }));
+    let lost = |reason: String, reached| Err(SessionEnd::Lost(SessionError { reason, reached, hint: None }));
     let (outbound, messages) = mpsc::channel(OUTBOUND_MAX);
     let (inbound, first) = match timeout(limit, open(link, target, &outbound, messages)).await {
-        Ok(Ok(opened)) => opened,
-        Ok(Err(loss)) => return Err(Ending::Lost(loss)),
+        Ok(Ok(streams)) => streams,
+        Ok(Err(error)) => return Err(SessionEnd::Lost(error)),
         Err(_) => return lost(format!("no answer within {limit:?}"), false),
     };
     match first {
@@ -122,44 +126,44 @@ pub async fn begin(
                     true,
                 );
             }
-            let passed_on = welcome.passed_on;
-            if !passed_on {
-                learn(seeker, target, welcome.region);
+            let forwarded = welcome.forwarded;
+            if !forwarded {
+                record_region(seeker, target, welcome.region);
             }
             tracing::info!(
                 coordinator = address,
                 term = welcome.term,
                 leader = welcome.leader,
-                passed_on,
+                forwarded,
                 "session begins"
             );
-            Ok(Opened { outbound, inbound, passed_on })
+            Ok(SessionStreams { outbound, inbound, forwarded })
         }
-        Some(Heard::NotLeader(not)) => {
-            learn(seeker, target, not.region.clone());
-            Err(not_leader(not))
+        Some(Heard::NotLeader(redirect)) => {
+            record_region(seeker, target, redirect.region.clone());
+            Err(not_leader(redirect))
         }
         _ => lost("its first message was not a Welcome".to_owned(), true),
     }
 }
 
 /// Records the coordinator's region. Older coordinators do not report it.
-fn learn(seeker: &Mutex<Seeker<String>>, target: &Target<String>, region: String) {
+fn record_region(locator: &Mutex<LeaderLocator<String>>, target: &ConnectTarget<String>, region: String) {
     if let Ok(region) = RegionId::new(region) {
-        super::lock(seeker).learn(&target.address, region);
+        super::lock(locator).record_region(&target.address, region);
     }
 }
 
-fn not_leader(not: v1::NotLeader) -> Ending {
-    Ending::NotLeader(not.leader.filter(|leader| !leader.is_empty()))
+fn not_leader(redirect: v1::NotLeader) -> SessionEnd {
+    SessionEnd::NotLeader(redirect.leader.filter(|leader| !leader.is_empty()))
 }
 
 /// Runs the session until it ends.
-pub async fn converse(link: &Link, opened: Opened, stop: &CancellationToken) -> Ending {
-    let Opened { outbound, mut inbound, .. } = opened;
+pub async fn run(context: &SessionContext, streams: SessionStreams, stop: &CancellationToken) -> SessionEnd {
+    let SessionStreams { outbound, mut inbound, .. } = opened;
     link.gate.session_started();
-    let mut conversation = Conversation {
-        link,
+    let mut session = Session {
+        context: link,
         outbound,
         reported: BTreeMap::new(),
         tasks: JoinSet::new(),
@@ -168,80 +172,80 @@ pub async fn converse(link: &Link, opened: Opened, stop: &CancellationToken) -> 
         stalls: None,
         events: BTreeMap::new(),
     };
-    conversation.run(&mut inbound, stop).await
+    session.run(&mut inbound, stop).await
 }
 
 async fn open(
-    link: &Link,
-    target: &Target<String>,
+    context: &SessionContext,
+    target: &ConnectTarget<String>,
     outbound: &mpsc::Sender<v1::FromAgent>,
     messages: mpsc::Receiver<v1::FromAgent>,
-) -> Result<(Streaming<v1::ToAgent>, Option<Heard>), Loss> {
+) -> Result<(Streaming<v1::ToAgent>, Option<Heard>), SessionError> {
     let hello = Say::Hello(v1::Hello {
         agent: link.agent.to_string(),
         region: link.region.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         unfinished: link.executor.unfinished().iter().map(|intent| intent.seq.0).collect(),
         promise_address: link.promise_address.clone(),
-        pass_on_to: target.pass_on_to.clone(),
+        forward_to: target.forward_to.clone(),
         journal: link.journal.0.to_vec(),
         process: link.process,
-        answers_names: link.answers_names,
-        answers_health_checks: link.answers_health_checks,
-        mesh_instance: link.known.list().mesh_instance,
+        serves_dns: link.serves_dns,
+        serves_health_checks: link.serves_health_checks,
+        mesh_instance: link.watchlist_store.list().mesh_instance,
     });
     let _ = outbound.try_send(v1::FromAgent { message: Some(hello) });
-    let channel = grpc::connect(&target.address, &link.identities).map_err(|error| Loss {
+    let channel = grpc::connect(&target.address, &link.identities).map_err(|error| SessionError {
         reason: error.to_string(),
         reached: false,
-        cure: Some(error.hint()),
+        hint: Some(error.hint()),
     })?;
     let mut client = AgentSessionClient::new(channel);
-    let answer = client.open(ReceiverStream::new(messages)).await.map_err(|status| turned_away(&status))?;
-    let mut inbound = answer.into_inner();
-    let first = inbound.message().await.map_err(|status| turned_away(&status))?;
+    let response = client.open(ReceiverStream::new(messages)).await.map_err(|status| session_error(&status))?;
+    let mut inbound = response.into_inner();
+    let first = inbound.message().await.map_err(|status| session_error(&status))?;
     Ok((inbound, first.and_then(|first| first.message)))
 }
 
-fn turned_away(status: &tonic::Status) -> Loss {
-    let cure = match connect_error(status) {
-        Some(error) => error.is_lasting().then(|| error.hint()),
+fn session_error(status: &tonic::Status) -> SessionError {
+    let hint = match connect_error(status) {
+        Some(error) => error.is_permanent().then(|| error.hint()),
         // The coordinator's refusal already says what to do.
         None => REFUSALS.contains(&status.code()).then_some("do what the reason says, then restart this agent"),
     };
-    Loss { reason: said(status), reached: REFUSALS.contains(&status.code()), cure }
+    SessionError { reason: format_status(status), reached: REFUSALS.contains(&status.code()), hint }
 }
 
-fn said(status: &tonic::Status) -> String {
+fn format_status(status: &tonic::Status) -> String {
     format!("{}: {}", status.code(), status.message())
 }
 
-impl Conversation<'_> {
-    async fn run(&mut self, inbound: &mut Streaming<v1::ToAgent>, stop: &CancellationToken) -> Ending {
-        let lost = |reason: String| Ending::Lost(Loss { reason, reached: true, cure: None });
-        let (mut next_ping, mut signals) = (Instant::now(), interval(SIGNALS_EVERY));
+impl Session<'_> {
+    async fn run(&mut self, inbound: &mut Streaming<v1::ToAgent>, stop: &CancellationToken) -> SessionEnd {
+        let lost = |reason: String| SessionEnd::Lost(SessionError { reason, reached: true, hint: None });
+        let (mut next_ping, mut signals) = (Instant::now(), interval(SIGNALS_INTERVAL));
         signals.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut outcomes = self.link.executor.outcomes();
-        let mut renewals = self.link.leases.renewals_wanted();
-        let mut board = self.link.board.changes();
-        let mut events = self.link.aws_events.changes();
-        self.link.aws_events.begin_session();
-        let (mut resting, mut rested) = (false, Instant::now());
+        let mut outcomes = self.context.executor.outcomes();
+        let mut renewals = self.context.leases.renewal_requests();
+        let mut signal_cache = self.context.signal_cache.changes();
+        let mut events = self.context.aws_events.changes();
+        self.context.aws_events.begin_session();
+        let (mut debouncing, mut debounce_until) = (false, Instant::now());
         loop {
             tokio::select! {
-                () = stop.cancelled() => return Ending::Stopped,
-                () = sleep_until(self.last_pong + silence_max(self.link)) => return Ending::Silent,
-                heard = inbound.message() => match heard {
-                    Ok(Some(v1::ToAgent { message: Some(Heard::NotLeader(not)) })) => {
-                        return not_leader(not);
+                () = stop.cancelled() => return SessionEnd::Stopped,
+                () = sleep_until(self.last_pong + pong_timeout(self.context)) => return SessionEnd::Unresponsive,
+                received = inbound.message() => match received {
+                    Ok(Some(v1::ToAgent { message: Some(Heard::NotLeader(redirect)) })) => {
+                        return not_leader(redirect);
                     }
-                    Ok(Some(message)) => if let Err(reason) = self.hear(message) { return lost(reason) },
+                    Ok(Some(message)) => if let Err(reason) = self.handle_message(message) { return lost(reason) },
                     Ok(None) => return lost("the coordinator ended it".to_owned()),
-                    Err(status) => return lost(said(&status)),
+                    Err(status) => return lost(format_status(&status)),
                 },
                 () = sleep_until(next_ping) => {
-                    systemd::beat("session");
-                    next_ping = Instant::now() + ping_every(self.link);
+                    systemd::heartbeat("session");
+                    next_ping = Instant::now() + ping_interval(self.context);
                     self.ping();
                     self.report_outcomes();
                     self.report_stalls();
@@ -250,11 +254,11 @@ impl Conversation<'_> {
                 Ok(()) = events.changed() => self.report_events(),
                 Ok(()) = renewals.changed() => self.ping(),
                 Ok(()) = outcomes.changed() => self.report_outcomes(),
-                Ok(()) = board.changed(), if !resting => {
+                Ok(()) = signal_cache.changed(), if !debouncing => {
                     self.send_signals();
-                    (resting, rested) = (true, Instant::now() + SIGNALS_APART);
+                    (debouncing, debounce_until) = (true, Instant::now() + SIGNALS_DEBOUNCE);
                 }
-                () = sleep_until(rested), if resting => resting = false,
+                () = sleep_until(debounce_until), if debouncing => debouncing = false,
                 _ = signals.tick() => self.send_signals(),
                 Some(_) = self.tasks.join_next() => {}
             }
@@ -262,24 +266,24 @@ impl Conversation<'_> {
     }
 
     /// An error ends the session.
-    fn hear(&mut self, message: v1::ToAgent) -> Result<(), String> {
+    fn handle_message(&mut self, message: v1::ToAgent) -> Result<(), String> {
         if self.tasks.len() >= TASKS_MAX {
             return Err(format!("more than {TASKS_MAX} of its requests are open"));
         }
         match message.message {
-            Some(Heard::Pong(pong)) => self.hear_pong(pong)?,
+            Some(Heard::Pong(pong)) => self.handle_pong(pong)?,
             Some(Heard::PingNow(_)) => self.ping(),
             Some(Heard::Offer(job)) => {
-                self.hear_offer(Job::try_from(job).map_err(|error| format!("invalid offer: {error}"))?);
+                self.handle_offer(Job::try_from(job).map_err(|error| format!("invalid offer: {error}"))?);
             }
-            Some(Heard::OutcomeAck(ack)) => self.hear_ack(intent_id(ack.service, ack.intent)?),
-            Some(Heard::Halt(halt)) => self.hear_halt(RunId::new(halt.run).map_err(|error| error.to_string())?),
-            Some(Heard::Check(request)) => self.hear_check(request),
-            Some(Heard::Survey(demand)) => self.hear_survey(demand),
-            Some(Heard::Watchlist(list)) => self.hear_watchlist(list),
-            Some(Heard::Withdrawn(one)) => self.link.executor.withdraw(&intent_id(one.service, one.intent)?),
-            Some(Heard::Revoked(revoked)) => self.hear_revoked(revoked)?,
-            Some(Heard::AwsEventNoted(noted)) => self.link.aws_events.hear(&noted),
+            Some(Heard::OutcomeAck(ack)) => self.handle_ack(intent_id(ack.service, ack.intent)?),
+            Some(Heard::Halt(halt)) => self.handle_halt(RunId::new(halt.run).map_err(|error| error.to_string())?),
+            Some(Heard::Check(request)) => self.handle_check(request),
+            Some(Heard::Diagnostics(diagnostics)) => self.handle_diagnostics(diagnostics),
+            Some(Heard::Watchlist(list)) => self.handle_watchlist(list),
+            Some(Heard::Withdrawn(entry)) => self.context.executor.withdraw(&intent_id(entry.service, entry.intent)?),
+            Some(Heard::Revoked(revoked)) => self.handle_revoked(revoked)?,
+            Some(Heard::AwsEventAck(event_ack)) => self.context.aws_events.handle_ack(&event_ack),
             Some(Heard::Welcome(_)) => return Err("a second Welcome".to_owned()),
             Some(Heard::NotLeader(_)) => return Err("it is no longer the leader".to_owned()),
             None => tracing::debug!("a message of an unknown kind"),
@@ -288,58 +292,58 @@ impl Conversation<'_> {
     }
 
     fn ping(&self) {
-        let nonce = self.link.gate.ping();
-        let self_report = Some(self.link.self_report());
-        let overdue = self.link.identities.overdue_until(self.link.clock.stamp().unix());
-        self.say(Say::Ping(v1::Ping {
+        let nonce = self.context.gate.ping();
+        let self_report = Some(self.context.self_report());
+        let overdue = self.context.identities.overdue_expiry(self.context.clock.stamp().unix());
+        self.send(Say::Ping(v1::Ping {
             nonce,
             self_report,
-            standings: self.link.leases.standings(),
+            lease_statuses: self.context.leases.statuses(),
             overdue_certificate_until: overdue.map(Timestamp::as_millis),
-            orders_ruled_out_ms_ago: self.link.leases.orders_ruled_out_ago().map(duration_millis),
+            orders_ruled_out_ms_ago: self.context.leases.orders_ruled_out_ago().map(duration_millis),
         }));
     }
 
-    fn hear_pong(&mut self, pong: v1::Pong) -> Result<(), String> {
-        self.link.names.hear(pong.served)?;
+    fn handle_pong(&mut self, pong: v1::Pong) -> Result<(), String> {
+        self.context.name_server.handle_update(pong.served)?;
         // Update the leases before the gate wakes its waiters, so that a task that needs both finds both.
-        if let Some(sent) = self.link.gate.sent(pong.nonce) {
-            self.link.leases.hear(pong.leases, sent)?;
-            self.link.steering.hear(pong.steered, sent)?;
+        if let Some(sent) = self.context.gate.ping_sent_at(pong.nonce) {
+            self.context.leases.handle_updates(pong.leases, sent)?;
+            self.context.routing.handle_updates(pong.routing, sent)?;
             if pong.orders_ruled_out {
-                self.link.leases.note_orders_ruled_out(sent);
+                self.context.leases.record_orders_ruled_out(sent);
             }
         }
         let paused: Result<BTreeSet<RunId>, _> = pong.paused_runs.into_iter().map(RunId::new).collect();
-        if self.link.gate.pong(pong.nonce, paused.map_err(|error| format!("invalid Pong: {error}"))?) {
+        if self.context.gate.pong(pong.nonce, paused.map_err(|error| format!("invalid Pong: {error}"))?) {
             self.last_pong = Instant::now();
-            self.link.aws_events.note_leader();
+            self.context.aws_events.record_leader_contact();
         }
         Ok(())
     }
 
-    fn hear_offer(&mut self, job: Job) {
+    fn handle_offer(&mut self, job: Job) {
         let (run, step, token) = (job.run.clone(), job.step.clone(), job.token);
-        let offered = self.link.executor.offer(job);
+        let offered = self.context.executor.offer(job);
         tracing::info!(%run, %step, intent = %token, offered = offered.name(), "intent offered");
         match offered {
-            Offered::Taken | Offered::Known | Offered::Settled => {}
-            Offered::Finished(report) | Offered::Refused(report) => {
+            OfferResult::Accepted | OfferResult::InProgress | OfferResult::Acknowledged => {}
+            OfferResult::Finished(report) | OfferResult::Refused(report) => {
                 self.report(&report);
             }
         }
     }
 
     /// Acknowledged once it is on disk.
-    fn hear_revoked(&mut self, revoked: v1::Revoked) -> Result<(), String> {
+    fn handle_revoked(&mut self, revoked: v1::Revoked) -> Result<(), String> {
         let service = ServiceId::new(revoked.service).map_err(|error| error.to_string())?;
-        let (leases, outbound) = (Arc::clone(&self.link.leases), self.outbound.clone());
+        let (leases, outbound) = (Arc::clone(&self.context.leases), self.outbound.clone());
         self.tasks.spawn(async move {
-            match leases.end(&service, Generation(revoked.wanted)).await {
+            match leases.revoke_below(&service, Generation(revoked.next_generation)).await {
                 Ok(()) => {
-                    tracing::info!(%service, wanted = revoked.wanted, "write rights of older generations have ended");
-                    let standings = v1::LeaseStandings { standings: leases.standings() };
-                    let _ = outbound.send(v1::FromAgent { message: Some(Say::Standings(standings)) }).await;
+                    tracing::info!(%service, wanted = revoked.next_generation, "write rights of older generations have ended");
+                    let statuses = v1::LeaseStatuses { lease_statuses: leases.statuses() };
+                    let _ = outbound.send(v1::FromAgent { message: Some(Say::LeaseStatuses(statuses)) }).await;
                 }
                 Err(error) => tracing::error!(error = &error as &dyn std::error::Error, %service, "not acknowledged"),
             }
@@ -347,9 +351,9 @@ impl Conversation<'_> {
         Ok(())
     }
 
-    fn hear_ack(&mut self, intent: IntentId) {
+    fn handle_ack(&mut self, intent: IntentId) {
         self.reported.remove(&intent);
-        let executor = Arc::clone(&self.link.executor);
+        let executor = Arc::clone(&self.context.executor);
         self.tasks.spawn(async move {
             if let Err(error) = executor.acknowledge(&intent).await {
                 tracing::error!(error = &error as &dyn std::error::Error, %intent, "not forgotten");
@@ -357,8 +361,8 @@ impl Conversation<'_> {
         });
     }
 
-    fn hear_halt(&mut self, run: RunId) {
-        let (executor, outbound) = (Arc::clone(&self.link.executor), self.outbound.clone());
+    fn handle_halt(&mut self, run: RunId) {
+        let (executor, outbound) = (Arc::clone(&self.context.executor), self.outbound.clone());
         self.tasks.spawn(async move {
             executor.halt(&run).await;
             tracing::info!(%run, "halted");
@@ -368,47 +372,47 @@ impl Conversation<'_> {
         });
     }
 
-    fn hear_check(&mut self, request: v1::CheckRequest) {
-        let (executor, outbound) = (Arc::clone(&self.link.executor), self.outbound.clone());
+    fn handle_check(&mut self, request: v1::CheckRequest) {
+        let (executor, outbound) = (Arc::clone(&self.context.executor), self.outbound.clone());
         self.tasks.spawn(async move {
             let job = request.job.map(Job::try_from);
-            let (verdict, detail) = match job {
+            let (result, detail) = match job {
                 Some(Ok(job)) => executor.check(&job).await,
-                Some(Err(error)) => (v1::CheckVerdict::Unknown, format!("invalid request: {error}")),
-                None => (v1::CheckVerdict::Unknown, "the request names no job".to_owned()),
+                Some(Err(error)) => (v1::CheckResult::Unknown, format!("invalid request: {error}")),
+                None => (v1::CheckResult::Unknown, "the request names no job".to_owned()),
             };
-            let report = Say::Check(v1::CheckReport { id: request.id, verdict: verdict.into(), detail });
+            let report = Say::Check(v1::CheckReport { id: request.id, result: result.into(), detail });
             let _ = outbound.send(v1::FromAgent { message: Some(report) }).await;
         });
     }
 
-    fn hear_survey(&mut self, demand: v1::SurveyDemand) {
-        let (surveys, outbound) = (Arc::clone(&self.link.surveys), self.outbound.clone());
+    fn handle_diagnostics(&mut self, request: v1::DiagnosticsRequest) {
+        let (diagnostics, outbound) = (Arc::clone(&self.context.diagnostics), self.outbound.clone());
         self.tasks.spawn(async move {
-            let report = Say::Survey(survey::report(surveys.as_ref(), demand).await);
+            let report = Say::Diagnostics(diagnostics::report(diagnostics.as_ref(), request).await);
             let _ = outbound.send(v1::FromAgent { message: Some(report) }).await;
         });
     }
 
-    fn hear_watchlist(&self, list: v1::Watchlist) {
-        self.link.identities.denials().set(denied(&list));
-        self.link.leases.watch(&leased(&list));
-        self.link.known.take(&list);
-        let watched = list.services.into_iter().filter_map(|service| match Watched::try_from(service) {
+    fn handle_watchlist(&self, list: v1::Watchlist) {
+        self.context.identities.denials().set(denied_identities(&list));
+        self.context.leases.watch(&leased_services(&list));
+        self.context.watchlist_store.update(&list);
+        let watched = list.services.into_iter().filter_map(|service| match WatchedService::try_from(service) {
             Ok(watched) => Some(watched),
             Err(error) => {
                 tracing::warn!(error, "a service is not watched: this version does not understand it");
                 None
             }
         });
-        self.link.watchlist.send_replace(Arc::new(watched.collect()));
+        self.context.watchlist.send_replace(Arc::new(watched.collect()));
     }
 
     fn report_outcomes(&mut self) {
         let now = Instant::now();
-        for report in self.link.executor.unacknowledged() {
+        for report in self.context.executor.unacknowledged() {
             let intent = IntentId::from(&report.job);
-            let due = self.reported.get(&intent).is_none_or(|at| now.duration_since(*at) >= REPORT_AGAIN);
+            let due = self.reported.get(&intent).is_none_or(|at| now.duration_since(*at) >= RESEND_INTERVAL);
             if due && self.report(&report) {
                 self.reported.insert(intent, now);
             }
@@ -417,12 +421,12 @@ impl Conversation<'_> {
 
     /// Reports each AWS Health event, and repeats the report until it is answered.
     fn report_events(&mut self) {
-        let (now, events) = (Instant::now(), self.link.aws_events.all());
+        let (now, events) = (Instant::now(), self.context.aws_events.all());
         self.events.retain(|id, _| events.iter().any(|event| event.id == *id));
         for event in events {
-            let due = self.events.get(&event.id).is_none_or(|at| now.duration_since(*at) >= REPORT_AGAIN);
+            let due = self.events.get(&event.id).is_none_or(|at| now.duration_since(*at) >= RESEND_INTERVAL);
             let id = event.id.clone();
-            if due && self.say(Say::AwsEvent(event)) {
+            if due && self.send(Say::AwsEvent(event)) {
                 self.events.insert(id, now);
             }
         }
@@ -430,26 +434,26 @@ impl Conversation<'_> {
 
     /// Reports the stalls only when they change. The leader tracks their age from the first report.
     fn report_stalls(&mut self) {
-        let stalls = self.link.executor.stalls();
-        let said: Vec<_> =
-            stalls.iter().map(|(intent, stalled)| (intent.clone(), stalled.kind, stalled.reason.clone())).collect();
-        if self.stalls.as_ref() == Some(&said) {
+        let stalls = self.context.executor.stalls();
+        let summary: Vec<_> =
+            stalls.iter().map(|(intent, stall)| (intent.clone(), stall.kind, stall.reason.clone())).collect();
+        if self.stalls.as_ref() == Some(&summary) {
             return;
         }
-        let stalled = stalls.into_iter().map(|(intent, stalled)| v1::StalledIntent {
+        let stall = stalls.into_iter().map(|(intent, stall)| v1::StalledIntent {
             service: intent.service.to_string(),
             intent: intent.seq.0,
-            kind: v1::StallKind::from(stalled.kind).into(),
-            reason: stalled.reason,
-            for_ms: duration_millis(stalled.lasted),
+            kind: v1::StallKind::from(stall.kind).into(),
+            reason: stall.reason,
+            for_ms: duration_millis(stall.duration),
         });
-        if self.say(Say::Stalls(v1::Stalls { stalls: stalled.collect() })) {
-            self.stalls = Some(said);
+        if self.send(Say::Stalls(v1::Stalls { stalls: stall.collect() })) {
+            self.stalls = Some(summary);
         }
     }
 
-    fn report(&self, report: &Report) -> bool {
-        self.say(Say::Outcome(v1::OutcomeReport {
+    fn report(&self, report: &OutcomeReport) -> bool {
+        self.send(Say::Outcome(v1::OutcomeReport {
             service: report.job.service.to_string(),
             run: report.job.run.to_string(),
             step: report.job.step.to_string(),
@@ -460,9 +464,9 @@ impl Conversation<'_> {
     }
 
     fn send_signals(&mut self) {
-        let (signals, newest) = self.link.board.news(self.signals_sent, self.link.clock.stamp());
+        let (signals, newest) = self.context.signal_cache.signals_since(self.signals_sent, self.context.clock.stamp());
         for chunk in signals.chunks(SIGNALS_PER_MESSAGE) {
-            if !self.say(Say::Signals(v1::Signals { signals: chunk.to_vec() })) {
+            if !self.send(Say::Signals(v1::Signals { signals: chunk.to_vec() })) {
                 return;
             }
         }
@@ -470,26 +474,28 @@ impl Conversation<'_> {
     }
 
     /// Returns false if the leader does not accept messages. Important ones are sent again.
-    fn say(&self, message: Say) -> bool {
+    fn send(&self, message: Say) -> bool {
         self.outbound.try_send(v1::FromAgent { message: Some(message) }).is_ok()
     }
 }
 
 /// The identities that may neither call this agent nor act as the leader. Who denied them and when is left empty;
 /// people get that from the coordinators.
-pub(crate) fn denied(list: &v1::Watchlist) -> Denied {
+pub(crate) fn denied_identities(list: &v1::Watchlist) -> DenyList {
     let denial = |reason: &String| Denial { reason: reason.clone(), by: String::new(), at: Timestamp::default() };
-    list.denied.iter().filter_map(|one| Some((one.holder.parse().ok()?, denial(&one.reason)))).collect()
+    list.denied.iter().filter_map(|entry| Some((entry.principal.parse().ok()?, denial(&entry.reason)))).collect()
 }
 
 /// The services of a watchlist that have leases.
-pub(crate) fn leased(list: &v1::Watchlist) -> BTreeMap<ServiceId, Leased> {
+pub(crate) fn leased_services(list: &v1::Watchlist) -> BTreeMap<ServiceId, LeaseSettings> {
     let manifests = list.services.iter().filter_map(|watched| watched.manifest.as_ref());
     let leased = manifests.filter_map(|manifest| {
         let fence = manifest.fence.as_ref().filter(|fence| !fence.fences.is_empty())?;
         let writers = manifest.regions.keys().map(|region| RegionId::new(region.clone()).ok());
-        let leased =
-            Leased { length: Duration::from_millis(fence.length_ms), writers: writers.collect::<Option<_>>()? };
+        let leased = LeaseSettings {
+            duration: Duration::from_millis(fence.length_ms),
+            writers: writers.collect::<Option<_>>()?,
+        };
         Some((ServiceId::new(manifest.service.clone()).ok()?, leased))
     });
     leased.collect()

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use mesh_core::auth::Role;
-use mesh_core::model::ids::{AgentId, Hash32, HolderName, KeyId, RegionId, ServiceId};
+use mesh_core::auth::AccessRole;
+use mesh_core::model::ids::{AgentId, Hash32, KeyId, PrincipalName, RegionId, ServiceId};
 
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
@@ -13,7 +13,7 @@ pub enum AdminCommand {
     Cluster(ClusterCommand),
     /// Manage approval keys, and sign approvals.
     #[command(subcommand)]
-    Key(KeysCommand),
+    Key(KeyCommand),
     /// Create the certificate authority (CA), and issue or revoke certificates.
     #[command(subcommand)]
     Pki(PkiCommand),
@@ -23,14 +23,14 @@ pub enum AdminCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct Approvals {
+pub struct ApprovalArgs {
     /// An approval from `meshctl admin key sign`; once two keys are enrolled, two of different people are needed.
     #[arg(long = "approval", value_name = "FILE")]
     pub approvals: Vec<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
-pub enum KeysCommand {
+pub enum KeyCommand {
     /// List the enrolled keys.
     List,
     /// Generate a key pair: FILE (private, keep it) and FILE.pub (to be enrolled).
@@ -52,7 +52,7 @@ pub enum KeysCommand {
         #[arg(value_name = "FILE.pub")]
         public: PathBuf,
         #[command(flatten)]
-        approvals: Approvals,
+        approvals: ApprovalArgs,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -61,17 +61,17 @@ pub enum KeysCommand {
     Revoke {
         key: KeyId,
         #[command(flatten)]
-        approvals: Approvals,
+        approvals: ApprovalArgs,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
     /// Sign an approval for a command that needs two people. The refused command prints the subject.
-    Sign(Sign),
+    Sign(SignArgs),
 }
 
 #[derive(Debug, Args)]
-pub struct Sign {
+pub struct SignArgs {
     /// The exact text, for instance "membership remove 3".
     #[arg(long)]
     pub subject: String,
@@ -128,7 +128,7 @@ pub enum AuditCommand {
         #[arg(long, value_name = "N", required = true)]
         index: Vec<u64>,
         #[command(flatten)]
-        approvals: Approvals,
+        approvals: ApprovalArgs,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -158,17 +158,17 @@ pub enum ClusterCommand {
         #[arg(long)]
         region: RegionId,
         #[command(flatten)]
-        approvals: Approvals,
+        approvals: ApprovalArgs,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
     /// Make a learner a voter, once it has caught up.
-    Promote(NodeChange),
+    Promote(NodeChangeArgs),
     /// Remove a coordinator.
-    Remove(NodeChange),
+    Remove(NodeChangeArgs),
     /// Make another coordinator the leader.
-    TransferLeader(NodeChange),
+    TransferLeader(NodeChangeArgs),
     /// Write the whole state, history and audit log of the mesh to a file, and verify it. `mesh-coordinator restore` bootstraps
     /// a new cluster from it, when the old one is lost.
     Backup {
@@ -200,11 +200,11 @@ pub enum ClusterCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct NodeChange {
+pub struct NodeChangeArgs {
     /// Node id.
     pub id: u64,
     #[command(flatten)]
-    pub approvals: Approvals,
+    pub approvals: ApprovalArgs,
     /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
@@ -227,7 +227,7 @@ pub enum PkiCommand {
         dir: PathBuf,
     },
     /// Issue a certificate: NAME.pem and NAME.key.
-    Issue(Issue),
+    Issue(IssueArgs),
     /// Print a program's files (configuration, certificate, key, ca.pem) as one secret, for a container.
     Pack {
         #[arg(value_name = "FILE", required = true)]
@@ -246,10 +246,10 @@ pub enum PkiCommand {
     Revoke {
         /// The name of the person or agent, as in the certificate.
         #[arg(value_name = "NAME")]
-        name: HolderName,
+        name: PrincipalName,
         /// Only the certificates of this role. Default: all of that name.
         #[arg(long)]
-        role: Option<Role>,
+        role: Option<AccessRole>,
         /// Why. It is kept in the audit log, and shown to the holder when a call is refused.
         #[arg(long, value_name = "TEXT")]
         reason: String,
@@ -260,18 +260,18 @@ pub enum PkiCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct Issue {
+pub struct IssueArgs {
     /// Directory of `meshctl admin pki init`.
     #[arg(long)]
     pub dir: PathBuf,
     /// viewer, operator, approver, admin, agent or coordinator.
     #[arg(long)]
-    pub role: Role,
+    pub role: AccessRole,
     #[arg(long)]
     pub region: RegionId,
     /// The person, agent or coordinator.
     #[arg(long)]
-    pub name: HolderName,
+    pub name: PrincipalName,
     /// A DNS name or IP address at which it is reached; can be given several times. Coordinators need theirs.
     #[arg(long = "san", value_name = "NAME")]
     pub sans: Vec<String>,

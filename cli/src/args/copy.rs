@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use mesh_core::model::ids::RegionId;
 
-use super::lasting;
+use super::parse_duration;
 
 #[derive(Debug, Subcommand)]
 pub enum CopyCommand {
@@ -14,17 +14,17 @@ pub enum CopyCommand {
     ///
     /// Ends when the target has everything that was written before the command started. Never replaces items that
     /// somebody else has written to the target. The target table must exist.
-    Table(CopyTable),
+    Table(CopyTableArgs),
     /// Copy an S3 bucket, with the changes and deletions made meanwhile.
     ///
     /// S3 copies the objects directly; they do not pass through this machine. Never replaces or deletes objects that
     /// somebody else has written to the target. The target bucket must exist.
-    Bucket(CopyBucket),
+    Bucket(CopyBucketArgs),
     /// Copy secrets. Their values are never written to disk or shown.
     ///
     /// Creates secrets that the target does not have. If the source no longer has one that this command created,
     /// schedules its deletion in 30 days. Run the command again after a rotation.
-    Secrets(CopySecrets),
+    Secrets(CopySecretsArgs),
     /// Compare source and target, and list the differences. Exit code 1 if there are any.
     Verify {
         #[command(subcommand)]
@@ -36,34 +36,34 @@ pub enum CopyCommand {
 pub enum VerifyCommand {
     /// Compare two tables, and list the items and the settings (keys, indexes, time to live) that differ. Reads both
     /// tables completely.
-    Table(VerifyTable),
+    Table(VerifyTableArgs),
     /// Compare two buckets object by object, and their settings: versioning, lifecycle, encryption, public access, CORS,
     /// object lock.
-    Bucket(VerifyBucket),
+    Bucket(VerifyBucketArgs),
     /// Compare secrets. Their values are never written to disk or shown.
-    Secrets(Secrets),
+    Secrets(SecretSelector),
 }
 
 #[derive(Debug, Args)]
-pub struct VerifyTable {
+pub struct VerifyTableArgs {
     #[command(flatten)]
-    pub table: Table,
+    pub table: TablePair,
     /// Compare only the items.
     #[arg(long)]
     pub ignore_settings: bool,
 }
 
 #[derive(Debug, Args)]
-pub struct VerifyBucket {
+pub struct VerifyBucketArgs {
     #[command(flatten)]
-    pub bucket: Bucket,
+    pub bucket: BucketPair,
     /// Compare only the objects.
     #[arg(long)]
     pub ignore_settings: bool,
 }
 
 #[derive(Debug, Args)]
-pub struct Table {
+pub struct TablePair {
     #[arg(value_name = "TABLE")]
     pub name: String,
     /// The region that has the table.
@@ -82,9 +82,9 @@ pub struct Table {
 }
 
 #[derive(Debug, Args)]
-pub struct CopyTable {
+pub struct CopyTableArgs {
     #[command(flatten)]
-    pub table: Table,
+    pub table: TablePair,
     /// Keep the target in sync until Ctrl-C.
     #[arg(long)]
     pub follow: bool,
@@ -111,7 +111,7 @@ pub struct CopyTable {
 }
 
 #[derive(Debug, Args)]
-pub struct Bucket {
+pub struct BucketPair {
     pub source: String,
     pub target: String,
     /// Only keys that begin with this.
@@ -129,9 +129,9 @@ pub struct Bucket {
 }
 
 #[derive(Debug, Args)]
-pub struct CopyBucket {
+pub struct CopyBucketArgs {
     #[command(flatten)]
-    pub bucket: Bucket,
+    pub bucket: BucketPair,
     /// Encrypt the copies with this KMS key of the target's region. Default: the encryption of the target bucket.
     #[arg(long, value_name = "KEY")]
     pub kms_key: Option<String>,
@@ -139,7 +139,7 @@ pub struct CopyBucket {
     #[arg(long)]
     pub follow: bool,
     /// With --follow: the time between two comparisons of the whole bucket.
-    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = lasting)]
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     pub every: Duration,
     /// Both buckets were equal at --begin: objects of the same size count as copied, unless S3 shows that they differ.
     /// Begin before the first write in a new region, and you can return without loss.
@@ -161,7 +161,7 @@ pub struct CopyBucket {
 }
 
 #[derive(Debug, Args)]
-pub struct Secrets {
+pub struct SecretSelector {
     /// The region that has the secrets.
     #[arg(long, value_name = "REGION")]
     pub from: RegionId,
@@ -174,9 +174,9 @@ pub struct Secrets {
 }
 
 #[derive(Debug, Args)]
-pub struct CopySecrets {
+pub struct CopySecretsArgs {
     #[command(flatten)]
-    pub secrets: Secrets,
+    pub secrets: SecretSelector,
     /// Encrypt new secrets with this KMS key of the target's region. Default: AWS's own key.
     #[arg(long, value_name = "KEY")]
     pub kms_key: Option<String>,

@@ -16,9 +16,9 @@ pub enum EmergencyCommand {
         to: RegionId,
         /// A third region whose agents do not answer, and to which you know that the service has not moved.
         #[arg(long, value_name = "REGION")]
-        give_up: Vec<RegionId>,
+        abandon: Vec<RegionId>,
         #[command(flatten)]
-        agent: Agent,
+        agent: AgentArgs,
         /// The file to write.
         #[arg(short = 'f', long = "file", value_name = "FILE")]
         output: PathBuf,
@@ -45,7 +45,7 @@ pub enum EmergencyCommand {
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
         #[command(flatten)]
-        agent: Agent,
+        agent: AgentArgs,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -53,23 +53,23 @@ pub enum EmergencyCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct Agent {
+pub struct AgentArgs {
     /// An agent of the target region, with its address `[lease] promise_listen`.
     #[arg(long = "agent", value_name = "NAME=HOST:PORT")]
-    pub at: AgentAt,
+    pub endpoint: AgentEndpoint,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AgentAt {
+pub struct AgentEndpoint {
     pub agent: AgentId,
     pub address: String,
 }
 
-impl FromStr for AgentAt {
+impl FromStr for AgentEndpoint {
     type Err = String;
 
-    fn from_str(given: &str) -> Result<Self, String> {
-        let (agent, address) = given.split_once('=').ok_or("must be NAME=HOST:PORT, as in usw2-a=10.2.0.10:9181")?;
+    fn from_str(input: &str) -> Result<Self, String> {
+        let (agent, address) = input.split_once('=').ok_or("must be NAME=HOST:PORT, as in usw2-a=10.2.0.10:9181")?;
         let agent = AgentId::new(agent).map_err(|error| error.to_string())?;
         let has_port =
             address.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
@@ -86,10 +86,10 @@ mod tests {
 
     #[test]
     fn an_agent_is_given_by_its_name_and_its_address() {
-        let at: AgentAt = "usw2-a=10.2.0.10:9181".parse().expect("both are there");
-        assert_eq!((at.agent.as_str(), at.address.as_str()), ("usw2-a", "10.2.0.10:9181"));
-        for wrong in ["usw2-a", "10.2.0.10:9181", "usw2-a=10.2.0.10", "=10.2.0.10:9181"] {
-            assert!(wrong.parse::<AgentAt>().is_err(), "{wrong}");
+        let endpoint: AgentEndpoint = "usw2-a=10.2.0.10:9181".parse().expect("both are there");
+        assert_eq!((endpoint.agent.as_str(), endpoint.address.as_str()), ("usw2-a", "10.2.0.10:9181"));
+        for invalid in ["usw2-a", "10.2.0.10:9181", "usw2-a=10.2.0.10", "=10.2.0.10:9181"] {
+            assert!(invalid.parse::<AgentEndpoint>().is_err(), "{invalid}");
         }
     }
 }

@@ -5,13 +5,13 @@ use clap::Command;
 use crate::exit;
 
 /// The heading of the options that every command has.
-pub const GLOBAL: &str = "Global options";
+pub const GLOBAL_HEADING: &str = "Global options";
 
 /// The first command of each group, and the group's heading. The order is that of [`super::Command`].
 const GROUPS: [(&str, &str); 4] =
     [("status", "Incident"), ("import", "Services"), ("drill", "Testing"), ("admin", "Administration")];
 
-pub fn grouped(root: Command) -> Command {
+pub fn with_command_groups(root: Command) -> Command {
     let mut text = "{about}\n{usage-heading} meshctl [--profile FILE] [-o json] COMMAND\n".to_owned();
     for command in root.get_subcommands() {
         let name = command.get_name();
@@ -28,12 +28,12 @@ pub fn grouped(root: Command) -> Command {
 #[cfg(test)]
 mod tests {
     use super::GROUPS;
-    use crate::args::habits;
+    use crate::args::parser;
 
     #[test]
     fn at_most_25_commands_fit_on_one_screen() {
-        assert!(habits::command().get_subcommands().count() <= 25);
-        let help = habits::command().render_long_help().to_string();
+        assert!(parser::command().get_subcommands().count() <= 25);
+        let help = parser::command().render_long_help().to_string();
         assert!(help.lines().count() <= 40 && help.lines().all(|line| line.len() <= 80), "{help}");
         for (first, heading) in GROUPS {
             assert!(help.contains(&format!("{heading}:\n  {first} ")), "{help}");

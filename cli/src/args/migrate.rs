@@ -3,14 +3,14 @@
 use clap::{Args, Subcommand};
 use mesh_core::model::ids::{RegionId, ServiceId};
 
-use super::Signing;
+use super::SigningArgs;
 
 #[derive(Debug, Subcommand)]
-pub enum Migrate {
+pub enum MigrateCommand {
     /// Start the migration: shows the plan and asks for confirmation. It continues for weeks, even if this command ends.
     Start {
         #[command(flatten)]
-        target: MigrateTo,
+        target: MigrationTarget,
         /// Also show the commands, and the precondition, verification and rollback of each step.
         #[arg(short, long)]
         verbose: bool,
@@ -25,7 +25,7 @@ pub enum Migrate {
     Cutover {
         service: ServiceId,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArgs,
         /// Sign and return; `meshctl status SERVICE --migration` shows the progress.
         #[arg(long)]
         no_wait: bool,
@@ -49,12 +49,12 @@ pub enum Migrate {
     Finish {
         service: ServiceId,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArgs,
     },
 }
 
 #[derive(Debug, Args)]
-pub struct MigrateTo {
+pub struct MigrationTarget {
     pub service: ServiceId,
     /// The region to move to; only needed if there are several.
     #[arg(long, value_name = "REGION")]

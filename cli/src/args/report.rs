@@ -6,18 +6,18 @@ use clap::{Args, ValueEnum};
 use mesh_core::model::ids::RunId;
 
 #[derive(Debug, Args)]
-pub struct Report {
+pub struct ReportArgs {
     pub run: RunId,
     /// Output format. Default: by FILE's extension; without a file, text for this terminal.
     #[arg(short = 'o', long = "output", value_name = "FORMAT")]
-    format: Option<Format>,
+    format: Option<ReportFormat>,
     /// Write the report to this file, which must not exist yet. `.html`, `.md` and `.json` also choose the format.
     #[arg(short = 'f', long = "file", value_name = "FILE")]
     pub output: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Format {
+pub enum ReportFormat {
     /// Markdown.
     Md,
     /// A self-contained page.
@@ -25,15 +25,16 @@ pub enum Format {
     Json,
 }
 
-impl Report {
+impl ReportArgs {
     /// None: text for the terminal.
-    pub fn format(&self) -> Option<Format> {
-        let of_file = self.output.as_ref().map(|file| match file.extension().and_then(|ending| ending.to_str()) {
-            Some("html" | "htm") => Format::Html,
-            Some("json") => Format::Json,
-            Some(_) | None => Format::Md,
-        });
-        self.format.or(of_file)
+    pub fn format(&self) -> Option<ReportFormat> {
+        let from_extension =
+            self.output.as_ref().map(|file| match file.extension().and_then(|extension| extension.to_str()) {
+                Some("html" | "htm") => ReportFormat::Html,
+                Some("json") => ReportFormat::Json,
+                Some(_) | None => ReportFormat::Md,
+            });
+        self.format.or(from_extension)
     }
 }
 
@@ -41,18 +42,18 @@ impl Report {
 mod tests {
     use super::*;
     use crate::args::run::RunCommand;
-    use crate::args::{Command, habits};
+    use crate::args::{Command, parser};
 
     #[test]
-    fn a_file_s_ending_chooses_the_format_unless_one_is_given() {
+    fn the_file_extension_selects_the_format_unless_one_is_specified() {
         for (line, format) in [
-            ("meshctl run show maip-g2", None),
-            ("meshctl run show maip-g2 -o md", Some(Format::Md)),
-            ("meshctl run show maip-g2 --file maip-g2.html", Some(Format::Html)),
-            ("meshctl run show maip-g2 --file maip-g2", Some(Format::Md)),
-            ("meshctl run show maip-g2 -o json --file maip-g2.html", Some(Format::Json)),
+            ("meshctl run show shop-g2", None),
+            ("meshctl run show shop-g2 -o md", Some(ReportFormat::Md)),
+            ("meshctl run show shop-g2 --file shop-g2.html", Some(ReportFormat::Html)),
+            ("meshctl run show shop-g2 --file shop-g2", Some(ReportFormat::Md)),
+            ("meshctl run show shop-g2 -o json --file shop-g2.html", Some(ReportFormat::Json)),
         ] {
-            let cli = habits::parse(line.split(' ').map(std::ffi::OsString::from)).expect("a command line");
+            let cli = parser::parse(line.split(' ').map(std::ffi::OsString::from)).expect("a command line");
             let Command::Run(RunCommand::Show(args)) = cli.command else { panic!("{line}") };
             assert_eq!(args.format(), format, "{line}");
         }

@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 use mesh_core::model::ids::{RunId, ServiceId, StepId};
 
-use super::Signing;
-use super::report::Report;
+use super::SigningArgs;
+use super::report::ReportArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum RunCommand {
@@ -14,7 +14,7 @@ pub enum RunCommand {
         service: Option<ServiceId>,
         /// The same as an option.
         #[arg(long = "service", value_name = "SERVICE", hide = true, conflicts_with = "service")]
-        of: Option<ServiceId>,
+        service_option: Option<ServiceId>,
         /// At most this many (1 to 1000).
         #[arg(short = 'n', long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
@@ -25,20 +25,20 @@ pub enum RunCommand {
     /// Show the report of a run: downtime and data loss against RTO and RPO, steps, approvals and open tasks.
     ///
     /// `--file report.html` writes a self-contained page.
-    Show(Report),
+    Show(ReportArgs),
     /// Follow a run until it ends. Ctrl-C stops watching, not the run.
     Watch { run: RunId },
     /// Start a procedure: a runbook of commands, waits and approvals in the service's manifest.
     ///
     /// Shows the commands and asks for confirmation. The procedure continues even if this command ends. A failover of the
     /// service blocks it. Repeating the command attaches to the run in progress.
-    Start(Start),
+    Start(StartArgs),
     /// Pause a run before its next change. Lists the agents that have not confirmed the pause yet.
-    Pause(Control),
+    Pause(ControlArgs),
     /// Resume a paused run.
-    Resume(Control),
+    Resume(ControlArgs),
     /// Retry the failed steps of a blocked run.
-    Retry(Control),
+    Retry(ControlArgs),
     /// End a run, and roll back its reversible steps.
     Abort {
         /// A run, or a service that has one run in progress.
@@ -55,7 +55,7 @@ pub enum RunCommand {
     ///
     /// Needs an enrolled key. If data may be lost or a step is skipped, two people must sign. They can sign before the
     /// run is blocked.
-    Approve(Approve),
+    Approve(ApproveArgs),
     /// List the lost writes of failovers, or with --note mark those of one run as resolved.
     ///
     /// Lost writes are writes that only a former primary has.
@@ -69,7 +69,7 @@ pub enum RunCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct Control {
+pub struct ControlArgs {
     /// A run, or a service that has one run in progress.
     #[arg(value_name = "RUN|SERVICE")]
     pub run: RunId,
@@ -79,7 +79,7 @@ pub struct Control {
 }
 
 #[derive(Debug, Args)]
-pub struct Start {
+pub struct StartArgs {
     pub service: ServiceId,
     /// Its name under `procedures` of the manifest.
     pub procedure: String,
@@ -99,7 +99,7 @@ pub struct Start {
 }
 
 #[derive(Debug, Args)]
-pub struct Approve {
+pub struct ApproveArgs {
     pub run: RunId,
     /// Continue a blocked run without this step. Not possible for steps that keep two regions from writing.
     #[arg(long, value_name = "STEP")]
@@ -108,5 +108,5 @@ pub struct Approve {
     #[arg(long, value_name = "STEP", conflicts_with = "skip")]
     pub step: Option<StepId>,
     #[command(flatten)]
-    pub signing: Signing,
+    pub signing: SigningArgs,
 }

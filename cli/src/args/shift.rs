@@ -4,11 +4,11 @@ use clap::Args;
 use mesh_core::model::ids::ServiceId;
 
 #[derive(Debug, Args)]
-pub struct Shift {
+pub struct ShiftArgs {
     pub service: ServiceId,
     /// A region or a variant of the manifest, and its weight. Destinations that you do not name get nothing. Without
     /// any: shows the shares that are set, and where the requests really arrive.
-    #[arg(value_name = "DESTINATION=WEIGHT", value_parser = weight)]
+    #[arg(value_name = "DESTINATION=WEIGHT", value_parser = parse_weight)]
     pub shares: Vec<(String, u32)>,
     /// Also show the precondition, verification and rollback of each step.
     #[arg(short, long)]
@@ -22,8 +22,8 @@ pub struct Shift {
 }
 
 /// `us-east-1=90`, also with `%`.
-fn weight(given: &str) -> Result<(String, u32), String> {
-    let parsed = given.split_once('=').and_then(|(destination, weight)| {
+fn parse_weight(input: &str) -> Result<(String, u32), String> {
+    let parsed = input.split_once('=').and_then(|(destination, weight)| {
         let weight = weight.strip_suffix('%').unwrap_or(weight).parse().ok()?;
         (!destination.is_empty()).then(|| (destination.to_owned(), weight))
     });
@@ -36,10 +36,10 @@ mod tests {
 
     #[test]
     fn a_share_has_a_destination_and_a_whole_number() {
-        assert_eq!(weight("us-east-1=90"), Ok(("us-east-1".to_owned(), 90)));
-        assert_eq!(weight("lambda=10%"), Ok(("lambda".to_owned(), 10)));
+        assert_eq!(parse_weight("us-east-1=90"), Ok(("us-east-1".to_owned(), 90)));
+        assert_eq!(parse_weight("lambda=10%"), Ok(("lambda".to_owned(), 10)));
         for bad in ["", "us-east-1", "=10", "lambda=", "lambda=ten", "lambda=-1", "lambda=0.5"] {
-            assert!(weight(bad).is_err(), "{bad:?}");
+            assert!(parse_weight(bad).is_err(), "{bad:?}");
         }
     }
 }

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use mesh_core::manifest::AutomaticMode;
 
-use super::habits::ManifestFile;
+use super::parser::ManifestFile;
 
 /// Use `make simulate` for millions of runs.
 const RUNS_MAX: u64 = 1_000_000;
 
 #[derive(Debug, Args)]
-pub struct Simulate {
+pub struct ScenarioArgs {
     #[command(flatten)]
     pub manifest: ManifestFile,
     /// The outage to simulate, for instance `us-east-1-lost`; `--list-scenarios` shows all.
@@ -32,7 +32,7 @@ pub struct Simulate {
     pub second: Option<String>,
     /// Simulate with this value of `policy.automatic`.
     #[arg(long, value_name = "MODE")]
-    pub automatic: Option<Mode>,
+    pub automatic: Option<AutomaticModeArg>,
     /// Assumed values that the manifest does not contain: a TOML file of `name = "value"`, as `--print-assumptions`
     /// writes it.
     #[arg(long, value_name = "FILE")]
@@ -49,20 +49,20 @@ pub struct Simulate {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Mode {
+pub enum AutomaticModeArg {
     Off,
     Notify,
     Fence,
     Full,
 }
 
-impl From<Mode> for AutomaticMode {
-    fn from(mode: Mode) -> Self {
+impl From<AutomaticModeArg> for AutomaticMode {
+    fn from(mode: AutomaticModeArg) -> Self {
         match mode {
-            Mode::Off => Self::Off,
-            Mode::Notify => Self::Notify,
-            Mode::Fence => Self::Fence,
-            Mode::Full => Self::Full,
+            AutomaticModeArg::Off => Self::Off,
+            AutomaticModeArg::Notify => Self::Notify,
+            AutomaticModeArg::Fence => Self::Fence,
+            AutomaticModeArg::Full => Self::Full,
         }
     }
 }

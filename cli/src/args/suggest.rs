@@ -30,9 +30,9 @@ pub const RENAMED_COMMANDS: &[(&str, &str)] = &[
     ("lint-runbook", "tools lint-runbook"),
     ("migrate plan", "migrate start SERVICE --dry-run"),
     ("migrate status", "status SERVICE --migration"),
-    ("notices", "alert list"),
-    ("notices ack", "alert ack"),
-    ("notices test", "alert test"),
+    ("notifications", "alert list"),
+    ("notifications ack", "alert ack"),
+    ("notifications test", "alert test"),
     ("pause", "run pause"),
     ("pki", "admin pki"),
     ("pki deny", "admin pki revoke"),
@@ -65,8 +65,8 @@ pub const RENAMED_COMMANDS: &[(&str, &str)] = &[
 ];
 
 const RENAMED_FLAGS: &[(&str, &str)] = &[
-    ("despite-freeze", "override-freeze"),
-    ("despite-problems", "force"),
+    ("override-freeze", "override-freeze"),
+    ("force", "force"),
     ("format", "output"),
     ("out", "file"),
     ("save", "save-plan"),
@@ -100,9 +100,9 @@ pub(super) fn add_to(error: clap::Error, root: &Command, arguments: &[&str]) -> 
     let invalid = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
     let mut suggestions = Vec::new();
     if is_unknown {
-        suggestions.extend(flag(&error, command, &invalid));
+        suggestions.extend(suggest_flag(&error, command, &invalid));
         if suggestions.is_empty() && command.has_subcommands() {
-            suggestions.extend(commands(root, &words).iter().map(|new| format!("meshctl {new}")));
+            suggestions.extend(suggest_commands(root, &words).iter().map(|new| format!("meshctl {new}")));
         }
     } else if kind == ErrorKind::InvalidValue && invalid.starts_with("--output") && has_flag(command, "file") {
         suggestions.push("--file FILE".to_owned());
@@ -121,8 +121,8 @@ pub(super) fn add_to(error: clap::Error, root: &Command, arguments: &[&str]) -> 
 pub fn positional<'w>(arguments: &[&'w str]) -> Vec<&'w str> {
     let previous = [""].into_iter().chain(arguments.iter().copied());
     let pairs = arguments.iter().copied().zip(previous);
-    let kept = pairs.filter(|(word, previous)| !word.starts_with('-') && !GLOBAL_WITH_VALUE.contains(previous));
-    kept.map(|(word, _)| word).collect()
+    let positionals = pairs.filter(|(word, previous)| !word.starts_with('-') && !GLOBAL_WITH_VALUE.contains(previous));
+    positionals.map(|(word, _)| word).collect()
 }
 
 /// The deepest subcommand that the first words name, and those words.
@@ -136,7 +136,7 @@ pub fn resolve<'c>(root: &'c Command, words: &[&str]) -> (&'c Command, Vec<&'c s
     (command, path)
 }
 
-fn flag(error: &clap::Error, command: &Command, invalid: &str) -> Option<String> {
+fn suggest_flag(error: &clap::Error, command: &Command, invalid: &str) -> Option<String> {
     let name = invalid.strip_prefix("--")?;
     let renamed = RENAMED_FLAGS.iter().find(|(old, new)| *old == name && has_flag(command, new));
     renamed.map(|(_, new)| format!("--{new}")).or_else(|| error.get(ContextKind::SuggestedArg).map(ToString::to_string))
@@ -146,11 +146,11 @@ fn has_flag(command: &Command, name: &str) -> bool {
     command.get_arguments().any(|argument| argument.get_long() == Some(name))
 }
 
-fn commands(root: &Command, words: &[&str]) -> Vec<String> {
+fn suggest_commands(root: &Command, words: &[&str]) -> Vec<String> {
     let (group, path) = resolve(root, words);
     let mut lengths = (path.len() + 1..=words.len()).rev();
-    if let Some(found) = lengths.find_map(|length| replacements(root, words, length)) {
-        return found;
+    if let Some(suggestions) = lengths.find_map(|length| replacements(root, words, length)) {
+        return suggestions;
     }
     let similar = words.get(path.len()).and_then(|word| most_similar(group, &path.join(" "), word));
     // Some groups were commands themselves, so the unknown word may be their former argument.
@@ -166,8 +166,8 @@ fn replacements(root: &Command, words: &[&str], length: usize) -> Option<Vec<Str
         [new, subcommands].concat().join(" ")
     };
     let renamed = RENAMED_COMMANDS.iter().filter(|(old, _)| *old == typed.join(" "));
-    let found: Vec<String> = renamed.map(|(_, new)| complete(new)).collect();
-    (!found.is_empty()).then_some(found)
+    let suggestions: Vec<String> = renamed.map(|(_, new)| complete(new)).collect();
+    (!suggestions.is_empty()).then_some(suggestions)
 }
 
 /// Searches the subcommands of `group`, the old names of commands in it, and the next level, in this order.
@@ -189,19 +189,19 @@ mod tests {
     use std::ffi::OsString;
 
     use super::RENAMED_COMMANDS;
-    use crate::args::habits;
+    use crate::args::parser;
 
-    fn refusal(line: &str) -> String {
+    fn parse_error(line: &str) -> String {
         let words = ["meshctl"].into_iter().chain(line.split(' ')).map(OsString::from);
-        habits::parse(words).expect_err(line).to_string()
+        parser::parse(words).expect_err(line).to_string()
     }
 
     #[test]
     fn an_old_command_is_refused_with_a_replacement_that_exists() {
         for (old, new) in RENAMED_COMMANDS {
-            let text = refusal(&format!("{old} shop"));
+            let text = parse_error(&format!("{old} shop"));
             assert!(text.contains("did you mean") && text.contains(&format!("`meshctl {new}`")), "{old}: {text}");
-            let help = refusal(&format!("{} --help", new.to_lowercase()));
+            let help = parse_error(&format!("{} --help", new.to_lowercase()));
             assert!(!help.starts_with("error"), "{new}: {help}");
         }
     }
@@ -220,13 +220,13 @@ mod tests {
             ("traffic rollout abort shop --reason errors", "meshctl run abort SERVICE --reason TEXT"),
             ("drill shop --end release", "meshctl run abort SERVICE --reason TEXT"),
             ("failover --dryrun", "--dry-run"),
-            ("failover --despite-freeze outage", "--override-freeze"),
-            ("service enable shop --despite-problems", "--force"),
+            ("failover --override-freeze outage", "--override-freeze"),
+            ("service enable shop --force", "--force"),
             ("run show shop-g7 --format html", "--output"),
             ("run show shop-g7 -o report.html", "--file FILE"),
             ("admin audit export -o audit.bin", "--file FILE"),
         ] {
-            let text = refusal(line);
+            let text = parse_error(line);
             assert!(text.contains(&format!("did you mean `{suggestion}`")), "{line}: {text}");
         }
     }

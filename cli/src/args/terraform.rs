@@ -12,9 +12,9 @@ pub enum TerraformCommand {
     /// be killed at any moment: the same command continues.
     Apply {
         #[command(flatten)]
-        place: Place,
+        location: WorkspaceArgs,
         #[command(flatten)]
-        part: Part,
+        plan_args: PlanArgs,
         /// Allow a plan that deletes or replaces resources.
         #[arg(long)]
         delete: bool,
@@ -28,20 +28,20 @@ pub enum TerraformCommand {
     /// Compare the infrastructure with its configuration. Changes nothing. Exit code 1 if there are differences.
     Check {
         #[command(flatten)]
-        place: Place,
+        location: WorkspaceArgs,
         #[command(flatten)]
-        part: Part,
+        plan_args: PlanArgs,
     },
     /// Print an output.
     Output {
         #[command(flatten)]
-        place: Place,
+        location: WorkspaceArgs,
         name: String,
     },
     /// Remove the lock on the state that a killed Terraform has left.
     Unlock {
         #[command(flatten)]
-        place: Place,
+        location: WorkspaceArgs,
         /// The id of the lock, as `apply` shows it.
         lock: String,
         /// Do not ask for confirmation.
@@ -51,7 +51,7 @@ pub enum TerraformCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct Place {
+pub struct WorkspaceArgs {
     /// The directory of the configuration.
     #[arg(short = 'C', long, value_name = "DIR", default_value = ".")]
     pub directory: PathBuf,
@@ -66,7 +66,7 @@ pub struct Place {
 
 /// Selects resources of the configuration, and sets variables.
 #[derive(Debug, Default, Args)]
-pub struct Part {
+pub struct PlanArgs {
     /// Only this resource or module, with its dependencies; can be given several times.
     #[arg(long, value_name = "ADDRESS")]
     pub target: Vec<String>,

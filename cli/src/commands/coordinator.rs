@@ -8,37 +8,38 @@ use mesh_proto::v1::{AddLearner, Membership, change_membership_request::Change};
 use mesh_runtime::client::CallLimits;
 use serde_json::json;
 
-use super::keys::{load_approvals, needs_approval};
+use super::keys::{load_approvals, with_approval_hint};
 use super::{Context, agents, backup};
-use crate::args::admin::{Approvals, ClusterCommand, NodeChange};
+use crate::args::admin::{ApprovalArgs, ClusterCommand, NodeChangeArgs};
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 use crate::mesh::Mesh;
 use crate::profile::{self, Profile};
 use crate::prompt::confirm;
 use crate::render::status;
 
 /// The limits for asking one coordinator whether it is in a mesh. It answers from memory.
-const EACH: CallLimits = CallLimits { per_try: Duration::from_secs(3), total: Duration::from_secs(3) };
+const PER_COORDINATOR_LIMITS: CallLimits =
+    CallLimits { per_try: Duration::from_secs(3), total: Duration::from_secs(3) };
 /// Founding ends with the election of the first leader.
-const FOUNDING: CallLimits = CallLimits { per_try: Duration::from_secs(15), total: Duration::from_secs(30) };
+const BOOTSTRAP_LIMITS: CallLimits = CallLimits { per_try: Duration::from_secs(15), total: Duration::from_secs(30) };
 /// How long to wait for all coordinators to start.
-const STARTING: Duration = Duration::from_secs(15);
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-pub async fn cluster(context: &Context, command: ClusterCommand) -> Outcome {
+pub async fn cluster(context: &Context, command: ClusterCommand) -> CommandResult {
     match command {
         ClusterCommand::Members => {
             let membership = context.mesh()?.membership().await?;
             show(context, &membership)
         }
-        ClusterCommand::Init => found(context).await,
+        ClusterCommand::Init => bootstrap(context).await,
         ClusterCommand::Add { id, address, region, approvals, yes } => {
             let text = format!("add-learner {id} {address}");
             let learner = AddLearner { id, address, region: region.to_string() };
             change(context, &text, Change::AddLearner(learner), &approvals, yes).await
         }
-        ClusterCommand::Backup { output } => backup::make(context, &output).await,
+        ClusterCommand::Backup { output } => backup::create(context, &output).await,
         ClusterCommand::VerifyBackup { file } => backup::verify(context, &file),
         ClusterCommand::Promote(node) => node_change(context, "promote", Change::Promote(node.id), &node).await,
         ClusterCommand::Remove(node) => node_change(context, "remove", Change::Remove(node.id), &node).await,
@@ -52,13 +53,13 @@ pub async fn cluster(context: &Context, command: ClusterCommand) -> Outcome {
 
 /// A coordinator that has lost its disk looks like a new one. So every coordinator in the profile is asked, and no mesh
 /// is founded if one of them is in a mesh or does not answer.
-async fn found(context: &Context) -> Outcome {
+async fn bootstrap(context: &Context) -> CommandResult {
     let profile = profile::load(context.profile.as_deref())?;
-    let deadline = Instant::now() + context.timeout.unwrap_or(STARTING);
+    let deadline = Instant::now() + context.timeout.unwrap_or(STARTUP_TIMEOUT);
     loop {
-        let asked = join_all(profile.coordinators.iter().map(|address| is_in_a_mesh(&profile, address))).await;
-        match asked.into_iter().collect::<Result<Vec<bool>, Failure>>() {
-            Ok(answers) => match answers.iter().zip(&profile.coordinators).find(|(is_member, _)| **is_member) {
+        let results = join_all(profile.coordinators.iter().map(|address| is_bootstrapped(&profile, address))).await;
+        match results.into_iter().collect::<Result<Vec<bool>, Failure>>() {
+            Ok(responses) => match responses.iter().zip(&profile.coordinators).find(|(is_member, _)| **is_member) {
                 None => break,
                 Some((_, address)) => {
                     let hint = "to add a coordinator, or one that has lost its disk, use a new id: `meshctl \
@@ -68,43 +69,43 @@ async fn found(context: &Context) -> Outcome {
                     );
                 }
             },
-            Err(_) if Instant::now() < deadline => tokio::time::sleep(ASK_AGAIN).await,
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(RETRY_INTERVAL).await,
             Err(failure) => {
                 let hint = "every coordinator in your profile must answer before a mesh is founded";
                 return Err(failure.hint(hint));
             }
         }
     }
-    show(context, &context.mesh()?.with_limits(FOUNDING).found().await?)
+    show(context, &context.mesh()?.with_limits(BOOTSTRAP_LIMITS).bootstrap().await?)
 }
 
-async fn is_in_a_mesh(profile: &Profile, address: &str) -> Result<bool, Failure> {
-    let alone = Profile { coordinators: vec![address.to_owned()], ..profile.clone() };
-    let status = Mesh::open(&alone)?.with_limits(EACH).status(true).await?;
+async fn is_bootstrapped(profile: &Profile, address: &str) -> Result<bool, Failure> {
+    let single_node = Profile { coordinators: vec![address.to_owned()], ..profile.clone() };
+    let status = Mesh::open(&single_node)?.with_limits(PER_COORDINATOR_LIMITS).status(true).await?;
     Ok(status.membership.is_some_and(|membership| !membership.members.is_empty()))
 }
 
-async fn node_change(context: &Context, verb: &str, wanted: Change, node: &NodeChange) -> Outcome {
+async fn node_change(context: &Context, verb: &str, request: Change, node: &NodeChangeArgs) -> CommandResult {
     change(context, &format!("{verb} {}", node.id), wanted, &node.approvals, node.yes).await
 }
 
-async fn change(context: &Context, text: &str, wanted: Change, approvals: &Approvals, yes: bool) -> Outcome {
+async fn change(context: &Context, text: &str, request: Change, approvals: &ApprovalArgs, yes: bool) -> CommandResult {
     let subject = membership_subject(text);
     let approvals = load_approvals(&approvals.approvals, &subject)?;
     let mesh = context.mesh()?;
     if !yes {
-        context.output.note(&status::coordinators(&mesh.membership().await?, context.output.paint));
+        context.output.note(&status::coordinators(&mesh.membership().await?, context.output.style));
     }
     confirm(&format!("Type yes to change the coordinators ({text}):"), &["yes"], yes, "change the coordinators")?;
     let membership =
-        mesh.change_membership(wanted, &approvals).await.map_err(|failure| needs_approval(failure, &subject))?;
+        mesh.change_membership(wanted, &approvals).await.map_err(|failure| with_approval_hint(failure, &subject))?;
     show(context, &membership)
 }
 
-fn show(context: &Context, membership: &Membership) -> Outcome {
+fn show(context: &Context, membership: &Membership) -> CommandResult {
     let value = json!({
         "leader": membership.leader, "term": membership.term, "members": status::members_json(membership),
     });
-    context.output.either(&value, || status::coordinators(membership, context.output.paint))?;
+    context.output.emit(&value, || status::coordinators(membership, context.output.style))?;
     Ok(Exit::Ok)
 }

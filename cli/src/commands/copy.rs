@@ -5,26 +5,27 @@ use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mesh_copy::{CallError, CopyError, Report, bucket, secrets, table};
-use mesh_core::policy::migration::BEGINS_COPY_BACK;
+use mesh_copy::{CallError, CopyError, ProgressTracker, bucket, secrets, table};
+use mesh_core::policy::migration::REVERSE_COPY_PREFIX;
 use serde_json::json;
 
 use super::Context;
 use crate::args::copy::{
-    Bucket, CopyBucket, CopyCommand, CopySecrets, CopyTable, Secrets, Table, VerifyBucket, VerifyCommand, VerifyTable,
+    BucketPair, CopyBucketArgs, CopyCommand, CopySecretsArgs, CopyTableArgs, SecretSelector, TablePair,
+    VerifyBucketArgs, VerifyCommand, VerifyTableArgs,
 };
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 use crate::render::copy as render;
 
 /// The interval between progress lines, on a terminal and in a log.
-const WATCHED_EVERY: Duration = Duration::from_secs(5);
-const LOGGED_EVERY: Duration = Duration::from_secs(60);
+const TERMINAL_PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+const LOG_PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 const MIB: u64 = 1024 * 1024;
-const CREDENTIALS: &str = "this command uses the credentials of `aws`; after `aws sso login`: eval \"$(aws configure \
+const CREDENTIALS_HINT: &str = "this command uses the credentials of `aws`; after `aws sso login`: eval \"$(aws configure \
                            export-credentials --format env)\"";
 
-pub async fn copy(context: &Context, command: CopyCommand) -> Outcome {
+pub async fn copy(context: &Context, command: CopyCommand) -> CommandResult {
     match command {
         CopyCommand::Table(args) => copy_table(context, &args).await,
         CopyCommand::Bucket(args) => copy_bucket(context, &args).await,
@@ -35,61 +36,61 @@ pub async fn copy(context: &Context, command: CopyCommand) -> Outcome {
     }
 }
 
-async fn copy_table(context: &Context, args: &CopyTable) -> Outcome {
+async fn copy_table(context: &Context, args: &CopyTableArgs) -> CommandResult {
     let changes = match (args.only_changes, args.without_changes) {
-        (true, _) => table::Changes::Only,
-        (false, true) => table::Changes::Left,
-        (false, false) => table::Changes::Included,
+        (true, _) => table::ChangeMode::Only,
+        (false, true) => table::ChangeMode::Excluded,
+        (false, false) => table::ChangeMode::Included,
     };
-    let options = table::Options {
+    let options = table::TableOptions {
         changes,
         follow: args.follow,
         keep_existing: args.keep_existing,
         may_begin: args.begin || is_cutover(),
         allow_deletions: args.allow_deletions,
-        home: home(args.state.clone(), &table_place(&args.table, args.only_changes))?,
+        state_dir: resolve_state_dir(args.state.clone(), &table_state_name(&args.table, args.only_changes))?,
         ..table_options(&args.table)
     };
-    let report = Report::default();
-    let Some(copied) = watched(context, &args.table.name, &report, table::copy(&options, &report)).await? else {
+    let report = ProgressTracker::default();
+    let Some(outcome) = with_progress(context, &args.table.name, &report, table::copy(&options, &report)).await? else {
         return Ok(Exit::Interrupted);
     };
-    let Table { name, from, to, .. } = &args.table;
-    let value = json!({ "table": name, "from": from, "to": to, "progress": copied });
-    context.output.either(&value, || render::table_copied(&args.table, &copied))?;
+    let TablePair { name, from, to, .. } = &args.table;
+    let value = json!({ "table": name, "from": from, "to": to, "progress": outcome });
+    context.output.emit(&value, || render::table_result(&args.table, &outcome))?;
     Ok(Exit::Ok)
 }
 
 /// Whether an agent runs this command as the step of a cutover that begins the copy back.
 fn is_cutover() -> bool {
-    std::env::var("MESH_STEP").is_ok_and(|step| step.starts_with(BEGINS_COPY_BACK))
+    std::env::var("MESH_STEP").is_ok_and(|step| step.starts_with(REVERSE_COPY_PREFIX))
 }
 
-fn table_options(args: &Table) -> table::Options {
-    table::Options {
+fn table_options(args: &TablePair) -> table::TableOptions {
+    table::TableOptions {
         name: args.name.clone(),
         from: args.from.clone(),
         to: args.to.clone(),
         to_name: args.to_name.clone(),
         share: f64::from(args.share) / 100.0,
-        changes: table::Changes::Included,
+        changes: table::ChangeMode::Included,
         follow: false,
         keep_existing: false,
         may_begin: false,
         allow_deletions: false,
-        home: PathBuf::new(),
+        state_dir: PathBuf::new(),
     }
 }
 
 /// One directory for each copy. The way back has its own.
-fn table_place(args: &Table, only_changes: bool) -> String {
-    let Table { name, from, to, to_name, .. } = args;
+fn table_state_name(args: &TablePair, only_changes: bool) -> String {
+    let TablePair { name, from, to, to_name, .. } = args;
     let to_name = to_name.as_ref().map(|name| format!("-{name}")).unwrap_or_default();
     format!("table-{name}-{from}-{to}{to_name}{}", if only_changes { "-changes" } else { "" })
 }
 
-async fn copy_bucket(context: &Context, args: &CopyBucket) -> Outcome {
-    let options = bucket::Options {
+async fn copy_bucket(context: &Context, args: &CopyBucketArgs) -> CommandResult {
+    let options = bucket::BucketOptions {
         kms_key: args.kms_key.clone(),
         part_bytes: args.part_size * MIB,
         keep_existing: args.keep_existing,
@@ -99,27 +100,29 @@ async fn copy_bucket(context: &Context, args: &CopyBucket) -> Outcome {
         follow: args.follow.then_some(args.every),
         ..bucket_options(&args.bucket)?
     };
-    let report = Report::default();
-    let Some(copied) = watched(context, &args.bucket.source, &report, bucket::copy(&options, &report)).await? else {
+    let report = ProgressTracker::default();
+    let Some(outcome) = with_progress(context, &args.bucket.source, &report, bucket::copy(&options, &report)).await?
+    else {
         return Ok(Exit::Interrupted);
     };
-    let value = json!({ "source": args.bucket.source, "target": args.bucket.target, "outcome": copied });
-    context.output.either(&value, || render::bucket_copied(&args.bucket, &copied))?;
-    Ok(match (copied.conflicts.is_empty(), copied.failed.is_empty() && copied.unsettled == 0) {
+    let value = json!({ "source": args.bucket.source, "target": args.bucket.target, "outcome": outcome });
+    context.output.emit(&value, || render::bucket_result(&args.bucket, &outcome))?;
+    Ok(match (outcome.conflicts.is_empty(), outcome.failed.is_empty() && outcome.still_changing == 0) {
         (false, _) => Exit::Refused,
         (true, false) => Exit::Failed,
         (true, true) => Exit::Ok,
     })
 }
 
-fn bucket_options(args: &Bucket) -> Result<bucket::Options, Failure> {
+fn bucket_options(args: &BucketPair) -> Result<bucket::BucketOptions, Failure> {
     let prefix: String =
         args.prefix.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' }).collect();
-    let place = format!("bucket-{}-{}{}{prefix}", args.source, args.target, if prefix.is_empty() { "" } else { "-" });
-    Ok(bucket::Options {
+    let state_name =
+        format!("bucket-{}-{}{}{prefix}", args.source, args.target, if prefix.is_empty() { "" } else { "-" });
+    Ok(bucket::BucketOptions {
         source: args.source.clone(),
         target: args.target.clone(),
-        asked: args.region.clone(),
+        lookup_region: args.region.clone(),
         prefix: args.prefix.clone(),
         exclude: args.exclude.clone(),
         kms_key: None,
@@ -129,22 +132,22 @@ fn bucket_options(args: &Bucket) -> Result<bucket::Options, Failure> {
         allow_deletions: false,
         only_changes: false,
         follow: None,
-        home: home(args.state.clone(), &place)?,
+        state_dir: resolve_state_dir(args.state.clone(), &state_name)?,
     })
 }
 
-async fn copy_secrets(context: &Context, args: &CopySecrets) -> Outcome {
-    let options = secrets::Options {
+async fn copy_secrets(context: &Context, args: &CopySecretsArgs) -> CommandResult {
+    let options = secrets::SecretsOptions {
         kms_key: args.kms_key.clone(),
         replace: args.replace,
         replicate: args.replicate,
         ..secret_options(&args.secrets)
     };
-    shown(context, &secrets::copy(&options).await.map_err(failure)?)
+    print_secrets(context, &secrets::copy(&options).await.map_err(to_failure)?)
 }
 
-fn secret_options(args: &Secrets) -> secrets::Options {
-    secrets::Options {
+fn secret_options(args: &SecretSelector) -> secrets::SecretsOptions {
+    secrets::SecretsOptions {
         from: args.from.clone(),
         to: args.to.clone(),
         prefix: args.prefix.clone(),
@@ -154,45 +157,51 @@ fn secret_options(args: &Secrets) -> secrets::Options {
     }
 }
 
-async fn verify_secrets(context: &Context, args: &Secrets) -> Outcome {
-    shown(context, &secrets::verify(&secret_options(args)).await.map_err(failure)?)
+async fn verify_secrets(context: &Context, args: &SecretSelector) -> CommandResult {
+    print_secrets(context, &secrets::verify(&secret_options(args)).await.map_err(to_failure)?)
 }
 
-fn shown(context: &Context, outcomes: &[secrets::Outcome]) -> Outcome {
-    context.output.either(&json!({ "secrets": outcomes }), || render::secrets(outcomes, context.output.paint))?;
-    Ok(if outcomes.iter().all(|outcome| outcome.fate.is_good()) { Exit::Ok } else { Exit::Failed })
+fn print_secrets(context: &Context, outcomes: &[secrets::SecretOutcome]) -> CommandResult {
+    context.output.emit(&json!({ "secrets": outcomes }), || render::secrets(outcomes, context.output.style))?;
+    Ok(if outcomes.iter().all(|outcome| outcome.status.is_in_sync()) { Exit::Ok } else { Exit::Failed })
 }
 
-async fn verify_table(context: &Context, VerifyTable { table: args, ignore_settings }: &VerifyTable) -> Outcome {
-    let (options, report) = (table_options(args), Report::default());
-    let comparing = table::verify::verify(&options, !ignore_settings, &report);
-    let Some(compared) = watched(context, &args.name, &report, comparing).await? else {
+async fn verify_table(
+    context: &Context,
+    VerifyTableArgs { table: args, ignore_settings }: &VerifyTableArgs,
+) -> CommandResult {
+    let (options, report) = (table_options(args), ProgressTracker::default());
+    let task = table::verify::verify(&options, !ignore_settings, &report);
+    let Some(comparison) = with_progress(context, &args.name, &report, task).await? else {
         return Ok(Exit::Interrupted);
     };
-    context.output.either(&compared, || render::table_compared(args, &compared))?;
-    Ok(if compared.equal { Exit::Ok } else { Exit::Failed })
+    context.output.emit(&comparison, || render::table_comparison(args, &comparison))?;
+    Ok(if comparison.equal { Exit::Ok } else { Exit::Failed })
 }
 
-async fn verify_bucket(context: &Context, VerifyBucket { bucket: args, ignore_settings }: &VerifyBucket) -> Outcome {
-    let (options, report) = (bucket_options(args)?, Report::default());
-    let comparing = bucket::verify::verify(&options, !ignore_settings, &report);
-    let Some(compared) = watched(context, &args.source, &report, comparing).await? else {
+async fn verify_bucket(
+    context: &Context,
+    VerifyBucketArgs { bucket: args, ignore_settings }: &VerifyBucketArgs,
+) -> CommandResult {
+    let (options, report) = (bucket_options(args)?, ProgressTracker::default());
+    let task = bucket::verify::verify(&options, !ignore_settings, &report);
+    let Some(comparison) = with_progress(context, &args.source, &report, task).await? else {
         return Ok(Exit::Interrupted);
     };
-    context.output.either(&compared, || render::bucket_compared(args, &compared))?;
-    Ok(if compared.equal { Exit::Ok } else { Exit::Failed })
+    context.output.emit(&comparison, || render::bucket_comparison(args, &comparison))?;
+    Ok(if comparison.equal { Exit::Ok } else { Exit::Failed })
 }
 
 /// Shows progress until the work ends. Returns `None` if the user pressed Ctrl-C.
-async fn watched<T>(
+async fn with_progress<T>(
     context: &Context,
     name: &str,
-    report: &Report,
-    work: impl Future<Output = Result<T, CopyError>>,
+    report: &ProgressTracker,
+    task: impl Future<Output = Result<T, CopyError>>,
 ) -> Result<Option<T>, Failure> {
     tokio::select! {
-        ended = work => ended.map(Some).map_err(failure),
-        () = tell(context, name, report) => Ok(None),
+        result = work => result.map(Some).map_err(to_failure),
+        () = report_progress(context, name, report) => Ok(None),
         _ = tokio::signal::ctrl_c() => {
             context.output.note("stopped; the same command continues from here");
             Ok(None)
@@ -201,19 +210,19 @@ async fn watched<T>(
 }
 
 /// Never ends.
-async fn tell(context: &Context, name: &str, report: &Report) {
-    let every = if std::io::stderr().is_terminal() { WATCHED_EVERY } else { LOGGED_EVERY };
+async fn report_progress(context: &Context, name: &str, report: &ProgressTracker) {
+    let interval = if std::io::stderr().is_terminal() { TERMINAL_PROGRESS_INTERVAL } else { LOG_PROGRESS_INTERVAL };
     loop {
-        tokio::time::sleep(every).await;
+        tokio::time::sleep(interval).await;
         context.output.note(&render::progress(name, &report.progress()));
     }
 }
 
-fn home(given: Option<PathBuf>, place: &str) -> Result<PathBuf, Failure> {
-    given.map_or_else(|| super::state_dir("mesh-copy", place), Ok)
+fn resolve_state_dir(explicit: Option<PathBuf>, state_name: &str) -> Result<PathBuf, Failure> {
+    explicit.map_or_else(|| super::state_dir("mesh-copy", state_name), Ok)
 }
 
-fn failure(error: CopyError) -> Failure {
+fn to_failure(error: CopyError) -> Failure {
     match error {
         CopyError::Refused { reason, hint } => {
             let failure = Failure::refused(reason);
@@ -221,27 +230,27 @@ fn failure(error: CopyError) -> Failure {
         }
         CopyError::File { .. } => Failure::failed(error.to_string()),
         CopyError::Call(call) => {
-            let said = call.to_string();
+            let message = call.to_string();
             if let Some(permission) = call.missing_permission() {
-                return Failure::new(Exit::NotAllowed, said)
+                return Failure::new(Exit::NotAllowed, message)
                     .hint(format!("your AWS credentials need the permission {permission}"));
             }
-            if call.is_of_credentials() {
-                return Failure::new(Exit::NotAllowed, said)
-                    .hint(format!("AWS does not accept the credentials: they may have expired. {CREDENTIALS}"));
+            if call.is_credentials_error() {
+                return Failure::new(Exit::NotAllowed, message)
+                    .hint(format!("AWS does not accept the credentials: they may have expired. {CREDENTIALS_HINT}"));
             }
             match call {
-                CallError::Credentials(_) => Failure::new(Exit::NotAllowed, said).hint(CREDENTIALS),
-                CallError::Unanswered { .. } => Failure::new(Exit::Unreachable, said)
+                CallError::Credentials(_) => Failure::new(Exit::NotAllowed, message).hint(CREDENTIALS_HINT),
+                CallError::Unanswered { .. } => Failure::new(Exit::Unreachable, message)
                     .hint("the progress is saved: the same command continues from here"),
                 CallError::Refused { action: "dynamodb:DescribeTable", ref code, .. }
                     if code == "ResourceNotFoundException" =>
                 {
-                    Failure::refused(said)
+                    Failure::refused(message)
                         .hint("both tables must exist: create the target table with the same keys as the source")
                 }
-                CallError::Refused { .. } | CallError::Unreadable { .. } | CallError::NoAuthorities => {
-                    Failure::failed(said)
+                CallError::Refused { .. } | CallError::Unreadable { .. } | CallError::NoCaCertificates => {
+                    Failure::failed(message)
                 }
             }
         }
@@ -260,12 +269,12 @@ mod tests {
             message: "no".to_owned(),
             status: 400,
         };
-        let denied = failure(refused("dynamodb:Scan", "AccessDeniedException").into());
+        let denied = to_failure(refused("dynamodb:Scan", "AccessDeniedException").into());
         assert_eq!(denied.exit, Exit::NotAllowed);
         assert!(denied.hint.is_some_and(|hint| hint.contains("dynamodb:Scan")));
-        let expired = failure(refused("dynamodb:Scan", "ExpiredTokenException").into());
+        let expired = to_failure(refused("dynamodb:Scan", "ExpiredTokenException").into());
         assert_eq!(expired.exit, Exit::NotAllowed);
         assert!(expired.hint.is_some_and(|hint| hint.contains("aws sso login")));
-        assert_eq!(failure(refused("dynamodb:Scan", "Other").into()).exit, Exit::Failed);
+        assert_eq!(to_failure(refused("dynamodb:Scan", "Other").into()).exit, Exit::Failed);
     }
 }

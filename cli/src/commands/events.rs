@@ -7,12 +7,12 @@ use mesh_core::model::ids::RegionId;
 use serde_json::json;
 
 use super::Context;
-use crate::args::generate::EventsSetup;
+use crate::args::generate::AwsHealthArgs;
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 
 /// Needs no mesh, because the mesh holds no credentials that could create rules and queues.
-pub fn setup(context: &Context, args: &EventsSetup) -> Outcome {
+pub fn setup(context: &Context, args: &AwsHealthArgs) -> CommandResult {
     let regions = &args.regions;
     if regions.len() < 2 {
         return Err(Failure::usage("a single region cannot report its own loss")
@@ -21,13 +21,13 @@ pub fn setup(context: &Context, args: &EventsSetup) -> Outcome {
     let script = script(regions, &args.queue, args.table.as_deref());
     let config = config(&args.queue, args.table.as_deref());
     let cost = cost(regions.len(), args.table.is_some());
-    let missing = missing(regions);
-    missing.iter().for_each(|warning| context.output.note(&format!("warning: {warning}")));
+    let warnings = coverage_warnings(regions);
+    warnings.iter().for_each(|warning| context.output.note(&format!("warning: {warning}")));
     if args.apply {
         apply(&script)?;
     }
-    let value = json!({ "script": script, "agent_config": config, "warnings": missing, "usd_a_month": cost, "applied": args.apply });
-    context.output.either(&value, || match args.apply {
+    let value = json!({ "script": script, "agent_config": config, "warnings": warnings, "usd_a_month": cost, "applied": args.apply });
+    context.output.emit(&value, || match args.apply {
         true => format!(
             "Done. Give the agents of these regions the policy deploy/iam/agent-events.json, add this to their \
              configuration, and restart them:\n\n{config}"
@@ -39,8 +39,8 @@ pub fn setup(context: &Context, args: &EventsSetup) -> Outcome {
 
 /// Runs the script. Errors of `aws` go to stderr; its stdout is dropped, because it would corrupt `--json`.
 fn apply(script: &str) -> Result<(), Failure> {
-    let ended = Command::new("sh").args(["-c", script]).stdin(Stdio::null()).stdout(Stdio::null()).status();
-    match ended.map_err(|error| Failure::failed(format!("cannot run sh: {error}")))?.success() {
+    let status = Command::new("sh").args(["-c", script]).stdin(Stdio::null()).stdout(Stdio::null()).status();
+    match status.map_err(|error| Failure::failed(format!("cannot run sh: {error}")))?.success() {
         true => Ok(()),
         false => Err(Failure::failed("an `aws` command failed, and the set-up is not complete")
             .hint("fix the error above, then run this command again: it keeps what exists")),
@@ -48,31 +48,31 @@ fn apply(script: &str) -> Result<(), Failure> {
 }
 
 /// The number of agents per region that the cost estimate assumes.
-const AGENTS_A_REGION: u32 = 2;
-const EVENTS_A_MONTH: u32 = 1_000;
+const AGENTS_PER_REGION: u32 = 2;
+const EVENTS_PER_MONTH: u32 = 1_000;
 /// An agent asks its queue once in this time, if nothing is in it.
 const POLL_SECONDS: u32 = 20;
 /// Prices in us-east-1 in 2026, in dollars per million.
-const SQS_REQUESTS: f64 = 0.40;
-const SNS_REQUESTS: f64 = 0.50;
-const TABLE_WRITES: f64 = 0.625;
-const TABLE_READS: f64 = 0.125;
+const SQS_REQUEST_PRICE: f64 = 0.40;
+const SNS_REQUEST_PRICE: f64 = 0.50;
+const TABLE_WRITE_PRICE: f64 = 0.625;
+const TABLE_READ_PRICE: f64 = 0.125;
 
-/// Dollars a month, rounded up to cents, for everything that the script makes and the notices to one topic.
+/// Dollars a month, rounded up to cents, for everything that the script makes and the notifications to one topic.
 fn cost(regions: usize, has_table: bool) -> f64 {
     let regions = f64::from(u32::try_from(regions).unwrap_or(u32::MAX));
-    let (agents, events) = (f64::from(AGENTS_A_REGION), f64::from(EVENTS_A_MONTH));
+    let (agents, events) = (f64::from(AGENTS_PER_REGION), f64::from(EVENTS_PER_MONTH));
     let polls = regions * agents * f64::from(30 * 24 * 3600 / POLL_SECONDS);
     // In each region a message is sent and deleted, and the event looked up and written; each write reaches every replica.
     let (messages, reads, writes) = (regions * events * 2.0, regions * events, regions * regions * events);
-    let table = if has_table { reads * TABLE_READS + writes * TABLE_WRITES } else { 0.0 };
-    let millionths = (polls + messages) * SQS_REQUESTS + table + events * SNS_REQUESTS;
+    let table = if has_table { reads * TABLE_READ_PRICE + writes * TABLE_WRITE_PRICE } else { 0.0 };
+    let millionths = (polls + messages) * SQS_REQUEST_PRICE + table + events * SNS_REQUEST_PRICE;
     (millionths / 10_000.0).ceil() / 100.0
 }
 
 /// The backup region to which AWS also sends a region's public events (AWS Health user guide, "Creating EventBridge
 /// rules for AWS Region coverage"). None: the guide names no such region.
-fn backup_of(region: &str) -> Option<&'static str> {
+fn backup_region(region: &str) -> Option<&'static str> {
     match (partition::of_region(region).id, region) {
         ("aws", "us-west-2") => Some("us-east-1"),
         ("aws", _) => Some("us-west-2"),
@@ -83,11 +83,11 @@ fn backup_of(region: &str) -> Option<&'static str> {
 }
 
 /// Warns about regions whose events would not reach the mesh through any other named region.
-fn missing(regions: &[RegionId]) -> Vec<String> {
+fn coverage_warnings(regions: &[RegionId]) -> Vec<String> {
     let is_named = |name: &str| regions.iter().any(|region| region.as_str() == name);
-    let alone = regions.iter().filter_map(|region| Some((region, backup_of(region.as_str())?)));
-    let alone = alone.filter(|(_, backup)| !is_named(backup));
-    alone
+    let uncovered = regions.iter().filter_map(|region| Some((region, backup_region(region.as_str())?)));
+    let uncovered = uncovered.filter(|(_, backup)| !is_named(backup));
+    uncovered
         .map(|(region, backup)| {
             format!(
                 "if {region} is lost, AWS reports it in {backup} only. Name {backup}, too, and run an agent there, or the \
@@ -101,7 +101,7 @@ fn missing(regions: &[RegionId]) -> Vec<String> {
 fn script(regions: &[RegionId], queue: &str, table: Option<&str>) -> String {
     let mut out = format!(
         "#!/bin/sh\n# AWS Health events of {} for the mesh. It can be run again.\n#   meshctl generate aws-health … --apply\n\
-         # It costs about ${:.2} a month, with {AGENTS_A_REGION} agents in each region and {EVENTS_A_MONTH} events.\nset -eu\n\
+         # It costs about ${:.2} a month, with {AGENTS_PER_REGION} agents in each region and {EVENTS_PER_MONTH} events.\nset -eu\n\
          export AWS_PAGER=\n\
          account=$(aws sts get-caller-identity --region {} --query Account --output text)\nfile=$(mktemp)\n\
          trap 'rm -f \"$file\"' EXIT\n",
@@ -110,7 +110,7 @@ fn script(regions: &[RegionId], queue: &str, table: Option<&str>) -> String {
         regions.first().map_or("us-east-1", RegionId::as_str),
     );
     // A backup region gets the events of every other region as well.
-    let watched: String = regions.iter().map(|region| format!("\"{region}\",")).collect();
+    let event_regions: String = regions.iter().map(|region| format!("\"{region}\",")).collect();
     for region in regions {
         let partition = partition::of_region(region.as_str()).id;
         out.push_str(&format!(
@@ -120,7 +120,7 @@ url=$(aws sqs create-queue --region {region} --queue-name {queue} --query QueueU
 queue=arn:{partition}:sqs:{region}:$account:{queue}
 rule=arn:{partition}:events:{region}:$account:rule/{queue}
 aws events put-rule --region {region} --name {queue} \
-  --event-pattern '{{"source":["aws.health"],"detail":{{"eventRegion":[{watched}"global"]}}}}'
+  --event-pattern '{{"source":["aws.health"],"detail":{{"eventRegion":[{event_regions}"global"]}}}}'
 cat > "$file" <<END
 {{"Policy": "{{\"Version\":\"2012-10-17\",\"Statement\":[{{\"Effect\":\"Allow\",\"Principal\":{{\"Service\":\"events.amazonaws.com\"}},\"Action\":\"sqs:SendMessage\",\"Resource\":\"$queue\",\"Condition\":{{\"ArnEquals\":{{\"aws:SourceArn\":\"$rule\"}}}}}}]}}"}}
 END
@@ -181,27 +181,30 @@ mod tests {
     }
 
     #[test]
-    fn a_region_whose_loss_would_not_be_heard_of_is_named() {
-        let missing = |names: &[&str]| {
+    fn a_region_without_its_backup_region_gets_a_warning() {
+        let warnings = |names: &[&str]| {
             let regions: Vec<_> = names.iter().map(|name| RegionId::new(*name).expect("a region")).collect();
-            super::missing(&regions)
+            super::coverage_warnings(&regions)
         };
-        assert_eq!(missing(&["us-east-1", "us-west-2"]), [""; 0]);
-        assert_eq!(missing(&["cn-north-1", "cn-northwest-1"]), [""; 0]);
-        let both = missing(&["eu-central-1", "us-east-1"]);
+        assert_eq!(warnings(&["us-east-1", "us-west-2"]), [""; 0]);
+        assert_eq!(warnings(&["cn-north-1", "cn-northwest-1"]), [""; 0]);
+        let both = warnings(&["eu-central-1", "us-east-1"]);
         assert!(both.len() == 2 && both.iter().all(|warning| warning.contains("in us-west-2 only")), "{both:?}");
-        assert!(missing(&["eu-central-1", "us-west-2"])[0].contains("if us-west-2 is lost"), "its backup is us-east-1");
+        assert!(
+            warnings(&["eu-central-1", "us-west-2"])[0].contains("if us-west-2 is lost"),
+            "its backup is us-east-1"
+        );
     }
 
     /// docs/notifications.md has the sum in parts; the runbook that this replaces has a limit of $15.
     #[test]
-    fn the_script_says_what_it_costs() {
+    fn the_script_states_its_cost() {
         assert!(script(&regions(), "mesh-aws-health", Some("seen")).contains("about $0.22 a month"));
         assert!(cost(2, false) < cost(2, true) && cost(20, true) < 15.0);
     }
 
     #[test]
-    fn a_rule_takes_the_events_of_the_named_regions_alone() {
+    fn a_rule_matches_only_events_of_the_specified_regions() {
         let pattern = r#"{"source":["aws.health"],"detail":{"eventRegion":["us-east-1","us-west-2","global"]}}"#;
         assert_eq!(script(&regions(), "mesh-aws-health", None).matches(pattern).count(), 2);
     }
@@ -218,8 +221,8 @@ mod tests {
             }
         }
         assert!(script.contains("AttributeName=communicationId,KeyType=HASH"));
-        let looks_first = "if ! aws dynamodb describe-table --region us-west-2 --table-name seen ";
-        assert!(script.contains(looks_first), "a replica that an earlier run did not get to is made:\n{script}");
+        let existence_check = "if ! aws dynamodb describe-table --region us-west-2 --table-name seen ";
+        assert!(script.contains(existence_check), "a replica that an earlier run did not get to is made:\n{script}");
         assert!(!super::script(&regions(), "mesh-aws-health", None).contains("dynamodb"));
     }
 }

@@ -8,17 +8,17 @@ use mesh_core::state::run::{Approval, Run};
 use serde_json::json;
 
 use super::Context;
-use super::follow::{Followed, come_back, exit_of, follow_move};
-use super::plan::{nothing_to_do, planned_json, print_plans};
-use crate::args::{self, Failover};
+use super::follow::{FollowResult, exit_code, follow_move, reattach_hint};
+use super::plan::{planned_json, render_plans, require_plans};
+use crate::args::{self, FailoverArgs};
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
-use crate::mesh::{Despite, Mesh, Planned, Plans};
+use crate::failure::{CommandResult, Failure};
+use crate::mesh::{Mesh, Plans, RunOverrides, ServicePlan};
 use crate::plan_file;
 use crate::prompt::confirm;
 use crate::render::{json, report};
 
-pub async fn failover(context: &Context, args: &Failover) -> Outcome {
+pub async fn failover(context: &Context, args: &FailoverArgs) -> CommandResult {
     let mesh = context.mesh()?;
     let target = &args.target;
     let approvals: Vec<Approval> =
@@ -28,102 +28,113 @@ pub async fn failover(context: &Context, args: &Failover) -> Outcome {
         Some(path) => plan_file::load_of_kind(path, PlanKind::Failover, target.to.as_ref(), &services)?,
         None => mesh.plan(PlanKind::Failover, target.to.as_ref(), target.from.as_ref(), &services).await?,
     };
-    nothing_to_do(&plans, &services)?;
+    require_plans(&plans, &services)?;
     let regions: BTreeSet<&str> = plans.planned.iter().map(|planned| planned.plan.to.as_str()).collect();
-    let what = format!("fail over to {}", regions.into_iter().collect::<Vec<_>>().join(" and "));
-    let despite = Despite { approvals: &approvals, freeze: args.override_freeze.as_deref() };
-    let how = How { yes: args.yes, verbose: args.verbose, no_wait: args.no_wait, despite };
-    run_plans(context, &mesh, &plans, &what, &how).await
+    let action = format!("fail over to {}", regions.into_iter().collect::<Vec<_>>().join(" and "));
+    let overrides = RunOverrides { approvals: &approvals, freeze: args.override_freeze.as_deref() };
+    let options = RunOptions { yes: args.yes, verbose: args.verbose, no_wait: args.no_wait, overrides };
+    run_plans(context, &mesh, &plans, &action, &options).await
 }
 
 /// The options that the person gave on the command line.
-pub(super) struct How<'a> {
+pub(super) struct RunOptions<'a> {
     pub yes: bool,
     pub verbose: bool,
     pub no_wait: bool,
-    pub despite: Despite<'a>,
+    pub overrides: RunOverrides<'a>,
 }
 
-impl How<'_> {
-    pub(super) fn asking(yes: bool) -> Self {
-        Self { yes, verbose: false, no_wait: false, despite: Despite::default() }
+impl RunOptions<'_> {
+    pub(super) fn new(yes: bool) -> Self {
+        Self { yes, verbose: false, no_wait: false, overrides: RunOverrides::default() }
     }
 }
 
-pub async fn procedure(context: &Context, args: &args::run::Start) -> Outcome {
+pub async fn procedure(context: &Context, args: &args::run::StartArgs) -> CommandResult {
     let mesh = context.mesh()?;
     let plans = mesh.plan_procedure(&args.service, &args.procedure).await?;
-    nothing_to_do(&plans, std::slice::from_ref(&args.service))?;
-    let how = How { verbose: args.verbose, no_wait: args.no_wait, ..How::asking(args.yes) };
-    run_plans(context, &mesh, &plans, &format!("run {}", args.procedure), &how).await
+    require_plans(&plans, std::slice::from_ref(&args.service))?;
+    let options = RunOptions { verbose: args.verbose, no_wait: args.no_wait, ..RunOptions::new(args.yes) };
+    run_plans(context, &mesh, &plans, &format!("run {}", args.procedure), &options).await
 }
 
-pub async fn traffic_setup(context: &Context, services: &[ServiceId], yes: bool) -> Outcome {
+pub async fn traffic_setup(context: &Context, services: &[ServiceId], yes: bool) -> CommandResult {
     let mesh = context.mesh()?;
     let plans = mesh.plan(PlanKind::TrafficSetup, None, None, services).await?;
-    nothing_to_do(&plans, services)?;
-    run_plans(context, &mesh, &plans, "set up traffic records", &How::asking(yes)).await
+    require_plans(&plans, services)?;
+    run_plans(context, &mesh, &plans, "set up traffic records", &RunOptions::new(yes)).await
 }
 
-pub async fn traffic_repair(context: &Context, services: &[ServiceId], yes: bool) -> Outcome {
+pub async fn traffic_repair(context: &Context, services: &[ServiceId], yes: bool) -> CommandResult {
     let mesh = context.mesh()?;
     let plans = mesh.plan(PlanKind::TrafficRepair, None, None, services).await?;
-    nothing_to_do(&plans, services)?;
-    run_plans(context, &mesh, &plans, "point the records at the active region", &How::asking(yes)).await
+    require_plans(&plans, services)?;
+    run_plans(context, &mesh, &plans, "point the records at the active region", &RunOptions::new(yes)).await
 }
 
-pub(super) async fn rejoin(context: &Context, region: &RegionId, services: &[ServiceId], how: &How<'_>) -> Outcome {
+pub(super) async fn rejoin(
+    context: &Context,
+    region: &RegionId,
+    services: &[ServiceId],
+    options: &RunOptions<'_>,
+) -> CommandResult {
     let mesh = context.mesh()?;
     let plans = mesh.plan(PlanKind::Rejoin, Some(region), None, services).await?;
-    nothing_to_do(&plans, services)?;
-    let what = format!("rebuild the PostgreSQL servers of {region}");
-    run_plans(context, &mesh, &plans, &what, how).await
+    require_plans(&plans, services)?;
+    let action = format!("rebuild the PostgreSQL servers of {region}");
+    run_plans(context, &mesh, &plans, &action, how).await
 }
 
-pub(super) async fn run_plans(context: &Context, mesh: &Mesh, plans: &Plans, what: &str, how: &How<'_>) -> Outcome {
+pub(super) async fn run_plans(
+    context: &Context,
+    mesh: &Mesh,
+    plans: &Plans,
+    action: &str,
+    options: &RunOptions<'_>,
+) -> CommandResult {
     let output = &context.output;
     // The plan is for the person and goes to stderr, so it never mixes with `--json`.
-    output.note(&print_plans(mesh, plans, how.verbose, output.paint).await);
+    output.note(&render_plans(mesh, plans, how.verbose, output.style).await);
     if plans.planned.iter().any(|planned| planned.existing_run.is_none()) {
-        ask(plans, what, how.yes)?;
+        confirm_plans(plans, what, how.yes)?;
     }
     let waves: BTreeSet<u32> = plans.planned.iter().map(|planned| planned.wave).collect();
-    let several = waves.len() > 1;
-    let mut ended: Vec<Run> = Vec::new();
+    let has_multiple_waves = waves.len() > 1;
+    let mut finished_runs: Vec<Run> = Vec::new();
     for (wave, nth) in waves.iter().zip(1u32..) {
-        let of_wave: Vec<&Planned> = plans.planned.iter().filter(|planned| planned.wave == *wave).collect();
-        if several {
-            output.note(&format!("{} {nth} of {}", output.paint.bold("wave"), waves.len()));
+        let wave_plans: Vec<&ServicePlan> = plans.planned.iter().filter(|planned| planned.wave == *wave).collect();
+        if has_multiple_waves {
+            output.note(&format!("{} {nth} of {}", output.style.bold("wave"), waves.len()));
         }
-        let runs = start(context, mesh, &of_wave, &how.despite).await?;
+        let runs = start(context, mesh, &wave_plans, &how.overrides).await?;
         if how.no_wait {
-            return started_only(context, plans, *wave, &runs);
+            return print_started(context, plans, *wave, &runs);
         }
         match follow_move(mesh, output, &runs).await? {
-            Followed::Settled(settled) => ended.extend(settled),
-            Followed::Interrupted => return interrupted(context, plans, *wave),
+            FollowResult::Settled(settled) => finished_runs.extend(settled),
+            FollowResult::Interrupted => return interrupted(context, plans, *wave),
         }
-        if exit_of(&ended) != Exit::Ok {
+        if exit_code(&finished_runs) != Exit::Ok {
             break;
         }
     }
-    finish(context, plans, &ended)
+    finish(context, plans, &finished_runs)
 }
 
-pub(super) fn ask(plans: &Plans, what: &str, yes: bool) -> Result<(), Failure> {
+pub(super) fn confirm_plans(plans: &Plans, action: &str, yes: bool) -> Result<(), Failure> {
     let names: Vec<&str> = plans.planned.iter().map(|planned| planned.plan.service.as_str()).collect();
     let (question, accepted) = match names.as_slice() {
-        [one] => (format!("Type {one} or yes to {what}:"), vec!["yes", one]),
-        many => (format!("Type yes to {what} ({} services):", many.len()), vec!["yes"]),
+        [name] => (format!("Type {name} or yes to {action}:"), vec!["yes", name]),
+        many => (format!("Type yes to {action} ({} services):", many.len()), vec!["yes"]),
     };
-    confirm(&question, &accepted, yes, what)
+    confirm(&question, &accepted, yes, action)
 }
 
 async fn start(
     context: &Context,
     mesh: &Mesh,
-    planned: &[&Planned],
-    despite: &Despite<'_>,
+    planned: &[&ServicePlan],
+    overrides: &RunOverrides<'_>,
 ) -> Result<Vec<RunId>, Failure> {
     let mut runs = Vec::new();
     for planned in planned {
@@ -131,15 +142,15 @@ async fn start(
             Some(run) => Ok((run.clone(), true)),
             None => mesh.start_run(&planned.plan, &planned.hash, despite).await,
         };
-        let (run, existing) = started.map_err(|failure| explain_start(failure, &runs))?;
-        let word = if existing { "attached to" } else { "started" };
-        context.output.note(&format!("{word} {}", context.output.paint.bold(run.as_str())));
+        let (run, existing) = started.map_err(|failure| with_started_runs(failure, &runs))?;
+        let verb = if existing { "attached to" } else { "started" };
+        context.output.note(&format!("{verb} {}", context.output.style.bold(run.as_str())));
         runs.push(run);
     }
     Ok(runs)
 }
 
-fn explain_start(mut failure: Failure, started: &[RunId]) -> Failure {
+fn with_started_runs(mut failure: Failure, started: &[RunId]) -> Failure {
     if !started.is_empty() {
         let names: Vec<&str> = started.iter().map(RunId::as_str).collect();
         failure.details.push(format!("already running: {}", names.join(", ")));
@@ -147,20 +158,20 @@ fn explain_start(mut failure: Failure, started: &[RunId]) -> Failure {
     failure
 }
 
-fn started_only(context: &Context, plans: &Plans, wave: u32, runs: &[RunId]) -> Outcome {
-    let later = later_services(plans, wave);
-    let value = json!({ "runs": runs, "not_started": later });
-    context.output.either(&value, || {
+fn print_started(context: &Context, plans: &Plans, wave: u32, runs: &[RunId]) -> CommandResult {
+    let pending = later_services(plans, wave);
+    let value = json!({ "runs": runs, "not_started": pending });
+    context.output.emit(&value, || {
         let lines: Vec<String> = runs.iter().map(RunId::to_string).collect();
         lines.join("\n")
     })?;
-    note_later(context, &later);
-    context.output.note(&come_back(runs));
+    print_pending_waves(context, &pending);
+    context.output.note(&reattach_hint(runs));
     Ok(Exit::Ok)
 }
 
-fn interrupted(context: &Context, plans: &Plans, wave: u32) -> Outcome {
-    note_later(context, &later_services(plans, wave));
+fn interrupted(context: &Context, plans: &Plans, wave: u32) -> CommandResult {
+    print_pending_waves(context, &later_services(plans, wave));
     Ok(Exit::Interrupted)
 }
 
@@ -168,9 +179,9 @@ pub(super) fn later_services(plans: &Plans, wave: u32) -> Vec<ServiceId> {
     plans.planned.iter().filter(|planned| planned.wave > wave).map(|planned| planned.plan.service.clone()).collect()
 }
 
-fn note_later(context: &Context, later: &[ServiceId]) {
-    if !later.is_empty() {
-        let names: Vec<&str> = later.iter().map(ServiceId::as_str).collect();
+fn print_pending_waves(context: &Context, pending: &[ServiceId]) {
+    if !pending.is_empty() {
+        let names: Vec<&str> = pending.iter().map(ServiceId::as_str).collect();
         context.output.note(&format!(
             "Later waves are not started: {}. Run the same command again once this wave is done.",
             names.join(", ")
@@ -178,21 +189,21 @@ fn note_later(context: &Context, later: &[ServiceId]) {
     }
 }
 
-fn finish(context: &Context, plans: &Plans, ended: &[Run]) -> Outcome {
-    let exit = exit_of(ended);
+fn finish(context: &Context, plans: &Plans, finished_runs: &[Run]) -> CommandResult {
+    let exit = exit_code(finished_runs);
     let not_started: Vec<&ServiceId> = plans
         .planned
         .iter()
         .map(|planned| &planned.plan.service)
-        .filter(|service| !ended.iter().any(|run| run.plan.service == **service))
+        .filter(|service| !finished_runs.iter().any(|run| run.plan.service == **service))
         .collect();
     let value = json!({
         "ok": exit == Exit::Ok,
-        "runs": ended.iter().map(json::run).collect::<Vec<_>>(),
+        "runs": finished_runs.iter().map(json::run).collect::<Vec<_>>(),
         "not_started": not_started,
         "skipped": planned_json(plans).get("skipped"),
     });
-    context.output.either(&value, || ended.iter().map(report::summary).collect::<Vec<_>>().join("\n"))?;
+    context.output.emit(&value, || finished_runs.iter().map(report::summary).collect::<Vec<_>>().join("\n"))?;
     if !not_started.is_empty() {
         let names: Vec<&str> = not_started.iter().map(|service| service.as_str()).collect();
         context.output.note(&format!("not started, since an earlier wave is not done: {}", names.join(", ")));

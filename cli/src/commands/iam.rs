@@ -6,31 +6,32 @@ use mesh_core::model::ids::RegionId;
 use serde_json::Value;
 
 use super::{Context, manifest};
-use crate::args::generate::Iam;
+use crate::args::generate::IamArgs;
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
-use crate::iam::{Holder, POLICY_CHARACTERS_MAX, characters, commands, policy};
+use crate::failure::{CommandResult, Failure};
+use crate::iam::{IamPrincipal, POLICY_CHARACTERS_MAX, commands, policy, policy_size};
 
-pub fn iam(context: &Context, args: &Iam) -> Outcome {
+pub fn iam(context: &Context, args: &IamArgs) -> CommandResult {
     let (manifest, _) = manifest::load(args.manifest.path())?;
     let document = |region: &RegionId| {
-        let holder = Holder { region, account: &args.account };
-        let document = policy(&manifest, &holder);
-        let own = commands::needs(&manifest, &holder);
-        if !own.unknown.is_empty() {
-            let unknown: Vec<String> = own.unknown.iter().map(|command| format!("`{command}`")).collect();
+        let principal = IamPrincipal { region, account: &args.account };
+        let document = policy(&manifest, &principal);
+        let command_permissions = commands::required_permissions(&manifest, &principal);
+        if !command_permissions.unknown.is_empty() {
+            let unknown: Vec<String> =
+                command_permissions.unknown.iter().map(|command| format!("`{command}`")).collect();
             context.output.note(&format!(
                 "{region}: the policy does not cover {}. If they call AWS, add their permissions",
                 unknown.join(", ")
             ));
         }
-        if !own.broad().is_empty() {
+        if !command_permissions.wildcard_writes().is_empty() {
             context.output.note(&format!(
                 "{region}: the policy allows {} on every resource. Limit them to the ARNs of your commands",
-                own.broad().join(", ")
+                command_permissions.wildcard_writes().join(", ")
             ));
         }
-        let size = characters(&document);
+        let size = policy_size(&document);
         if size > POLICY_CHARACTERS_MAX {
             context.output.note(&format!(
                 "warning: the policy for {region} has {size} characters, and a managed policy may have \
@@ -42,12 +43,12 @@ pub fn iam(context: &Context, args: &Iam) -> Outcome {
     let value = match &args.region {
         Some(region) => document(region),
         None => {
-            let each: BTreeMap<&RegionId, Value> =
+            let policies: BTreeMap<&RegionId, Value> =
                 manifest.regions.keys().map(|region| (region, document(region))).collect();
-            serde_json::to_value(each)
+            serde_json::to_value(policies)
                 .map_err(|error| Failure::failed(format!("cannot write the policies as JSON: {error}")))?
         }
     };
-    context.output.either(&value, || serde_json::to_string_pretty(&value).unwrap_or_default())?;
+    context.output.emit(&value, || serde_json::to_string_pretty(&value).unwrap_or_default())?;
     Ok(Exit::Ok)
 }

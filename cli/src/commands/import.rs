@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 
-use mesh_core::diagnostics::{Answer, Inventory};
+use mesh_core::diagnostics::{DiagnosticResponse, Inventory};
 use mesh_core::model::ids::{RegionId, ServiceId};
 use serde_json::json;
 
 use super::Context;
-use crate::args::first_hour::Import;
-use crate::draft::{Draft, Place, Seen, draft, is_exchanged, place};
+use crate::args::onboarding::ImportArgs;
+use crate::draft::{Draft, DraftInput, RegionPair, draft, infer_regions, is_swapped};
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
-use crate::mesh::Surveyed;
+use crate::failure::{CommandResult, Failure};
+use crate::mesh::AgentResponse;
 
-pub async fn import(context: &Context, args: &Import) -> Outcome {
+pub async fn import(context: &Context, args: &ImportArgs) -> CommandResult {
     let service = &args.service;
     let mesh = context.mesh()?;
     if mesh.find_service(service).await?.is_some() {
@@ -23,48 +23,50 @@ pub async fn import(context: &Context, args: &Import) -> Outcome {
             "note: {service} is already stored; `meshctl apply` of this draft would make it its next version"
         ));
     }
-    let (mut inventories, silent) = found(mesh.discover(&[], service).await?);
-    for line in &silent {
-        context.output.note(&format!("{} {line}", context.output.paint.yellow("not seen:")));
+    let (mut inventories, errors) = collect_inventories(mesh.discover(&[], service).await?);
+    for line in &errors {
+        context.output.note(&format!("{} {line}", context.output.style.yellow("not seen:")));
     }
-    let place = match (&args.primary, &args.standby) {
-        (Some(primary), Some(standby)) => given(service, primary, standby, &inventories)?,
-        _ => place(service, &inventories).map_err(|error| {
+    let regions = match (&args.primary, &args.standby) {
+        (Some(primary), Some(standby)) => validate_regions(service, primary, standby, &inventories)?,
+        _ => infer_regions(service, &inventories).map_err(|error| {
             Failure::refused(error.to_string())
-                .details(silent.clone())
+                .details(errors.clone())
                 .hint("name them: --primary REGION --standby REGION")
         })?,
     };
     // One region reads Route 53 for all; a witness's role may be of an account or partition without the zones.
-    if inventories.values().all(|inventory| inventory.zones.seen().is_empty()) {
-        let (again, _) = found(mesh.discover(std::slice::from_ref(&place.primary), service).await?);
-        inventories.extend(again);
+    if inventories.values().all(|inventory| inventory.zones.items().is_empty()) {
+        let (zone_inventories, _) =
+            collect_inventories(mesh.discover(std::slice::from_ref(&regions.primary), service).await?);
+        inventories.extend(zone_inventories);
     }
-    let named = args.resource.iter().cloned().collect();
-    let drafted = draft(&Seen { service, named: &named, inventories: &inventories, place: &place });
-    write(context, args, service, &place, &drafted)
+    let explicit = args.resource.iter().cloned().collect();
+    let manifest_draft =
+        draft(&DraftInput { service, explicit: &explicit, inventories: &inventories, regions: &regions });
+    write(context, args, service, &regions, &manifest_draft)
 }
 
-fn found(answers: Vec<Surveyed>) -> (BTreeMap<RegionId, Inventory>, Vec<String>) {
-    let (mut inventories, mut silent) = (BTreeMap::new(), Vec::new());
-    for Surveyed { region, agent, answer } in answers {
-        match (answer, RegionId::new(region.as_str())) {
-            (Ok(Answer::Inventory(inventory)), Ok(region)) => {
+fn collect_inventories(responses: Vec<AgentResponse>) -> (BTreeMap<RegionId, Inventory>, Vec<String>) {
+    let (mut inventories, mut errors) = (BTreeMap::new(), Vec::new());
+    for AgentResponse { region, agent, result } in responses {
+        match (result, RegionId::new(region.as_str())) {
+            (Ok(DiagnosticResponse::Inventory(inventory)), Ok(region)) => {
                 inventories.insert(region, *inventory);
             }
-            (Err(reason), _) => silent.push(format!("{region}: {reason}")),
-            (Ok(_), _) => silent.push(format!("{region}: {agent} sent an answer that does not match the request")),
+            (Err(reason), _) => errors.push(format!("{region}: {reason}")),
+            (Ok(_), _) => errors.push(format!("{region}: {agent} sent an answer that does not match the request")),
         }
     }
-    (inventories, silent)
+    (inventories, errors)
 }
 
-fn given(
+fn validate_regions(
     service: &ServiceId,
     primary: &RegionId,
     standby: &RegionId,
     inventories: &BTreeMap<RegionId, Inventory>,
-) -> Result<Place, Failure> {
+) -> Result<RegionPair, Failure> {
     if primary == standby {
         return Err(Failure::usage("--primary and --standby name the same region"));
     }
@@ -74,42 +76,48 @@ fn given(
                 .hint("`meshctl doctor` shows which agents are connected"));
         }
     }
-    let place = Place { primary: primary.clone(), standby: standby.clone() };
-    if is_exchanged(service, &place, inventories) {
+    let regions = RegionPair { primary: primary.clone(), standby: standby.clone() };
+    if is_swapped(service, &regions, inventories) {
         let text = format!("the databases of {service} replicate from {standby} to {primary}, not from {primary}");
         return Err(Failure::refused(text).hint(format!("swap them: --primary {standby} --standby {primary}")));
     }
-    Ok(place)
+    Ok(regions)
 }
 
 /// Writes the draft, but never overwrites a file, which a person may have edited.
 pub(super) fn save(path: &Path, yaml: &str) -> Result<(), Failure> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`io::ErrorKind` is open-ended")]
-    let refuse = |error: std::io::Error| match error.kind() {
+    let to_failure = |error: std::io::Error| match error.kind() {
         std::io::ErrorKind::AlreadyExists => Failure::usage(format!("{} exists already", path.display()))
             .hint("name another file with --file, or delete this one first, in case somebody has edited it"),
         _ => Failure::file(path, "write", &error),
     };
-    let mut file = std::fs::OpenOptions::new().write(true).create_new(true).open(path).map_err(refuse)?;
-    file.write_all(yaml.as_bytes()).map_err(refuse)
+    let mut file = std::fs::OpenOptions::new().write(true).create_new(true).open(path).map_err(to_failure)?;
+    file.write_all(yaml.as_bytes()).map_err(to_failure)
 }
 
-fn write(context: &Context, args: &Import, service: &ServiceId, place: &Place, drafted: &Draft) -> Outcome {
-    let Draft { yaml, blanks } = drafted;
+fn write(
+    context: &Context,
+    args: &ImportArgs,
+    service: &ServiceId,
+    regions: &RegionPair,
+    manifest_draft: &Draft,
+) -> CommandResult {
+    let Draft { yaml, placeholders } = manifest_draft;
     if let Some(path) = &args.output {
         save(path, yaml)?;
     }
     let value = json!({
-        "service": service, "primary": place.primary, "standby": place.standby, "blanks": blanks,
+        "service": service, "primary": regions.primary, "standby": regions.standby, "blanks": placeholders,
         "file": args.output, "manifest": yaml,
     });
-    context.output.either(&value, || match &args.output {
+    context.output.emit(&value, || match &args.output {
         None => yaml.clone(),
         Some(path) => format!(
-            "{}: {service} in {}, standby in {}; {blanks} blanks to fill\nnext: meshctl validate -f {}",
+            "{}: {service} in {}, standby in {}; {placeholders} blanks to fill\nnext: meshctl validate -f {}",
             path.display(),
-            place.primary,
-            place.standby,
+            regions.primary,
+            regions.standby,
             path.display()
         ),
     })?;

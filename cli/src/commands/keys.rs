@@ -4,21 +4,21 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mesh_core::auth::{enroll_subject, revoke_subject, signing_time, skip_subject};
-use mesh_core::kinds::dns::{Mechanism, RecordStep};
+use mesh_core::kinds::dns::{RecordStep, RoutingMechanism};
 use mesh_core::model::ids::StepId;
 use mesh_core::plan::{Direction, Step};
-use mesh_core::policy::progress::stalled;
-use mesh_core::state::run::{Approval, Need, Run, RunState};
+use mesh_core::policy::progress::current_stall;
+use mesh_core::state::run::{Approval, RequiredAction, Run, RunState};
 use mesh_runtime::clock::unix_now;
-use mesh_view::action::{Offer, closes_old_region_now, valid_for};
+use mesh_view::action::{ActionPrompt, is_fencing_source, signature_lifetime};
 use serde_json::json;
 
 use super::Context;
-use crate::args::Signing;
-use crate::args::admin::{KeysCommand, Sign};
-use crate::args::run::Approve;
+use crate::args::SigningArgs;
+use crate::args::admin::{KeyCommand, SignArgs};
+use crate::args::run::ApproveArgs;
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 use crate::mesh::Mesh;
 use crate::prompt::confirm;
 use crate::render::table::Table;
@@ -28,32 +28,32 @@ use crate::signing::{self, Signer};
 /// Most approvals one command sends.
 const APPROVALS_MAX: usize = 16;
 
-pub async fn keys(context: &Context, command: KeysCommand) -> Outcome {
+pub async fn keys(context: &Context, command: KeyCommand) -> CommandResult {
     match command {
-        KeysCommand::List => list(context).await,
-        KeysCommand::Sign(args) => approval(context, args),
-        KeysCommand::Generate { name, owner, output } => {
+        KeyCommand::List => list(context).await,
+        KeyCommand::Sign(args) => sign_subject(context, args),
+        KeyCommand::Generate { name, owner, output } => {
             let public = Signer::generate(name, &owner, &output)?;
             let public_path = signing::public_path(&output);
-            context.output.either(&public, || {
+            context.output.emit(&public, || {
                 format!("{} (private: keep it)\n{} (public: to be enrolled)", output.display(), public_path.display())
             })?;
             Ok(Exit::Ok)
         }
-        KeysCommand::Enroll { public, approvals, yes } => enroll(context, &public, &approvals.approvals, yes).await,
-        KeysCommand::Revoke { key, approvals, yes } => {
+        KeyCommand::Enroll { public, approvals, yes } => enroll(context, &public, &approvals.approvals, yes).await,
+        KeyCommand::Revoke { key, approvals, yes } => {
             let subject = revoke_subject(&key);
             let question = format!("Type yes to revoke {key}; its signatures will no longer be valid:");
             confirm(&question, &["yes", key.as_str()], yes, "revoke a key")?;
             let approvals = load_approvals(&approvals.approvals, &subject)?;
-            context.mesh()?.revoke(&key, &approvals).await.map_err(|failure| needs_approval(failure, &subject))?;
-            context.output.either(&json!({ "key": key, "revoked": true }), || format!("{key} is revoked"))?;
+            context.mesh()?.revoke(&key, &approvals).await.map_err(|failure| with_approval_hint(failure, &subject))?;
+            context.output.emit(&json!({ "key": key, "revoked": true }), || format!("{key} is revoked"))?;
             Ok(Exit::Ok)
         }
     }
 }
 
-async fn list(context: &Context) -> Outcome {
+async fn list(context: &Context) -> CommandResult {
     let keys = context.mesh()?.keys().await?;
     let values: Vec<_> = keys
         .iter()
@@ -64,8 +64,8 @@ async fn list(context: &Context) -> Outcome {
             })
         })
         .collect();
-    context.output.either(&values, || {
-        let mut table = Table::new(&["key", "owner", "enrolled", "by", "public key"]).spare(1);
+    context.output.emit(&values, || {
+        let mut table = Table::new(&["key", "owner", "enrolled", "by", "public key"]).optional_columns(1);
         for (name, key) in &keys {
             table.row(vec![
                 name.to_string(),
@@ -78,13 +78,13 @@ async fn list(context: &Context) -> Outcome {
         if table.is_empty() {
             "no keys are enrolled: two-person decisions are not possible yet".to_owned()
         } else {
-            table.render("", context.output.paint.width)
+            table.render("", context.output.style.width)
         }
     })?;
     Ok(Exit::Ok)
 }
 
-async fn enroll(context: &Context, path: &Path, approvals: &[PathBuf], yes: bool) -> Outcome {
+async fn enroll(context: &Context, path: &Path, approvals: &[PathBuf], yes: bool) -> CommandResult {
     let (public, bytes) = signing::load_public(path)?;
     let subject = enroll_subject(&public.key, &public.owner, &public.public_key);
     context.output.note(&format!("key    {}\nowner  {}\npublic {}", public.key, public.owner, public.public_key));
@@ -93,8 +93,8 @@ async fn enroll(context: &Context, path: &Path, approvals: &[PathBuf], yes: bool
     let mesh = context.mesh()?;
     mesh.enroll(&public.key, &public.owner, &bytes, &approvals)
         .await
-        .map_err(|failure| needs_approval(failure, &subject))?;
-    context.output.either(&json!({ "key": public.key, "owner": public.owner, "enrolled": true }), || {
+        .map_err(|failure| with_approval_hint(failure, &subject))?;
+    context.output.emit(&json!({ "key": public.key, "owner": public.owner, "enrolled": true }), || {
         format!("{} of {} is enrolled", public.key, public.owner)
     })?;
     Ok(Exit::Ok)
@@ -108,8 +108,8 @@ pub fn load_approvals(paths: &[PathBuf], subject: &str) -> Result<Vec<Approval>,
     let load = |path: &PathBuf| {
         let approval = signing::load_approval(path)?;
         if approval.subject != subject {
-            let signed = format!("{} approves {:?}, not {subject:?}", path.display(), approval.subject);
-            return Err(Failure::usage(signed));
+            let message = format!("{} approves {:?}, not {subject:?}", path.display(), approval.subject);
+            return Err(Failure::usage(message));
         }
         Ok(approval)
     };
@@ -117,7 +117,7 @@ pub fn load_approvals(paths: &[PathBuf], subject: &str) -> Result<Vec<Approval>,
 }
 
 /// The hint for a request that was refused for lack of approvals.
-pub fn needs_approval(failure: Failure, subject: &str) -> Failure {
+pub fn with_approval_hint(failure: Failure, subject: &str) -> Failure {
     if failure.exit != Exit::Refused || failure.hint.is_some() {
         return failure;
     }
@@ -127,8 +127,8 @@ pub fn needs_approval(failure: Failure, subject: &str) -> Failure {
     ))
 }
 
-fn approval(context: &Context, command: Sign) -> Outcome {
-    let Sign { subject, key, minutes, output, yes } = command;
+fn sign_subject(context: &Context, command: SignArgs) -> CommandResult {
+    let SignArgs { subject, key, minutes, output, yes } = command;
     let mesh = crate::profile::load(context.profile.as_deref())?.mesh;
     let signer = Signer::load(&key)?;
     context.output.note(&format!("mesh     {mesh}\nsubject  {subject}\nkey      {} of {}", signer.key, signer.owner));
@@ -138,26 +138,26 @@ fn approval(context: &Context, command: Sign) -> Outcome {
     let value = json!({ "key": approval.key, "subject": subject, "expires_at": approval.expires_at, "file": output });
     context
         .output
-        .either(&value, || format!("{} (valid until {})", output.display(), text::time(approval.expires_at)))?;
+        .emit(&value, || format!("{} (valid until {})", output.display(), text::time(approval.expires_at)))?;
     Ok(Exit::Ok)
 }
 
-pub async fn approve(context: &Context, args: &Approve) -> Outcome {
+pub async fn approve(context: &Context, args: &ApproveArgs) -> CommandResult {
     let mesh = context.mesh()?;
-    let signer = signer(context, &args.signing)?;
+    let signer = load_signer(context, &args.signing)?;
     let run = mesh.run(&args.run).await?;
-    let (shown, subject) = match &args.skip {
-        Some(step) => (what_is_skipped(&run, step)?, skip_subject(&run.id, step, &run.plan_hash)),
+    let (statement, subject) = match &args.skip {
+        Some(step) => (describe_skip(&run, step)?, skip_subject(&run.id, step, &run.plan_hash)),
         None => {
-            let offer = Offer::approve(&run, args.step.as_ref(), &signer.owner)?;
-            (offer.to_string(), offer.subject)
+            let prompt = ActionPrompt::approve(&run, args.step.as_ref(), &signer.owner)?;
+            (prompt.to_string(), prompt.subject)
         }
     };
-    let (run, missing) = sign(context, &mesh, &signer, &run, (&shown, &subject), &args.signing).await?;
-    let early = closes_old_region_now(&run);
+    let (run, missing) = sign(context, &mesh, &signer, &run, (&statement, &subject), &args.signing).await?;
+    let is_still_fencing = is_fencing_source(&run);
     let value = json!({ "run": shapes::run(&run), "missing": missing });
-    context.output.either(&value, || match missing {
-        0 if early => format!(
+    context.output.emit(&value, || match missing {
+        0 if is_still_fencing => format!(
             "{} has all signatures it needs. It still tries to close {}, and continues without proof if that fails.",
             run.id, run.plan.from
         ),
@@ -174,9 +174,9 @@ pub async fn approve(context: &Context, args: &Approve) -> Outcome {
     Ok(Exit::Ok)
 }
 
-pub(super) fn signer(context: &Context, given: &Signing) -> Result<Signer, Failure> {
-    let mut signer = Signer::load(&approval_key(context, given.key.as_deref())?)?;
-    if let Some(name) = &given.key_name {
+pub(super) fn load_signer(context: &Context, args: &SigningArgs) -> Result<Signer, Failure> {
+    let mut signer = Signer::load(&approval_key(context, args.key.as_deref())?)?;
+    if let Some(name) = &args.key_name {
         signer.key = name.clone();
     }
     Ok(signer)
@@ -188,28 +188,28 @@ pub(super) async fn sign(
     mesh: &Mesh,
     signer: &Signer,
     run: &Run,
-    (shown, subject): (&str, &str),
-    how: &Signing,
+    (statement, subject): (&str, &str),
+    args: &SigningArgs,
 ) -> Result<(Run, u32), Failure> {
-    context.output.note(shown);
+    context.output.note(statement);
     let question = format!("Type {} to sign this with {}:", run.id, signer.key);
     confirm(&question, &["yes", run.id.as_str()], how.yes, "approve")?;
-    let lasting = how.minutes.map_or_else(|| valid_for(subject), |minutes| Duration::from_secs(minutes * 60));
-    let now = signing_time(unix_now(), mesh.see(&run.id).await?.now);
-    let approval = signer.sign(mesh.name(), subject, now, lasting)?;
+    let lifetime = how.minutes.map_or_else(|| signature_lifetime(subject), |minutes| Duration::from_secs(minutes * 60));
+    let now = signing_time(unix_now(), mesh.run_snapshot(&run.id).await?.now);
+    let approval = signer.sign(mesh.name(), subject, now, lifetime)?;
     mesh.approve(&run.id, &approval).await
 }
 
-fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
-    if run.is_endless(Direction::Forward) && run.state == RunState::Running {
-        return what_is_gone(run, id);
+fn describe_skip(run: &Run, id: &StepId) -> Result<String, Failure> {
+    if run.retries_forever(Direction::Forward) && run.state == RunState::Running {
+        return describe_permanent_loss(run, id);
     }
-    let reason = if let RunState::Held { reason, need: Need::Decision { step } } = &run.state
+    let reason = if let RunState::Blocked { reason, need: RequiredAction::Decision { step } } = &run.state
         && step == id
     {
         Some(reason)
     } else {
-        stalled(run, id).map(|stall| &stall.reason)
+        current_stall(run, id).map(|stall| &stall.reason)
     };
     let (Some(step), Some(reason)) = (run.plan.step(id), reason) else {
         return Err(Failure::refused(format!("{} is {}: it does not wait for {id}", run.id, run.state.name()))
@@ -227,7 +227,9 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
             target = step.region,
         ));
     }
-    let afterwards = if let Some(RecordStep { record, .. }) = step.action.moves_by(Mechanism::ZoneUpdate) {
+    let consequence = if let Some(RecordStep { record, .. }) =
+        step.action.record_routed_by(RoutingMechanism::ZoneUpdate)
+    {
         format!("Clients of {record} stay where they are until you run: meshctl traffic repair {}", run.plan.service)
     } else {
         "Nothing else does the work of this step.".to_owned()
@@ -235,10 +237,10 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
     Ok(format!(
         "You are about to skip a step: the run continues as if it were done.\n  run            {}\n  service        \
          {}: {}\n  plan           {}\n  step           {id}: {}\n  does           {}\n  now            {reason}\n  \
-         {afterwards}",
+         {consequence}",
         run.id,
         run.plan.service,
-        crate::render::plan::way(&run.plan),
+        crate::render::plan::route(&run.plan),
         run.plan_hash,
         step.title,
         crate::render::plan::action(&step.action),
@@ -247,14 +249,15 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
 
 /// Describes what the person confirms as gone. A run that closes a returning region never gives up without this
 /// confirmation.
-fn what_is_gone(run: &Run, id: &StepId) -> Result<String, Failure> {
-    let left = |step: &&Step| run.steps.get(&step.id).is_some_and(|work| !work.forward.state.is_settled());
-    let Some(step) = run.plan.step(id).filter(left) else {
+fn describe_permanent_loss(run: &Run, id: &StepId) -> Result<String, Failure> {
+    let is_pending =
+        |step: &&Step| run.steps.get(&step.id).is_some_and(|execution| !execution.forward.state.is_settled());
+    let Some(step) = run.plan.step(id).filter(is_pending) else {
         return Err(Failure::refused(format!("{} does not wait for {id}", run.id))
             .hint(format!("`meshctl run show {}` shows what it waits for", run.id)));
     };
     Ok(format!(
-        "You are about to confirm that the database that this step would close is gone for good, and never accepts a \
+        "You are about to confirm that the database that this step would close is gone permanently, and never accepts a \
          write again.\n  run            {}\n  service        {}\n  region         {}\n  step           {id}: {}\n  \
          does           {}\n  If it comes back anyway, the mesh does not close it, and two regions could accept writes.",
         run.id,
@@ -267,8 +270,8 @@ fn what_is_gone(run: &Run, id: &StepId) -> Result<String, Failure> {
 
 /// The caller's key: the given file, or else the profile's. The commands that the mesh prints for everybody name no
 /// key.
-pub fn approval_key(context: &Context, given: Option<&Path>) -> Result<PathBuf, Failure> {
-    if let Some(path) = given {
+pub fn approval_key(context: &Context, explicit: Option<&Path>) -> Result<PathBuf, Failure> {
+    if let Some(path) = explicit {
         return Ok(path.to_owned());
     }
     let profile = crate::profile::load(context.profile.as_deref())?;

@@ -8,18 +8,18 @@ use mesh_manifest::{Diagnostic, MANIFEST_BYTES_MAX};
 use serde_json::json;
 
 use super::Context;
-use crate::args::Apply;
+use crate::args::ApplyArgs;
 use crate::doctor::agents;
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 use crate::prompt::confirm;
 use crate::render::diff;
 
-pub fn validate(context: &Context, path: &Path) -> Outcome {
+pub fn validate(context: &Context, path: &Path) -> CommandResult {
     let source = read(path)?;
-    let found = mesh_manifest::parse(&source, &path.display().to_string());
-    let diagnostics: &[Diagnostic] = found.as_ref().err().map_or(&[], Vec::as_slice);
-    let shape = |diagnostic: &Diagnostic| {
+    let parsed = mesh_manifest::parse(&source, &path.display().to_string());
+    let diagnostics: &[Diagnostic] = parsed.as_ref().err().map_or(&[], Vec::as_slice);
+    let to_json = |diagnostic: &Diagnostic| {
         json!({
             "line": diagnostic.line, "column": diagnostic.column, "path": diagnostic.path,
             "message": diagnostic.message, "hint": diagnostic.hint,
@@ -28,11 +28,11 @@ pub fn validate(context: &Context, path: &Path) -> Outcome {
     let value = json!({
         "file": path,
         "ok": diagnostics.is_empty(),
-        "service": found.as_ref().ok().map(|manifest| &manifest.service),
-        "diagnostics": diagnostics.iter().map(shape).collect::<Vec<_>>(),
-        "warnings": secrets(context, &source, path).iter().map(shape).collect::<Vec<_>>(),
+        "service": parsed.as_ref().ok().map(|manifest| &manifest.service),
+        "diagnostics": diagnostics.iter().map(to_json).collect::<Vec<_>>(),
+        "warnings": warn_about_secrets(context, &source, path).iter().map(to_json).collect::<Vec<_>>(),
     });
-    context.output.either(&value, || match &found {
+    context.output.emit(&value, || match &parsed {
         Ok(manifest) => format!("{}: service {} is valid", path.display(), manifest.service),
         Err(diagnostics) => diagnostics.iter().map(Diagnostic::to_string).collect::<Vec<_>>().join("\n"),
     })?;
@@ -40,13 +40,13 @@ pub fn validate(context: &Context, path: &Path) -> Outcome {
 }
 
 /// Warns about suspected secrets, which must not be stored in a history that everybody can read.
-fn secrets(context: &Context, source: &str, path: &Path) -> Vec<Diagnostic> {
-    let found = mesh_manifest::secrets::suspected(source, &path.display().to_string());
-    found.iter().for_each(|warning| context.output.note(&format!("warning: {warning}")));
-    found
+fn warn_about_secrets(context: &Context, source: &str, path: &Path) -> Vec<Diagnostic> {
+    let warnings = mesh_manifest::secrets::scan(source, &path.display().to_string());
+    warnings.iter().for_each(|warning| context.output.note(&format!("warning: {warning}")));
+    warnings
 }
 
-pub fn schema(context: &Context) -> Outcome {
+pub fn schema(context: &Context) -> CommandResult {
     let schema = mesh_manifest::json_schema();
     if context.output.json {
         context.output.value(&schema)?;
@@ -56,7 +56,7 @@ pub fn schema(context: &Context) -> Outcome {
     Ok(Exit::Ok)
 }
 
-pub async fn apply(context: &Context, args: &Apply) -> Outcome {
+pub async fn apply(context: &Context, args: &ApplyArgs) -> CommandResult {
     let (manifest, source) = load(args.manifest.path())?;
     let mesh = context.mesh()?;
     let stored = mesh.find_service(&manifest.service).await?;
@@ -64,13 +64,13 @@ pub async fn apply(context: &Context, args: &Apply) -> Outcome {
     let unchanged = stored.as_ref().is_some_and(|service| service.source == source);
     if unchanged {
         let value = json!({ "service": manifest.service, "version": expected, "changed": false });
-        context.output.either(&value, || {
+        context.output.emit(&value, || {
             format!("{}: version {expected} is already this manifest; nothing to do", manifest.service)
         })?;
         return Ok(Exit::Ok);
     }
-    let unseen = agents::missing(&mesh.status(false).await?, &manifest);
-    let former = stored.as_ref().map_or("", |service| &service.source);
+    let regions_without_agent = agents::regions_without_agent(&mesh.status(false).await?, &manifest);
+    let previous = stored.as_ref().map_or("", |service| &service.source);
     match &stored {
         None => context.output.note(&format!("{} is new to the mesh:", manifest.service)),
         Some(service) => context.output.note(&format!(
@@ -80,22 +80,22 @@ pub async fn apply(context: &Context, args: &Apply) -> Outcome {
             crate::render::text::person(&service.applied_by)
         )),
     }
-    context.output.note(&diff::render(former, &source, context.output.paint));
-    for region in &unseen {
+    context.output.note(&diff::render(previous, &source, context.output.style));
+    for region in &regions_without_agent {
         context.output.note(&format!(
             "{} no agent is connected in {region}: until one is, the mesh can observe, fence and promote nothing there",
-            context.output.paint.yellow("warning:")
+            context.output.style.yellow("warning:")
         ));
     }
-    secrets(context, &source, args.manifest.path());
+    warn_about_secrets(context, &source, args.manifest.path());
     let question = format!("Type yes to apply this as version {}:", expected.saturating_add(1));
     confirm(&question, &["yes", manifest.service.as_str()], args.yes, "apply a manifest")?;
     let version = mesh.apply(&manifest, &source, expected).await?;
-    let armed = stored.as_ref().is_some_and(|service| service.armed);
+    let enabled = stored.as_ref().is_some_and(|service| service.enabled);
     let value = json!({
-        "service": manifest.service, "version": version, "changed": true, "armed": armed, "regions_without_agent": unseen,
+        "service": manifest.service, "version": version, "changed": true, "armed": enabled, "regions_without_agent": regions_without_agent,
     });
-    context.output.either(&value, || format!("{}: version {version} is stored", manifest.service))?;
+    context.output.emit(&value, || format!("{}: version {version} is stored", manifest.service))?;
     let current = match stored.as_ref().and_then(|service| service.current_run.as_ref()) {
         Some(run) => mesh.run(run).await.ok(),
         None => None,
@@ -108,7 +108,7 @@ pub async fn apply(context: &Context, args: &Apply) -> Outcome {
             manifest.service
         ));
     }
-    if !armed {
+    if !enabled {
         let service = &manifest.service;
         context.output.note(&format!(
             "{service} is only observed: nothing outside is changed, and no failover can be started\n\
@@ -133,13 +133,13 @@ pub(super) fn load(path: &Path) -> Result<(Manifest, String), Failure> {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    let refuse = |error: std::io::Error| Failure::file(path, "read", &error);
+    let to_failure = |error: std::io::Error| Failure::file(path, "read", &error);
     let file: Box<dyn Read> = match path.as_os_str() == "-" {
         true => Box::new(std::io::stdin()),
-        false => Box::new(std::fs::File::open(path).map_err(refuse)?),
+        false => Box::new(std::fs::File::open(path).map_err(to_failure)?),
     };
     let mut source = String::new();
     // One byte more than is accepted, so that the parser sees, and says, that it is too large.
-    file.take(MANIFEST_BYTES_MAX as u64 + 1).read_to_string(&mut source).map_err(refuse)?;
+    file.take(MANIFEST_BYTES_MAX as u64 + 1).read_to_string(&mut source).map_err(to_failure)?;
     Ok(source)
 }

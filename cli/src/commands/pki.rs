@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::auth::denied::Holder;
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::denied::Principal;
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::pki::{Authority, PERSON_LIFETIME, PROGRAM_LIFETIME, PkiError, write_pair};
 use serde_json::json;
 
 use super::Context;
-use crate::args::admin::{Issue, PkiCommand};
+use crate::args::admin::{IssueArgs, PkiCommand};
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 use crate::prompt::confirm;
 use crate::render::text;
 
@@ -21,14 +21,14 @@ mod pack;
 const HOUR: u64 = 60 * 60;
 
 /// Where the authorities of a mesh are kept.
-pub struct Authorities {
+pub struct CaFiles {
     pub ca: PathBuf,
     pub ca_key: PathBuf,
     pub issuing: PathBuf,
     pub issuing_key: PathBuf,
 }
 
-impl Authorities {
+impl CaFiles {
     pub fn in_directory(dir: &Path) -> Self {
         Self {
             ca: dir.join("ca.pem"),
@@ -40,12 +40,12 @@ impl Authorities {
 }
 
 /// A certificate that was written.
-pub struct Written {
+pub struct CertificateFiles {
     pub certificate: PathBuf,
     pub key: PathBuf,
 }
 
-pub async fn pki(context: &Context, command: PkiCommand) -> Outcome {
+pub async fn pki(context: &Context, command: PkiCommand) -> CommandResult {
     match command {
         PkiCommand::Init { dir, mesh } => {
             let files = init(&dir, mesh.as_str())?;
@@ -53,7 +53,7 @@ pub async fn pki(context: &Context, command: PkiCommand) -> Outcome {
                 "mesh": mesh, "ca": files.ca, "ca_key": files.ca_key,
                 "issuing": files.issuing, "issuing_key": files.issuing_key,
             });
-            context.output.either(&value, || {
+            context.output.emit(&value, || {
                 format!(
                     "{}  trusted by everyone: `authorities` in [tls]\n{}  keep it offline\n{}\n{}  for the coordinators: \
                      they renew certificates with it",
@@ -69,7 +69,7 @@ pub async fn pki(context: &Context, command: PkiCommand) -> Outcome {
             let (files, issuing) = renew(&dir)?;
             let until = issuing.not_after();
             let value = json!({ "issuing": files.issuing, "issuing_key": files.issuing_key, "until_ms": until });
-            context.output.either(&value, || {
+            context.output.emit(&value, || {
                 format!(
                     "{}\n{}\nvalid until {}. Copy both to every coordinator (`issuing_certificate` and `issuing_key` in [tls]); \
                      certificates are renewed with them within a day, and nothing has to be restarted.",
@@ -84,55 +84,55 @@ pub async fn pki(context: &Context, command: PkiCommand) -> Outcome {
         PkiCommand::Pack { files } => pack::pack(context, &files),
         PkiCommand::Unpack { variable, out } => pack::unpack(context, &variable, &out),
         PkiCommand::Revoke { name, role, reason, yes } => {
-            deny(context, &Holder { name: name.to_string(), role }, &reason, yes).await
+            revoke(context, &Principal { name: name.to_string(), role }, &reason, yes).await
         }
     }
 }
 
-async fn deny(context: &Context, holder: &Holder, reason: &str, yes: bool) -> Outcome {
+async fn revoke(context: &Context, principal: &Principal, reason: &str, yes: bool) -> CommandResult {
     let mesh = context.mesh()?;
     let name = holder.name.as_str();
     context.output.note(&format!(
-        "Every certificate of {holder} is refused from now on, also one that is issued later. This cannot be undone."
+        "Every certificate of {principal} is refused from now on, also one that is issued later. This cannot be undone."
     ));
     confirm(&format!("Type {name} to deny it:"), &[name], yes, "deny a certificate")?;
     let keys = mesh.deny(holder, reason).await?;
-    context.output.either(&json!({ "denied": holder, "keys": keys }), || {
-        let mut said = format!("The certificates of {holder} are refused.");
+    context.output.emit(&json!({ "denied": holder, "keys": keys }), || {
+        let mut message = format!("The certificates of {principal} are refused.");
         if !keys.is_empty() {
             let keys = keys.join(", ");
-            said.push_str(&format!(
+            message.push_str(&format!(
                 "\n{name} can still sign approvals with {keys}: if the private key is lost too, \
                  `meshctl admin key revoke KEY`."
             ));
         }
-        said
+        message
     })?;
     Ok(Exit::Ok)
 }
 
 /// Makes the root and the issuing authority. Existing ones are not replaced: that would orphan every certificate.
-pub fn init(dir: &Path, mesh: &str) -> Result<Authorities, Failure> {
+pub fn init(dir: &Path, mesh: &str) -> Result<CaFiles, Failure> {
     std::fs::create_dir_all(dir).map_err(|error| Failure::file(dir, "create", &error))?;
-    let files = Authorities::in_directory(dir);
+    let files = CaFiles::in_directory(dir);
     for path in [&files.ca, &files.ca_key, &files.issuing, &files.issuing_key] {
         if path.exists() {
             return Err(Failure::refused(format!("{} exists already", path.display()))
                 .hint("a mesh keeps its authority. For another mesh, use another --dir"));
         }
     }
-    let root = Authority::create(mesh).map_err(refuse)?;
-    let issuing = root.create_issuing().map_err(refuse)?;
+    let root = Authority::create(mesh).map_err(to_failure)?;
+    let issuing = root.create_issuing().map_err(to_failure)?;
     root.save(&files.ca, &files.ca_key).map_err(|error| Failure::file(&files.ca, "write", &error))?;
     issuing.save(&files.issuing, &files.issuing_key).map_err(|error| Failure::file(&files.issuing, "write", &error))?;
     Ok(files)
 }
 
 /// A new issuing authority below the same root, which everybody trusts already.
-pub fn renew(dir: &Path) -> Result<(Authorities, Authority), Failure> {
-    let files = Authorities::in_directory(dir);
+pub fn renew(dir: &Path) -> Result<(CaFiles, Authority), Failure> {
+    let files = CaFiles::in_directory(dir);
     let root = Authority::load(&files.ca, &files.ca_key).map_err(|error| {
-        refuse(error).hint("copy ca.key back into this directory: only the root can issue a new authority")
+        to_failure(error).hint("copy ca.key back into this directory: only the root can issue a new authority")
     })?;
     // Certificates expire with their root, so nothing can be renewed under an expired root.
     if root.not_after() <= unix_now() {
@@ -141,18 +141,18 @@ pub fn renew(dir: &Path) -> Result<(Authorities, Authority), Failure> {
              and give every program the new ca.pem and a new certificate",
         ));
     }
-    let issuing = root.create_issuing().map_err(refuse)?;
+    let issuing = root.create_issuing().map_err(to_failure)?;
     issuing.save(&files.issuing, &files.issuing_key).map_err(|error| Failure::file(&files.issuing, "write", &error))?;
     Ok((files, issuing))
 }
 
 /// The authority that issues: the issuing one, or the root where there is no other.
-pub fn authority(dir: &Path) -> Result<Authority, Failure> {
-    let files = Authorities::in_directory(dir);
+pub fn load_authority(dir: &Path) -> Result<Authority, Failure> {
+    let files = CaFiles::in_directory(dir);
     let (certificate, key) =
         if files.issuing_key.exists() { (&files.issuing, &files.issuing_key) } else { (&files.ca, &files.ca_key) };
     Authority::load(certificate, key).map_err(|error| {
-        refuse(error)
+        to_failure(error)
             .hint("`meshctl admin pki init --dir DIR --mesh NAME` makes an authority; --dir must name that directory")
     })
 }
@@ -165,19 +165,19 @@ pub fn issue(
     lifetime: Duration,
     out: &Path,
     stem: &str,
-) -> Result<Written, Failure> {
+) -> Result<CertificateFiles, Failure> {
     std::fs::create_dir_all(out).map_err(|error| Failure::file(out, "create", &error))?;
-    let written = Written { certificate: out.join(format!("{stem}.pem")), key: out.join(format!("{stem}.key")) };
-    let issued = authority.issue(identity, names, lifetime).map_err(refuse)?;
-    write_pair(&written.certificate, &written.key, &issued.chain_pem, &issued.key_pem)
-        .map_err(|error| Failure::file(&written.certificate, "write", &error))?;
-    Ok(written)
+    let paths = CertificateFiles { certificate: out.join(format!("{stem}.pem")), key: out.join(format!("{stem}.key")) };
+    let issued = authority.issue(identity, names, lifetime).map_err(to_failure)?;
+    write_pair(&paths.certificate, &paths.key, &issued.chain_pem, &issued.key_pem)
+        .map_err(|error| Failure::file(&paths.certificate, "write", &error))?;
+    Ok(paths)
 }
 
-fn issue_command(context: &Context, args: &Issue) -> Outcome {
-    let authority = authority(&args.dir)?;
+fn issue_command(context: &Context, args: &IssueArgs) -> CommandResult {
+    let authority = load_authority(&args.dir)?;
     let (mesh, region, role) = (authority.mesh().to_owned(), args.region.clone(), args.role);
-    if role == Role::Coordinator && args.sans.is_empty() {
+    if role == AccessRole::Coordinator && args.sans.is_empty() {
         return Err(Failure::usage(
             "a coordinator's certificate needs the names and addresses at which others reach it",
         )
@@ -186,31 +186,31 @@ fn issue_command(context: &Context, args: &Issue) -> Outcome {
     let identity = Identity { mesh, region, role, name: args.name.to_string() };
     let lifetime = lifetime(args);
     let out = args.out.as_deref().unwrap_or(&args.dir);
-    let written = issue(&authority, &identity, &args.sans, lifetime, out, args.name.as_str())?;
+    let paths = issue(&authority, &identity, &args.sans, lifetime, out, args.name.as_str())?;
     let value = json!({
-        "identity": identity.to_string(), "certificate": written.certificate, "key": written.key,
+        "identity": identity.to_string(), "certificate": paths.certificate, "key": paths.key,
         "lifetime_hours": lifetime.as_secs() / HOUR,
     });
-    context.output.either(&value, || {
+    context.output.emit(&value, || {
         format!(
             "{}\n{}\nfor {identity}, valid for {}",
-            written.certificate.display(),
-            written.key.display(),
+            paths.certificate.display(),
+            paths.key.display(),
             text::duration(lifetime)
         )
     })?;
     Ok(Exit::Ok)
 }
 
-fn lifetime(args: &Issue) -> Duration {
-    let given = args.days.map(|days| days * 24).or(args.hours).map(|hours| Duration::from_secs(hours * HOUR));
-    given.unwrap_or(match args.role {
-        Role::Agent | Role::Coordinator => PROGRAM_LIFETIME,
-        Role::Viewer | Role::Operator | Role::Approver | Role::Admin => PERSON_LIFETIME,
+fn lifetime(args: &IssueArgs) -> Duration {
+    let explicit = args.days.map(|days| days * 24).or(args.hours).map(|hours| Duration::from_secs(hours * HOUR));
+    explicit.unwrap_or(match args.role {
+        AccessRole::Agent | AccessRole::Coordinator => PROGRAM_LIFETIME,
+        AccessRole::Viewer | AccessRole::Operator | AccessRole::Approver | AccessRole::Admin => PERSON_LIFETIME,
     })
 }
 
-fn refuse(error: PkiError) -> Failure {
+fn to_failure(error: PkiError) -> Failure {
     let failure = Failure::usage(error.to_string());
     match error {
         PkiError::AuthorityExpired => failure.hint(
@@ -242,13 +242,13 @@ mod tests {
         let identity = Identity {
             mesh: "demo".to_owned(),
             region: RegionId::new("us-east-1").expect("a region"),
-            role: Role::Operator,
+            role: AccessRole::Operator,
             name: "ann".to_owned(),
         };
-        let authority = authority(dir.path()).expect("the authority");
-        let written =
+        let authority = load_authority(dir.path()).expect("the authority");
+        let paths =
             issue(&authority, &identity, &[], Duration::from_secs(60), dir.path(), "ann").expect("a certificate");
-        for key in [&files.ca_key, &files.issuing_key, &written.key] {
+        for key in [&files.ca_key, &files.issuing_key, &paths.key] {
             let mode = std::fs::metadata(key).expect("the key").permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{}", key.display());
         }
@@ -263,7 +263,7 @@ mod tests {
         renew(dir.path()).expect("renewed");
         assert_eq!(read(&files.ca), root, "everybody trusts it already");
         assert_ne!(read(&files.issuing), before);
-        authority(dir.path()).expect("the new pair issues");
+        load_authority(dir.path()).expect("the new pair issues");
         std::fs::remove_file(&files.ca_key).expect("it was there");
         assert!(renew(dir.path()).is_err(), "without the root's key there is no new authority");
     }

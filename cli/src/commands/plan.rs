@@ -9,42 +9,48 @@ use mesh_core::state::run::RunState;
 use serde_json::{Value, json};
 
 use super::Context;
-use crate::args::{self, Away};
+use crate::args::{self, FailoverTarget};
+use crate::estimate::{DurationEstimate, estimate_duration};
 use crate::exit::Exit;
-use crate::expected::{Expected, expected};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 use crate::mesh::{Mesh, Plans};
-use crate::output::Paint;
+use crate::output::TextStyle;
 use crate::plan_file;
-use crate::render::rehearsal::Forecast;
-use crate::render::{json as shapes, plan as render, rehearsal};
+use crate::render::preflight::PreflightOutcome;
+use crate::render::{json as shapes, plan as render, preflight};
 
 /// With more services than this, earlier runs are not read, because a person is waiting for the plan.
-const FORMER_MAX: usize = 16;
+const ESTIMATED_SERVICES_MAX: usize = 16;
 /// The number of earlier runs that are searched for a completed one.
-const RUNS_LOOKED_AT: u32 = 20;
+const RUN_SEARCH_LIMIT: u32 = 20;
 
-pub async fn failover(context: &Context, target: &Away, verbose: bool, save: Option<&Path>) -> Outcome {
+pub async fn failover(context: &Context, target: &FailoverTarget, verbose: bool, save: Option<&Path>) -> CommandResult {
     let mesh = context.mesh()?;
     let services = target.services.all();
     let plans = mesh.plan(PlanKind::Failover, target.to.as_ref(), target.from.as_ref(), &services).await?;
-    nothing_to_do(&plans, &services)?;
+    require_plans(&plans, &services)?;
     show(context, &mesh, &plans, verbose, save).await
 }
 
-pub(super) async fn show(context: &Context, mesh: &Mesh, plans: &Plans, verbose: bool, save: Option<&Path>) -> Outcome {
+pub(super) async fn show(
+    context: &Context,
+    mesh: &Mesh,
+    plans: &Plans,
+    verbose: bool,
+    save: Option<&Path>,
+) -> CommandResult {
     if let Some(path) = save {
         plan_file::save(path, plans)?;
     }
-    let shown = print_plans(mesh, plans, verbose, context.output.paint).await;
-    context.output.either(&planned_json(plans), || shown)?;
+    let rendered = render_plans(mesh, plans, verbose, context.output.style).await;
+    context.output.emit(&planned_json(plans), || rendered)?;
     Ok(Exit::Ok)
 }
 
 /// Refuses when there is no plan, or no plan for a service that was named.
-pub fn nothing_to_do(plans: &Plans, named: &[ServiceId]) -> Result<(), Failure> {
-    let reasons = |wanted: &dyn Fn(&str) -> bool| -> Vec<String> {
-        let skipped = plans.skipped.iter().filter(|skipped| wanted(&skipped.service));
+pub fn require_plans(plans: &Plans, requested: &[ServiceId]) -> Result<(), Failure> {
+    let reasons = |selected: &dyn Fn(&str) -> bool| -> Vec<String> {
+        let skipped = plans.skipped.iter().filter(|skipped| selected(&skipped.service));
         skipped.map(|skipped| format!("{}: {}", skipped.service, skipped.reason)).collect()
     };
     if plans.planned.is_empty() {
@@ -52,27 +58,27 @@ pub fn nothing_to_do(plans: &Plans, named: &[ServiceId]) -> Result<(), Failure> 
             .details(reasons(&|_| true))
             .hint("`meshctl status` shows services, their regions and their runs"));
     }
-    let left_out = reasons(&|service| named.iter().any(|name| name.as_str() == service));
-    if left_out.is_empty() {
+    let omitted = reasons(&|service| requested.iter().any(|name| name.as_str() == service));
+    if omitted.is_empty() {
         return Ok(());
     }
     Err(Failure::refused("not every service that was named can move")
-        .details(left_out)
+        .details(omitted)
         .hint("leave these services out, or fix what stops them"))
 }
 
-pub async fn print_plans(mesh: &Mesh, plans: &Plans, verbose: bool, paint: Paint) -> String {
+pub async fn render_plans(mesh: &Mesh, plans: &Plans, verbose: bool, style: TextStyle) -> String {
     let waves = plans.planned.iter().map(|planned| planned.wave).max().unwrap_or(0);
-    let several = plans.planned.iter().any(|planned| planned.wave != waves);
-    let expected = expectations(mesh, plans).await;
+    let has_multiple_waves = plans.planned.iter().any(|planned| planned.wave != waves);
+    let estimate = estimate_durations(mesh, plans).await;
     let mut out = String::new();
     let mut wave = None;
-    for (planned, expected) in plans.planned.iter().zip(&expected) {
-        if several && wave != Some(planned.wave) {
+    for (planned, estimate) in plans.planned.iter().zip(&estimate) {
+        if has_multiple_waves && wave != Some(planned.wave) {
             out.push_str(&format!("{}\n", paint.bold(&format!("Wave {}", planned.wave.saturating_add(1)))));
         }
         wave = Some(planned.wave);
-        out.push_str(&render::render(&planned.plan, &planned.hash, expected, verbose, paint));
+        out.push_str(&render::render(&planned.plan, &planned.hash, estimate, verbose, paint));
         if let Some(run) = &planned.existing_run {
             out.push_str(&format!("{} {run} is doing this already\n", paint.yellow("note:")));
         }
@@ -83,19 +89,19 @@ pub async fn print_plans(mesh: &Mesh, plans: &Plans, verbose: bool, paint: Paint
     out
 }
 
-async fn expectations(mesh: &Mesh, plans: &Plans) -> Vec<Expected> {
-    let looks = plans.planned.len() <= FORMER_MAX;
-    let each = plans.planned.iter().map(|planned| async move {
-        let former = if looks { former(mesh, &planned.plan).await } else { None };
-        expected(&planned.plan, former.as_ref())
+async fn estimate_durations(mesh: &Mesh, plans: &Plans) -> Vec<DurationEstimate> {
+    let reads_history = plans.planned.len() <= ESTIMATED_SERVICES_MAX;
+    let estimates = plans.planned.iter().map(|planned| async move {
+        let previous = if reads_history { last_completed_run(mesh, &planned.plan).await } else { None };
+        estimate_duration(&planned.plan, previous.as_ref())
     });
-    join_all(each).await
+    join_all(estimates).await
 }
 
 /// The last completed run of the same kind. Errors are ignored, because the time limits can be shown instead.
-async fn former(mesh: &Mesh, plan: &Plan) -> Option<mesh_core::state::run::Run> {
-    let runs = mesh.runs_without_workflows(&plan.service, RUNS_LOOKED_AT).await.ok()?;
-    let done = runs.iter().find(|run| run.state == RunState::Done.name() && run.kind == plan.what())?;
+async fn last_completed_run(mesh: &Mesh, plan: &Plan) -> Option<mesh_core::state::run::Run> {
+    let runs = mesh.runs_without_workflows(&plan.service, RUN_SEARCH_LIMIT).await.ok()?;
+    let done = runs.iter().find(|run| run.state == RunState::Done.name() && run.kind == plan.label())?;
     mesh.run(&done.run.parse().ok()?).await.ok()
 }
 
@@ -112,22 +118,28 @@ pub fn planned_json(plans: &Plans) -> Value {
     json!({ "plans": planned.collect::<Vec<_>>(), "skipped": skipped.collect::<Vec<_>>() })
 }
 
-pub async fn dry_run(context: &Context, target: &Away, verbose: bool) -> Outcome {
+pub async fn dry_run(context: &Context, target: &FailoverTarget, verbose: bool) -> CommandResult {
     let mesh = context.mesh()?;
-    let wanted = target.services.all();
-    let plans = mesh.plan(PlanKind::Failover, target.to.as_ref(), target.from.as_ref(), &wanted).await?;
-    nothing_to_do(&plans, &wanted)?;
-    rehearse(context, &mesh, &plans, verbose, "failover").await
+    let selected = target.services.all();
+    let plans = mesh.plan(PlanKind::Failover, target.to.as_ref(), target.from.as_ref(), &selected).await?;
+    require_plans(&plans, &selected)?;
+    run_preflight(context, &mesh, &plans, verbose, "failover").await
 }
 
-pub async fn dry_run_procedure(context: &Context, args: &args::run::Start) -> Outcome {
+pub async fn dry_run_procedure(context: &Context, args: &args::run::StartArgs) -> CommandResult {
     let mesh = context.mesh()?;
     let plans = mesh.plan_procedure(&args.service, &args.procedure).await?;
-    nothing_to_do(&plans, std::slice::from_ref(&args.service))?;
-    rehearse(context, &mesh, &plans, args.verbose, "procedure").await
+    require_plans(&plans, std::slice::from_ref(&args.service))?;
+    run_preflight(context, &mesh, &plans, args.verbose, "procedure").await
 }
 
-pub(super) async fn rehearse(context: &Context, mesh: &Mesh, plans: &Plans, verbose: bool, what: &str) -> Outcome {
+pub(super) async fn run_preflight(
+    context: &Context,
+    mesh: &Mesh,
+    plans: &Plans,
+    verbose: bool,
+    operation: &str,
+) -> CommandResult {
     dry_run_before(context, mesh, plans, verbose, what, None).await
 }
 
@@ -137,50 +149,52 @@ pub(super) async fn dry_run_before(
     mesh: &Mesh,
     plans: &Plans,
     verbose: bool,
-    what: &str,
+    operation: &str,
     later: Option<&str>,
-) -> Outcome {
+) -> CommandResult {
     let mut unchecked: Vec<&str> = Vec::new();
     let mut services = Vec::new();
     let mut text = String::new();
-    let mut worst = Forecast::Goes;
+    let mut worst = PreflightOutcome::Passes;
     for planned in &plans.planned {
         let mut checks = mesh.check(&planned.plan).await?;
-        let mut not_checked = rehearsal::premature(&planned.plan, &checks);
+        let mut not_checked = preflight::premature(&planned.plan, &checks);
         checks.retain(|check| !not_checked.iter().any(|step| *step == check.step));
-        not_checked.extend(rehearsal::unchecked(&planned.plan).into_iter().chain(later));
+        not_checked.extend(preflight::unchecked(&planned.plan).into_iter().chain(later));
         unchecked.extend(not_checked.iter().copied());
-        let forecast = rehearsal::forecast(&planned.plan, &checks);
+        let forecast = preflight::forecast(&planned.plan, &checks);
         worst = worst.max(forecast);
-        text.push_str(&rehearsal::render(&planned.plan, &checks, verbose, context.output.paint));
+        text.push_str(&preflight::render(&planned.plan, &checks, verbose, context.output.style));
         services.push(json!({
             "service": planned.plan.service,
             "plan_hash": planned.hash,
-            "would_stop": forecast == Forecast::Stops,
-            "leaves_silent_region": forecast == Forecast::LeavesSilent,
+            "would_stop": forecast == PreflightOutcome::Blocked,
+            "leaves_silent_region": forecast == PreflightOutcome::SourceUnreachable,
             "not_checked": not_checked,
             "steps": checks.iter().map(|check| json!({
-                "step": check.step, "verdict": rehearsal::verdict_name(check.verdict), "detail": check.detail, "agent": check.agent,
+                "step": check.step, "verdict": preflight::result_name(check.result), "detail": check.detail, "agent": check.agent,
             })).collect::<Vec<_>>(),
         }));
     }
     text.push_str(&match worst {
-        Forecast::Goes if unchecked.is_empty() => format!("\nNothing would stop this {what} now.\n"),
-        Forecast::Goes => format!(
-            "\nNo check found anything that would stop this {what} now. Not checked: {}.\n",
+        PreflightOutcome::Passes if unchecked.is_empty() => format!("\nNothing would stop this {operation} now.\n"),
+        PreflightOutcome::Passes => format!(
+            "\nNo check found anything that would stop this {operation} now. Not checked: {}.\n",
             unchecked.join(", ")
         ),
-        Forecast::LeavesSilent => {
+        PreflightOutcome::SourceUnreachable => {
             "\nThe old region does not answer. That does not stop the failover: it closes the region by its lease, or \
              asks two people to accept the loss of its last writes.\n"
                 .to_owned()
         }
-        Forecast::Stops if unchecked.is_empty() => format!("\nThis {what} would be stopped.\n"),
-        Forecast::Stops => format!("\nThis {what} would be stopped. Not checked: {}.\n", unchecked.join(", ")),
+        PreflightOutcome::Blocked if unchecked.is_empty() => format!("\nThis {operation} would be stopped.\n"),
+        PreflightOutcome::Blocked => {
+            format!("\nThis {operation} would be stopped. Not checked: {}.\n", unchecked.join(", "))
+        }
     });
-    let stopped = worst == Forecast::Stops;
-    context.output.either(&json!({ "would_stop": stopped, "services": services }), || text)?;
-    Ok(if stopped { Exit::Refused } else { Exit::Ok })
+    let is_blocked = worst == PreflightOutcome::Blocked;
+    context.output.emit(&json!({ "would_stop": is_blocked, "services": services }), || text)?;
+    Ok(if is_blocked { Exit::Refused } else { Exit::Ok })
 }
 
 #[cfg(test)]
@@ -189,10 +203,11 @@ mod tests {
 
     #[test]
     fn a_named_service_that_is_left_out_is_an_error() {
-        let skipped = crate::mesh::Skipped { service: "maip".to_owned(), reason: "is active there already".to_owned() };
+        let skipped =
+            crate::mesh::SkippedService { service: "shop".to_owned(), reason: "is active there already".to_owned() };
         let plans = Plans { planned: Vec::new(), skipped: vec![skipped] };
-        let failure = nothing_to_do(&plans, &[]).expect_err("nothing to move");
+        let failure = require_plans(&plans, &[]).expect_err("nothing to move");
         assert_eq!(failure.exit, Exit::Refused);
-        assert_eq!(failure.details, ["maip: is active there already"]);
+        assert_eq!(failure.details, ["shop: is active there already"]);
     }
 }

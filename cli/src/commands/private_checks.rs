@@ -7,9 +7,9 @@ use serde_json::json;
 
 use super::{Context, manifest};
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 
-pub fn print(context: &Context, path: &Path) -> Outcome {
+pub fn print(context: &Context, path: &Path) -> CommandResult {
     let (manifest, _) = manifest::load(path)?;
     let lines = private_check_commands(&manifest.context());
     if lines.is_empty() {
@@ -18,7 +18,7 @@ pub fn print(context: &Context, path: &Path) -> Outcome {
         ));
     }
     let commands: Vec<&String> = lines.iter().filter(|line| !line.starts_with('#')).collect();
-    context.output.either(&json!({ "commands": commands }), || lines.join("\n"))?;
+    context.output.emit(&json!({ "commands": commands }), || lines.join("\n"))?;
     context.output.note(&format!(
         "Fill in each <…>, and run the commands with an AWS command line of December 2026 or later. Then apply the \
          manifest, and run `meshctl traffic init {}`",

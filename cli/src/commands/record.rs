@@ -13,121 +13,121 @@ use mesh_proto::v1;
 use mesh_runtime::files::MODE_PRIVATE;
 
 use super::Context;
-use crate::args::replay::Record;
+use crate::args::replay::RecordArgs;
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 use crate::mesh::Mesh;
-use crate::recording::{FORMAT, Heard, Moment, State};
+use crate::recording::{AgentLastSeen, FORMAT, RecordedState, Sample};
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub async fn record(context: &Context, args: &Record) -> Outcome {
+pub async fn record(context: &Context, args: &RecordArgs) -> CommandResult {
     let mesh = context.mesh()?;
-    let mut out = Out::open(args)?;
-    let began = Instant::now();
-    let (mut moments, mut missed) = (0_u64, String::new());
+    let mut out = RecordingWriter::open(args)?;
+    let started_at = Instant::now();
+    let (mut sample_count, mut last_error) = (0_u64, String::new());
     loop {
-        let looked = Instant::now();
-        match look(&mesh, args).await {
-            Ok(moment) => {
-                out.write(moment)?;
-                moments += 1;
-                missed.clear();
+        let polled_at = Instant::now();
+        match take_sample(&mesh, args).await {
+            Ok(sample) => {
+                out.write(sample)?;
+                sample_count += 1;
+                last_error.clear();
             }
             // Keep recording after a gap, and report the error once.
-            Err(failure) if moments > 0 => {
-                let said = failure.to_string();
-                if said != missed {
-                    context.output.note(&format!("not recorded: {said}"));
+            Err(failure) if sample_count > 0 => {
+                let message = failure.to_string();
+                if message != last_error {
+                    context.output.note(&format!("not recorded: {message}"));
                 }
-                missed = said;
+                last_error = message;
             }
             Err(failure) => return Err(failure),
         }
-        let ended = args.lasting.is_some_and(|lasting| began.elapsed() >= lasting);
+        let ended = args.duration.is_some_and(|duration| started_at.elapsed() >= duration);
         let interrupted = tokio::select! {
             _ = tokio::signal::ctrl_c() => true,
-            () = tokio::time::sleep(LOOK_EVERY.saturating_sub(looked.elapsed())) => false,
+            () = tokio::time::sleep(POLL_INTERVAL.saturating_sub(polled_at.elapsed())) => false,
         };
         if ended || interrupted {
-            context.output.note(&format!("{moments} moments of {} in {}", args.service, args.out.display()));
+            context.output.note(&format!("{sample_count} moments of {} in {}", args.service, args.out.display()));
             return Ok(Exit::Ok);
         }
     }
 }
 
-async fn look(mesh: &Mesh, args: &Record) -> Result<Moment, Failure> {
+async fn take_sample(mesh: &Mesh, args: &RecordArgs) -> Result<Sample, Failure> {
     let status = mesh.status(false).await?;
-    let judgement = mesh.why_not(&args.service, None).await?;
-    let of_service = status.services.into_iter().find(|service| service.service == args.service.as_str());
-    let entity = of_service.and_then(|service| service.entity);
+    let evaluation = mesh.evaluation(&args.service, None).await?;
+    let service_status = status.services.into_iter().find(|service| service.service == args.service.as_str());
+    let entity = service_status.and_then(|service| service.entity);
     let entity = entity.ok_or_else(|| Failure::refused(format!("there is no service {}", args.service)))?;
-    let service = Service::try_from(entity).map_err(Failure::answer)?;
-    let freeze = status.freeze.map(TryInto::try_into).transpose().map_err(Failure::answer)?;
+    let service = Service::try_from(entity).map_err(Failure::invalid_response)?;
+    let freeze = status.freeze.map(TryInto::try_into).transpose().map_err(Failure::invalid_response)?;
     let signals = status.signals.into_iter().filter(|signal| signal.service == args.service.as_str());
     let signals: Result<Vec<Signal>, _> = signals.map(Signal::try_from).collect();
-    let agents: Result<Vec<Heard>, Failure> = status.agents.into_iter().map(heard).collect();
-    Ok(Moment {
+    let agents: Result<Vec<AgentLastSeen>, Failure> = status.agents.into_iter().map(decode_agent).collect();
+    Ok(Sample {
         format: FORMAT.to_owned(),
-        at: Timestamp::from_millis(status.now).max(judgement.at),
-        state: Some(State::from_service(&service, freeze)),
+        at: Timestamp::from_millis(status.now).max(evaluation.at),
+        state: Some(RecordedState::from_service(&service, freeze)),
         agents: agents?,
-        signals: signals.map_err(Failure::answer)?,
-        judgement,
+        signals: signals.map_err(Failure::invalid_response)?,
+        evaluation,
     })
 }
 
-fn heard(agent: v1::AgentStatus) -> Result<Heard, Failure> {
-    let name = |error: mesh_core::model::ids::NameError| Failure::answer(error);
-    Ok(Heard {
+fn decode_agent(agent: v1::AgentStatus) -> Result<AgentLastSeen, Failure> {
+    let name = |error: mesh_core::model::ids::NameError| Failure::invalid_response(error);
+    Ok(AgentLastSeen {
         agent: mesh_core::model::ids::AgentId::new(agent.agent).map_err(name)?,
         region: mesh_core::model::ids::RegionId::new(agent.region).map_err(name)?,
-        ms_ago: agent.last_heard_ms_ago,
+        ms_ago: agent.last_seen_ms_ago,
     })
 }
 
 /// Manifests are in it, so it is readable for its owner only.
-struct Out {
+struct RecordingWriter {
     path: PathBuf,
     file: File,
-    written: u64,
-    most: u64,
-    last: Option<State>,
+    bytes_written: u64,
+    bytes_max: u64,
+    last_state: Option<RecordedState>,
 }
 
-impl Out {
-    fn open(args: &Record) -> Result<Self, Failure> {
+impl RecordingWriter {
+    fn open(args: &RecordArgs) -> Result<Self, Failure> {
         let file = OpenOptions::new().create(true).append(true).mode(MODE_PRIVATE).open(&args.out);
         let file = file.map_err(|error| Failure::file(&args.out, "write", &error))?;
-        let written = file.metadata().map_err(|error| Failure::file(&args.out, "read", &error))?.len();
-        let most = args.megabytes.saturating_mul(1_000_000);
-        Ok(Self { path: args.out.clone(), file, written, most, last: None })
+        let bytes_written = file.metadata().map_err(|error| Failure::file(&args.out, "read", &error))?.len();
+        let bytes_max = args.megabytes.saturating_mul(1_000_000);
+        Ok(Self { path: args.out.clone(), file, bytes_written, bytes_max, last_state: None })
     }
 
-    fn write(&mut self, mut moment: Moment) -> Result<(), Failure> {
-        if self.written >= self.most {
-            self.turn_over()?;
+    fn write(&mut self, mut sample: Sample) -> Result<(), Failure> {
+        if self.bytes_written >= self.bytes_max {
+            self.rotate()?;
         }
-        if moment.state == self.last {
-            moment.state = None;
+        if sample.state == self.last_state {
+            sample.state = None;
         } else {
-            self.last.clone_from(&moment.state);
+            self.last_state.clone_from(&sample.state);
         }
-        let line = serde_json::to_string(&moment);
+        let line = serde_json::to_string(&sample);
         let line = line.map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))? + "\n";
         self.file.write_all(line.as_bytes()).map_err(|error| Failure::file(&self.path, "write", &error))?;
-        self.written = self.written.saturating_add(line.len() as u64);
+        self.bytes_written = self.bytes_written.saturating_add(line.len() as u64);
         Ok(())
     }
 
-    fn turn_over(&mut self) -> Result<(), Failure> {
-        let wrong = |path: &Path, error: std::io::Error| Failure::file(path, "write", &error);
-        let mut before = self.path.clone().into_os_string();
-        before.push(".1");
-        std::fs::rename(&self.path, &before).map_err(|error| wrong(&self.path, error))?;
+    fn rotate(&mut self) -> Result<(), Failure> {
+        let write_error = |path: &Path, error: std::io::Error| Failure::file(path, "write", &error);
+        let mut rotated_path = self.path.clone().into_os_string();
+        rotated_path.push(".1");
+        std::fs::rename(&self.path, &rotated_path).map_err(|error| write_error(&self.path, error))?;
         let file = OpenOptions::new().write(true).create(true).truncate(true).mode(MODE_PRIVATE).open(&self.path);
-        self.file = file.map_err(|error| wrong(&self.path, error))?;
-        (self.written, self.last) = (0, None);
+        self.file = file.map_err(|error| write_error(&self.path, error))?;
+        (self.bytes_written, self.last_state) = (0, None);
         Ok(())
     }
 }
@@ -141,12 +141,13 @@ mod tests {
     #[test]
     fn a_recording_is_readable_for_its_owner_only() {
         let dir = tempfile::tempdir().expect("a directory");
-        let out = dir.path().join("maip.recording");
-        let args = Record { service: "maip".parse().expect("a name"), out: out.clone(), lasting: None, megabytes: 1 };
+        let out = dir.path().join("shop.recording");
+        let args =
+            RecordArgs { service: "shop".parse().expect("a name"), out: out.clone(), duration: None, megabytes: 1 };
         let mode = || std::fs::metadata(&out).expect("the file").permissions().mode() & 0o777;
-        let mut opened = Out::open(&args).expect("a new file");
+        let mut writer = RecordingWriter::open(&args).expect("a new file");
         assert_eq!(mode(), MODE_PRIVATE);
-        opened.turn_over().expect("the next file");
+        writer.rotate().expect("the next file");
         assert_eq!(mode(), MODE_PRIVATE);
     }
 }

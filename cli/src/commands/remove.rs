@@ -4,20 +4,20 @@ use mesh_core::state::Service;
 use serde_json::json;
 
 use super::Context;
-use super::arm::no_service;
-use crate::args::first_hour::Disarm;
+use super::enable::service_not_found;
+use crate::args::onboarding::ServiceArgs;
 use crate::exit::Exit;
-use crate::failure::Outcome;
+use crate::failure::CommandResult;
 use crate::prompt::confirm;
 
-pub async fn remove(context: &Context, args: &Disarm) -> Outcome {
+pub async fn remove(context: &Context, args: &ServiceArgs) -> CommandResult {
     let mesh = context.mesh()?;
     let id = &args.service;
-    let service = mesh.find_service(id).await?.ok_or_else(|| no_service(id))?;
+    let service = mesh.find_service(id).await?.ok_or_else(|| service_not_found(id))?;
     context.output.note(&consequences(&service));
     confirm(&format!("Type {id} to remove it:"), &[id.as_str()], args.yes, "remove a service")?;
     mesh.remove_service(id).await?;
-    context.output.either(&json!({ "service": id, "removed": true }), || {
+    context.output.emit(&json!({ "service": id, "removed": true }), || {
         format!("{id} is removed. `meshctl run list {id}` still shows its runs.")
     })?;
     Ok(Exit::Ok)

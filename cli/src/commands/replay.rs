@@ -4,128 +4,142 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
-use mesh_core::alerts::Kind;
-use mesh_core::alerts::notification::{Episode, Episodes};
-use mesh_core::controller::evaluation::{self, Conclusion, JudgementRecord};
-use mesh_core::health::{self, Evidence, Verdict};
+use mesh_core::alerts::AlertKind;
+use mesh_core::alerts::notification::{Alert, Alerts};
+use mesh_core::controller::evaluation::{self, Conclusion, EvaluationRecord};
+use mesh_core::health::{self, Evidence, HealthStatus};
 use mesh_core::manifest::Manifest;
 
 use super::{Context, manifest};
-use crate::args::replay::Replay;
+use crate::args::replay::ReplayArgs;
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
-use crate::recording::{Eyes, FORMAT, LINE_BYTES_MAX, Moment, State};
+use crate::failure::{CommandResult, Failure};
+use crate::recording::{EvidenceBuilder, FORMAT, LINE_BYTES_MAX, RecordedState, Sample};
 use crate::render::replay as render;
-use crate::replay::Replayed;
+use crate::replay::ReplayResult;
 
-pub fn replay(context: &Context, args: &Replay) -> Outcome {
+pub fn replay(context: &Context, args: &ReplayArgs) -> CommandResult {
     let changed = args.file.as_deref().map(manifest::load).transpose()?.map(|(manifest, _)| manifest);
     let file = File::open(&args.recording).map_err(|error| Failure::file(&args.recording, "read", &error))?;
-    let replayed = run(BufReader::new(file), &args.recording, changed.as_ref())?;
-    context.output.either(&render::json(&replayed), || render::text(&replayed, context.output.paint))?;
+    let result = run(BufReader::new(file), &args.recording, changed.as_ref())?;
+    context.output.emit(&render::json(&result), || render::text(&result, context.output.style))?;
     Ok(Exit::Ok)
 }
 
-fn run(mut lines: impl BufRead, path: &Path, changed: Option<&Manifest>) -> Result<Replayed, Failure> {
-    let (mut replayed, mut eyes, mut state): (_, _, Option<State>) = (Replayed::default(), Eyes::default(), None);
-    let (mut number, mut notes) = (0, Notes::default());
-    while let Some(mut moment) = next(&mut lines, path, &mut number)? {
-        if let Some(news) = moment.state.take() {
-            notes.hear(state.as_ref(), &news);
-            state = Some(news);
+fn run(mut lines: impl BufRead, path: &Path, changed: Option<&Manifest>) -> Result<ReplayResult, Failure> {
+    let (mut result, mut evidence_builder, mut state): (_, _, Option<RecordedState>) =
+        (ReplayResult::default(), EvidenceBuilder::default(), None);
+    let (mut line_number, mut alerts) = (0, PolicyAlerts::default());
+    while let Some(mut sample) = read_sample(&mut lines, path, &mut line_number)? {
+        if let Some(update) = sample.state.take() {
+            alerts.initialize(state.as_ref(), &update);
+            state = Some(update);
         }
-        let Some(known) = &state else {
+        let Some(current) = &state else {
             return Err(Failure::refused(format!("{}: its first line has no state", path.display())));
         };
-        let new = changed.unwrap_or(&known.manifest);
-        if new.service != known.manifest.service {
+        let new = changed.unwrap_or(&current.manifest);
+        if new.service != current.manifest.service {
             let text = format!(
                 "{} is a recording of {}, but the manifest is for {}",
                 path.display(),
-                known.manifest.service,
+                current.manifest.service,
                 new.service
             );
             return Err(Failure::refused(text));
         }
-        if replayed.moments == 0 {
-            replayed.from = moment.at;
+        if result.samples == 0 {
+            result.from = sample.at;
         }
-        if let Some(run) = &known.run {
+        if let Some(run) = &current.run {
             let text = format!("run {run} began in the recording: it affects all later observations");
-            replayed.ends = Some(text);
+            result.end_reason = Some(text);
             break;
         }
-        let evidence = eyes.evidence(&moment);
-        note_unseen(&mut replayed, new, &evidence);
-        let old = judged(known, &known.manifest, &evidence, &mut notes.recorded);
-        let new = judged(known, new, &evidence, &mut notes.changed);
-        replayed.note(&moment, old, new);
-        if replayed.acts_changed.is_some() && replayed.acts.is_some() {
-            replayed.ends = Some("both policies have acted: what comes after was not recorded".to_owned());
+        let evidence = evidence_builder.evidence(&sample);
+        track_unrecorded_checks(&mut result, new, &evidence);
+        let old = evaluate_policy(current, &current.manifest, &evidence, &mut alerts.recorded);
+        let new = evaluate_policy(current, new, &evidence, &mut alerts.changed);
+        result.record(&sample, old, new);
+        if result.changed_failover_at.is_some() && result.recorded_failover_at.is_some() {
+            result.end_reason = Some("both policies have acted: what comes after was not recorded".to_owned());
             break;
         }
     }
-    if replayed.moments == 0 {
+    if result.samples == 0 {
         return Err(Failure::refused(format!("{} has no moment before a run", path.display())));
     }
-    Ok(replayed)
+    Ok(result)
 }
 
-/// The notices that each policy has sent so far, one per outage.
+/// The notifications that each policy has sent so far, one per outage.
 #[derive(Default)]
-struct Notes {
-    recorded: Episodes,
-    changed: Episodes,
+struct PolicyAlerts {
+    recorded: Alerts,
+    changed: Alerts,
 }
 
-impl Notes {
-    /// Notices from before the recording began count for both policies.
-    fn hear(&mut self, before: Option<&State>, news: &State) {
+impl PolicyAlerts {
+    /// Notifications from before the recording began count for both policies.
+    fn initialize(&mut self, before: Option<&RecordedState>, update: &RecordedState) {
         if before.is_none() {
-            *self = Self { recorded: news.episodes.clone(), changed: news.episodes.clone() };
+            *self = Self { recorded: update.alerts.clone(), changed: update.alerts.clone() };
         }
     }
 }
 
-fn judged(state: &State, manifest: &Manifest, evidence: &Evidence, episodes: &mut Episodes) -> JudgementRecord {
-    let fleet = state.fleet(manifest, episodes.clone());
-    let verdicts = fleet.services.get(&manifest.service).map(|service| health::assess(service, evidence));
-    let verdicts = verdicts.unwrap_or_default();
-    let judged = JudgementRecord::from(&evaluation::judge(&fleet, &manifest.service, &verdicts, evidence));
-    let well = verdicts.get(&state.active).is_some_and(|active| active.verdict == Verdict::Healthy);
-    if let Some(episode) = episodes.get_mut(&Kind::ShouldMove).filter(|episode| well && episode.ended.is_none()) {
-        episode.ended = Some(evidence.now);
+fn evaluate_policy(
+    state: &RecordedState,
+    manifest: &Manifest,
+    evidence: &Evidence,
+    alerts: &mut Alerts,
+) -> EvaluationRecord {
+    let cluster = state.to_cluster_state(manifest, alerts.clone());
+    let region_health = cluster.services.get(&manifest.service).map(|service| health::assess(service, evidence));
+    let region_health = region_health.unwrap_or_default();
+    let record = EvaluationRecord::from(&evaluation::evaluate(&cluster, &manifest.service, &region_health, evidence));
+    let is_healthy = region_health.get(&state.active).is_some_and(|active| active.health == HealthStatus::Healthy);
+    if let Some(alert) =
+        alerts.get_mut(&AlertKind::FailoverRecommended).filter(|alert| is_healthy && alert.resolved_at.is_none())
+    {
+        alert.resolved_at = Some(evidence.now);
     }
-    if let Conclusion::Notify { to, text } = &judged.conclusion {
-        episodes.insert(Kind::ShouldMove, Episode::new(Kind::ShouldMove, evidence.now, "", to, text, manifest));
+    if let Conclusion::Notify { to, text } = &record.conclusion {
+        alerts.insert(
+            AlertKind::FailoverRecommended,
+            Alert::new(AlertKind::FailoverRecommended, evidence.now, "", to, text, manifest),
+        );
     }
-    judged
+    record
 }
 
-fn note_unseen(replayed: &mut Replayed, manifest: &Manifest, evidence: &Evidence) {
-    let sights = evidence.of_service(&manifest.service);
-    let unseen = manifest.checks.iter().filter(|check| sights.iter().all(|it| it.signal.subject != check.name));
-    let unseen: Vec<String> = unseen.map(|check| check.name.clone()).collect();
-    if replayed.moments == 0 {
-        replayed.unseen = unseen;
+fn track_unrecorded_checks(result: &mut ReplayResult, manifest: &Manifest, evidence: &Evidence) {
+    let observations = evidence.for_service(&manifest.service);
+    let unrecorded = manifest
+        .checks
+        .iter()
+        .filter(|check| observations.iter().all(|observation| observation.signal.subject != check.name));
+    let unrecorded: Vec<String> = unrecorded.map(|check| check.name.clone()).collect();
+    if result.samples == 0 {
+        result.unrecorded_checks = unrecorded;
     } else {
-        replayed.unseen.retain(|check| unseen.contains(check));
+        result.unrecorded_checks.retain(|check| unrecorded.contains(check));
     }
 }
 
-fn next(lines: &mut impl BufRead, path: &Path, number: &mut usize) -> Result<Option<Moment>, Failure> {
+fn read_sample(lines: &mut impl BufRead, path: &Path, line_number: &mut usize) -> Result<Option<Sample>, Failure> {
     let mut line = String::new();
-    *number += 1;
+    *line_number += 1;
     let read = lines.take(LINE_BYTES_MAX as u64).read_line(&mut line);
     if read.map_err(|error| Failure::file(path, "read", &error))? == 0 {
         return Ok(None);
     }
-    let wrong = |what: String| Failure::refused(format!("{}, line {number}: {what}", path.display()));
-    let moment: Moment = serde_json::from_str(&line).map_err(|error| {
-        wrong(format!("not a valid line of a recording: {error}")).hint("`meshctl simulate record` writes recordings")
+    let invalid = |reason: String| Failure::refused(format!("{}, line {line_number}: {reason}", path.display()));
+    let sample: Sample = serde_json::from_str(&line).map_err(|error| {
+        invalid(format!("not a valid line of a recording: {error}")).hint("`meshctl simulate record` writes recordings")
     })?;
-    if moment.format != FORMAT {
-        return Err(wrong(format!("its format is {:?}, not {FORMAT:?}", moment.format)));
+    if sample.format != FORMAT {
+        return Err(invalid(format!("its format is {:?}, not {FORMAT:?}", sample.format)));
     }
-    Ok(Some(moment))
+    Ok(Some(sample))
 }

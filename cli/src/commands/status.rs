@@ -7,34 +7,36 @@ use mesh_proto::v1;
 use super::Context;
 use crate::doctor::coordinators;
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
-use crate::output::Paint;
+use crate::failure::{CommandResult, Failure};
+use crate::output::TextStyle;
 use crate::render::status as render;
 
-pub async fn status(context: &Context, stale: bool) -> Outcome {
+pub async fn status(context: &Context, stale: bool) -> CommandResult {
     let status = context.mesh()?.status(stale).await?;
-    let warning = certificates(&status, context.output.paint);
-    let view = render::View::of(status)?;
-    context.output.either(&view.json(), || warning + &render::render(&view, context.output.paint))?;
+    let warning = ca_expiry_warning(&status, context.output.style);
+    let view = render::MeshStatus::from_proto(status)?;
+    context.output.emit(&view.json(), || warning + &render::render(&view, context.output.style))?;
     Ok(Exit::Ok)
 }
 
-pub async fn service(context: &Context, id: &ServiceId, stale: bool) -> Outcome {
+pub async fn service(context: &Context, id: &ServiceId, stale: bool) -> CommandResult {
     let status = context.mesh()?.status(stale).await?;
-    let warning = certificates(&status, context.output.paint);
-    let view = render::View::of(status)?;
+    let warning = ca_expiry_warning(&status, context.output.style);
+    let view = render::MeshStatus::from_proto(status)?;
     let Some(service) = view.services.get(id) else {
         return Err(Failure::refused(format!("there is no service {id}"))
             .hint("`meshctl status` lists the services; `meshctl apply FILE` adds one"));
     };
-    context.output.either(&view.service(id), || warning + &render::service(&view, service, context.output.paint))?;
+    context.output.emit(&view.service(id), || warning + &render::service(&view, service, context.output.style))?;
     Ok(Exit::Ok)
 }
 
 /// The warning that the issuing authority ends soon; empty before that.
-fn certificates(status: &v1::GetStatusResponse, paint: Paint) -> String {
-    let found = coordinators::authority("certificates", Timestamp::from_millis(status.now), status);
-    found.map(|found| format!("{} {}\n  {}\n\n", paint.yellow("WARNING:"), found.text, found.mend)).unwrap_or_default()
+fn ca_expiry_warning(status: &v1::GetStatusResponse, style: TextStyle) -> String {
+    let diagnostic = coordinators::check_ca_expiry("certificates", Timestamp::from_millis(status.now), status);
+    diagnostic
+        .map(|diagnostic| format!("{} {}\n  {}\n\n", style.yellow("WARNING:"), diagnostic.text, diagnostic.remediation))
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -42,14 +44,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn status_warns_weeks_before_the_issuing_authority_ends() {
+    fn status_warns_weeks_before_the_issuing_ca_expires() {
         const DAY_MS: u64 = 86_400_000;
-        let shown = |days: u64| {
-            let status =
-                v1::GetStatusResponse { now: DAY_MS, authority_until: (1 + days) * DAY_MS, ..Default::default() };
-            certificates(&status, Paint::PLAIN)
+        let warning = |days: u64| {
+            let status = v1::GetStatusResponse { now: DAY_MS, ca_until: (1 + days) * DAY_MS, ..Default::default() };
+            ca_expiry_warning(&status, TextStyle::PLAIN)
         };
-        assert_eq!(shown(90), "");
-        assert!(shown(30).starts_with("WARNING: the authority") && shown(30).contains("meshctl admin pki renew"));
+        assert_eq!(warning(90), "");
+        assert!(warning(30).starts_with("WARNING: the authority") && warning(30).contains("meshctl admin pki renew"));
     }
 }

@@ -5,21 +5,21 @@ use std::io::IsTerminal as _;
 use serde_json::json;
 
 use super::Context;
-use crate::args::terraform::{Place, TerraformCommand};
+use crate::args::terraform::{TerraformCommand, WorkspaceArgs};
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 use crate::prompt::confirm;
-use crate::terraform::{Allowed, Terraform};
+use crate::terraform::{AllowedChanges, Terraform};
 
 /// The variable that names the Terraform program. It is not an option, since a manifest chooses a step's arguments, and
 /// only the agent's configuration chooses its environment.
-const PROGRAM: &str = "TERRAFORM_PROGRAM";
+const PROGRAM_VARIABLE: &str = "TERRAFORM_PROGRAM";
 
-pub async fn terraform(context: &Context, command: TerraformCommand) -> Outcome {
+pub async fn terraform(context: &Context, command: TerraformCommand) -> CommandResult {
     match command {
-        TerraformCommand::Apply { place, part, delete, destroy, yes } => {
-            let terraform = at(context, place)?;
-            let ask = async |resources: usize| {
+        TerraformCommand::Apply { location, plan_args, delete, destroy, yes } => {
+            let terraform = open_workspace(context, location)?;
+            let confirm_changes = async |resources: usize| {
                 let question = format!("Type yes to change these resources ({resources}):");
                 let answer = tokio::task::spawn_blocking(move || confirm(&question, &["yes"], yes, "apply a plan"));
                 tokio::select! {
@@ -28,11 +28,11 @@ pub async fn terraform(context: &Context, command: TerraformCommand) -> Outcome 
                     Ok(()) = tokio::signal::ctrl_c() => Err(unconfirmed()),
                 }
             };
-            let applied = terraform.apply(&part, Allowed { delete, destroy }, ask).await?;
+            let applied = terraform.apply(&plan_args, AllowedChanges { delete, destroy }, confirm_changes).await?;
             let state = applied.as_ref().and_then(|applied| applied.state.as_ref());
             let resources = applied.as_ref().map_or(0, |applied| applied.resources);
             let value = json!({ "changed": applied.is_some(), "resources": resources, "state_before": state });
-            context.output.either(&value, || match (&applied, state) {
+            context.output.emit(&value, || match (&applied, state) {
                 (None, _) => "nothing differs from the configuration".to_owned(),
                 (Some(_), None) => format!("{resources} resources changed"),
                 (Some(_), Some(state)) => {
@@ -41,23 +41,23 @@ pub async fn terraform(context: &Context, command: TerraformCommand) -> Outcome 
             })?;
             Ok(Exit::Ok)
         }
-        TerraformCommand::Check { place, part } => {
-            let differs = at(context, place)?.differs(&part).await?;
-            context.output.either(&json!({ "differs": differs }), || match differs {
+        TerraformCommand::Check { location, plan_args } => {
+            let has_changes = open_workspace(context, location)?.has_changes(&plan_args).await?;
+            context.output.emit(&json!({ "differs": has_changes }), || match has_changes {
                 true => "the infrastructure differs from the configuration".to_owned(),
                 false => "nothing differs from the configuration".to_owned(),
             })?;
-            Ok(if differs { Exit::Failed } else { Exit::Ok })
+            Ok(if has_changes { Exit::Failed } else { Exit::Ok })
         }
-        TerraformCommand::Output { place, name } => {
-            at(context, place)?.output(&name, context.output.json).await?;
+        TerraformCommand::Output { location, name } => {
+            open_workspace(context, location)?.output(&name, context.output.json).await?;
             Ok(Exit::Ok)
         }
-        TerraformCommand::Unlock { place, lock, yes } => {
+        TerraformCommand::Unlock { location, lock, yes } => {
             let question = format!("Type yes if the Terraform that holds lock {lock} no longer runs:");
             confirm(&question, &["yes"], yes, "remove a lock")?;
-            at(context, place)?.unlock(&lock).await?;
-            context.output.either(&json!({ "removed": lock }), || format!("lock {lock} is removed"))?;
+            open_workspace(context, location)?.unlock(&lock).await?;
+            context.output.emit(&json!({ "removed": lock }), || format!("lock {lock} is removed"))?;
             Ok(Exit::Ok)
         }
     }
@@ -67,17 +67,20 @@ fn unconfirmed() -> Failure {
     Failure::refused("not confirmed; nothing was changed")
 }
 
-fn at(context: &Context, place: Place) -> Result<Terraform, Failure> {
-    let Place { directory, workspace, state } = place;
-    let program = std::env::var_os(PROGRAM).unwrap_or_else(|| "terraform".into()).into();
+fn open_workspace(context: &Context, location: WorkspaceArgs) -> Result<Terraform, Failure> {
+    let WorkspaceArgs { directory, workspace, state } = location;
+    let program = std::env::var_os(PROGRAM_VARIABLE).unwrap_or_else(|| "terraform".into()).into();
     let directory = directory.canonicalize().map_err(|error| Failure::file(&directory, "open", &error))?;
-    let named = format!("{}-{}", directory.display(), workspace.as_deref().unwrap_or("default"));
-    let named: String = named.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '-' }).collect();
-    let named = named.trim_matches('-');
-    let home = match state {
-        Some(state) => std::path::absolute(&state).map_err(|error| Failure::file(&state, "open", &error))?.join(named),
-        None => super::state_dir("mesh-terraform", named)?,
+    let state_name = format!("{}-{}", directory.display(), workspace.as_deref().unwrap_or("default"));
+    let state_name: String =
+        state_name.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '-' }).collect();
+    let state_name = state_name.trim_matches('-');
+    let state_dir = match state {
+        Some(state) => {
+            std::path::absolute(&state).map_err(|error| Failure::file(&state, "open", &error))?.join(state_name)
+        }
+        None => super::state_dir("mesh-terraform", state_name)?,
     };
-    let shows = !context.output.json && std::io::stdout().is_terminal();
-    Ok(Terraform { program, directory, workspace, home, shows })
+    let show_output = !context.output.json && std::io::stdout().is_terminal();
+    Ok(Terraform { program, directory, workspace, state_dir, show_output })
 }

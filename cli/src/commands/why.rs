@@ -7,66 +7,69 @@ use mesh_view::{evaluation, report};
 
 use super::Context;
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
-use crate::mesh::{Mesh, WhyNot};
-use crate::render::status::View;
-use crate::render::{attention as needs, document, text, why as render};
+use crate::failure::{CommandResult, Failure};
+use crate::mesh::{EvaluationDetails, Mesh};
+use crate::render::status::MeshStatus;
+use crate::render::{alerts as needs, document, text, why as render};
 
 /// The names of services and runs have the same syntax, so the mesh is asked whether there is such a service.
-pub async fn service_or_run(context: &Context, name: &str, to: Option<&RegionId>) -> Outcome {
+pub async fn service_or_run(context: &Context, name: &str, to: Option<&RegionId>) -> CommandResult {
     let mesh = context.mesh()?;
     let service = ServiceId::new(name).map_err(|error| Failure::usage(error.to_string()))?;
     if to.is_some() || mesh.find_service(&service).await?.is_some() {
-        return why_not(context, &service, to).await;
+        return explain_service(context, &service, to).await;
     }
     let run = RunId::new(name).map_err(|error| Failure::usage(error.to_string()))?;
-    why(context, &run).await.map_err(|failure| match failure.exit == Exit::Refused {
+    explain_run(context, &run).await.map_err(|failure| match failure.exit == Exit::Refused {
         true => failure.hint(format!("there is no service {name} either: see `meshctl status` and `meshctl run list`")),
         false => failure,
     })
 }
 
-async fn why(context: &Context, run: &RunId) -> Outcome {
+async fn explain_run(context: &Context, run: &RunId) -> CommandResult {
     let mesh = context.mesh()?;
-    let (run, left_out, attention) = mesh.why(run).await?;
+    let (run, omitted, alert_conditions) = mesh.explain_run(run).await?;
     let aws = aws_health(&mesh, &run.plan.service, Some(run.started_at)).await;
     let now = unix_now();
-    let value = evaluation::why(&run, left_out, &attention, &aws);
-    context.output.either(&value, || {
-        let paint = context.output.paint;
+    let value = evaluation::run_json(&run, omitted, &alert_conditions, &aws);
+    context.output.emit(&value, || {
+        let style = context.output.style;
         let cause = match render::cause(&run) {
-            Some(judged) => render::acted(judged, paint),
-            None => render::asked(&run),
+            Some(record) => render::automatic_cause(record, style),
+            None => render::manual_cause(&run),
         };
-        let timeline = document::write(&report::timeline(&run), paint);
-        format!("{}{cause}\n{}{timeline}", needs::section(&attention, now, paint), lines(&aws))
+        let timeline = document::write(&report::timeline(&run), style);
+        format!("{}{cause}\n{}{timeline}", needs::section(&alert_conditions, now, style), lines(&aws))
     })?;
     Ok(Exit::Ok)
 }
 
 /// The AWS Health events at `then`, or now. They are only information for people, so a failure to read them is ignored.
-async fn aws_health(mesh: &Mesh, service: &ServiceId, then: Option<Timestamp>) -> Vec<String> {
-    let Some(view) = mesh.status(false).await.ok().and_then(|status| View::of(status).ok()) else { return Vec::new() };
-    view.services.get(service).map(|found| view.aws_health(found, then.unwrap_or(view.now))).unwrap_or_default()
+async fn aws_health(mesh: &Mesh, service: &ServiceId, at: Option<Timestamp>) -> Vec<String> {
+    let Some(view) = mesh.status(false).await.ok().and_then(|status| MeshStatus::from_proto(status).ok()) else {
+        return Vec::new();
+    };
+    view.services.get(service).map(|state| view.aws_health(state, then.unwrap_or(view.now))).unwrap_or_default()
 }
 
 fn lines(aws: &[String]) -> String {
     aws.iter().map(|line| format!("{line}\n")).collect()
 }
 
-async fn why_not(context: &Context, service: &ServiceId, to: Option<&RegionId>) -> Outcome {
+async fn explain_service(context: &Context, service: &ServiceId, to: Option<&RegionId>) -> CommandResult {
     let mesh = context.mesh()?;
-    let WhyNot { judged, passed_on, attention } = mesh.why_not_in_full(service, to).await?;
-    // The notices only supplement the judgement, so a failure to read them is ignored.
-    let episodes = mesh.find_service(service).await.ok().flatten().map(|service| service.episodes).unwrap_or_default();
+    let EvaluationDetails { evaluation: record, forwarded, alert_conditions } =
+        mesh.evaluation_details(service, to).await?;
+    // The notifications only supplement the evaluation, so a failure to read them is ignored.
+    let alerts = mesh.find_service(service).await.ok().flatten().map(|service| service.alerts).unwrap_or_default();
     let aws = aws_health(&mesh, service, None).await;
-    let beside = evaluation::WhyNotContext { attention, episodes, aws_health: aws, passed_on };
-    let value = evaluation::why_not(&judged, &beside);
-    context.output.either(&value, || {
-        let judgement = render::judgement(&judged, context.output.paint) + &render::passed_on(&beside.passed_on);
-        let notified: Vec<String> = text::episodes(&beside.episodes).iter().map(|line| format!("\n{line}\n")).collect();
-        let needs = needs::section(&beside.attention, judged.at, context.output.paint);
-        format!("{needs}{}\n{}{}", judgement.trim_end(), lines(&beside.aws_health), notified.concat())
+    let details = evaluation::EvaluationContext { alert_conditions, alerts, aws_health: aws, forwarded };
+    let value = evaluation::service_json(&record, &details);
+    context.output.emit(&value, || {
+        let rendered = render::evaluation(&record, context.output.style) + &render::forwarded(&details.forwarded);
+        let notified: Vec<String> = text::alerts(&details.alerts).iter().map(|line| format!("\n{line}\n")).collect();
+        let alerts_section = needs::section(&details.alert_conditions, record.at, context.output.style);
+        format!("{alerts_section}{}\n{}{}", rendered.trim_end(), lines(&details.aws_health), notified.concat())
     })?;
     Ok(Exit::Ok)
 }

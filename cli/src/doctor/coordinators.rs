@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::diagnostics::Finding;
+use mesh_core::diagnostics::Diagnostic;
 use mesh_core::model::time::Timestamp;
 use mesh_proto::v1;
 use mesh_view::text;
@@ -11,106 +11,109 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 
 /// A larger clock difference puts wrong times into the audit. The wait for late calls has a margin of five minutes.
-const SKEW_SEEN: Duration = Duration::from_secs(2);
+const SKEW_WARNING: Duration = Duration::from_secs(2);
 const SKEW_MAX: Duration = Duration::from_secs(60);
 /// A member that the leader has not heard from for this long counts as down.
-const SILENT: Duration = Duration::from_secs(10);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
 /// A lag of this many entries is more than can be in transit from the leader.
-const BEHIND: u64 = 1000;
+const LAG_ENTRIES_MAX: u64 = 1000;
 
 /// One coordinator's own status, and the local times at which it was asked and answered.
-pub struct Seen {
+pub struct CoordinatorStatus {
     pub address: String,
-    pub answer: Result<v1::GetStatusResponse, Failure>,
-    pub asked: Timestamp,
-    pub heard: Timestamp,
+    pub response: Result<v1::GetStatusResponse, Failure>,
+    pub sent_at: Timestamp,
+    pub received_at: Timestamp,
 }
 
-pub fn each(seen: &[Seen]) -> Vec<Finding> {
-    seen.iter().flat_map(one).collect()
+pub fn check_each(coordinators: &[CoordinatorStatus]) -> Vec<Diagnostic> {
+    coordinators.iter().flat_map(check_coordinator).collect()
 }
 
-fn one(seen: &Seen) -> Vec<Finding> {
-    let subject = format!("coordinator {}", seen.address);
-    match &seen.answer {
+fn check_coordinator(coordinator: &CoordinatorStatus) -> Vec<Diagnostic> {
+    let subject = format!("coordinator {}", coordinator.address);
+    match &coordinator.response {
         Err(failure) => {
             let text = failure.details.first().unwrap_or(&failure.message);
-            let text = text.trim_start_matches(seen.address.as_str()).trim_start_matches(": ").to_owned();
-            let mend =
+            let text = text.trim_start_matches(coordinator.address.as_str()).trim_start_matches(": ").to_owned();
+            let remediation =
                 "start it (systemctl start mesh-coordinator) and check its log, or allow connections to its port";
-            let mend =
-                failure.hint.clone().filter(|_| failure.exit == Exit::NotAllowed).unwrap_or_else(|| mend.to_owned());
-            vec![Finding::problem(subject, text, mend)]
+            let remediation = failure
+                .hint
+                .clone()
+                .filter(|_| failure.exit == Exit::NotAllowed)
+                .unwrap_or_else(|| remediation.to_owned());
+            vec![Diagnostic::problem(subject, text, remediation)]
         }
         Ok(status) => {
             let node = format!("node {} answers, state {}", status.answered_by, status.applied_index);
-            let more = [
-                clock(&subject, seen, status),
-                certificate(&subject, status),
-                authority(&subject, seen.heard, status),
-                version(&subject, status),
+            let checks = [
+                check_clock(&subject, coordinator, status),
+                check_certificate(&subject, status),
+                check_ca_expiry(&subject, coordinator.received_at, status),
+                check_version(&subject, status),
             ];
-            Some(Finding::ok(&subject, node)).into_iter().chain(more.into_iter().flatten()).collect()
+            Some(Diagnostic::ok(&subject, node)).into_iter().chain(checks.into_iter().flatten()).collect()
         }
     }
 }
 
 /// Its clock against ours. A coordinator's clock is never behind the time of the last commit.
-fn clock(subject: &str, seen: &Seen, status: &v1::GetStatusResponse) -> Option<Finding> {
+fn check_clock(subject: &str, coordinator: &CoordinatorStatus, status: &v1::GetStatusResponse) -> Option<Diagnostic> {
     let now = Timestamp::from_millis(status.now);
-    let off = now.since(seen.heard).max(seen.asked.since(now));
-    let mend = "synchronise all clocks, also that of your machine: timedatectl set-ntp true";
-    let text = format!("its clock and yours are {} apart", text::duration(off));
-    if off > SKEW_MAX {
-        Some(Finding::problem(subject, text, mend))
-    } else if off > SKEW_SEEN {
-        Some(Finding::warning(subject, text, mend))
+    let skew = now.since(coordinator.received_at).max(coordinator.sent_at.since(now));
+    let remediation = "synchronise all clocks, also that of your machine: timedatectl set-ntp true";
+    let text = format!("its clock and yours are {} apart", text::duration(skew));
+    if skew > SKEW_MAX {
+        Some(Diagnostic::problem(subject, text, remediation))
+    } else if skew > SKEW_WARNING {
+        Some(Diagnostic::warning(subject, text, remediation))
     } else {
         None
     }
 }
 
-fn certificate(subject: &str, status: &v1::GetStatusResponse) -> Option<Finding> {
+fn check_certificate(subject: &str, status: &v1::GetStatusResponse) -> Option<Diagnostic> {
     let until = Timestamp::from_millis(status.certificate_until);
     status.certificate_overdue.then(|| {
         let text = format!("its certificate expires at {} and was not renewed", text::time(until));
-        let mend = "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new \
+        let remediation = "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new \
                     certificate: meshctl admin pki issue --role coordinator";
-        Finding::warning(subject, text, mend)
+        Diagnostic::warning(subject, text, remediation)
     })
 }
 
 /// The issuing authority lives for a year: time enough to find who keeps the root's key.
-const AUTHORITY_SOON: Duration = Duration::from_secs(60 * 24 * 60 * 60);
+const CA_EXPIRY_WARNING: Duration = Duration::from_secs(60 * 24 * 60 * 60);
 /// Once the authority has expired, all certificates expire within a day, and no coordinator can be reached.
-const AUTHORITY_LAST: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const CA_EXPIRY_CRITICAL: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Does the issuing authority end soon?
-pub fn authority(subject: &str, now: Timestamp, status: &v1::GetStatusResponse) -> Option<Finding> {
-    let until = Timestamp::from_millis(status.authority_until);
-    let left = until.since(now);
+pub fn check_ca_expiry(subject: &str, now: Timestamp, status: &v1::GetStatusResponse) -> Option<Diagnostic> {
+    let until = Timestamp::from_millis(status.ca_until);
+    let remaining = until.since(now);
     // An older coordinator does not report this.
-    if status.authority_until == 0 || left >= AUTHORITY_SOON {
+    if status.ca_until == 0 || remaining >= CA_EXPIRY_WARNING {
         return None;
     }
     let text = format!(
         "the authority that issues the mesh's certificates expires at {}: a day later no program of the mesh can talk to another",
         text::time(until)
     );
-    let mend = "where ca.key is kept: meshctl admin pki renew --dir DIR; then copy issuing.pem and issuing.key to \
+    let remediation = "where ca.key is kept: meshctl admin pki renew --dir DIR; then copy issuing.pem and issuing.key to \
                 every coordinator ([tls] issuing_certificate and issuing_key). Nothing has to be restarted";
-    Some(if left < AUTHORITY_LAST {
-        Finding::problem(subject, text, mend)
+    Some(if remaining < CA_EXPIRY_CRITICAL {
+        Diagnostic::problem(subject, text, remediation)
     } else {
-        Finding::warning(subject, text, mend)
+        Diagnostic::warning(subject, text, remediation)
     })
 }
 
-fn version(subject: &str, status: &v1::GetStatusResponse) -> Option<Finding> {
-    let ours = env!("CARGO_PKG_VERSION");
-    (!status.version.is_empty() && status.version != ours).then(|| {
-        let text = format!("runs version {}, and this meshctl is {ours}", status.version);
-        Finding::warning(
+fn check_version(subject: &str, status: &v1::GetStatusResponse) -> Option<Diagnostic> {
+    let cli_version = env!("CARGO_PKG_VERSION");
+    (!status.version.is_empty() && status.version != cli_version).then(|| {
+        let text = format!("runs version {}, and this meshctl is {cli_version}", status.version);
+        Diagnostic::warning(
             subject,
             text,
             "upgrade all to the newest version: coordinators one after the other, then agents",
@@ -119,16 +122,16 @@ fn version(subject: &str, status: &v1::GetStatusResponse) -> Option<Finding> {
 }
 
 /// Do the coordinators agree? `together` is what the leader said with a quorum behind it.
-pub fn together(seen: &[Seen], together: &Result<v1::GetStatusResponse, Failure>) -> Vec<Finding> {
+pub fn quorum(coordinators: &[CoordinatorStatus], quorum: &Result<v1::GetStatusResponse, Failure>) -> Vec<Diagnostic> {
     let subject = "quorum";
-    let status = match together {
+    let status = match quorum {
         Ok(status) => status,
         Err(failure) => {
-            let up = seen.iter().filter(|seen| seen.answer.is_ok()).count();
-            let text = format!("{}; {up} of {} coordinators answer", failure.message, seen.len());
-            let mend = match failure.exit {
+            let up = coordinators.iter().filter(|coordinator| coordinator.response.is_ok()).count();
+            let text = format!("{}; {up} of {} coordinators answer", failure.message, coordinators.len());
+            let remediation = match failure.exit {
                 Exit::NotAllowed => failure.hint.clone().unwrap_or_default(),
-                _ if up * 2 > seen.len() => {
+                _ if up * 2 > coordinators.len() => {
                     "wait for the election of a leader, then ask again; if it does not end, check their logs".to_owned()
                 }
                 Exit::Ok
@@ -136,30 +139,30 @@ pub fn together(seen: &[Seen], together: &Result<v1::GetStatusResponse, Failure>
                 | Exit::Usage
                 | Exit::Refused
                 | Exit::Unreachable
-                | Exit::Held
+                | Exit::Blocked
                 | Exit::Interrupted => {
                     "start coordinators until a majority runs; until then nothing changes and traffic stays as it is"
                         .to_owned()
                 }
             };
-            return vec![Finding::problem(subject, text, mend)];
+            return vec![Diagnostic::problem(subject, text, remediation)];
         }
     };
     let membership = status.membership.clone().unwrap_or_default();
-    let mut findings = vec![Finding::ok(
+    let mut diagnostics = vec![Diagnostic::ok(
         subject,
         format!("node {} leads term {}, {} voters", membership.leader, membership.term, voters(&membership)),
     )];
-    findings.extend(size(&membership));
-    findings.extend(regions(&membership));
-    findings.extend(
+    diagnostics.extend(check_size(&membership));
+    diagnostics.extend(check_region_spread(&membership));
+    diagnostics.extend(
         membership
             .members
             .iter()
             .filter(|member| member.id != membership.leader)
-            .filter_map(|member| lagging(member, leader_index(&membership, status.applied_index))),
+            .filter_map(|member| check_follower(member, leader_index(&membership, status.applied_index))),
     );
-    findings
+    diagnostics
 }
 
 fn voters(membership: &v1::Membership) -> usize {
@@ -171,10 +174,10 @@ fn leader_index(membership: &v1::Membership, applied: u64) -> u64 {
     matched.unwrap_or(applied).max(applied)
 }
 
-fn size(membership: &v1::Membership) -> Option<Finding> {
+fn check_size(membership: &v1::Membership) -> Option<Diagnostic> {
     match voters(membership) {
         3 | 5 | 7 => None,
-        n => Some(Finding::warning(
+        n => Some(Diagnostic::warning(
             "quorum",
             format!(
                 "{n} voters: {}",
@@ -185,21 +188,23 @@ fn size(membership: &v1::Membership) -> Option<Finding> {
     }
 }
 
-fn regions(membership: &v1::Membership) -> Option<Finding> {
+fn check_region_spread(membership: &v1::Membership) -> Option<Diagnostic> {
     let majority = voters(membership) / 2 + 1;
-    let of = |region: &str| membership.members.iter().filter(|member| member.voter && member.region == region).count();
-    let heavy = membership.members.iter().find(|member| voters(membership) > 1 && of(&member.region) >= majority)?;
+    let voters_in =
+        |region: &str| membership.members.iter().filter(|member| member.voter && member.region == region).count();
+    let dominant =
+        membership.members.iter().find(|member| voters(membership) > 1 && voters_in(&member.region) >= majority)?;
     let text = format!(
         "{} of {} voters are in {}: its loss stops the mesh",
-        of(&heavy.region),
+        voters_in(&dominant.region),
         voters(membership),
-        heavy.region
+        dominant.region
     );
-    Some(Finding::warning("quorum", text, "move coordinators: no region may hold a majority"))
+    Some(Diagnostic::warning("quorum", text, "move coordinators: no region may hold a majority"))
 }
 
-fn differing(subject: &str, member: &v1::Member) -> Option<Finding> {
-    let (text, mend) = match (member.state_differs, member.state_unclear) {
+fn check_divergence(subject: &str, member: &v1::Member) -> Option<Diagnostic> {
+    let (text, remediation) = match (member.state_diverged, member.state_unclear) {
         (false, _) => return None,
         (true, false) => (
             "has a different state than the majority",
@@ -211,28 +216,29 @@ fn differing(subject: &str, member: &v1::Member) -> Option<Finding> {
              of them run, keep their disks, restore a backup, and report this",
         ),
     };
-    Some(Finding::problem(subject, text, mend))
+    Some(Diagnostic::problem(subject, text, remediation))
 }
 
-fn lagging(member: &v1::Member, newest: u64) -> Option<Finding> {
+fn check_follower(member: &v1::Member, newest: u64) -> Option<Diagnostic> {
     let subject = format!("node {} ({}, {})", member.id, member.address, member.region);
-    if let Some(finding) = differing(&subject, member) {
-        return Some(finding);
+    if let Some(diagnostic) = check_divergence(&subject, member) {
+        return Some(diagnostic);
     }
-    let silent = member.last_heard_ms_ago.map(Duration::from_millis).filter(|silent| *silent > SILENT);
-    if let Some(silent) = silent {
-        let text = format!("has not answered the leader for {}", text::duration(silent));
-        return Some(Finding::problem(subject, text, "start it, or check the network between them"));
+    let since_contact =
+        member.last_seen_ms_ago.map(Duration::from_millis).filter(|since_contact| *since_contact > UNRESPONSIVE_AFTER);
+    if let Some(since_contact) = since_contact {
+        let text = format!("has not answered the leader for {}", text::duration(since_contact));
+        return Some(Diagnostic::problem(subject, text, "start it, or check the network between them"));
     }
-    let behind =
-        member.matched_index.map(|matched| newest.saturating_sub(matched)).filter(|behind| *behind > BEHIND)?;
-    let text = format!("is {behind} entries behind the leader");
-    Some(Finding::warning(subject, text, "wait until it has caught up; if it does not, check its disk and its log"))
+    let lag =
+        member.matched_index.map(|matched| newest.saturating_sub(matched)).filter(|lag| *lag > LAG_ENTRIES_MAX)?;
+    let text = format!("is {lag} entries behind the leader");
+    Some(Diagnostic::warning(subject, text, "wait until it has caught up; if it does not, check its disk and its log"))
 }
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::diagnostics::Level;
+    use mesh_core::diagnostics::DiagnosticLevel;
 
     use super::*;
 
@@ -243,8 +249,8 @@ mod tests {
             region: region.to_owned(),
             voter: true,
             matched_index: Some(5000),
-            last_heard_ms_ago: Some(100),
-            state_differs: false,
+            last_seen_ms_ago: Some(100),
+            state_diverged: false,
             state_unclear: false,
             certificates: Vec::new(),
             overdue_certificate_until: None,
@@ -261,91 +267,118 @@ mod tests {
         }
     }
 
-    fn seen(answer: Result<v1::GetStatusResponse, Failure>) -> Seen {
+    fn coordinator(response: Result<v1::GetStatusResponse, Failure>) -> CoordinatorStatus {
         let at = Timestamp::from_millis(1_000_000);
-        Seen { address: "10.0.0.1:7001".to_owned(), answer, asked: at, heard: at.plus(Duration::from_millis(20)) }
+        CoordinatorStatus {
+            address: "10.0.0.1:7001".to_owned(),
+            response,
+            sent_at: at,
+            received_at: at.plus(Duration::from_millis(20)),
+        }
     }
 
-    fn worst(findings: &[Finding]) -> Level {
-        findings.iter().map(|finding| finding.level).max().expect("findings")
+    fn worst(diagnostics: &[Diagnostic]) -> DiagnosticLevel {
+        diagnostics.iter().map(|diagnostic| diagnostic.level).max().expect("findings")
     }
 
     #[test]
-    fn three_that_agree_are_well() {
-        let answer = Ok(status(1_000_010));
-        assert_eq!(worst(&together(&[seen(Ok(status(1_000_010)))], &answer)), Level::Ok);
-        assert_eq!(worst(&each(&[seen(answer)])), Level::Ok);
+    fn three_coordinators_in_sync_pass() {
+        let response = Ok(status(1_000_010));
+        assert_eq!(worst(&quorum(&[coordinator(Ok(status(1_000_010)))], &response)), DiagnosticLevel::Ok);
+        assert_eq!(worst(&check_each(&[coordinator(response)])), DiagnosticLevel::Ok);
     }
 
     #[test]
-    fn a_clock_that_is_off_is_told_either_way() {
+    fn clock_skew_is_reported_in_both_directions() {
         for (now, expected) in [
-            (1_000_015, Level::Ok),
-            (1_010_000, Level::Warning),
-            (990_000, Level::Warning),
-            (1_100_000, Level::Problem),
-            (900_000, Level::Problem),
+            (1_000_015, DiagnosticLevel::Ok),
+            (1_010_000, DiagnosticLevel::Warning),
+            (990_000, DiagnosticLevel::Warning),
+            (1_100_000, DiagnosticLevel::Problem),
+            (900_000, DiagnosticLevel::Problem),
         ] {
-            assert_eq!(worst(&each(&[seen(Ok(status(now)))])), expected, "{now}");
+            assert_eq!(worst(&check_each(&[coordinator(Ok(status(now)))])), expected, "{now}");
         }
     }
 
     #[test]
-    fn another_version_and_a_certificate_that_was_not_renewed_are_told() {
-        let of = |edit: &dyn Fn(&mut v1::GetStatusResponse)| {
-            let mut answer = status(1_000_010);
-            edit(&mut answer);
-            worst(&each(&[seen(Ok(answer))]))
+    fn version_skew_and_an_unrenewed_certificate_are_reported() {
+        let level_after = |edit: &dyn Fn(&mut v1::GetStatusResponse)| {
+            let mut response = status(1_000_010);
+            edit(&mut response);
+            worst(&check_each(&[coordinator(Ok(response))]))
         };
         assert_eq!(
-            of(&|status: &mut v1::GetStatusResponse| status.version = env!("CARGO_PKG_VERSION").to_owned()),
-            Level::Ok
+            level_after(&|status: &mut v1::GetStatusResponse| status.version = env!("CARGO_PKG_VERSION").to_owned()),
+            DiagnosticLevel::Ok
         );
-        assert_eq!(of(&|status: &mut v1::GetStatusResponse| status.version = "0.0.1".to_owned()), Level::Warning);
         assert_eq!(
-            of(&|status: &mut v1::GetStatusResponse| status.certificate_until = 1_000_010 + 3_600_000),
-            Level::Ok,
+            level_after(&|status: &mut v1::GetStatusResponse| status.version = "0.0.1".to_owned()),
+            DiagnosticLevel::Warning
+        );
+        assert_eq!(
+            level_after(&|status: &mut v1::GetStatusResponse| status.certificate_until = 1_000_010 + 3_600_000),
+            DiagnosticLevel::Ok,
             "a short certificate that is renewed on time"
         );
-        assert_eq!(of(&|status: &mut v1::GetStatusResponse| status.certificate_overdue = true), Level::Warning);
+        assert_eq!(
+            level_after(&|status: &mut v1::GetStatusResponse| status.certificate_overdue = true),
+            DiagnosticLevel::Warning
+        );
         let days = |days: u64| 1_000_010 + days * 24 * 3_600_000;
-        assert_eq!(of(&|status: &mut v1::GetStatusResponse| status.authority_until = days(90)), Level::Ok);
-        assert_eq!(of(&|status: &mut v1::GetStatusResponse| status.authority_until = days(30)), Level::Warning);
-        assert_eq!(of(&|status: &mut v1::GetStatusResponse| status.authority_until = days(1)), Level::Problem);
+        assert_eq!(level_after(&|status: &mut v1::GetStatusResponse| status.ca_until = days(90)), DiagnosticLevel::Ok);
+        assert_eq!(
+            level_after(&|status: &mut v1::GetStatusResponse| status.ca_until = days(30)),
+            DiagnosticLevel::Warning
+        );
+        assert_eq!(
+            level_after(&|status: &mut v1::GetStatusResponse| status.ca_until = days(1)),
+            DiagnosticLevel::Problem
+        );
     }
 
     #[test]
-    fn without_a_quorum_it_says_how_many_are_up_and_what_that_means() {
-        let gone = || Err(Failure::new(Exit::Unreachable, "the mesh could not answer"));
-        let minority = together(&[seen(Ok(status(1))), seen(gone()), seen(gone())], &gone());
+    fn quorum_loss_is_reported_with_the_reachable_count_and_a_remediation() {
+        let unreachable = || Err(Failure::new(Exit::Unreachable, "the mesh could not answer"));
+        let minority = quorum(
+            &[coordinator(Ok(status(1))), coordinator(unreachable()), coordinator(unreachable())],
+            &unreachable(),
+        );
         assert!(minority[0].text.contains("1 of 3"), "{}", minority[0].text);
-        assert!(minority[0].mend.contains("majority"), "{}", minority[0].mend);
-        let majority = together(&[seen(Ok(status(1))), seen(Ok(status(1))), seen(gone())], &gone());
-        assert!(majority[0].mend.contains("election"), "{}", majority[0].mend);
+        assert!(minority[0].remediation.contains("majority"), "{}", minority[0].remediation);
+        let majority = quorum(
+            &[coordinator(Ok(status(1))), coordinator(Ok(status(1))), coordinator(unreachable())],
+            &unreachable(),
+        );
+        assert!(majority[0].remediation.contains("election"), "{}", majority[0].remediation);
     }
 
     #[test]
-    fn a_restart_is_advised_only_where_a_majority_has_a_state_to_take() {
-        let mend = |unclear: bool| {
+    fn a_restart_is_advised_only_if_a_majority_agrees_on_the_state() {
+        let remediation = |unclear: bool| {
             let mut status = status(1);
             let member = &mut status.membership.as_mut().expect("members").members[2];
-            (member.state_differs, member.state_unclear) = (true, unclear);
-            let findings = together(&[], &Ok(status));
-            findings.into_iter().find(|finding| finding.level == Level::Problem).expect("it is a problem").mend
+            (member.state_diverged, member.state_unclear) = (true, unclear);
+            let diagnostics = quorum(&[], &Ok(status));
+            diagnostics
+                .into_iter()
+                .find(|diagnostic| diagnostic.level == DiagnosticLevel::Problem)
+                .expect("it is a problem")
+                .remediation
         };
-        assert!(mend(false).starts_with("restart it"), "{}", mend(false));
-        assert!(mend(true).starts_with("start the coordinators that are down"), "{}", mend(true));
+        assert!(remediation(false).starts_with("restart it"), "{}", remediation(false));
+        assert!(remediation(true).starts_with("start the coordinators that are down"), "{}", remediation(true));
     }
 
     #[test]
-    fn a_silent_member_a_late_one_and_a_heavy_region_are_told() {
-        let mut silent = status(1);
-        let members = &mut silent.membership.as_mut().expect("members").members;
-        members[1].last_heard_ms_ago = Some(60_000);
+    fn unresponsive_or_lagging_members_and_a_majority_in_one_region_are_reported() {
+        let mut degraded = status(1);
+        let members = &mut degraded.membership.as_mut().expect("members").members;
+        members[1].last_seen_ms_ago = Some(60_000);
         members[2].matched_index = Some(1);
         members[2].region = "us-east-1".to_owned();
-        let findings = together(&[], &Ok(silent));
-        let texts: Vec<&str> = findings.iter().map(|finding| finding.text.as_str()).collect();
+        let diagnostics = quorum(&[], &Ok(degraded));
+        let texts: Vec<&str> = diagnostics.iter().map(|diagnostic| diagnostic.text.as_str()).collect();
         assert!(texts.iter().any(|text| text.contains("not answered the leader")), "{texts:?}");
         assert!(texts.iter().any(|text| text.contains("4999 entries behind")), "{texts:?}");
         assert!(texts.iter().any(|text| text.contains("2 of 3 voters are in us-east-1")), "{texts:?}");

@@ -1,17 +1,17 @@
 //! One service, as far as the mesh itself knows it.
 
-use mesh_core::alerts::{Item, Kind};
-use mesh_core::controller::drill::days;
-use mesh_core::diagnostics::{Finding, profile};
+use mesh_core::alerts::{AlertCondition, AlertKind};
+use mesh_core::controller::drill::format_days;
+use mesh_core::diagnostics::{Diagnostic, preset};
 use mesh_core::manifest::{AutomaticMode, Manifest};
 use mesh_core::model::time::Timestamp;
-use mesh_core::plan::clients::{Forecast, forecast, stay_connected};
+use mesh_core::plan::clients::{ClientForecast, forecast, persistent_connection_warnings};
 use mesh_core::state::Service;
 use mesh_view::readiness::{self, Readiness, ReadinessCheck};
 use mesh_view::text;
 
-pub fn none() -> Finding {
-    Finding::warning(
+pub fn no_services() -> Diagnostic {
+    Diagnostic::warning(
         "services",
         "none is stored",
         "meshctl import --service NAME --file NAME.yaml drafts one from what exists; then meshctl apply -f NAME.yaml",
@@ -19,110 +19,121 @@ pub fn none() -> Finding {
 }
 
 /// The finding for an item that needs a person, with its first remedy.
-pub fn attention(item: &Item) -> Finding {
-    let mend = item.remedies.first().map(|remedy| remedy.command.clone()).unwrap_or_default();
+pub fn from_alert(condition: &AlertCondition) -> Diagnostic {
+    let command = condition.remediations.first().map(|remediation| remediation.command.clone()).unwrap_or_default();
     // The service still works.
-    if item.kind == Kind::Drill {
-        return Finding::warning("drill", item.text.clone(), mend);
+    if condition.kind == AlertKind::Drill {
+        return Diagnostic::warning("drill", condition.text.clone(), command);
     }
-    Finding::problem(item.service.as_str(), item.text.clone(), mend)
+    Diagnostic::problem(condition.service.as_str(), condition.text.clone(), command)
 }
 
 /// Stored, armed, free of a run?
-pub fn stored(service: &Service) -> Vec<Finding> {
+pub fn check_state(service: &Service) -> Vec<Diagnostic> {
     let id = &service.manifest.service;
-    let mut findings =
-        vec![Finding::ok("manifest", format!("version {} is stored; active in {}", service.version, service.active))];
-    findings.push(if service.armed {
-        Finding::ok("armed", "a failover may be started")
+    let mut diagnostics = vec![Diagnostic::ok(
+        "manifest",
+        format!("version {} is stored; active in {}", service.version, service.active),
+    )];
+    diagnostics.push(if service.enabled {
+        Diagnostic::ok("armed", "a failover may be started")
     } else {
-        Finding::warning(
+        Diagnostic::warning(
             "observing",
             "the mesh only observes it: no failover can be started",
             format!("meshctl service enable {id}"),
         )
     });
-    for left in service.unreconciled() {
-        findings.push(Finding::warning(
+    for entry in service.unresolved_lost_writes() {
+        diagnostics.push(Diagnostic::warning(
             "left behind",
-            text::left_behind(left),
-            format!("meshctl run resolve {} --note \"what was done\"", left.run),
+            text::lost_writes(entry),
+            format!("meshctl run resolve {} --note \"what was done\"", entry.run),
         ));
     }
     if let Some(run) = &service.current_run {
-        findings.push(Finding::warning("run", format!("{run} has not ended"), format!("meshctl run watch {run}")));
+        diagnostics.push(Diagnostic::warning(
+            "run",
+            format!("{run} has not ended"),
+            format!("meshctl run watch {run}"),
+        ));
     }
-    findings
+    diagnostics
 }
 
 /// The findings that follow from the manifest alone.
-pub fn advice(manifest: &Manifest) -> Vec<Finding> {
-    let stay = manifest.regions.keys().flat_map(|region| stay_connected(manifest, region));
-    let stay = stay.map(|text| Finding::ok("connected clients", text));
-    unchecked(manifest).into_iter().chain(profile::advice(manifest)).chain(clients(manifest)).chain(stay).collect()
+pub fn advice(manifest: &Manifest) -> Vec<Diagnostic> {
+    let connected_clients = manifest.regions.keys().flat_map(|region| persistent_connection_warnings(manifest, region));
+    let connected_clients = connected_clients.map(|text| Diagnostic::ok("connected clients", text));
+    missing_checks(manifest)
+        .into_iter()
+        .chain(preset::advice(manifest))
+        .chain(check_clients(manifest))
+        .chain(connected_clients)
+        .collect()
 }
 
-fn unchecked(manifest: &Manifest) -> Vec<Finding> {
-    let mut findings = Vec::new();
+fn missing_checks(manifest: &Manifest) -> Vec<Diagnostic> {
+    let mut diagnostics = Vec::new();
     if manifest.checks.is_empty() {
-        findings.push(Finding::warning(
+        diagnostics.push(Diagnostic::warning(
             "checks",
             "the manifest has none: the agents cannot tell whether a region is healthy",
             "write an http or tcp check under `checks`",
         ));
     }
     if manifest.verify.is_empty() {
-        findings.push(Finding::warning(
+        diagnostics.push(Diagnostic::warning(
             "verify",
             "the manifest has none: after a failover, nobody checks what clients get",
             "write the public URL under `verify`",
         ));
     }
-    findings
+    diagnostics
 }
 
 /// How long each kind of client that the manifest names will take to follow.
-fn clients(manifest: &Manifest) -> Vec<Finding> {
-    let of = |one: Forecast| {
-        let subject = format!("client {}", one.client);
-        match one.is_well() {
-            true => Finding::ok(subject, one.in_words()),
-            false => Finding::warning(subject, one.in_words(), format!("set {}", one.setting)),
+fn check_clients(manifest: &Manifest) -> Vec<Diagnostic> {
+    let to_diagnostic = |client: ClientForecast| {
+        let subject = format!("client {}", client.client);
+        match client.is_acceptable() {
+            true => Diagnostic::ok(subject, client.describe()),
+            false => Diagnostic::warning(subject, client.describe(), format!("set {}", client.setting)),
         }
     };
-    forecast(manifest).into_iter().map(of).collect()
+    forecast(manifest).into_iter().map(to_diagnostic).collect()
 }
 
 /// Does an automatic failover wait for a person, since no drill has passed lately?
-pub fn drill(service: &Service, now: Timestamp) -> Option<Finding> {
+pub fn check_drill(service: &Service, now: Timestamp) -> Option<Diagnostic> {
     let within = service.lacks_drill(now).filter(|_| service.manifest.policy.automatic == AutomaticMode::Full)?;
-    let text = format!("none has passed within {}: a person has to approve an automatic failover", days(within));
-    Some(Finding::warning("drill", text, format!("meshctl drill {}", service.manifest.service)))
+    let text = format!("none has passed within {}: a person has to approve an automatic failover", format_days(within));
+    Some(Diagnostic::warning("drill", text, format!("meshctl drill {}", service.manifest.service)))
 }
 
 /// The result of the leader's last check of whether a standby could take over. A negative result is omitted, because it
 /// is already listed among the items that need a person.
-pub fn standby(service: &Service, looked: Option<&ReadinessCheck>, now: Timestamp) -> Option<Finding> {
-    looked?;
-    let known = readiness::of(service, looked)?;
-    match &known {
-        Readiness::Protected { .. } => Some(Finding::ok("standby", known.line(now).to_string())),
-        Readiness::Unprotected { .. } => None,
+pub fn check_standby(service: &Service, last_check: Option<&ReadinessCheck>, now: Timestamp) -> Option<Diagnostic> {
+    last_check?;
+    let status = readiness::for_service(service, last_check)?;
+    match &status {
+        Readiness::Ready { .. } => Some(Diagnostic::ok("standby", status.line(now).to_string())),
+        Readiness::NotReady { .. } => None,
         Readiness::Unknown { .. } => {
-            Some(Finding::warning("standby", known.line(now).to_string(), "fix what could not be checked below"))
+            Some(Diagnostic::warning("standby", status.line(now).to_string(), "fix what could not be checked below"))
         }
     }
 }
 
 /// A manifest in a file, beside what is stored under its name.
-pub fn draft(manifest: &Manifest, source: &str, stored: Option<&Service>, path: &str) -> Finding {
+pub fn check_draft(manifest: &Manifest, source: &str, stored: Option<&Service>, path: &str) -> Diagnostic {
     let id = &manifest.service;
     match stored {
-        None => Finding::warning("manifest", format!("{id} is not stored yet"), format!("meshctl apply -f {path}")),
+        None => Diagnostic::warning("manifest", format!("{id} is not stored yet"), format!("meshctl apply -f {path}")),
         Some(service) if service.source == source => {
-            Finding::ok("manifest", format!("is version {} of {id}", service.version))
+            Diagnostic::ok("manifest", format!("is version {} of {id}", service.version))
         }
-        Some(service) => Finding::warning(
+        Some(service) => Diagnostic::warning(
             "manifest",
             format!("differs from version {} of {id}", service.version),
             format!("meshctl apply -f {path}"),

@@ -1,117 +1,117 @@
 //! The service's databases. A failover fences and promotes them, so a person must decide about each one that may not
 //! belong to the service.
 
-use mesh_core::diagnostics::alike::{Claim, claim};
-use mesh_core::diagnostics::{Database, Sight};
+use mesh_core::diagnostics::alike::{Ownership, ownership};
+use mesh_core::diagnostics::{DiscoveredDatabase, ResourceListing};
 use mesh_core::model::resource_id::ResourceId;
 
-use super::declared::Found;
-use super::{Pair, text};
+use super::matching::MatchedResources;
+use super::{DraftScope, text};
 
 #[derive(Default)]
 pub struct Databases<'a> {
-    pub entries: Vec<Entry<'a>>,
+    pub entries: Vec<DatabasePair<'a>>,
     /// Why the writer cannot be determined, one sentence per reason. Empty if it can.
-    pub doubts: Vec<String>,
+    pub ambiguities: Vec<String>,
     /// The databases that do not belong to the service.
-    pub others: Vec<&'a str>,
+    pub unrelated: Vec<&'a str>,
 }
 
-pub struct Entry<'a> {
-    pub primary: &'a Database,
-    pub replica: &'a Database,
+pub struct DatabasePair<'a> {
+    pub primary: &'a DiscoveredDatabase,
+    pub replica: &'a DiscoveredDatabase,
     /// Why the database is considered the service's.
-    pub why: String,
+    pub reason: String,
 }
 
 impl<'a> Databases<'a> {
     /// `declared`: entries that move DB clusters, so that their instances need no entry.
-    pub fn from_pair(pair: &Pair<'a>, declared: &Found<'_>) -> Self {
-        let (mut found, mut possible) = (Self::default(), Vec::new());
-        for database in pair.here.databases.seen() {
-            let in_entry = |cluster: &String| declared.holds(pair.primary, cluster);
+    pub fn from_scope(scope: &DraftScope<'a>, resources: &MatchedResources<'_>) -> Self {
+        let (mut result, mut candidates) = (Self::default(), Vec::new());
+        for database in scope.in_primary.databases.items() {
+            let in_entry = |cluster: &String| resources.contains_cluster(scope.primary, cluster);
             if database.db_cluster.as_ref().is_some_and(in_entry) {
                 continue;
             }
-            let why = match claim(pair.service, pair.named, &database.instance, &database.tags) {
-                Claim::Other => {
-                    found.others.push(&database.instance);
+            let reason = match ownership(scope.service, scope.explicit, &database.instance, &database.tags) {
+                Ownership::Other => {
+                    result.unrelated.push(&database.instance);
                     continue;
                 }
-                Claim::Possible => {
-                    possible.extend((!is_beside_its_source(database)).then_some(database.instance.as_str()));
+                Ownership::Possible => {
+                    candidates.extend((!is_same_region_replica(database)).then_some(database.instance.as_str()));
                     continue;
                 }
-                Claim::Own(why) => why,
+                Ownership::Owned(reason) => reason,
             };
-            match replica(pair, database) {
-                _ if is_in_cluster(database) => found.doubts.push(format!(
+            match find_replica(scope, database) {
+                _ if is_in_cluster(database) => result.ambiguities.push(format!(
                     "{} ({}) is a member of a DB cluster that is in no Aurora Global Database of {}, so the mesh cannot promote \
                      it: its data would stay behind",
-                    database.instance, database.engine, pair.service
+                    database.instance, database.engine, scope.service
                 )),
-                Some(replica) => found.entries.push(Entry { primary: database, replica, why }),
-                None => found.doubts.extend(without_replica(pair, database)),
+                Some(replica) => result.entries.push(DatabasePair { primary: database, replica, reason }),
+                None => result.ambiguities.extend(explain_missing_replica(scope, database)),
             }
         }
         // A failover fences and promotes what a manifest names, so nothing doubtful is drafted.
-        if !possible.is_empty() {
-            found.doubts.push(format!(
+        if !candidates.is_empty() {
+            result.ambiguities.push(format!(
                 "{} may belong to {} or to another service, so it is left out: import again with `--resource NAME` for each one that belongs to the service",
-                text::some(&possible),
-                pair.service
+                text::abbreviate(&candidates),
+                scope.service
             ));
         }
-        found.doubts.extend(unread(pair));
-        if found.entries.is_empty() && found.doubts.is_empty() && !found.others.is_empty() {
-            found.doubts.push(format!(
+        result.ambiguities.extend(unreadable(scope));
+        if result.entries.is_empty() && result.ambiguities.is_empty() && !result.unrelated.is_empty() {
+            result.ambiguities.push(format!(
                 "no database is named after {}; one of these may belong to it: {}",
-                pair.service,
-                text::some(&found.others)
+                scope.service,
+                text::abbreviate(&result.unrelated)
             ));
         }
-        found
+        result
     }
 }
 
 /// RDS itself says which belong together.
-fn replica<'a>(pair: &Pair<'a>, primary: &Database) -> Option<&'a Database> {
-    let wanted = ResourceId::of_arn(&primary.arn)?;
-    pair.there.databases.seen().iter().find(|replica| source(replica).as_ref() == Some(&wanted))
+fn find_replica<'a>(scope: &DraftScope<'a>, primary: &DiscoveredDatabase) -> Option<&'a DiscoveredDatabase> {
+    let primary_id = ResourceId::from_arn(&primary.arn)?;
+    scope.in_standby.databases.items().iter().find(|replica| source(replica).as_ref() == Some(&primary_id))
 }
 
-pub fn source(database: &Database) -> Option<ResourceId> {
-    ResourceId::of_arn(&database.arn)?.names(database.source.as_deref()?)
+pub fn source(database: &DiscoveredDatabase) -> Option<ResourceId> {
+    ResourceId::from_arn(&database.arn)?.resolve(database.source.as_deref()?)
 }
 
-fn is_in_cluster(database: &Database) -> bool {
+fn is_in_cluster(database: &DiscoveredDatabase) -> bool {
     database.db_cluster.is_some() || database.engine.starts_with("aurora")
 }
 
-fn is_beside_its_source(database: &Database) -> bool {
-    let region = ResourceId::of_arn(&database.arn).map(|id| id.region);
+fn is_same_region_replica(database: &DiscoveredDatabase) -> bool {
+    let region = ResourceId::from_arn(&database.arn).map(|id| id.region);
     region.is_some() && source(database).map(|source| source.region) == region
 }
 
 /// Explains why a database has no replica in the standby region. A replica in its primary's own region is irrelevant to
 /// a failover and is skipped.
-fn without_replica(pair: &Pair<'_>, database: &Database) -> Option<String> {
+fn explain_missing_replica(scope: &DraftScope<'_>, database: &DiscoveredDatabase) -> Option<String> {
     let name = &database.instance;
     match source(database) {
-        Some(source) if source.region.as_str() == pair.primary => None,
+        Some(source) if source.region.as_str() == scope.primary => None,
         Some(source) => {
-            Some(format!("{name} is itself a replica, of {source}: is {} the primary region?", pair.primary))
+            Some(format!("{name} is itself a replica, of {source}: is {} the primary region?", scope.primary))
         }
         None => Some(format!(
             "{name} has no replica in {}: create one there (aws rds create-db-instance-read-replica --region {} \
              --db-instance-identifier NAME --source-db-instance-identifier {}), then import again",
-            pair.standby, pair.standby, database.arn
+            scope.standby, scope.standby, database.arn
         )),
     }
 }
 
-fn unread(pair: &Pair<'_>) -> impl Iterator<Item = String> {
-    let gap = |sight: &Sight<Vec<Database>>| sight.gap().cloned();
-    let gaps = [gap(&pair.here.databases), gap(&pair.there.databases)].into_iter().flatten();
-    gaps.map(|gap| format!("not every database could be read: {}: {} ({})", gap.subject, gap.text, gap.mend))
+fn unreadable(scope: &DraftScope<'_>) -> impl Iterator<Item = String> {
+    let gap = |listing: &ResourceListing<Vec<DiscoveredDatabase>>| listing.gap().cloned();
+    let gaps = [gap(&scope.in_primary.databases), gap(&scope.in_standby.databases)].into_iter().flatten();
+    gaps.map(|gap| format!("not every database could be read: {}: {} ({})", gap.subject, gap.text, gap.remediation))
 }

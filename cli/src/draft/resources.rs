@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::diagnostics::alike::{self, Kinship, Matches, kinship};
-use mesh_core::diagnostics::{Cluster, Finding, Inventory, NodeGroup, Sight};
+use mesh_core::diagnostics::alike::{self, NameMatch, ResourcePairs, name_match};
+use mesh_core::diagnostics::{Diagnostic, DiscoveredCluster, Inventory, NodeGroup, ResourceListing};
 use mesh_core::kinds::eks::Eks;
 use mesh_core::kinds::rds::Rds;
 use mesh_core::kinds::{KEYS, ONES, ResourceKind};
 
-use super::databases::{Databases, Entry};
-use super::declared::{self, Found};
-use super::{Pair, text};
+use super::databases::{DatabasePair, Databases};
+use super::matching::{self, MatchedResources};
+use super::{DraftScope, text};
 
 /// Entries of one list of a manifest.
 const ITEMS_MAX: usize = 16;
 
-pub struct Resources {
+pub struct ResourceSections {
     /// The line `writer`, with its comment.
     pub writer: String,
     pub yaml: String,
@@ -23,53 +23,54 @@ pub struct Resources {
 }
 
 /// The resources that do not belong to the service, by kind.
-type Others<'a> = Vec<(&'static str, Vec<&'a str>)>;
+type UnrelatedResources<'a> = Vec<(&'static str, Vec<&'a str>)>;
 
-pub fn resources(pair: &Pair<'_>) -> Resources {
-    let mut names = Names::default();
-    let declared = Found::from_pair(pair);
-    let databases = Databases::from_pair(pair, &declared);
-    let mut others: Others<'_> = vec![(Rds::KEY, databases.others.clone())];
+pub fn resources(scope: &DraftScope<'_>) -> ResourceSections {
+    let mut names = NameAllocator::default();
+    let declared = MatchedResources::from_scope(scope);
+    let databases = Databases::from_scope(scope, &declared);
+    let mut others: UnrelatedResources<'_> = vec![(Rds::KEY, databases.unrelated.clone())];
     others.extend(declared.others.iter().cloned());
-    let mut entries: Vec<String> = databases.entries.iter().map(|entry| database(pair, &mut names, entry)).collect();
+    let mut entries: Vec<String> = databases.entries.iter().map(|entry| database(scope, &mut names, entry)).collect();
     let mut notes = String::new();
     for kind in KEYS {
         // Its draft chooses among node groups and namespaces, and leaves blanks where a person must choose.
         if *kind == Eks::KEY {
-            let (found, unsure) = clusters(pair, &mut names, &mut others);
-            entries.extend(found);
-            notes.push_str(&unsure);
+            let (matches, ambiguous) = clusters(scope, &mut names, &mut others);
+            entries.extend(matches);
+            notes.push_str(&ambiguous);
         }
         for entry in declared.entries.iter().filter(|entry| entry.resource.key() == *kind) {
-            let own = without(pair.service, entry.name.rsplit('/').next().unwrap_or(entry.name));
-            let name = names.take(entry.resource.drafted_as().unwrap_or(own), kind);
-            entries.push(declared::yaml(pair, &name, entry));
+            let short_name = strip_service_prefix(scope.service, entry.name.rsplit('/').next().unwrap_or(entry.name));
+            let name = names.allocate(entry.resource.drafted_as().unwrap_or(short_name), kind);
+            entries.push(matching::yaml(scope, &name, entry));
         }
     }
     notes.push_str(&declared.notes);
-    let unread = unread(pair);
+    let unreadable = unreadable(scope);
     let mut yaml = String::new();
-    if entries.is_empty() && unread.is_empty() {
+    if entries.is_empty() && unreadable.is_empty() {
         yaml.push_str(&text::comment(
             0,
-            &format!("resources: nothing of {} was found that exists in both regions.", pair.service),
+            &format!("resources: nothing of {} was found that exists in both regions.", scope.service),
         ));
     } else if entries.is_empty() {
-        let why: Vec<&str> = unread.iter().map(|unread| unread.why.as_str()).collect();
+        let reason: Vec<&str> = unreadable.iter().map(|unreadable| unreadable.reason.as_str()).collect();
         let note =
-            format!("Not everything could be read: {}. Delete `resources` if the service has none.", why.join("; "));
+            format!("Not everything could be read: {}. Delete `resources` if the service has none.", reason.join("; "));
         yaml.push_str(&text::comment(0, &note));
-        yaml.push_str(&format!("resources: {}\n", text::blank("what could not be read, if the service has any")));
+        yaml.push_str(&format!("resources: {}\n", text::placeholder("what could not be read, if the service has any")));
     } else {
         yaml.push_str("resources:\n");
         yaml.extend(entries.iter().take(ITEMS_MAX).map(String::as_str));
-        for Unread { what, why } in &unread {
-            let note =
-                format!("{why}. Once it can be read, import again; or write the entry by hand, or delete this line.");
+        for UnreadableKind { description, reason } in &unreadable {
+            let note = format!(
+                "{reason}. Once it can be read, import again; or write the entry by hand, or delete this line."
+            );
             yaml.push_str(&format!(
                 "{}  - {}\n",
                 text::comment(2, &note),
-                text::blank(&format!("{what}, if the service has any"))
+                text::placeholder(&format!("{description}, if the service has any"))
             ));
         }
         if entries.len() > ITEMS_MAX {
@@ -80,41 +81,42 @@ pub fn resources(pair: &Pair<'_>) -> Resources {
         }
     }
     yaml.push_str(&notes);
-    yaml.push_str(&left_out(pair, &others));
-    Resources { writer: writer(&databases, &declared), checks: checks(pair, &databases.entries), yaml }
+    yaml.push_str(&render_omitted(scope, &others));
+    ResourceSections { writer: writer(&databases, &declared), checks: checks(scope, &databases.entries), yaml }
 }
 
-struct Unread {
-    what: &'static str,
-    why: String,
+struct UnreadableKind {
+    description: &'static str,
+    reason: String,
 }
 
 /// The lists that could not be read, so that the service may have resources of that kind (invariant UnknownIsNotEmpty).
 /// Databases are handled with the writer.
-fn unread(pair: &Pair<'_>) -> Vec<Unread> {
-    let (here, there) = (pair.here, pair.there);
-    let gap = |of: &Inventory, kind: &str| match kind {
-        Eks::KEY => of.clusters.gap().cloned(),
-        _ => of.declared.get(kind).and_then(Sight::gap).cloned(),
+fn unreadable(scope: &DraftScope<'_>) -> Vec<UnreadableKind> {
+    let (in_primary, in_standby) = (scope.in_primary, scope.in_standby);
+    let gap = |inventory: &Inventory, kind: &str| match kind {
+        Eks::KEY => inventory.clusters.gap().cloned(),
+        _ => inventory.resources.get(kind).and_then(ResourceListing::gap).cloned(),
     };
-    let kinds = KEYS.iter().zip(ONES).map(|(kind, one)| (*one, [gap(here, kind), gap(there, kind)]));
-    let of = |(what, gaps): (&'static str, [Option<Finding>; 2])| {
+    let kinds = KEYS.iter().zip(ONES).map(|(kind, noun)| (*noun, [gap(in_primary, kind), gap(in_standby, kind)]));
+    let to_unreadable = |(description, gaps): (&'static str, [Option<Diagnostic>; 2])| {
         let gaps: Vec<String> =
-            gaps.iter().flatten().map(|gap| format!("{}: {} ({})", gap.subject, gap.text, gap.mend)).collect();
-        (!gaps.is_empty()).then(|| Unread { what, why: gaps.join("; ") })
+            gaps.iter().flatten().map(|gap| format!("{}: {} ({})", gap.subject, gap.text, gap.remediation)).collect();
+        (!gaps.is_empty()).then(|| UnreadableKind { description, reason: gaps.join("; ") })
     };
-    kinds.filter_map(of).collect()
+    kinds.filter_map(to_unreadable).collect()
 }
 
-fn writer(databases: &Databases<'_>, declared: &Found<'_>) -> String {
-    let doubts: Vec<&str> = databases.doubts.iter().chain(&declared.doubts).map(String::as_str).collect();
-    if !doubts.is_empty() {
-        let why = format!(
+fn writer(databases: &Databases<'_>, declared: &MatchedResources<'_>) -> String {
+    let ambiguities: Vec<&str> =
+        databases.ambiguities.iter().chain(&declared.ambiguities).map(String::as_str).collect();
+    if !ambiguities.is_empty() {
+        let reason = format!(
             "`single`: one region may write, and a failover promotes the databases under `resources`. `multi`: every region \
              may write, and a failover moves traffic only. Resolve this before you choose: {}.",
-            doubts.join("; ")
+            ambiguities.join("; ")
         );
-        return format!("{}writer: {}\n", text::comment(0, &why), text::blank("single or multi"));
+        return format!("{}writer: {}\n", text::comment(0, &reason), text::placeholder("single or multi"));
     }
     let is_promoted = declared.entries.iter().any(|entry| entry.resource.is_promoted());
     match databases.entries.is_empty() && !is_promoted {
@@ -123,11 +125,11 @@ fn writer(databases: &Databases<'_>, declared: &Found<'_>) -> String {
     }
 }
 
-fn left_out(pair: &Pair<'_>, others: &Others<'_>) -> String {
+fn render_omitted(scope: &DraftScope<'_>, others: &UnrelatedResources<'_>) -> String {
     let listed: Vec<String> = others
         .iter()
         .filter(|(_, names)| !names.is_empty())
-        .map(|(kind, names)| format!("{kind} {}", text::some(names)))
+        .map(|(kind, names)| format!("{kind} {}", text::abbreviate(names)))
         .collect();
     if listed.is_empty() {
         return String::new();
@@ -137,20 +139,20 @@ fn left_out(pair: &Pair<'_>, others: &Others<'_>) -> String {
         &format!(
             "Left out, since neither name nor tags say that it belongs to {}: {}. If some of it does: meshctl import --service {} \
              --resource NAME",
-            pair.service,
+            scope.service,
             listed.join("; "),
-            pair.service
+            scope.service
         ),
     )
 }
 
 /// Names that are taken already: each entry has its own.
 #[derive(Default)]
-struct Names(BTreeSet<String>);
+struct NameAllocator(BTreeSet<String>);
 
-impl Names {
-    fn take(&mut self, wanted: &str, otherwise: &str) -> String {
-        let base = text::name(wanted, otherwise);
+impl NameAllocator {
+    fn allocate(&mut self, preferred: &str, fallback: &str) -> String {
+        let base = text::name(preferred, fallback);
         let mut name = base.clone();
         let mut n = 2;
         while !self.0.insert(name.clone()) {
@@ -161,17 +163,21 @@ impl Names {
     }
 }
 
-fn database(pair: &Pair<'_>, names: &mut Names, Entry { primary, replica, why }: &Entry<'_>) -> String {
+fn database(
+    scope: &DraftScope<'_>,
+    names: &mut NameAllocator,
+    DatabasePair { primary, replica, reason }: &DatabasePair<'_>,
+) -> String {
     let mut out = format!(
         "{}  - name: {}\n    rds: # {}\n      backup-retention-days: {}\n      instances:\n",
-        text::comment(2, &format!("{}: taken by {why}.", primary.instance)),
-        names.take("database", "database"),
+        text::comment(2, &format!("{}: taken by {reason}.", primary.instance)),
+        names.allocate("database", "database"),
         primary.engine.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', ""),
         primary.backup_retention_days.clamp(1, 35).max(if primary.backup_retention_days == 0 { 7 } else { 1 })
     );
-    for (region, instance) in [(pair.primary, *primary), (pair.standby, *replica)] {
+    for (region, instance) in [(scope.primary, *primary), (scope.standby, *replica)] {
         let groups: Vec<String> = match instance.security_groups.as_slice() {
-            [] => vec![text::blank(&format!("security groups of {}", instance.instance))],
+            [] => vec![text::placeholder(&format!("security groups of {}", instance.instance))],
             groups => groups.iter().map(|group| text::scalar(group)).collect(),
         };
         out.push_str(&format!(
@@ -187,34 +193,34 @@ fn database(pair: &Pair<'_>, names: &mut Names, Entry { primary, replica, why }:
                  --description closed --vpc-id VPC"
             ),
         ));
-        let closed = text::blank(&format!("closed security group in {region}"));
-        out.push_str(&format!("          closed-security-group: {closed}\n"));
+        let fence_group = text::placeholder(&format!("closed security group in {region}"));
+        out.push_str(&format!("          fence-security-group: {fence_group}\n"));
     }
     out
 }
 
 /// Drafts checks of the databases' ports, which distinguish a dead network from a dead application.
-fn checks(pair: &Pair<'_>, databases: &[Entry<'_>]) -> String {
+fn checks(scope: &DraftScope<'_>, databases: &[DatabasePair<'_>]) -> String {
     let mut out = text::comment(
         0,
         "Check the application of each region directly, not via the public name: an http check with the URL of each \
          region's load balancer says more than these ports do (docs/manifest.md).",
     );
-    let both = databases.iter().zip(1..).filter_map(|(Entry { primary, replica, .. }, nth)| {
-        let (here, there) = (primary.endpoint.as_ref()?, replica.endpoint.as_ref()?);
+    let in_both_regions = databases.iter().zip(1..).filter_map(|(DatabasePair { primary, replica, .. }, nth)| {
+        let (in_primary, in_standby) = (primary.endpoint.as_ref()?, replica.endpoint.as_ref()?);
         let name = if nth == 1 { "database-port".to_owned() } else { format!("database-port-{nth}") };
         Some(format!(
             "  - name: {name}\n    tcp:\n      addresses:\n        {}: {}\n        {}: {}\n    interval: 10s\n    timeout: 2s\n    critical: false\n",
-            pair.primary,
-            text::quoted(here),
-            pair.standby,
-            text::quoted(there)
+            scope.primary,
+            text::quoted(in_primary),
+            scope.standby,
+            text::quoted(in_standby)
         ))
     });
-    let both: String = both.take(ITEMS_MAX).collect();
-    if !both.is_empty() {
+    let in_both_regions: String = in_both_regions.take(ITEMS_MAX).collect();
+    if !in_both_regions.is_empty() {
         out.push_str("checks:\n");
-        out.push_str(&both);
+        out.push_str(&in_both_regions);
     }
     out
 }
@@ -222,84 +228,98 @@ fn checks(pair: &Pair<'_>, databases: &[Entry<'_>]) -> String {
 /// A name that extends the service's is enough here, because only databases are closed or promoted on the basis of
 /// their name.
 fn is_named_after(service: &str, name: &str) -> bool {
-    kinship(service, name) >= Kinship::Longer
+    name_match(service, name) >= NameMatch::Prefix
 }
 
-/// `maip-prod-orders` of service `maip` is `prod-orders`.
-fn without<'a>(service: &str, name: &'a str) -> &'a str {
+/// `shop-prod-orders` of service `shop` is `prod-orders`.
+fn strip_service_prefix<'a>(service: &str, name: &'a str) -> &'a str {
     name.strip_prefix(service).map_or(name, |rest| rest.trim_start_matches(['-', '_', '.']))
 }
 
-fn unsure(kind: &str, found: &Matches<'_>) -> String {
-    let line = |(name, partners): &(&str, Vec<&str>)| match partners.as_slice() {
+fn render_ambiguous(kind: &str, matches: &ResourcePairs<'_>) -> String {
+    let line = |(name, counterparts): &(&str, Vec<&str>)| match counterparts.as_slice() {
         [] => text::comment(2, &format!("{kind} {name}: nothing in the standby region has a name like it")),
-        several => text::comment(2, &format!("{kind} {name}: which of these belongs to it? {}", several.join(", "))),
+        candidates => {
+            text::comment(2, &format!("{kind} {name}: which of these belongs to it? {}", candidates.join(", ")))
+        }
     };
-    found.unsure.iter().map(line).collect()
+    matches.ambiguous.iter().map(line).collect()
 }
 
-fn clusters<'a>(pair: &Pair<'a>, names: &mut Names, others: &mut Others<'a>) -> (Vec<String>, String) {
-    let (here, there) = (pair.here.clusters.seen(), pair.there.clusters.seen());
+fn clusters<'a>(
+    scope: &DraftScope<'a>,
+    names: &mut NameAllocator,
+    others: &mut UnrelatedResources<'a>,
+) -> (Vec<String>, String) {
+    let (in_primary, in_standby) = (scope.in_primary.clusters.items(), scope.in_standby.clusters.items());
     // A shared cluster is not named after any one service, but its namespaces are.
-    let holds_own =
-        |cluster: &&Cluster| cluster.namespaces.seen().keys().any(|name| is_named_after(pair.service, name));
-    let mut named = pair.named.clone();
-    named.extend(here.iter().chain(there).filter(holds_own).map(|cluster| cluster.name.clone()));
-    let of = |list: &'a [Cluster]| list.iter().map(|cluster| cluster.name.as_str()).collect::<Vec<&str>>();
-    let found = alike::matches(pair.service, &named, &of(here), &of(there));
-    others.push(("eks", found.others.clone()));
-    let by_name = |list: &'_ [Cluster], name: &str| list.iter().position(|cluster| cluster.name == name);
-    let entries = found.pairs.iter().filter_map(|(one, other)| {
-        let (one, other) = (here.get(by_name(here, one)?)?, there.get(by_name(there, other)?)?);
-        Some(cluster(pair, names, one, other))
+    let hosts_service = |cluster: &&DiscoveredCluster| {
+        cluster.namespaces.items().keys().any(|name| is_named_after(scope.service, name))
+    };
+    let mut explicit = scope.explicit.clone();
+    explicit.extend(in_primary.iter().chain(in_standby).filter(hosts_service).map(|cluster| cluster.name.clone()));
+    let names_of =
+        |list: &'a [DiscoveredCluster]| list.iter().map(|cluster| cluster.name.as_str()).collect::<Vec<&str>>();
+    let matches = alike::pair_resources(scope.service, &explicit, &names_of(in_primary), &names_of(in_standby));
+    others.push(("eks", matches.others.clone()));
+    let by_name = |list: &'_ [DiscoveredCluster], name: &str| list.iter().position(|cluster| cluster.name == name);
+    let entries = matches.pairs.iter().filter_map(|(first, other)| {
+        let (first, other) =
+            (in_primary.get(by_name(in_primary, first)?)?, in_standby.get(by_name(in_standby, other)?)?);
+        Some(cluster(scope, names, first, other))
     });
     let entries = entries.collect();
-    (entries, unsure("eks cluster", &found))
+    (entries, render_ambiguous("eks cluster", &matches))
 }
 
-fn cluster(pair: &Pair<'_>, names: &mut Names, here: &Cluster, there: &Cluster) -> String {
-    let mut out = format!("  - name: {}\n    eks:\n      clusters:\n", names.take("cluster", "cluster"));
-    let group = largest(here.node_groups.seen());
-    let groups = there.node_groups.seen();
-    let other = group.and_then(|group| nearest(group, groups)).or_else(|| largest(groups));
-    let namespace = namespace(pair, here, there);
-    for (region, cluster, own) in [(pair.primary, here, group), (pair.standby, there, other)] {
+fn cluster(
+    scope: &DraftScope<'_>,
+    names: &mut NameAllocator,
+    in_primary: &DiscoveredCluster,
+    in_standby: &DiscoveredCluster,
+) -> String {
+    let mut out = format!("  - name: {}\n    eks:\n      clusters:\n", names.allocate("cluster", "cluster"));
+    let group = largest(in_primary.node_groups.items());
+    let groups = in_standby.node_groups.items();
+    let other = group.and_then(|group| most_similar(group, groups)).or_else(|| largest(groups));
+    let namespace = namespace(scope, in_primary, in_standby);
+    for (region, cluster, regional_group) in [(scope.primary, in_primary, group), (scope.standby, in_standby, other)] {
         out.push_str(&format!("        {region}:\n          cluster: {}\n", text::scalar(&cluster.name)));
-        if cluster.node_groups.seen().len() > 1 {
-            let all: Vec<&str> = cluster.node_groups.seen().iter().map(|group| group.name.as_str()).collect();
+        if cluster.node_groups.items().len() > 1 {
+            let all: Vec<&str> = cluster.node_groups.items().iter().map(|group| group.name.as_str()).collect();
             out.push_str(&text::comment(10, &format!("Node groups here: {}", all.join(", "))));
         }
-        match own {
+        match regional_group {
             None if group.is_none() && cluster.node_groups.gap().is_none() => {
                 out.push_str(&text::comment(
                     10,
                     "No managed node group here: whatever adds nodes today (Karpenter, scaling groups) does so in a failover.",
                 ));
-                out.push_str(&workload(&namespace, here));
+                out.push_str(&workload(&namespace, in_primary));
                 continue;
             }
             Some(group) => out.push_str(&format!("          node-group: {}\n", text::scalar(&group.name))),
             None => out.push_str(&format!(
                 "          node-group: {}\n",
-                text::blank(&format!("node group of {}", cluster.name))
+                text::placeholder(&format!("node group of {}", cluster.name))
             )),
         }
-        out.push_str(&nodes(pair, group));
-        out.push_str(&workload(&namespace, here));
+        out.push_str(&nodes(scope, group));
+        out.push_str(&workload(&namespace, in_primary));
     }
     out
 }
 
 /// Drafts the node counts. The standby needs as many nodes as the active region has now.
-fn nodes(pair: &Pair<'_>, of_primary: Option<&NodeGroup>) -> String {
+fn nodes(scope: &DraftScope<'_>, primary_group: Option<&NodeGroup>) -> String {
     let note =
-        text::comment(10, &format!("While this region is active; the numbers are those of {} now.", pair.primary));
-    match of_primary {
+        text::comment(10, &format!("While this region is active; the numbers are those of {} now.", scope.primary));
+    match primary_group {
         Some(NodeGroup { min, max, desired, .. }) => {
             format!("{note}          nodes: {{ min: {min}, max: {max}, desired: {desired} }}\n")
         }
         None => {
-            let number = |what: &str| text::blank(what);
+            let number = |description: &str| text::placeholder(description);
             format!(
                 "{note}          nodes: {{ min: {}, max: {}, desired: {} }}\n",
                 number("least nodes"),
@@ -311,45 +331,46 @@ fn nodes(pair: &Pair<'_>, of_primary: Option<&NodeGroup>) -> String {
 }
 
 enum Namespace {
-    Known(String),
+    Resolved(String),
     /// Several are possible, or no candidate was found.
-    Open(Vec<String>),
+    Ambiguous(Vec<String>),
 }
 
-fn namespace(pair: &Pair<'_>, here: &Cluster, there: &Cluster) -> Namespace {
-    let others = &there.namespaces;
-    let both: Vec<&String> = here
+fn namespace(scope: &DraftScope<'_>, in_primary: &DiscoveredCluster, in_standby: &DiscoveredCluster) -> Namespace {
+    let others = &in_standby.namespaces;
+    let in_both_regions: Vec<&String> = in_primary
         .namespaces
-        .seen()
+        .items()
         .keys()
-        .filter(|name| others.gap().is_some() || others.seen().contains_key(*name))
+        .filter(|name| others.gap().is_some() || others.items().contains_key(*name))
         .collect();
-    let own: Vec<&String> = both.iter().copied().filter(|name| is_named_after(pair.service, name)).collect();
-    let is_whole = here.namespaces.gap().is_none();
-    match (own.as_slice(), both.as_slice()) {
-        ([one], _) => Namespace::Known((*one).clone()),
-        ([], [one]) if is_whole => Namespace::Known((*one).clone()),
-        _ => Namespace::Open(both.into_iter().cloned().collect()),
+    let matching: Vec<&String> =
+        in_both_regions.iter().copied().filter(|name| is_named_after(scope.service, name)).collect();
+    let is_complete = in_primary.namespaces.gap().is_none();
+    match (matching.as_slice(), in_both_regions.as_slice()) {
+        ([only], _) => Namespace::Resolved((*only).clone()),
+        ([], [only]) if is_complete => Namespace::Resolved((*only).clone()),
+        _ => Namespace::Ambiguous(in_both_regions.into_iter().cloned().collect()),
     }
 }
 
-fn workload(namespace: &Namespace, here: &Cluster) -> String {
+fn workload(namespace: &Namespace, in_primary: &DiscoveredCluster) -> String {
     match namespace {
-        Namespace::Known(name) => {
-            let deployments = here.namespaces.seen().get(name).cloned().unwrap_or_default();
+        Namespace::Resolved(name) => {
+            let deployments = in_primary.namespaces.items().get(name).cloned().unwrap_or_default();
             let replicas = deployments.values().copied().max().unwrap_or(1).max(1);
             let listed: Vec<String> =
                 deployments.iter().map(|(name, replicas)| format!("{}: {replicas}", text::scalar(name))).collect();
             let mut out = format!("          namespace: {}\n          replicas: {replicas}\n", text::scalar(name));
             // List the deployments only if their numbers differ. Without a list, deployments added later are scaled
             // too.
-            if deployments.values().any(|own| *own != replicas) {
+            if deployments.values().any(|count| *count != replicas) {
                 out.push_str(&format!("          deployments: {{ {} }}\n", listed.join(", ")));
             }
             out
         }
-        Namespace::Open(possible) => {
-            let known = match possible.as_slice() {
+        Namespace::Ambiguous(candidates) => {
+            let choices = match candidates.as_slice() {
                 [] => "The cluster's own API could not be asked.".to_owned(),
                 names => format!("One of: {}", names.join(", ")),
             };
@@ -358,11 +379,11 @@ fn workload(namespace: &Namespace, here: &Cluster) -> String {
                 text::comment(
                     10,
                     &format!(
-                        "The namespace of the service's deployments, and how many replicas each has while it serves. {known}"
+                        "The namespace of the service's deployments, and how many replicas each has while it serves. {choices}"
                     )
                 ),
-                text::blank("namespace of the deployments"),
-                text::blank("replicas of each deployment")
+                text::placeholder("namespace of the deployments"),
+                text::placeholder("replicas of each deployment")
             )
         }
     }
@@ -372,56 +393,59 @@ fn largest(groups: &[NodeGroup]) -> Option<&NodeGroup> {
     groups.iter().max_by_key(|group| (group.desired, group.max))
 }
 
-fn nearest<'a>(group: &NodeGroup, others: &'a [NodeGroup]) -> Option<&'a NodeGroup> {
+fn most_similar<'a>(group: &NodeGroup, others: &'a [NodeGroup]) -> Option<&'a NodeGroup> {
     others.iter().max_by_key(|other| alike::score(&group.name, &other.name))
 }
 
 /// The topic that both regions have under one name.
-pub fn notices(pair: &Pair<'_>) -> String {
-    fn last(arn: &str) -> &str {
+pub fn notifications(scope: &DraftScope<'_>) -> String {
+    fn topic_name(arn: &str) -> &str {
         arn.rsplit(':').next().unwrap_or(arn)
     }
-    let both: Vec<(&String, &String)> = pair
-        .here
+    let in_both_regions: Vec<(&String, &String)> = scope
+        .in_primary
         .topics
-        .seen()
+        .items()
         .iter()
-        .filter_map(|arn| Some((arn, pair.there.topics.seen().iter().find(|other| last(other) == last(arn))?)))
+        .filter_map(|arn| {
+            Some((arn, scope.in_standby.topics.items().iter().find(|other| topic_name(other) == topic_name(arn))?))
+        })
         .collect();
-    let is_own = |arn: &str| pair.named.contains(last(arn)) || is_named_after(pair.service, last(arn));
-    let own: Vec<_> = both.iter().copied().filter(|(arn, _)| is_own(arn)).collect();
-    let chosen = match own.as_slice() {
-        [one] => Some(*one),
+    let belongs_to_service =
+        |arn: &str| scope.explicit.contains(topic_name(arn)) || is_named_after(scope.service, topic_name(arn));
+    let matching: Vec<_> = in_both_regions.iter().copied().filter(|(arn, _)| belongs_to_service(arn)).collect();
+    let selected = match matching.as_slice() {
+        [only] => Some(*only),
         _ => None,
     };
-    let (why, here, there) = match chosen {
-        Some((here, there)) => (
-            "Who is notified of a failover: the one topic of the service that both regions have. The target region sends the notice.".to_owned(),
-            text::scalar(here),
-            text::scalar(there),
+    let (reason, in_primary, in_standby) = match selected {
+        Some((in_primary, in_standby)) => (
+            "Who is notified of a failover: the one topic of the service that both regions have. The target region sends the notification.".to_owned(),
+            text::scalar(in_primary),
+            text::scalar(in_standby),
         ),
         None => {
-            let known = both.iter().map(|(arn, _)| last(arn)).take(ITEMS_MAX).collect::<Vec<_>>().join(", ");
-            let unread = [pair.here.topics.gap(), pair.there.topics.gap()].into_iter().flatten().next();
-            let known = match (known.is_empty(), unread) {
-                (false, _) => known,
+            let choices = in_both_regions.iter().map(|(arn, _)| topic_name(arn)).take(ITEMS_MAX).collect::<Vec<_>>().join(", ");
+            let unreadable = [scope.in_primary.topics.gap(), scope.in_standby.topics.gap()].into_iter().flatten().next();
+            let choices = match (choices.is_empty(), unreadable) {
+                (false, _) => choices,
                 (true, Some(gap)) => format!("unknown, since {} could not be read", gap.subject),
                 (true, None) => "none that both regions have".to_owned(),
             };
             (
                 format!(
-                    "Who is notified of a failover: an SNS topic in each region, preferably FIFO. Found: {known}. Delete `notices` to \
+                    "Who is notified of a failover: an SNS topic in each region, preferably FIFO. Found: {choices}. Delete `notifications` to \
                      notify nobody."
                 ),
-                text::blank(&format!("ARN of the topic in {}", pair.primary)),
-                text::blank(&format!("ARN of the topic in {}", pair.standby)),
+                text::placeholder(&format!("ARN of the topic in {}", scope.primary)),
+                text::placeholder(&format!("ARN of the topic in {}", scope.standby)),
             )
         }
     };
     format!(
-        "{}notices:\n  - name: oncall\n    sns:\n      {}: {here}\n      {}: {there}\n",
-        text::comment(0, &why),
-        pair.primary,
-        pair.standby
+        "{}notifications:\n  - name: oncall\n    sns:\n      {}: {in_primary}\n      {}: {in_standby}\n",
+        text::comment(0, &reason),
+        scope.primary,
+        scope.standby
     )
 }

@@ -3,10 +3,10 @@
 /// Quoted unless it is surely a plain text.
 pub fn scalar(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./".contains(&byte);
-    let begins = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphabetic());
-    let words = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"];
-    let is_word = words.iter().any(|word| text.eq_ignore_ascii_case(word));
-    if begins && !is_word && text.bytes().all(plain) { text.to_owned() } else { quoted(text) }
+    let starts_with_letter = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphabetic());
+    let keywords = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"];
+    let is_keyword = keywords.iter().any(|word| text.eq_ignore_ascii_case(word));
+    if starts_with_letter && !is_keyword && text.bytes().all(plain) { text.to_owned() } else { quoted(text) }
 }
 
 pub fn quoted(text: &str) -> String {
@@ -23,17 +23,17 @@ pub fn quoted(text: &str) -> String {
 }
 
 /// A blank that a person has to fill in.
-pub fn blank(what: &str) -> String {
-    format!("\"<{what}>\"")
+pub fn placeholder(description: &str) -> String {
+    format!("\"<{description}>\"")
 }
 
 /// The first names of a list, and how many more there are.
-pub fn some(names: &[&str]) -> String {
-    const SHOWN: usize = 8;
-    let shown = names.iter().take(SHOWN).copied().collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(SHOWN) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
+pub fn abbreviate(names: &[&str]) -> String {
+    const NAMES_MAX: usize = 8;
+    let rendered = names.iter().take(NAMES_MAX).copied().collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => rendered,
+        more => format!("{rendered} and {more} more"),
     }
 }
 
@@ -60,7 +60,7 @@ pub fn comment(indent: usize, text: &str) -> String {
 }
 
 /// A name of the manifest (`a-z`, `0-9`, `-`) out of any text, at most 32 long.
-pub fn name(text: &str, otherwise: &str) -> String {
+pub fn name(text: &str, fallback: &str) -> String {
     let mut out = String::new();
     for character in text.chars().map(|character| character.to_ascii_lowercase()) {
         match character {
@@ -71,7 +71,7 @@ pub fn name(text: &str, otherwise: &str) -> String {
     }
     let short: String = out.chars().take(32).collect();
     let short = short.trim_end_matches('-');
-    if short.is_empty() { otherwise.to_owned() } else { short.to_owned() }
+    if short.is_empty() { fallback.to_owned() } else { short.to_owned() }
 }
 
 #[cfg(test)]
@@ -79,9 +79,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_could_be_read_as_something_else_is_quoted() {
-        for (given, written) in [
-            ("maip-prod", "maip-prod"),
+    fn ambiguous_scalars_are_quoted() {
+        for (input, expected) in [
+            ("shop-prod", "shop-prod"),
             ("on", "\"on\""),
             ("7", "\"7\""),
             ("a: b", "\"a: b\""),
@@ -90,12 +90,12 @@ mod tests {
             ("two\nlines", "\"two lines\""),
             ("", "\"\""),
         ] {
-            assert_eq!(scalar(given), written);
+            assert_eq!(scalar(input), expected);
         }
     }
 
     #[test]
-    fn a_comment_stays_one_whatever_is_in_it() {
+    fn no_text_escapes_from_a_comment() {
         let text = comment(2, "one\nservice: evil\r\n two");
         assert_eq!(text, "  # one service: evil two\n");
         assert!(comment(0, &"word ".repeat(100)).lines().all(|line| line.starts_with("# ") && line.len() <= 112));
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_name_is_one_that_a_manifest_accepts() {
-        assert_eq!(name("Maip_Prod.Kafka", "x"), "maip-prod-kafka");
+        assert_eq!(name("Shop_Prod.Kafka", "x"), "shop-prod-kafka");
         assert_eq!(name("---", "database"), "database");
         assert!(name(&"long-".repeat(20), "x").len() <= 32);
     }

@@ -10,12 +10,12 @@ use mesh_core::model::command_line;
 use mesh_core::plan::Action;
 use mesh_core::planner;
 
-use super::{Holder, operations};
-use crate::args::copy::{Bucket, CopyCommand, Secrets, Table, VerifyCommand};
+use super::{IamPrincipal, operations};
+use crate::args::copy::{BucketPair, CopyCommand, SecretSelector, TablePair, VerifyCommand};
 use crate::args::{Cli, Command, ToolsCommand};
 
 /// Options that name the resource of a command: IAM prefix, option, and the ARN's last part before the name.
-const NAMING: [(&str, &str, &str); 5] = [
+const RESOURCE_OPTIONS: [(&str, &str, &str); 5] = [
     ("dynamodb", "--table-name", "table/"),
     ("firehose", "--delivery-stream-name", "deliverystream/"),
     ("kinesis", "--stream-name", "stream/"),
@@ -23,71 +23,73 @@ const NAMING: [(&str, &str, &str); 5] = [
     ("sns", "--topic-arn", ""),
 ];
 /// Options of the AWS command line that take a value and may stand before the service.
-const GLOBAL: [&str; 5] = ["--region", "--output", "--query", "--profile", "--endpoint-url"];
+const GLOBAL_OPTIONS: [&str; 5] = ["--region", "--output", "--query", "--profile", "--endpoint-url"];
 const ANY: &str = "*";
 
 /// The permissions that the agents of one region need for the commands that they run.
 #[derive(Debug, Default)]
-pub struct Needs {
+pub struct CommandPermissions {
     /// Actions, by the resources that they are allowed on.
     pub actions: BTreeMap<BTreeSet<String>, BTreeSet<String>>,
     /// The first words of commands whose permissions are not known, such as `terraform apply`.
     pub unknown: BTreeSet<String>,
 }
 
-pub fn needs(manifest: &Manifest, holder: &Holder<'_>) -> Needs {
-    let mut needs = Needs::default();
-    for command in commands(manifest, holder) {
-        let words: Vec<&str> = command.iter().map(String::as_str).collect();
-        let known = match words.as_slice() {
+pub fn required_permissions(manifest: &Manifest, principal: &IamPrincipal<'_>) -> CommandPermissions {
+    let mut permissions = CommandPermissions::default();
+    for command in commands(manifest, principal) {
+        let argv: Vec<&str> = command.iter().map(String::as_str).collect();
+        let recognized = match argv.as_slice() {
             [] => Some(()),
-            ["aws", rest @ ..] => needs.aws(rest, holder),
+            ["aws", rest @ ..] => permissions.aws(rest, principal),
             // They call no AWS API: the token for an EKS cluster is signed locally.
             ["curl" | "kubectl" | "psql", ..] => Some(()),
-            ["meshctl", ..] => needs.meshctl(&words, manifest, holder),
+            ["meshctl", ..] => permissions.meshctl(&argv, manifest, principal),
             [..] => None,
         };
-        if known.is_none() {
-            let length = if words.starts_with(&["meshctl", "tools"]) { 4 } else { 3 };
-            let first = words.iter().take(length).take_while(|word| !word.starts_with('-') && !word.contains('/'));
-            needs.unknown.insert(first.copied().collect::<Vec<_>>().join(" "));
+        if recognized.is_none() {
+            let length = if argv.starts_with(&["meshctl", "tools"]) { 4 } else { 3 };
+            let first = argv.iter().take(length).take_while(|word| !word.starts_with('-') && !word.contains('/'));
+            permissions.unknown.insert(first.copied().collect::<Vec<_>>().join(" "));
         }
     }
-    needs
+    permissions
 }
 
 /// Every command that can run in the holder's region, whichever region is active.
-fn commands(manifest: &Manifest, holder: &Holder<'_>) -> BTreeSet<Vec<String>> {
+fn commands(manifest: &Manifest, principal: &IamPrincipal<'_>) -> BTreeSet<Vec<String>> {
     // A migration starts only from the primary region.
     let without_migration = Manifest { migration: None, ..manifest.clone() };
     let mut commands = BTreeSet::new();
     for active in manifest.regions.keys() {
-        let possible = if manifest.primary() == Some(active) { manifest } else { &without_migration };
-        let steps = planner::custom_steps(possible, active).into_iter().filter(|step| step.region == *holder.region);
+        let applicable = if manifest.primary() == Some(active) { manifest } else { &without_migration };
+        let steps =
+            planner::custom_steps(applicable, active).into_iter().filter(|step| step.region == *principal.region);
         for action in steps.flat_map(|step| std::iter::once(step.action).chain(step.undo)) {
             if let Action::RunProgram { program } = action {
                 commands.extend([program.run, program.check]);
             }
         }
-        if active != holder.region && manifest.regions.contains_key(holder.region) {
+        if active != principal.region && manifest.regions.contains_key(principal.region) {
             // Each planned move copies, in the region that gets the data.
-            let copies = manifest.copied().iter();
-            let lines = copies.flat_map(|data| [Some(data.to(manifest, holder.region)), data.verify.as_deref()]);
-            let filled =
-                |line: &str| line.replace("{source}", active.as_str()).replace("{target}", holder.region.as_str());
-            commands.extend(lines.flatten().filter_map(|line| command_line::split(&filled(line)).ok()));
+            let copies = manifest.data_copies().iter();
+            let lines =
+                copies.flat_map(|data| [Some(data.command_for(manifest, principal.region)), data.verify.as_deref()]);
+            let expand =
+                |line: &str| line.replace("{source}", active.as_str()).replace("{target}", principal.region.as_str());
+            commands.extend(lines.flatten().filter_map(|line| command_line::split(&expand(line)).ok()));
         }
     }
     commands
 }
 
-impl Needs {
+impl CommandPermissions {
     /// Actions that change something and are allowed on every resource, since their command does not name one.
-    pub fn broad(&self) -> Vec<&str> {
+    pub fn wildcard_writes(&self) -> Vec<&str> {
         let reads = ["Describe", "Get", "GET", "List"];
         let changes = |action: &&str| !reads.iter().any(|verb| action.contains(&format!(":{verb}")));
-        let anywhere = self.actions.get(&BTreeSet::from([ANY.to_owned()]));
-        anywhere.into_iter().flatten().map(String::as_str).filter(changes).collect()
+        let wildcard_actions = self.actions.get(&BTreeSet::from([ANY.to_owned()]));
+        wildcard_actions.into_iter().flatten().map(String::as_str).filter(changes).collect()
     }
 
     fn allow(&mut self, prefix: &str, names: &[&str], resources: impl IntoIterator<Item = String>) {
@@ -95,12 +97,12 @@ impl Needs {
         actions.extend(names.iter().map(|name| format!("{prefix}:{name}")));
     }
 
-    fn aws(&mut self, words: &[&str], holder: &Holder<'_>) -> Option<()> {
-        let mut rest = words;
+    fn aws(&mut self, argv: &[&str], principal: &IamPrincipal<'_>) -> Option<()> {
+        let mut rest = argv;
         while let [option, others @ ..] = rest
             && option.starts_with("--")
         {
-            rest = others.get(usize::from(GLOBAL.contains(option))..)?;
+            rest = others.get(usize::from(GLOBAL_OPTIONS.contains(option))..)?;
         }
         let actions = match rest {
             [service, "wait", waiter, ..] => operations::actions(service, waiter, true)?,
@@ -109,52 +111,54 @@ impl Needs {
         };
         for action in actions {
             let (prefix, name) = action.split_once(':')?;
-            let resources = resources(prefix, name, words, holder).unwrap_or_else(|| vec![ANY.to_owned()]);
+            let resources = resources(prefix, name, argv, principal).unwrap_or_else(|| vec![ANY.to_owned()]);
             self.allow(prefix, &[name], resources);
         }
         Some(())
     }
 
-    fn meshctl(&mut self, words: &[&str], manifest: &Manifest, holder: &Holder<'_>) -> Option<()> {
+    fn meshctl(&mut self, argv: &[&str], manifest: &Manifest, principal: &IamPrincipal<'_>) -> Option<()> {
         // A saved value can be any name.
-        if words.iter().any(|word| word.contains('$')) {
+        if argv.iter().any(|word| word.contains('$')) {
             return None;
         }
-        let Command::Tools(command) = Cli::try_parse_from(words).ok()?.command else { return None };
+        let Command::Tools(command) = Cli::try_parse_from(argv).ok()?.command else { return None };
         if let ToolsCommand::Check(check) = &command {
             let declared = manifest.infrastructure.as_ref()?.environments.iter();
             for environment in
-                declared.filter(|one| check.environment.is_empty() || check.environment.contains(&one.name))
+                declared.filter(|candidate| check.environment.is_empty() || check.environment.contains(&candidate.name))
             {
-                match environment.role.clone().filter(|_| !check.as_i_am) {
+                match environment.role.clone().filter(|_| !check.no_assume_role) {
                     Some(role) => self.allow("sts", &["AssumeRole"], [role]),
-                    None => self.check(manifest, environment, !check.read_only, holder),
+                    None => self.check(manifest, environment, !check.read_only, principal),
                 }
             }
             return Some(());
         }
         let ToolsCommand::Copy(copy) = command else { return None };
         match copy {
-            CopyCommand::Table(copy) => self.table(&copy.table, true, holder),
-            CopyCommand::Bucket(copy) => self.bucket(&copy.bucket, true, holder),
+            CopyCommand::Table(copy) => self.table(&copy.table, true, principal),
+            CopyCommand::Bucket(copy) => self.bucket(&copy.bucket, true, principal),
             CopyCommand::Secrets(copy) => {
-                self.secrets(&copy.secrets, true, holder);
+                self.secrets(&copy.secrets, true, principal);
                 if copy.replicate {
-                    let source = secret(copy.secrets.from.as_str(), &copy.secrets, holder);
+                    let source = secret(copy.secrets.from.as_str(), &copy.secrets, principal);
                     self.allow("secretsmanager", &["ReplicateSecretToRegions"], [source]);
                 }
             }
-            CopyCommand::Verify { verify: VerifyCommand::Table(verify) } => self.table(&verify.table, false, holder),
-            CopyCommand::Verify { verify: VerifyCommand::Bucket(verify) } => self.bucket(&verify.bucket, false, holder),
-            CopyCommand::Verify { verify: VerifyCommand::Secrets(secrets) } => self.secrets(&secrets, false, holder),
+            CopyCommand::Verify { verify: VerifyCommand::Table(verify) } => self.table(&verify.table, false, principal),
+            CopyCommand::Verify { verify: VerifyCommand::Bucket(verify) } => {
+                self.bucket(&verify.bucket, false, principal)
+            }
+            CopyCommand::Verify { verify: VerifyCommand::Secrets(secrets) } => self.secrets(&secrets, false, principal),
         }
         Some(())
     }
 
-    fn table(&mut self, table: &Table, writes: bool, holder: &Holder<'_>) {
-        let source = holder.arn_in("dynamodb", table.from.as_str(), &format!("table/{}", table.name));
+    fn table(&mut self, table: &TablePair, writes: bool, principal: &IamPrincipal<'_>) {
+        let source = principal.arn_in("dynamodb", table.from.as_str(), &format!("table/{}", table.name));
         let name = table.to_name.as_ref().unwrap_or(&table.name);
-        let target = holder.arn_in("dynamodb", table.to.as_str(), &format!("table/{name}"));
+        let target = principal.arn_in("dynamodb", table.to.as_str(), &format!("table/{name}"));
         self.allow("dynamodb", &["DescribeTable", "GetItem", "Scan"], [source.clone(), target.clone()]);
         if writes {
             self.allow(
@@ -168,12 +172,12 @@ impl Needs {
         }
     }
 
-    fn bucket(&mut self, bucket: &Bucket, writes: bool, holder: &Holder<'_>) {
-        let both = [&bucket.source, &bucket.target].map(|name| with_objects(name, holder));
+    fn bucket(&mut self, bucket: &BucketPair, writes: bool, principal: &IamPrincipal<'_>) {
+        let both = [&bucket.source, &bucket.target].map(|name| with_objects(name, principal));
         self.allow("s3", &["GetObject", "GetObjectTagging", "ListBucket"], both.concat());
         if writes {
             let changes = ["AbortMultipartUpload", "DeleteObject", "PutObject", "PutObjectTagging"];
-            self.allow("s3", &changes, with_objects(&bucket.target, holder));
+            self.allow("s3", &changes, with_objects(&bucket.target, principal));
         } else {
             let settings = [
                 "GetBucketCORS",
@@ -187,8 +191,8 @@ impl Needs {
         }
     }
 
-    fn secrets(&mut self, secrets: &Secrets, writes: bool, holder: &Holder<'_>) {
-        let [source, target] = [&secrets.from, &secrets.to].map(|region| secret(region.as_str(), secrets, holder));
+    fn secrets(&mut self, secrets: &SecretSelector, writes: bool, principal: &IamPrincipal<'_>) {
+        let [source, target] = [&secrets.from, &secrets.to].map(|region| secret(region.as_str(), secrets, principal));
         self.allow("secretsmanager", &["ListSecrets"], [ANY.to_owned()]);
         self.allow("secretsmanager", &["DescribeSecret", "GetSecretValue"], [source, target.clone()]);
         if writes {
@@ -197,7 +201,7 @@ impl Needs {
         }
     }
 
-    fn check(&mut self, manifest: &Manifest, environment: &Environment, probes: bool, holder: &Holder<'_>) {
+    fn check(&mut self, manifest: &Manifest, environment: &Environment, probes: bool, principal: &IamPrincipal<'_>) {
         const SETTINGS: [&str; 5] = [
             "GetBucketPublicAccessBlock",
             "GetBucketVersioning",
@@ -214,19 +218,19 @@ impl Needs {
             };
             for bucket in &infrastructure.buckets {
                 for name in std::iter::once(&bucket.name).chain(&bucket.replica) {
-                    self.allow("s3", &SETTINGS, with_objects(&fill(name), holder));
+                    self.allow("s3", &SETTINGS, with_objects(&fill(name), principal));
                     // The replication status of an object is read like the object.
                     if bucket.replica.is_some() {
-                        self.allow("s3", &["GetObject"], with_objects(&fill(name), holder));
+                        self.allow("s3", &["GetObject"], with_objects(&fill(name), principal));
                     }
                     if probes && bucket.probe {
                         let probe = ["DeleteObject", "DeleteObjectVersion", "GetObject", "PutObject"];
-                        self.allow("s3", &probe, with_objects(&fill(name), holder));
+                        self.allow("s3", &probe, with_objects(&fill(name), principal));
                     }
                 }
             }
             for table in &infrastructure.tables {
-                let arn = holder.arn_in("dynamodb", region.as_str(), &format!("table/{}", fill(&table.name)));
+                let arn = principal.arn_in("dynamodb", region.as_str(), &format!("table/{}", fill(&table.name)));
                 self.allow("dynamodb", &["DescribeTable"], [arn.clone()]);
                 if probes && table.probe {
                     self.allow("dynamodb", &["DeleteItem", "GetItem", "PutItem"], [arn]);
@@ -237,44 +241,44 @@ impl Needs {
 }
 
 /// The ARNs that an `aws` command names. `None` if it names no resource, or IAM does not limit the action to them.
-fn resources(prefix: &str, action: &str, words: &[&str], holder: &Holder<'_>) -> Option<Vec<String>> {
-    if action == "GetObject" && words.iter().any(|word| word.starts_with("--copy-source")) {
-        let source = option(words, "--copy-source").filter(|source| !source.starts_with("arn:"))?;
-        return Some(with_objects(source.trim_start_matches('/').split('/').next()?, holder).to_vec());
+fn resources(prefix: &str, action: &str, argv: &[&str], principal: &IamPrincipal<'_>) -> Option<Vec<String>> {
+    if action == "GetObject" && argv.iter().any(|word| word.starts_with("--copy-source")) {
+        let source = option(argv, "--copy-source").filter(|source| !source.starts_with("arn:"))?;
+        return Some(with_objects(source.trim_start_matches('/').split('/').next()?, principal).to_vec());
     }
     if prefix == "s3" {
-        return Some(with_objects(option(words, "--bucket")?, holder).to_vec());
+        return Some(with_objects(option(argv, "--bucket")?, principal).to_vec());
     }
     if action.starts_with("List") || action.contains("EventSourceMapping") {
         return None;
     }
-    let (_, name, kind) = NAMING.iter().find(|(service, _, _)| *service == prefix)?;
-    let name = option(words, name)?;
+    let (_, name, kind) = RESOURCE_OPTIONS.iter().find(|(service, _, _)| *service == prefix)?;
+    let name = option(argv, name)?;
     if name.starts_with("arn:") {
         return Some(vec![name.to_owned()]);
     }
-    let is_elsewhere = words.iter().any(|word| word.starts_with("--region"));
-    let region = if is_elsewhere { option(words, "--region").unwrap_or(ANY) } else { holder.region.as_str() };
-    let arn = holder.arn_in(prefix, region, &format!("{kind}{name}"));
+    let has_region_option = argv.iter().any(|word| word.starts_with("--region"));
+    let region = if has_region_option { option(argv, "--region").unwrap_or(ANY) } else { principal.region.as_str() };
+    let arn = principal.arn_in(prefix, region, &format!("{kind}{name}"));
     // Indexes and backups of a table, versions of a function.
     let parts = format!("{arn}{}*", if prefix == "lambda" { ':' } else { '/' });
     Some(vec![arn, parts])
 }
 
 /// None also if the value is known only when the step runs.
-fn option<'w>(words: &[&'w str], name: &str) -> Option<&'w str> {
-    let joined = words.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
-    let value = joined.or_else(|| words.iter().skip_while(|word| **word != name).nth(1).copied())?;
+fn option<'w>(argv: &[&'w str], name: &str) -> Option<&'w str> {
+    let joined = argv.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+    let value = joined.or_else(|| argv.iter().skip_while(|word| **word != name).nth(1).copied())?;
     (!value.contains('$')).then_some(value)
 }
 
-fn with_objects(bucket: &str, holder: &Holder<'_>) -> [String; 2] {
-    let arn = format!("arn:{}:s3:::{bucket}", partition::of_region(holder.region.as_str()).id);
+fn with_objects(bucket: &str, principal: &IamPrincipal<'_>) -> [String; 2] {
+    let arn = format!("arn:{}:s3:::{bucket}", partition::of_region(principal.region.as_str()).id);
     [format!("{arn}/*"), arn]
 }
 
-fn secret(region: &str, secrets: &Secrets, holder: &Holder<'_>) -> String {
-    holder.arn_in("secretsmanager", region, &format!("secret:{}*", secrets.prefix))
+fn secret(region: &str, secrets: &SecretSelector, principal: &IamPrincipal<'_>) -> String {
+    principal.arn_in("secretsmanager", region, &format!("secret:{}*", secrets.prefix))
 }
 
 #[cfg(test)]
@@ -286,13 +290,16 @@ mod tests {
     const MIGRATION: &str = include_str!("../../../examples/region-migration.yaml");
     const CHECKPOINTS: &str = include_str!("../../../examples/checkpoints.yaml");
 
-    fn needed(source: &str, region: &str) -> Needs {
+    fn permissions_for(source: &str, region: &str) -> CommandPermissions {
         let manifest = mesh_manifest::parse(source, "example").expect("it is valid");
-        needs(&manifest, &Holder { region: &RegionId::new(region).expect("a region"), account: "123456789012" })
+        required_permissions(
+            &manifest,
+            &IamPrincipal { region: &RegionId::new(region).expect("a region"), account: "123456789012" },
+        )
     }
 
-    fn allowed_on(needs: &Needs, action: &str) -> Vec<String> {
-        let statements = needs.actions.iter().filter(|(_, actions)| actions.contains(action));
+    fn allowed_on(permissions: &CommandPermissions, action: &str) -> Vec<String> {
+        let statements = permissions.actions.iter().filter(|(_, actions)| actions.contains(action));
         statements.flat_map(|(resources, _)| resources.clone()).collect()
     }
 
@@ -300,9 +307,9 @@ mod tests {
     fn a_copy_may_write_only_in_the_region_of_its_agents() {
         for region in ["us-west-1", "us-west-2"] {
             let table = format!("arn:aws:dynamodb:{region}:123456789012:table/serverless_app_primary_prod");
-            assert_eq!(allowed_on(&needed(MIGRATION, region), "dynamodb:PutItem"), [table]);
+            assert_eq!(allowed_on(&permissions_for(MIGRATION, region), "dynamodb:PutItem"), [table]);
             let secrets = format!("arn:aws:secretsmanager:{region}:123456789012:secret:serverless-app*");
-            assert_eq!(allowed_on(&needed(MIGRATION, region), "secretsmanager:DeleteSecret"), [secrets]);
+            assert_eq!(allowed_on(&permissions_for(MIGRATION, region), "secretsmanager:DeleteSecret"), [secrets]);
         }
     }
 
@@ -310,11 +317,11 @@ mod tests {
     fn a_step_is_allowed_only_in_the_region_that_runs_it() {
         let table = "arn:aws:dynamodb:us-west-1:123456789012:table/serverless_app_primary_prod";
         assert_eq!(
-            allowed_on(&needed(MIGRATION, "us-west-1"), "dynamodb:CreateBackup"),
+            allowed_on(&permissions_for(MIGRATION, "us-west-1"), "dynamodb:CreateBackup"),
             [table, &format!("{table}/*")]
         );
-        assert_eq!(allowed_on(&needed(MIGRATION, "us-west-2"), "dynamodb:CreateBackup"), [""; 0]);
-        assert!(needed(MIGRATION, "eu-central-1").actions.is_empty(), "a witness runs no commands");
+        assert_eq!(allowed_on(&permissions_for(MIGRATION, "us-west-2"), "dynamodb:CreateBackup"), [""; 0]);
+        assert!(permissions_for(MIGRATION, "eu-central-1").actions.is_empty(), "a witness runs no commands");
     }
 
     #[test]
@@ -324,25 +331,25 @@ mod tests {
             - { name: b, check: kubectl --context shop get nodes }\n      \
             - { name: c, check: 'curl -f https://example.com' }\n";
         let head = CHECKPOINTS.split("\nprocedures:").next().expect("the example's head");
-        let needs = needed(&format!("{head}\n{steps}"), "us-west-1");
-        assert_eq!(allowed_on(&needs, "s3:GetObject"), ["arn:aws:s3:::old", "arn:aws:s3:::old/*"]);
-        assert_eq!(allowed_on(&needs, "s3:PutObject"), ["arn:aws:s3:::new", "arn:aws:s3:::new/*"]);
-        assert_eq!(allowed_on(&needs, "eks:DescribeCluster"), [""; 0]);
-        assert_eq!(needs.unknown, BTreeSet::new());
+        let permissions = permissions_for(&format!("{head}\n{steps}"), "us-west-1");
+        assert_eq!(allowed_on(&permissions, "s3:GetObject"), ["arn:aws:s3:::old", "arn:aws:s3:::old/*"]);
+        assert_eq!(allowed_on(&permissions, "s3:PutObject"), ["arn:aws:s3:::new", "arn:aws:s3:::new/*"]);
+        assert_eq!(allowed_on(&permissions, "eks:DescribeCluster"), [""; 0]);
+        assert_eq!(permissions.unknown, BTreeSet::new());
     }
 
     #[test]
     fn commands_with_unknown_permissions_are_named() {
-        let unknown = needed(MIGRATION, "us-west-2").unknown;
+        let unknown = permissions_for(MIGRATION, "us-west-2").unknown;
         assert_eq!(Vec::from_iter(unknown), ["meshctl tools terraform apply", "meshctl tools terraform check"]);
     }
 
     #[test]
     fn a_change_that_is_allowed_on_every_resource_is_named() {
-        let needs = needed(CHECKPOINTS, "us-west-2");
-        assert_eq!(needs.unknown, BTreeSet::new());
-        assert_eq!(needs.broad(), ["ssm:SendCommand", "states:StartExecution"]);
+        let permissions = permissions_for(CHECKPOINTS, "us-west-2");
+        assert_eq!(permissions.unknown, BTreeSet::new());
+        assert_eq!(permissions.wildcard_writes(), ["ssm:SendCommand", "states:StartExecution"]);
         let function = "arn:aws:lambda:us-west-2:123456789012:function:serverless-app-processor-prod";
-        assert_eq!(allowed_on(&needs, "lambda:InvokeFunction"), [function, &format!("{function}:*")]);
+        assert_eq!(allowed_on(&permissions, "lambda:InvokeFunction"), [function, &format!("{function}:*")]);
     }
 }

@@ -109,9 +109,9 @@ const RENAMED: [(&str, &str, &[&str]); 50] = [
 const PARTIQL: &[&str] = &["PartiQLDelete", "PartiQLInsert", "PartiQLSelect", "PartiQLUpdate"];
 
 /// `command` is an operation as the command line writes it, or a waiter if `waits`. None: its actions are not known.
-pub fn actions(service: &str, command: &str, waits: bool) -> Option<Vec<String>> {
+pub fn actions(service: &str, command: &str, is_waiter: bool) -> Option<Vec<String>> {
     let prefix = prefix(service)?;
-    let operation = if waits { polled(service, command)? } else { operation(command)? };
+    let operation = if is_waiter { waiter_operation(service, command)? } else { operation(command)? };
     let renamed = RENAMED.iter().find(|(service, name, _)| *service == prefix && name.eq_ignore_ascii_case(&operation));
     let names = match renamed {
         Some((_, _, names)) => names.to_vec(),
@@ -131,13 +131,13 @@ fn prefix(service: &str) -> Option<&str> {
         "opensearch" => "es",
         "s3api" => "s3",
         "stepfunctions" => "states",
-        _ => SERVICES.split(' ').find(|known| *known == service)?,
+        _ => SERVICES.split(' ').find(|candidate| *candidate == service)?,
     })
 }
 
-fn polled(service: &str, waiter: &str) -> Option<String> {
-    let found = WAITERS.iter().find(|(own, start, _)| *own == service && waiter.starts_with(start));
-    found.map(|(_, _, operation)| (*operation).to_owned())
+fn waiter_operation(service: &str, waiter: &str) -> Option<String> {
+    let entry = WAITERS.iter().find(|(candidate, start, _)| *candidate == service && waiter.starts_with(start));
+    entry.map(|(_, _, operation)| (*operation).to_owned())
 }
 
 fn operation(command: &str) -> Option<String> {
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_command_needs_the_action_that_aws_names_for_it() {
-        for (service, command, waits, action) in [
+        for (service, command, is_waiter, action) in [
             ("rds", "describe-db-instances", false, "rds:DescribeDbInstances"),
             ("rds", "db-instance-available", true, "rds:DescribeDBInstances"),
             ("rds", "db-cluster-snapshot-available", true, "rds:DescribeDBClusterSnapshots"),
@@ -173,13 +173,13 @@ mod tests {
             ("apigatewayv2", "update-stage", false, "apigateway:PATCH"),
             ("sqs", "send-message-batch", false, "sqs:SendMessage"),
         ] {
-            assert_eq!(actions(service, command, waits), Some(vec![action.to_owned()]), "{service} {command}");
+            assert_eq!(actions(service, command, is_waiter), Some(vec![action.to_owned()]), "{service} {command}");
         }
     }
 
     #[test]
     fn no_action_is_guessed_for_a_command_that_the_rule_does_not_cover() {
-        for (service, command, waits) in [
+        for (service, command, is_waiter) in [
             ("s3", "sync", false),
             ("sesv2", "send-email", false),
             ("eks", "update-kubeconfig", false),
@@ -188,7 +188,7 @@ mod tests {
             ("rds", "--region", false),
             ("ec2", "instance-running", true),
         ] {
-            assert_eq!(actions(service, command, waits), None, "{service} {command}");
+            assert_eq!(actions(service, command, is_waiter), None, "{service} {command}");
         }
     }
 }

@@ -1,40 +1,40 @@
 //! A document as text for a terminal.
 
-use mesh_core::alerts::Remedy;
-use mesh_view::document::{Block, Entry, Line, Span, chart};
-use mesh_view::mark::Mark;
+use mesh_core::alerts::Remediation;
+use mesh_view::document::{Block, Line, ListItem, Span, chart};
+use mesh_view::indicator::Indicator;
 
-use crate::output::Paint;
+use crate::output::TextStyle;
 use crate::render::table::Table;
 
-pub fn write(blocks: &[Block], paint: Paint) -> String {
-    let text: String = blocks.iter().map(|one| block(one, paint)).collect();
+pub fn write(blocks: &[Block], style: TextStyle) -> String {
+    let text: String = blocks.iter().map(|item| block(item, style)).collect();
     text.trim_start_matches('\n').to_owned()
 }
 
-fn block(block: &Block, paint: Paint) -> String {
+fn block(block: &Block, style: TextStyle) -> String {
     match block {
-        Block::Heading(text) => format!("\n{}\n", line(text, paint)),
-        Block::Paragraph(text) => line(text, paint) + "\n",
-        Block::List(entries) => entries.iter().map(|one| entry(one, paint)).collect(),
-        Block::Table { head, rows, spare } => {
-            let mut table = Table::new(head).spare(*spare);
+        Block::Heading(text) => format!("\n{}\n", line(text, style)),
+        Block::Paragraph(text) => line(text, style) + "\n",
+        Block::List(entries) => entries.iter().map(|item| entry(item, style)).collect(),
+        Block::Table { header, rows, optional_columns } => {
+            let mut table = Table::new(header).optional_columns(*optional_columns);
             rows.iter().for_each(|row| table.row(row.iter().map(Line::to_string).collect()));
-            table.render("  ", paint.width)
+            table.render("  ", style.width)
         }
         Block::Chart { total, bars } => chart(*total, bars),
     }
 }
 
-fn entry(entry: &Entry, paint: Paint) -> String {
+fn entry(entry: &ListItem, style: TextStyle) -> String {
     let label = entry.label.map(|label| format!("{label:<15} ")).unwrap_or_default();
-    format!("  {label}{}\n{}", line(&entry.line, paint), remedies(&entry.remedies, "    "))
+    format!("  {label}{}\n{}", line(&entry.line, style), remediations(&entry.remediations, "    "))
 }
 
-pub fn line(line: &Line, paint: Paint) -> String {
+pub fn line(line: &Line, style: TextStyle) -> String {
     let span = |span: &Span| match span {
-        Span::Strong(text) => paint.bold(text),
-        Span::State(mark, text) => marked(*mark, text, paint),
+        Span::Strong(text) => style.bold(text),
+        Span::State(indicator, text) => colorize(*indicator, text, style),
         Span::Text(text) | Span::Quote(text) | Span::Code(text) | Span::Detail(text) | Span::Volatile(text) => {
             text.clone()
         }
@@ -43,16 +43,19 @@ pub fn line(line: &Line, paint: Paint) -> String {
     line.0.iter().map(span).collect()
 }
 
-fn marked(mark: Mark, text: &str, paint: Paint) -> String {
-    match mark {
-        Mark::Bad => paint.red(text),
-        Mark::Watch | Mark::Unknown => paint.yellow(text),
-        Mark::Good => paint.green(text),
-        Mark::Busy | Mark::Later => text.to_owned(),
+fn colorize(indicator: Indicator, text: &str, style: TextStyle) -> String {
+    match indicator {
+        Indicator::Critical => style.red(text),
+        Indicator::Warning | Indicator::Unknown => style.yellow(text),
+        Indicator::Ok => style.green(text),
+        Indicator::InProgress | Indicator::Pending => text.to_owned(),
     }
 }
 
 /// Puts each command on its own line, so that it works when pasted.
-pub fn remedies(remedies: &[Remedy], indent: &str) -> String {
-    remedies.iter().map(|Remedy { does, command }| format!("{indent}{does}:\n{indent}  {command}\n")).collect()
+pub fn remediations(remediations: &[Remediation], indent: &str) -> String {
+    remediations
+        .iter()
+        .map(|Remediation { description, command }| format!("{indent}{description}:\n{indent}  {command}\n"))
+        .collect()
 }

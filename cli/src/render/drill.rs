@@ -1,48 +1,50 @@
 //! Renders drills: the plan of a new one, its progress, and the results of earlier ones.
 
-use mesh_core::controller::drill::{Drill, Stage, days, stay_time};
+use mesh_core::controller::drill::{Drill, DrillStage, drill_soak_time, format_days};
 use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::{Service, has_databases};
 
-use crate::output::Paint;
+use crate::output::TextStyle;
 use crate::render::table::Table;
 use crate::render::text;
 
 /// Describes what the drill does after the plan that was just shown.
-pub fn way(service: &Service, to: &RegionId) -> String {
-    let (id, home) = (&service.manifest.service, &service.active);
-    let stay = text::duration(stay_time(&service.manifest));
+pub fn describe_plan(service: &Service, to: &RegionId) -> String {
+    let (id, source) = (&service.manifest.service, &service.active);
+    let soak = text::duration(drill_soak_time(&service.manifest));
     let runs = match has_databases(service) {
         true => format!(
-            "After that {home} gets new replicas, {id} switches back to {home} without asking again, and {to} gets new \
+            "After that {source} gets new replicas, {id} switches back to {source} without asking again, and {to} gets new \
              replicas as before. While a replica is created, no other region can take over. RDS instances that are \
              replaced are kept under another name, and cost money until you delete them."
         ),
-        false => format!("After that {id} switches back to {home} without asking again."),
+        false => format!("After that {id} switches back to {source} without asking again."),
     };
-    format!("{runs} Before it switches back, its checks must pass in {to} for {stay}: the TTL and `drills.stay`.")
+    format!("{runs} Before it switches back, its checks must pass in {to} for {soak}: the TTL and `drills.stay`.")
 }
 
 pub fn stage(drill: &Drill) -> String {
-    let Drill { home, away, .. } = drill;
+    let Drill { source, target, .. } = drill;
     match drill.stage {
-        Stage::Look => format!("agents check whether a failover to {away} could run"),
-        Stage::Out => format!("out to {away}"),
-        Stage::FollowAway => format!("the databases of {home} are made to follow {away}"),
-        Stage::Stay => format!("it stays in {away} until its checks have passed there for the TTL and `drills.stay`"),
-        Stage::Home => format!("back home to {home}"),
-        Stage::FollowHome => format!("the databases of {away} are made to follow {home} again"),
+        DrillStage::Preflight => format!("agents check whether a failover to {target} could run"),
+        DrillStage::Switchover => format!("out to {target}"),
+        DrillStage::ReprotectSource => format!("the databases of {source} are made to follow {target}"),
+        DrillStage::Soak => {
+            format!("it stays in {target} until its checks have passed there for the TTL and `drills.stay`")
+        }
+        DrillStage::Failback => format!("back home to {source}"),
+        DrillStage::ReprotectTarget => format!("the databases of {target} are made to follow {source} again"),
     }
 }
 
 /// The message when a command attaches to a running drill, which may differ from the one that was requested.
-pub fn going(id: &ServiceId, drill: &Drill) -> String {
+pub fn already_running(id: &ServiceId, drill: &Drill) -> String {
     format!("a drill of {id} is already running, so no other one starts: {}", stage(drill))
 }
 
 /// The run that continues although its drill has ended.
-pub fn outlasting(service: &Service) -> Option<&RunId> {
+pub fn remaining_run(service: &Service) -> Option<&RunId> {
     let run = service.drills.last()?.runs.last()?;
     service.current_run.as_ref().filter(|current| *current == run)
 }
@@ -50,7 +52,7 @@ pub fn outlasting(service: &Service) -> Option<&RunId> {
 /// The message for a person who has just ended the drill. `is_undone`: its run is rolling back.
 pub fn ended_early(service: &Service, is_undone: bool) -> String {
     let (id, active) = (&service.manifest.service, &service.active);
-    let Some((run, drill)) = outlasting(service).zip(service.drills.last()) else {
+    let Some((run, drill)) = remaining_run(service).zip(service.drills.last()) else {
         return format!("the drill of {id} is over: {id} stays in {active}");
     };
     if is_undone {
@@ -64,37 +66,37 @@ pub fn ended_early(service: &Service, is_undone: bool) -> String {
 }
 
 pub fn result(id: &ServiceId, drill: &Drill) -> String {
-    let Some(ended) = &drill.ended else { return format!("{id}: {}", stage(drill)) };
-    let took = text::duration(ended.at.since(drill.started_at));
-    let because = if ended.reason.is_empty() { String::new() } else { format!(": {}", ended.reason) };
-    let left = match ended.left_away {
-        true => format!("\n{id} is in {}: `meshctl status {id}` shows how to bring it home", drill.away),
+    let Some(end) = &drill.ended else { return format!("{id}: {}", stage(drill)) };
+    let took = text::duration(end.at.since(drill.started_at));
+    let reason = if end.reason.is_empty() { String::new() } else { format!(": {}", end.reason) };
+    let failback_hint = match end.failback_pending {
+        true => format!("\n{id} is in {}: `meshctl status {id}` shows how to bring it home", drill.target),
         false => String::new(),
     };
-    format!("{id}: the drill {} after {took}{because}{left}", ended.result.name())
+    format!("{id}: the drill {} after {took}{reason}{failback_hint}", end.result.name())
 }
 
 /// The newest first, and below the table why some did not pass, or what they could not confirm.
-pub fn table(drills: &[(&ServiceId, &Drill)], now: Timestamp, paint: Paint) -> String {
+pub fn table(drills: &[(&ServiceId, &Drill)], now: Timestamp, style: TextStyle) -> String {
     if drills.is_empty() {
         return "no drills yet: `meshctl drill SERVICE --rehearse` changes nothing".to_owned();
     }
-    let mut table = Table::new(&["service", "kind", "to", "result", "age", "started", "by"]).spare(2);
+    let mut table = Table::new(&["service", "kind", "to", "result", "age", "started", "by"]).optional_columns(2);
     let mut reasons = Vec::new();
     for (id, drill) in drills {
-        let result = drill.ended.as_ref().map_or("going", |ended| ended.result.name());
+        let result = drill.ended.as_ref().map_or("going", |end| end.result.name());
         table.row(vec![
             id.to_string(),
             drill.kind.name().to_owned(),
-            drill.away.to_string(),
+            drill.target.to_string(),
             result.to_owned(),
-            days(now.since(drill.ended.as_ref().map_or(drill.started_at, |ended| ended.at))),
+            format_days(now.since(drill.ended.as_ref().map_or(drill.started_at, |end| end.at))),
             text::minute(drill.started_at),
             text::person(&drill.by),
         ]);
-        if let Some(ended) = drill.ended.as_ref().filter(|ended| !ended.reason.is_empty()) {
-            reasons.push(format!("\n{id}, {}: {}\n", text::minute(drill.started_at), ended.reason));
+        if let Some(end) = drill.ended.as_ref().filter(|end| !end.reason.is_empty()) {
+            reasons.push(format!("\n{id}, {}: {}\n", text::minute(drill.started_at), end.reason));
         }
     }
-    table.render("", paint.width) + &reasons.concat()
+    table.render("", style.width) + &reasons.concat()
 }

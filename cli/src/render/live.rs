@@ -1,70 +1,83 @@
 //! A run in progress, as a terminal shows it now: one line for each step that is being carried out, with the time that
 //! it has taken, and below them why steps wait. Pure: `commands::follow` draws it again and again.
 
-use mesh_core::alerts::Wait;
+use mesh_core::alerts::WaitingStep;
 use mesh_core::model::time::{Timestamp, countdown};
 use mesh_core::plan::{Direction, Step};
-use mesh_core::state::run::{Run, Work, WorkState};
-use mesh_view::run::{Progress, StepView, all_steps, steps, wait_reasons};
+use mesh_core::state::run::{ExecutionState, Run, StepExecution};
+use mesh_view::run::{RunProgress, StepView, all_steps, steps, wait_reasons};
 
-use crate::fold::fold;
-use crate::output::Paint;
-use crate::pace::Pace;
+use crate::output::TextStyle;
 use crate::render::text;
+use crate::timings::StepTimings;
+use crate::wrap::wrap_text;
 
 /// No line is wider than `paint.width`, so that a terminal breaks none and the number of lines is known.
-pub fn frame(run: &Run, waits: &[Wait], pace: &Pace, now: Timestamp, paint: Paint) -> Vec<String> {
-    let left_over = if run.has_moved() { None } else { pace.left(run, now) };
-    let left_over = left_over.map(|left| format!(", usually another {}", countdown(left))).unwrap_or_default();
-    let head = format!("{}  {}  {}{left_over}", run.id, Progress::of(run), countdown(now.since(run.started_at)));
-    let mut lines = vec![paint.bold(&text::clip(&head, paint.width))];
+pub fn frame(run: &Run, waits: &[WaitingStep], timings: &StepTimings, now: Timestamp, style: TextStyle) -> Vec<String> {
+    let estimate = if run.has_moved() { None } else { timings.typical_remaining(run, now) };
+    let estimate = estimate.map(|remaining| format!(", usually another {}", countdown(remaining))).unwrap_or_default();
+    let head = format!("{}  {}  {}{estimate}", run.id, RunProgress::new(run), countdown(now.since(run.started_at)));
+    let mut lines = vec![style.bold(&text::truncate(&head, style.width))];
     let wait = |step: &Step| waits.iter().find(|wait| wait.step == step.id);
-    for StepView { step, work, .. } in steps(run, run.direction()).filter(|it| !it.work.state.is_settled()) {
+    for StepView { step, execution, .. } in
+        steps(run, run.direction()).filter(|view| !view.execution.state.is_settled())
+    {
         let wait = wait(step);
-        if matches!(work.state, WorkState::Open | WorkState::Backoff { .. }) || wait.is_some() {
-            lines.push(text::clip(&step_line(step, work, wait, pace, now), paint.width));
+        if matches!(execution.state, ExecutionState::Open | ExecutionState::Backoff { .. }) || wait.is_some() {
+            lines.push(text::truncate(&step_line(step, execution, wait, timings, now), style.width));
         }
     }
     for sentence in wait_reasons(run, waits, now) {
-        let folded = fold(&format!("  {sentence}"), paint.width);
-        lines.extend(folded.lines().map(|line| paint.yellow(line)));
+        let wrapped = wrap_text(&format!("  {sentence}"), style.width);
+        lines.extend(wrapped.lines().map(|line| style.yellow(line)));
     }
     lines
 }
 
-fn step_line(step: &Step, work: &Work, wait: Option<&Wait>, pace: &Pace, now: Timestamp) -> String {
-    let since = work.started_at.or(wait.map(|wait| wait.since)).unwrap_or(now);
-    let mark = if wait.is_some() { "…" } else { "▸" };
-    let taken = now.since(since);
-    let usual = match pace.typical(&step.id) {
-        Some(usual) if pace.is_slow(&step.id, taken) => format!("  SLOW, usually {}", countdown(usual)),
-        Some(usual) => format!(" of {}", countdown(usual)),
+fn step_line(
+    step: &Step,
+    execution: &StepExecution,
+    wait: Option<&WaitingStep>,
+    timings: &StepTimings,
+    now: Timestamp,
+) -> String {
+    let since = execution.started_at.or(wait.map(|wait| wait.since)).unwrap_or(now);
+    let icon = if wait.is_some() { "…" } else { "▸" };
+    let elapsed = now.since(since);
+    let typical = match timings.typical(&step.id) {
+        Some(typical) if timings.is_slow(&step.id, elapsed) => format!("  SLOW, usually {}", countdown(typical)),
+        Some(typical) => format!(" of {}", countdown(typical)),
         None => String::new(),
     };
-    format!("  {mark} {:>5}{usual}  {}  {}", countdown(taken), step.id, step.title)
+    format!("  {icon} {:>5}{typical}  {}  {}", countdown(elapsed), step.id, step.title)
 }
 
 /// A line for each step that has ended since `before`: what scrolls by above the frame.
-pub fn settled(before: Option<&Run>, now: &Run, paint: Paint) -> Vec<String> {
-    let was_settled = |it: &StepView<'_>| {
-        before.and_then(|run| run.work(&it.step.id, it.direction)).is_some_and(|work| work.state.is_settled())
+pub fn finished_steps(before: Option<&Run>, now: &Run, style: TextStyle) -> Vec<String> {
+    let was_settled = |view: &StepView<'_>| {
+        before
+            .and_then(|run| run.work(&view.step.id, view.direction))
+            .is_some_and(|execution| execution.state.is_settled())
     };
-    let mut ended: Vec<_> = all_steps(now).filter(|it| it.work.state.is_settled() && !was_settled(it)).collect();
-    ended.sort_by_key(|it| (it.work.ended_at, it.direction == Direction::Undo));
-    ended.into_iter().map(|it| ended_line(it, paint)).collect()
+    let mut ended: Vec<_> =
+        all_steps(now).filter(|view| view.execution.state.is_settled() && !was_settled(view)).collect();
+    ended.sort_by_key(|view| (view.execution.ended_at, view.direction == Direction::Undo));
+    ended.into_iter().map(|view| ended_line(view, style)).collect()
 }
 
-fn ended_line(view: StepView<'_>, paint: Paint) -> String {
-    let (took, clients) = (view.took().map(text::duration), text::ended_clients(view.read_back()));
+fn ended_line(view: StepView<'_>, style: TextStyle) -> String {
+    let (took, clients) = (view.duration().map(text::duration), text::terminated_sessions(view.read_back()));
     let took = took.into_iter().chain(clients).collect::<Vec<_>>().join("  ");
-    let (mark, said) = match &view.work.state {
-        WorkState::Skipped { reason } => (paint.yellow("–"), format!("skipped: {reason}")),
-        WorkState::Failed { reason } => (paint.red("✘"), reason.clone()),
-        WorkState::Done | WorkState::Waiting | WorkState::Open | WorkState::Backoff { .. } => (paint.green("✔"), took),
+    let (icon, message) = match &view.execution.state {
+        ExecutionState::Skipped { reason } => (style.yellow("–"), format!("skipped: {reason}")),
+        ExecutionState::Failed { reason } => (style.red("✘"), reason.clone()),
+        ExecutionState::Done | ExecutionState::Waiting | ExecutionState::Open | ExecutionState::Backoff { .. } => {
+            (style.green("✔"), took)
+        }
     };
     // The mark takes one column, whatever its colour.
     format!(
-        "  {mark} {}",
-        text::clip(&format!("{}{}  {said}", view.prefix(), view.step.id), paint.width.saturating_sub(4))
+        "  {icon} {}",
+        text::truncate(&format!("{}{}  {message}", view.prefix(), view.step.id), style.width.saturating_sub(4))
     )
 }

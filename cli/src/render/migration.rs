@@ -2,75 +2,81 @@
 
 use std::time::Duration;
 
-use mesh_core::alerts::{self, Item, Wait};
-use mesh_core::controller::drill::days;
+use mesh_core::alerts::{self, AlertCondition, WaitingStep};
+use mesh_core::controller::drill::format_days;
 use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::time::{Timestamp, duration_millis};
-use mesh_core::policy::migration::{self, CUTOVER, FINISH, Phase};
+use mesh_core::policy::migration::{self, CUTOVER, FINISH, MigrationPhase};
 use mesh_core::policy::progress::can_be_skipped;
 use mesh_core::state::Service;
-use mesh_core::state::run::{Need, Run, RunState};
+use mesh_core::state::run::{RequiredAction, Run, RunState};
 use serde_json::{Value, json};
 
-use crate::output::Paint;
+use crate::output::TextStyle;
 use crate::render::table::Table;
 use crate::render::text;
 
 const REASON_MAX: usize = 200;
 
 /// The status of a migration, as the mesh reported it.
-pub struct Standing<'a> {
+pub struct MigrationStatus<'a> {
     pub run: &'a Run,
-    pub waits: &'a [Wait],
+    pub waits: &'a [WaitingStep],
     /// The cutover's own run.
-    pub moving: Option<&'a Run>,
+    pub cutover_run: Option<&'a Run>,
     pub now: Timestamp,
 }
 
 /// The next thing that a person decides, and when it can be at the earliest.
-struct Next<'a> {
-    what: String,
+struct NextDecision<'a> {
+    description: String,
     at: Timestamp,
     step: &'a str,
 }
 
-impl Standing<'_> {
-    pub fn text(&self, service: &Service, paint: Paint) -> String {
+impl MigrationStatus<'_> {
+    pub fn text(&self, service: &Service, style: TextStyle) -> String {
         let run = self.run;
-        let mut out = format!("{}\n", paint.bold(&self.headline(service)));
+        let mut out = format!("{}\n", style.bold(&self.headline(service)));
         if !run.state.is_terminal() {
-            for line in self.needs(service, paint) {
+            for line in self.required_actions(service, style) {
                 out.push_str(&line);
             }
-            for line in self.going() {
+            for line in self.in_progress() {
                 out.push_str(&format!("  now      {line}\n"));
             }
-            if let Some(Next { what, at, .. }) = self.next(service) {
+            if let Some(NextDecision { description, at, .. }) = self.next(service) {
                 let when = match at > self.now {
-                    true => format!("not before {} (in {})", text::minute(at), days(at.since(self.now))),
+                    true => format!("not before {} (in {})", text::minute(at), format_days(at.since(self.now))),
                     false => "as soon as the steps before it are done".to_owned(),
                 };
-                out.push_str(&format!("  next     {what}: {when}\n"));
+                out.push_str(&format!("  next     {description}: {when}\n"));
             }
         }
-        if let Some((moving, pause)) = self.moving.and_then(|moving| Some((moving, migration::pause(moving)?))) {
-            out.push_str(&format!("  cutover  nobody could write for {}{}\n", text::duration(pause), longest(moving)));
+        if let Some((cutover_run, pause)) =
+            self.cutover_run.and_then(|cutover_run| Some((cutover_run, migration::write_downtime(cutover_run)?)))
+        {
+            out.push_str(&format!(
+                "  cutover  nobody could write for {}{}\n",
+                text::duration(pause),
+                longest_steps(cutover_run)
+            ));
         }
         out.push('\n');
-        out.push_str(&self.phases().render("", paint.width));
-        if let Some(command) = self.back(service) {
-            let does = match service.active == run.plan.from {
+        out.push_str(&self.phases().render("", style.width));
+        if let Some(command) = self.rollback_command(service) {
+            let label = match service.active == run.plan.from {
                 true => "Undo the migration",
                 false => "Return to the old region, with all new writes",
             };
-            out.push_str(&format!("\n{does}:\n  {command}\n"));
+            out.push_str(&format!("\n{label}:\n  {command}\n"));
         }
         out
     }
 
     pub fn json(&self, service: &Service) -> Value {
         let run = self.run;
-        let asked = migration::asked(run);
+        let pending = migration::pending_approvals(run);
         let phases = migration::phases(run, self.now);
         let failed = phases.iter().flat_map(|phase| &phase.failed);
         json!({
@@ -83,25 +89,25 @@ impl Standing<'_> {
             "started_at": run.started_at,
             "ended_at": run.ended_at,
             "summary": self.headline(service),
-            "asks": asked.iter().map(|asked| json!({
-                "step": asked.step,
-                "text": asked.question.text,
-                "by": asked.question.by,
-                "people": asked.question.people,
-                "command": migration::answer(run, asked.step),
+            "asks": pending.iter().map(|pending| json!({
+                "step": pending.step,
+                "text": pending.question.text,
+                "by": pending.question.by,
+                "people": pending.question.people,
+                "command": migration::approval_command(run, pending.step),
             })).collect::<Vec<_>>(),
             "failed": failed.map(|(step, reason)| json!({ "step": step, "reason": reason })).collect::<Vec<_>>(),
-            "now": self.going(),
+            "now": self.in_progress(),
             "next": self.next(service).map(|next| json!({ "step": next.step, "earliest": next.at })),
             "phases": phases.iter().map(|phase| json!({
-                "phase": phase.name, "steps": phase.steps, "done": phase.done, "open": phase.open, "ends": phase.ends,
+                "phase": phase.name, "steps": phase.steps, "done": phase.done, "open": phase.open, "ends": phase.ends_at,
             })).collect::<Vec<_>>(),
-            "nobody_could_write_ms": self.moving.and_then(migration::pause).map(duration_millis),
-            "pause_parts": self.moving.map(migration::pause_parts).unwrap_or_default().iter().map(|(step, took)| json!({
+            "nobody_could_write_ms": self.cutover_run.and_then(migration::write_downtime).map(duration_millis),
+            "pause_parts": self.cutover_run.map(migration::write_downtime_steps).unwrap_or_default().iter().map(|(step, took)| json!({
                 "step": step, "ms": duration_millis(*took),
             })).collect::<Vec<_>>(),
-            "held": if let RunState::Held { reason, .. } = &run.state { Some(reason) } else { None },
-            "rollback": self.back(service),
+            "held": if let RunState::Blocked { reason, .. } = &run.state { Some(reason) } else { None },
+            "rollback": self.rollback_command(service),
         })
     }
 
@@ -111,30 +117,33 @@ impl Standing<'_> {
         let ended = self.run.ended_at.map(text::minute).unwrap_or_default();
         let day = self.now.since(self.run.started_at).as_secs() / 86_400 + 1;
         let active = &service.active;
-        let elsewhere =
+        let active_note =
             |region: &RegionId| if active == region { String::new() } else { format!(" {active} serves it now.") };
         match &self.run.state {
             RunState::Done => {
                 return format!(
                     "{name} has moved from {from} to {to}. The migration ended at {ended} ({id}).{}",
-                    elsewhere(to)
+                    active_note(to)
                 );
             }
             RunState::Compensated if service.active != *from => {
-                return format!("The migration of {name} was rolled back at {ended} ({id}).{}", elsewhere(from));
+                return format!("The migration of {name} was rolled back at {ended} ({id}).{}", active_note(from));
             }
             RunState::Compensated => {
                 return format!("{name} is in {from} as before: the migration was rolled back at {ended} ({id}).");
             }
             RunState::Refused { reason } => {
-                return format!("The migration of {name} ended at {ended} ({id}): {}", text::clip(reason, REASON_MAX));
+                return format!(
+                    "The migration of {name} ended at {ended} ({id}): {}",
+                    text::truncate(reason, REASON_MAX)
+                );
             }
-            RunState::Running | RunState::Unwinding | RunState::Held { .. } => {}
+            RunState::Running | RunState::RollingBack | RunState::Blocked { .. } => {}
         }
-        let standing = if let Some(unwind) = &self.run.unwind {
+        let summary = if let Some(rollback) = &self.run.rollback {
             format!(
                 "{name} serves from {active}, and its migration is being rolled back: {}",
-                text::clip(&unwind.reason, REASON_MAX)
+                text::truncate(&rollback.reason, REASON_MAX)
             )
         } else if let Some(expected) = migration::expected_region(self.run, active) {
             format!("{name} serves from {active}, but its migration from {from} to {to} expects it in {expected}")
@@ -142,119 +151,119 @@ impl Standing<'_> {
             format!("{name} serves from {to}, and {from} is being removed")
         } else if migration::has_cut_over(self.run) {
             format!("{name} serves from {to}, and {from} is kept so that you can return")
-        } else if self.moving.is_some_and(|run| !run.state.is_terminal()) {
+        } else if self.cutover_run.is_some_and(|run| !run.state.is_terminal()) {
             format!("{name} is moving from {from} to {to} now")
         } else {
             format!("{name} serves from {} and will move to {to}", service.active)
         };
-        format!("{standing}. Day {day} ({id}).")
+        format!("{summary}. Day {day} ({id}).")
     }
 
     /// The actions that need a person, each with its command.
-    fn needs(&self, service: &Service, paint: Paint) -> Vec<String> {
+    fn required_actions(&self, service: &Service, style: TextStyle) -> Vec<String> {
         let run = self.run;
         let mut lines = Vec::new();
-        if let Some(item) = self.hold(service) {
-            let commands = item
-                .remedies
-                .iter()
-                .map(|remedy| format!("           {}:\n             {}\n", remedy.does, remedy.command));
-            return vec![format!("  {}     {}\n{}", paint.red("held"), item.text, commands.collect::<String>())];
+        if let Some(condition) = self.blocking_condition(service) {
+            let commands = condition.remediations.iter().map(|remediation| {
+                format!("           {}:\n             {}\n", remediation.description, remediation.command)
+            });
+            return vec![format!("  {}     {}\n{}", style.red("held"), condition.text, commands.collect::<String>())];
         }
         if let Some(pause) = &run.paused {
             lines.push(format!(
                 "  {}   by {}\n           meshctl run resume {}\n",
-                paint.yellow("paused"),
+                style.yellow("paused"),
                 text::person(&pause.by),
                 run.id
             ));
         }
         for phase in migration::phases(run, self.now) {
             for (step, reason) in phase.failed {
-                let reason = text::clip(reason, REASON_MAX);
+                let reason = text::truncate(reason, REASON_MAX);
                 let id = &run.id;
                 lines.push(format!(
                     "  {}   {step}: {reason}\n           meshctl run retry {id}   tries again\n",
-                    paint.red("failed")
+                    style.red("failed")
                 ));
                 if can_be_skipped(run, step) {
                     lines.push(format!("           meshctl run approve {id} --skip {step}   skips it (two people)\n"));
                 }
             }
         }
-        for asked in migration::asked(run) {
-            let whom = asked.question.whom();
-            let text = text::clip(&asked.question.text, REASON_MAX);
+        for pending in migration::pending_approvals(run) {
+            let approvers = pending.question.describe_approvers();
+            let text = text::truncate(&pending.question.text, REASON_MAX);
             lines.push(format!(
-                "  {} {whom}: {text}\n           {}\n",
-                paint.yellow("waits for"),
-                migration::answer(run, asked.step)
+                "  {} {approvers}: {text}\n           {}\n",
+                style.yellow("waits for"),
+                migration::approval_command(run, pending.step)
             ));
         }
         lines
     }
 
     /// Why the migration is held, unless its failed steps or its questions show that.
-    fn hold(&self, service: &Service) -> Option<Item> {
+    fn blocking_condition(&self, service: &Service) -> Option<AlertCondition> {
         let run = self.run;
         let has_failed = migration::phases(run, self.now).iter().any(|phase| !phase.failed.is_empty());
         let is_shown = match &run.state {
-            RunState::Held { need: Need::Approval { .. }, .. } => true,
-            RunState::Held { need: Need::Decision { .. }, .. } => has_failed && run.unwind.is_none(),
-            RunState::Held { .. }
+            RunState::Blocked { need: RequiredAction::Approval { .. }, .. } => true,
+            RunState::Blocked { need: RequiredAction::Decision { .. }, .. } => has_failed && run.rollback.is_none(),
+            RunState::Blocked { .. }
             | RunState::Running
-            | RunState::Unwinding
+            | RunState::RollingBack
             | RunState::Done
             | RunState::Compensated
             | RunState::Refused { .. } => false,
         };
-        alerts::displaced(service, run, self.now).or_else(|| alerts::held(run, self.now).filter(|_| !is_shown))
+        alerts::migration_region_mismatch(service, run, self.now)
+            .or_else(|| alerts::blocked_run(run, self.now).filter(|_| !is_shown))
     }
 
     /// The work that is in progress and needs no person.
-    fn going(&self) -> Vec<String> {
+    fn in_progress(&self) -> Vec<String> {
         let run = self.run;
         let mut lines: Vec<String> = Vec::new();
         for (step, _, intent) in run.open_intents() {
             let since = text::duration(self.now.since(intent.opened_at));
             lines.push(format!("{} runs for {since} ({})", step.id, intent.agent));
         }
-        if let Some(moving) = self.moving.filter(|run| !run.state.is_terminal()) {
-            lines.push(format!("run {} moves the service: meshctl run watch {}", moving.id, moving.id));
+        if let Some(cutover_run) = self.cutover_run.filter(|run| !run.state.is_terminal()) {
+            lines.push(format!("run {} moves the service: meshctl run watch {}", cutover_run.id, cutover_run.id));
         }
         // Scheduled waits are already in the table, with their end times.
         let stuck = self.waits.iter().filter(|wait| wait.until.is_none_or(|until| until <= self.now));
-        lines.extend(stuck.map(|wait| format!("{}: {}", wait.step, text::clip(&wait.reason, REASON_MAX))));
+        lines.extend(stuck.map(|wait| format!("{}: {}", wait.step, text::truncate(&wait.reason, REASON_MAX))));
         lines
     }
 
-    fn next(&self, service: &Service) -> Option<Next<'_>> {
+    fn next(&self, service: &Service) -> Option<NextDecision<'_>> {
         let run = self.run;
-        if run.unwind.is_some()
+        if run.rollback.is_some()
             || migration::is_final(run)
             || migration::expected_region(run, &service.active).is_some()
         {
             return None;
         }
-        let (what, step) = match migration::has_cut_over(run) {
+        let (description, step) = match migration::has_cut_over(run) {
             true => (format!("two people approve the removal of {}", run.plan.from), FINISH),
             false => (format!("the cutover to {}", run.plan.to), CUTOVER),
         };
-        if migration::asked(run).iter().any(|asked| asked.step.as_str() == step) {
+        if migration::pending_approvals(run).iter().any(|pending| pending.step.as_str() == step) {
             return None;
         }
-        let ends = migration::earliest(run, self.now);
+        let ends = migration::earliest_end_times(run, self.now);
         let at = ends.iter().find(|(id, _)| id.as_str() == step).map(|(_, at)| *at)?;
-        Some(Next { what, at, step })
+        Some(NextDecision { description, at, step })
     }
 
     fn phases(&self) -> Table {
-        let mut table = Table::new(&["phase", "done", "when", "now"]).spare(1);
+        let mut table = Table::new(&["phase", "done", "when", "now"]).optional_columns(1);
         for phase in migration::phases(self.run, self.now) {
             let when = match phase.done == phase.steps {
-                true => format!("until {}", text::minute(phase.ends)),
-                false if phase.ends > self.now && self.run.unwind.is_none() => {
-                    format!("not before {}", text::minute(phase.ends))
+                true => format!("until {}", text::minute(phase.ends_at)),
+                false if phase.ends_at > self.now && self.run.rollback.is_none() => {
+                    format!("not before {}", text::minute(phase.ends_at))
                 }
                 false => "-".to_owned(),
             };
@@ -264,15 +273,15 @@ impl Standing<'_> {
     }
 
     /// The rollback command, while a rollback is still possible.
-    fn back(&self, service: &Service) -> Option<String> {
+    fn rollback_command(&self, service: &Service) -> Option<String> {
         let run = self.run;
-        let is_reversible = !migration::is_final(run) && !migration::is_displaced(run, &service.active);
-        let can = !run.state.is_terminal() && run.unwind.is_none() && is_reversible;
-        can.then(|| format!("meshctl migrate rollback {} --reason TEXT", run.plan.service))
+        let is_reversible = !migration::is_final(run) && !migration::was_moved_externally(run, &service.active);
+        let is_possible = !run.state.is_terminal() && run.rollback.is_none() && is_reversible;
+        is_possible.then(|| format!("meshctl migrate rollback {} --reason TEXT", run.plan.service))
     }
 }
 
-fn count(phase: &Phase<'_>) -> String {
+fn count(phase: &MigrationPhase<'_>) -> String {
     match phase.done {
         done if done == phase.steps => "all".to_owned(),
         0 => "-".to_owned(),
@@ -281,21 +290,21 @@ fn count(phase: &Phase<'_>) -> String {
 }
 
 /// Why a question is not asked yet.
-pub fn what_is_left(run: &Run, step: &StepId, earliest: Timestamp, now: Timestamp) -> String {
-    let left = run.plan.step(step).into_iter().flat_map(|step| &step.after);
-    let left: Vec<&str> = left
-        .filter(|id| run.steps.get(*id).is_some_and(|work| !work.forward.state.is_settled()))
+pub fn describe_prerequisites(run: &Run, step: &StepId, earliest: Timestamp, now: Timestamp) -> String {
+    let remaining = run.plan.step(step).into_iter().flat_map(|step| &step.after);
+    let remaining: Vec<&str> = remaining
+        .filter(|id| run.steps.get(*id).is_some_and(|execution| !execution.forward.state.is_settled()))
         .map(StepId::as_str)
         .collect();
     let first = if earliest > now { format!("; not before {}", text::minute(earliest)) } else { String::new() };
-    match left.is_empty() {
+    match remaining.is_empty() {
         true => format!("{} is {}", run.id, run.state.name()),
-        false => format!("{} must be done first{first}", left.join(", ")),
+        false => format!("{} must be done first{first}", remaining.join(", ")),
     }
 }
 
 /// How the cutover went.
-pub fn moved(run: &Run, is_done: bool) -> String {
+pub fn cutover_result(run: &Run, is_done: bool) -> String {
     let service = &run.plan.service;
     if !is_done {
         return format!(
@@ -304,23 +313,23 @@ pub fn moved(run: &Run, is_done: bool) -> String {
             run.state.name()
         );
     }
-    let pause = migration::pause(run).unwrap_or(Duration::ZERO);
-    let back = format!("To return to the old region: meshctl migrate rollback {service} --reason TEXT");
-    let (pause, parts) = (text::duration(pause), longest(run));
-    format!("{service} serves from {}. Nobody could write for {pause}{parts}.\n{back}\n", run.plan.to)
+    let pause = migration::write_downtime(run).unwrap_or(Duration::ZERO);
+    let rollback_command = format!("To return to the old region: meshctl migrate rollback {service} --reason TEXT");
+    let (pause, parts) = (text::duration(pause), longest_steps(run));
+    format!("{service} serves from {}. Nobody could write for {pause}{parts}.\n{rollback_command}\n", run.plan.to)
 }
 
 /// The three longest steps of the pause, in parentheses.
-fn longest(moved: &Run) -> String {
-    let mut parts = migration::pause_parts(moved);
+fn longest_steps(run: &Run) -> String {
+    let mut parts = migration::write_downtime_steps(run);
     parts.sort_by_key(|(_, took)| std::cmp::Reverse(*took));
-    let named: Vec<String> =
+    let labels: Vec<String> =
         parts.iter().take(3).map(|(step, took)| format!("{step} {}", text::duration(*took))).collect();
-    if named.is_empty() { String::new() } else { format!(" ({})", named.join(", ")) }
+    if labels.is_empty() { String::new() } else { format!(" ({})", labels.join(", ")) }
 }
 
 /// Describes what a rollback would do now, for the person who decides on it.
-pub fn way_back(run: &Run, service: &Service) -> String {
+pub fn describe_rollback(run: &Run, service: &Service) -> String {
     let (id, from, to, active) = (&run.plan.service, &run.plan.from, &run.plan.to, &service.active);
     if active != from {
         return format!(

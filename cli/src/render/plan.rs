@@ -6,29 +6,29 @@ use std::time::Duration;
 use mesh_core::manifest::RecordSet;
 use mesh_core::model::command_line;
 use mesh_core::model::ids::Hash32;
-use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Program, Reversibility, Role, Step};
-use mesh_core::planner::in_words;
-pub use mesh_view::run::way;
+use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Program, Reversibility, Step, StepRole};
+use mesh_core::planner::format_duration;
+pub use mesh_view::run::route;
 
-use crate::expected::Expected;
-use crate::fold::fold;
-use crate::output::Paint;
+use crate::estimate::DurationEstimate;
+use crate::output::TextStyle;
 use crate::render::text;
+use crate::wrap::wrap_text;
 
 /// With `verbose`, also shows what each step needs, what proves it, and what undoes it.
-pub fn render(plan: &Plan, hash: &Hash32, expected: &Expected, verbose: bool, paint: Paint) -> String {
-    let mut out = format!("{}, plan {}\n", heading(plan, paint), hash.short());
+pub fn render(plan: &Plan, hash: &Hash32, estimate: &DurationEstimate, verbose: bool, style: TextStyle) -> String {
+    let mut out = format!("{}, plan {}\n", heading(plan, style), hash.short());
     for step in &plan.steps {
-        out.push_str(&line(mark(step, paint), plan, step, paint));
+        out.push_str(&line(icon(step, style), plan, step, style));
         if verbose {
-            out.push_str(&details(step, paint));
+            out.push_str(&details(step, style));
         } else if plan.kind == PlanKind::Shift {
-            out.push_str(&before_and_after(step, paint));
+            out.push_str(&before_and_after(step, style));
         }
     }
-    out.push_str(&format!("  {}\n", paint.dim("(* changes something, ! cannot be undone)")));
+    out.push_str(&format!("  {}\n", style.dim("(* changes something, ! cannot be undone)")));
     for warning in &plan.warnings {
-        out.push_str(&format!("{} {warning}\n", paint.yellow("warning:")));
+        out.push_str(&format!("{} {warning}\n", style.yellow("warning:")));
     }
     match &plan.loss {
         PredictedLoss::Nothing => {}
@@ -41,56 +41,56 @@ pub fn render(plan: &Plan, hash: &Hash32, expected: &Expected, verbose: bool, pa
             out.push_str(&format!("Replicated data is complete if {} still answers and can be fenced.\n", plan.from));
         }
     }
-    out.push_str(&format!("{}\n", summary(plan, expected, paint)));
+    out.push_str(&format!("{}\n", summary(plan, estimate, style)));
     out
 }
 
-/// `maip: failover us-east-1 → us-west-2, generation 2`
-pub fn heading(plan: &Plan, paint: Paint) -> String {
-    let service = paint.bold(plan.service.as_str());
-    format!("{service}: {} {}, generation {}", plan.what(), way(plan), plan.generation)
+/// `shop: failover us-east-1 → us-west-2, generation 2`
+pub fn heading(plan: &Plan, style: TextStyle) -> String {
+    let service = style.bold(plan.service.as_str());
+    format!("{service}: {} {}, generation {}", plan.label(), route(plan), plan.generation)
 }
 
 /// One step, with its region where that is not the target.
-pub fn line(mark: String, plan: &Plan, step: &Step, paint: Paint) -> String {
+pub fn line(icon: String, plan: &Plan, step: &Step, style: TextStyle) -> String {
     let region = if step.region == plan.to { String::new() } else { format!(" [{}]", step.region) };
-    fold(&format!("  {mark} {}{region}\n", step.title), paint.width)
+    wrap_text(&format!("  {icon} {}{region}\n", step.title), style.width)
 }
 
-fn mark(step: &Step, paint: Paint) -> String {
-    match (cannot_be_undone(step), step.action.mutates()) {
-        (true, _) => paint.red("!"),
-        (false, true) => paint.yellow("*"),
+fn icon(step: &Step, style: TextStyle) -> String {
+    match (is_irreversible(step), step.action.mutates()) {
+        (true, _) => style.red("!"),
+        (false, true) => style.yellow("*"),
         (false, false) => " ".to_owned(),
     }
 }
 
-/// A notice cannot be undone either, but it is harmless and so is not counted.
-fn cannot_be_undone(step: &Step) -> bool {
-    step.reversibility == Reversibility::OneWay && step.action.role() != Role::Notify
+/// A notification cannot be undone either, but it is harmless and so is not counted.
+fn is_irreversible(step: &Step) -> bool {
+    step.reversibility == Reversibility::OneWay && step.action.role() != StepRole::Notify
 }
 
 /// `19 steps, 1 one-way, 8 make changes. Expected loss: 3.8 s. Expected time: 9 min.`
-pub fn summary(plan: &Plan, expected: &Expected, paint: Paint) -> String {
-    let one_way = plan.steps.iter().filter(|step| cannot_be_undone(step)).count();
+pub fn summary(plan: &Plan, estimate: &DurationEstimate, style: TextStyle) -> String {
+    let one_way = plan.steps.iter().filter(|step| is_irreversible(step)).count();
     let changes = plan.steps.iter().filter(|step| step.action.mutates()).count();
     let steps = match plan.steps.len() {
         1 => "1 step".to_owned(),
         steps => format!("{steps} steps"),
     };
-    let make = if changes == 1 { "makes" } else { "make" };
-    let counts = paint.bold(&format!("{steps}, {one_way} one-way, {changes} {make} changes."));
+    let verb = if changes == 1 { "makes" } else { "make" };
+    let counts = style.bold(&format!("{steps}, {one_way} one-way, {changes} {verb} changes."));
     let loss = match &plan.loss {
         PredictedLoss::Nothing => "none".to_owned(),
         PredictedLoss::Lag { lag, age, .. } => text::duration(lag.saturating_add(*age)),
-        PredictedLoss::Unknown => paint.red("unknown"),
+        PredictedLoss::Unknown => style.red("unknown"),
     };
-    let time = match expected {
-        Expected::AsIn { run, took } => format!("{} (as in {run})", text::duration(rounded(*took))),
-        Expected::AtMost(limit) => format!("at most {}", text::duration(*limit)),
+    let time = match estimate {
+        DurationEstimate::FromRun { run, duration } => format!("{} (as in {run})", text::duration(rounded(*duration))),
+        DurationEstimate::AtMost(limit) => format!("at most {}", text::duration(*limit)),
     };
     // A rebuild moves no writer. Its warnings describe the data that it replaces.
-    if matches!(plan.kind, PlanKind::Protect | PlanKind::Rejoin) {
+    if matches!(plan.kind, PlanKind::Reprotect | PlanKind::Rejoin) {
         return format!("{counts} Expected time: {time}.");
     }
     format!("{counts} Expected loss: {loss}. Expected time: {time}.")
@@ -105,25 +105,27 @@ fn rounded(took: Duration) -> Duration {
 }
 
 /// The record sets of a name as they are and as they will be: what a person checks before traffic is shifted.
-fn before_and_after(step: &Step, paint: Paint) -> String {
-    let (Some(after), Some(before)) = (step.action.published(), step.undo.as_ref().and_then(Action::published)) else {
+fn before_and_after(step: &Step, style: TextStyle) -> String {
+    let (Some(after), Some(before)) =
+        (step.action.replaced_record(), step.undo.as_ref().and_then(Action::replaced_record))
+    else {
         return String::new();
     };
-    let lines = |word: &str, sets: &[RecordSet]| {
+    let lines = |label: &str, sets: &[RecordSet]| {
         let line = |(nth, set): (usize, &RecordSet)| {
-            let word = if nth == 0 { word } else { "" };
-            format!("      {}\n", paint.dim(&format!("{word:<6}  {set}")))
+            let label = if nth == 0 { label } else { "" };
+            format!("      {}\n", style.dim(&format!("{label:<6}  {set}")))
         };
         sets.iter().enumerate().map(line).collect::<String>()
     };
     lines("before", before.sets) + &lines("after", after.sets)
 }
 
-fn details(step: &Step, paint: Paint) -> String {
+fn details(step: &Step, style: TextStyle) -> String {
     let after: Vec<&str> = step.after.iter().map(|id| id.as_str()).collect();
     let mut out = String::new();
     let mut line =
-        |name: &str, value: &str| out.push_str(&format!("      {}\n", paint.dim(&format!("{name:<9}  {value}"))));
+        |name: &str, value: &str| out.push_str(&format!("      {}\n", style.dim(&format!("{name:<9}  {value}"))));
     line("step", &format!("{}, {}, at most {}", step.id, step.reversibility, text::duration(step.timeout)));
     if !after.is_empty() {
         line("after", &after.join(", "));
@@ -141,28 +143,32 @@ fn details(step: &Step, paint: Paint) -> String {
 pub fn action(action: &Action) -> String {
     match action {
         Action::Grant => "commit the write authority of the target".to_owned(),
-        Action::ResolversAnswer { names } => {
+        Action::AwaitDnsPropagation { names } => {
             format!(
                 "wait until the resolvers answer {} as changed",
                 names.keys().cloned().collect::<Vec<_>>().join(", ")
             )
         }
-        Action::ClientsLeave { from, balancers, percent } => format!(
+        Action::AwaitClientDrain { from, balancers, percent } => format!(
             "wait until {percent} % of the requests to {} in {from} are gone",
             balancers.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
         ),
-        Action::RunProgram { program } => own_command(program),
-        Action::Wait { lasting, gates } if gates.is_empty() => {
-            format!("let {} pass, also while coordinators restart", in_words(*lasting))
+        Action::RunProgram { program } => describe_program(program),
+        Action::Wait { duration, gates } if gates.is_empty() => {
+            format!("let {} pass, also while coordinators restart", format_duration(*duration))
         }
-        Action::Wait { lasting, gates } => {
-            format!("let {} pass; hold the run if one of these checks fails: {}", in_words(*lasting), gates.join(", "))
+        Action::Wait { duration, gates } => {
+            format!(
+                "let {} pass; hold the run if one of these checks fails: {}",
+                format_duration(*duration),
+                gates.join(", ")
+            )
         }
         Action::Approve { question } => {
-            format!("hold the run until {} with enrolled keys: {}", question.whom(), question.text)
+            format!("hold the run until {} with enrolled keys: {}", question.describe_approvers(), question.text)
         }
-        Action::Rehearse => "run the preflight checks of a failover".to_owned(),
-        Action::OtherRun { kind, to, .. } => format!("start a {kind} to {to}, and wait until it is done"),
+        Action::Preflight => "run the preflight checks of a failover".to_owned(),
+        Action::ChildRun { kind, to, .. } => format!("start a {kind} to {to}, and wait until it is done"),
         Action::HookFence { hook } => format!("run the agent's hook {hook} until its check says closed"),
         Action::HookUnfence { hook } => format!("run the agent's hook {hook} until its check says open"),
         Action::HttpVerify { url, expect_status, body_contains, consecutive } => {
@@ -171,11 +177,11 @@ pub fn action(action: &Action) -> String {
         }
         Action::SnsNotify { topic_arn, subject, .. } => format!("publish {subject:?} to {topic_arn}"),
         Action::Resource(step) => step.details(text::duration),
-        Action::Notify { outlet, alert } => format!("send {:?} by {}", alert.subject, outlet.name()),
+        Action::Notify { receiver, alert } => format!("send {:?} by {}", alert.subject, receiver.name()),
     }
 }
 
-fn own_command(program: &Program) -> String {
+fn describe_program(program: &Program) -> String {
     let run = command_line::join(&program.run);
     let check = command_line::join(&program.check);
     let done = match &program.expect {
@@ -185,7 +191,7 @@ fn own_command(program: &Program) -> String {
     match (program.run.is_empty(), program.check.is_empty()) {
         (true, _) => format!("wait until {done}"),
         (false, true) => format!("run `{run}`"),
-        (false, false) if program.undoes => format!("run `{run}`, until this no longer holds: {done}"),
+        (false, false) if program.is_undo => format!("run `{run}`, until this no longer holds: {done}"),
         (false, false) => format!("run `{run}`, unless already done, until {done}"),
     }
 }

@@ -1,15 +1,15 @@
 //! The lines that a command prints when its run has ended.
 
-use mesh_core::kinds::dns::{Mechanism, RecordStep};
+use mesh_core::kinds::dns::{RecordStep, RoutingMechanism};
 use mesh_core::plan::{PlanKind, Step};
 use mesh_core::state::run::{Run, RunState};
 
 use crate::render::{plan, text};
 
 /// For each name of a shift: how many answers of the zone's name servers led to each target.
-fn answered(run: &Run) -> Vec<String> {
-    let of = |step: &Step| {
-        let RecordStep { record, steer, .. } = step.action.moves_by(Mechanism::ZoneUpdate)?;
+fn dns_answer_counts(run: &Run) -> Vec<String> {
+    let describe_step = |step: &Step| {
+        let RecordStep { record, routing, .. } = step.action.record_routed_by(RoutingMechanism::ZoneUpdate)?;
         let outcome = run.steps.get(&step.id)?.forward.intents.last()?.outcome.as_ref()?;
         let read_back: serde_json::Value = serde_json::from_str(&outcome.read_back).ok()?;
         let counts: Vec<(&String, u64)> = read_back
@@ -18,24 +18,29 @@ fn answered(run: &Run) -> Vec<String> {
             .iter()
             .filter_map(|(id, count)| Some((id, count.as_u64()?)))
             .collect();
-        let all: u64 = counts.iter().map(|(_, count)| count).sum();
+        let total: u64 = counts.iter().map(|(_, count)| count).sum();
         let parts: Vec<String> = counts.iter().map(|(id, count)| format!("{id} {count}")).collect();
-        let none = counts.iter().filter(|(_, count)| *count == 0 && all > 0);
-        let none = none
-            .map(|(id, _)| format!(". {} sees {id} unhealthy, or its weight is very small", steer.provider().noun()));
-        Some(format!("\n  {record}: of {all} answers, {}{}", parts.join(", "), none.collect::<String>()))
+        let unanswered = counts.iter().filter(|(_, count)| *count == 0 && total > 0);
+        let unanswered = unanswered.map(|(id, _)| {
+            format!(". {} sees {id} unhealthy, or its weight is very small", routing.provider().display_name())
+        });
+        Some(format!("\n  {record}: of {total} answers, {}{}", parts.join(", "), unanswered.collect::<String>()))
     };
-    if run.plan.kind == PlanKind::Shift { run.plan.steps.iter().filter_map(of).collect() } else { Vec::new() }
+    if run.plan.kind == PlanKind::Shift {
+        run.plan.steps.iter().filter_map(describe_step).collect()
+    } else {
+        Vec::new()
+    }
 }
 
 /// After a move that promoted a database, the region that was left cannot take over until it follows the new writer.
-fn offer_to_protect(run: &Run) -> Option<String> {
+fn reprotect_hint(run: &Run) -> Option<String> {
     let moved = run.plan.kind.moves() && (run.state == RunState::Done || run.has_moved());
     let promoted = run.plan.steps.iter().any(|step| step.action.is_promotion());
-    let (service, left) = (&run.plan.service, &run.plan.from);
+    let (service, source) = (&run.plan.service, &run.plan.from);
     (moved && promoted).then(|| {
         format!(
-            "\n  next: `meshctl service reprotect {service}` makes {left} a standby again, once it is reachable \
+            "\n  next: `meshctl service reprotect {service}` makes {source} a standby again, once it is reachable \
                  and closed"
         )
     })
@@ -43,7 +48,7 @@ fn offer_to_protect(run: &Run) -> Option<String> {
 
 /// One line, where the whole report is, and what is left to do.
 pub fn summary(run: &Run) -> String {
-    let took = mesh_view::run::took(run).map(|took| format!(" in {}", text::duration(took))).unwrap_or_default();
+    let took = mesh_view::run::duration(run).map(|took| format!(" in {}", text::duration(took))).unwrap_or_default();
     let (state, clients) = match run.has_moved() {
         true => ("moved", format!("\n  clients are still on their way: `meshctl run watch {}` shows them", run.id)),
         false => (run.state.name(), String::new()),
@@ -51,10 +56,10 @@ pub fn summary(run: &Run) -> String {
     format!(
         "{}: {} {} {state}{took}   (meshctl run show {}){}{clients}{}",
         run.plan.service,
-        run.plan.what(),
-        plan::way(&run.plan),
+        run.plan.label(),
+        plan::route(&run.plan),
         run.id,
-        answered(run).concat(),
-        offer_to_protect(run).unwrap_or_default()
+        dns_answer_counts(run).concat(),
+        reprotect_hint(run).unwrap_or_default()
     )
 }

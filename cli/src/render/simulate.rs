@@ -3,157 +3,158 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::diagnostics::profile;
+use mesh_core::diagnostics::preset;
 use mesh_core::model::time::duration_millis;
-use mesh_core::plan::clients::{Reach, forecast};
-use mesh_sim::scenario::{Given, Played, Scenario, Spread, Summary};
+use mesh_core::plan::clients::{RecoveryTime, forecast};
+use mesh_sim::scenario::{Distribution, Scenario, SimulationInput, Summary, TrialResult};
 use serde_json::{Value, json};
 
 use super::table::Table;
 use super::text;
 use crate::doctor::as_json;
-use crate::output::Paint;
+use crate::output::TextStyle;
 
 const BARS: usize = 12;
 const BAR_WIDTH: usize = 44;
 /// Second faults that a person is shown; JSON has all.
-const SECONDS_SHOWN: usize = 14;
+const SECOND_FAULTS_MAX: usize = 14;
 const TEXT_MAX: usize = 220;
 
-pub struct Answer<'a> {
-    pub given: &'a Given,
+pub struct SimulationReport<'a> {
+    pub input: &'a SimulationInput,
     pub scenario: &'a Scenario,
     pub seed: u64,
     pub summary: &'a Summary,
-    pub seconds: Option<&'a BySecond>,
+    pub second_faults: Option<&'a SecondFaultSummary>,
 }
 
 /// Runs with a second fault, by what it was.
-pub struct BySecond {
+pub struct SecondFaultSummary {
     /// The latest time of the second fault after the first, in microseconds.
     pub within: u64,
     pub all: Summary,
-    pub by: BTreeMap<String, Summary>,
+    pub by_fault: BTreeMap<String, Summary>,
 }
 
-impl BySecond {
-    pub fn from_runs(within: u64, played: &[Played]) -> Self {
-        let mut by: BTreeMap<&str, Vec<&Played>> = BTreeMap::new();
-        for run in played {
-            if let Some((name, _)) = &run.second {
-                by.entry(name).or_default().push(run);
+impl SecondFaultSummary {
+    pub fn from_runs(within: u64, results: &[TrialResult]) -> Self {
+        let mut by_fault: BTreeMap<&str, Vec<&TrialResult>> = BTreeMap::new();
+        for run in results {
+            if let Some((name, _)) = &run.second_fault {
+                by_fault.entry(name).or_default().push(run);
             }
         }
-        let by = by.into_iter().map(|(name, runs)| (name.to_owned(), Summary::from_runs(runs.into_iter())));
-        Self { within, all: Summary::from_runs(played.iter()), by: by.collect() }
+        let by_fault = by_fault.into_iter().map(|(name, runs)| (name.to_owned(), Summary::from_runs(runs.into_iter())));
+        Self { within, all: Summary::from_runs(results.iter()), by_fault: by_fault.collect() }
     }
 }
 
-impl Answer<'_> {
+impl SimulationReport<'_> {
     /// docs/what-if.md has the shape.
     pub fn json(&self) -> Value {
-        let objectives = &self.given.manifest.objectives;
-        let assumed = self.given.assumed.all();
-        let assumed: BTreeMap<&str, String> = assumed.into_iter().map(|(name, value, _)| (name, value)).collect();
+        let objectives = &self.input.manifest.objectives;
+        let assumptions = self.input.assumptions.all();
+        let assumptions: BTreeMap<&str, String> =
+            assumptions.into_iter().map(|(name, value, _)| (name, value)).collect();
         json!({
-            "service": self.given.service(),
+            "service": self.input.service(),
             "scenario": self.scenario.name,
-            "what": self.scenario.what,
+            "what": self.scenario.description,
             "seed": self.seed,
-            "automatic": self.given.manifest.policy.automatic,
+            "automatic": self.input.manifest.policy.automatic,
             "objectives": { "rto_ms": duration_millis(objectives.rto), "rpo_ms": duration_millis(objectives.rpo) },
             "alone": self.summary.json(),
-            "histogram_back": bars(&self.summary.back).iter().map(|bar| json!({
+            "histogram_back": bars(&self.summary.recovery).iter().map(|bar| json!({
                 "from_ms": bar.from / 1_000, "to_ms": bar.to.map(|to| to / 1_000), "runs": bar.runs,
             })).collect::<Vec<_>>(),
-            "second": self.seconds.map(|seconds| json!({
-                "within_ms": seconds.within / 1_000,
-                "all": seconds.all.json(),
-                "by": seconds.by.iter().map(|(name, of)| (name.clone(), of.json())).collect::<BTreeMap<_, _>>(),
+            "second": self.second_faults.map(|second_faults| json!({
+                "within_ms": second_faults.within / 1_000,
+                "all": second_faults.all.json(),
+                "by": second_faults.by_fault.iter().map(|(name, summary)| (name.clone(), summary.json())).collect::<BTreeMap<_, _>>(),
             })),
-            "clients": forecast(&self.given.manifest).iter().map(|one| json!({
-                "client": one.client, "planned_ms": millis(one.planned), "lost_ms": millis(one.lost), "setting": one.setting,
+            "clients": forecast(&self.input.manifest).iter().map(|client| json!({
+                "client": client.client, "planned_ms": millis(client.planned), "lost_ms": millis(client.region_loss), "setting": client.setting,
             })).collect::<Vec<_>>(),
-            "advice": profile::advice(&self.given.manifest).iter().map(as_json).collect::<Vec<_>>(),
-            "assumed": assumed,
-            "not_simulated": self.given.not_simulated,
+            "advice": preset::advice(&self.input.manifest).iter().map(as_json).collect::<Vec<_>>(),
+            "assumed": assumptions,
+            "not_simulated": self.input.not_simulated,
         })
     }
 }
 
-pub fn scenarios(all: &[Scenario], paint: Paint) -> String {
+pub fn scenarios(all: &[Scenario], style: TextStyle) -> String {
     let mut table = Table::new(&["scenario", "what happens"]);
-    all.iter().for_each(|it| table.row(vec![it.name.clone(), it.what.clone()]));
+    all.iter().for_each(|scenario| table.row(vec![scenario.name.clone(), scenario.description.clone()]));
     let mut second = Table::new(&["only with --second", "what happens"]);
-    let kinds = mesh_sim::scenario::second::KINDS;
-    kinds.iter().for_each(|(name, what)| second.row(vec![(*name).to_owned(), (*what).to_owned()]));
-    format!("{}\n{}", table.render("", paint.width), second.render("", paint.width))
+    let kinds = mesh_sim::scenario::second_fault::KINDS;
+    kinds.iter().for_each(|(name, description)| second.row(vec![(*name).to_owned(), (*description).to_owned()]));
+    format!("{}\n{}", table.render("", style.width), second.render("", style.width))
 }
 
-pub fn render(answer: &Answer<'_>, paint: Paint) -> String {
-    let Answer { given, scenario, summary, .. } = answer;
+pub fn render(report: &SimulationReport<'_>, style: TextStyle) -> String {
+    let SimulationReport { input, scenario, summary, .. } = report;
     let mut out = format!(
         "{}: {} ({})\n{} runs from seed {}, `automatic: {}`\n\n",
-        given.service(),
-        paint.bold(&scenario.name),
-        scenario.what,
+        input.service(),
+        style.bold(&scenario.name),
+        scenario.description,
         summary.runs,
-        answer.seed,
-        given.manifest.policy.automatic.name()
+        report.seed,
+        input.manifest.policy.automatic.name()
     );
-    out.push_str(&outcome(answer, paint));
-    out.push_str(&times(summary, paint));
-    out.push_str(&histogram(&summary.back, paint));
-    out.push_str(&losses(answer, paint));
-    out.push_str(&stopped(summary, paint));
-    out.push_str(&steps(summary, paint));
-    if let Some(seconds) = answer.seconds {
-        out.push_str(&second(seconds, paint));
+    out.push_str(&outcome(report, style));
+    out.push_str(&times(summary, style));
+    out.push_str(&histogram(&summary.recovery, style));
+    out.push_str(&losses(report, style));
+    out.push_str(&blockers(summary, style));
+    out.push_str(&steps(summary, style));
+    if let Some(second_faults) = report.second_faults {
+        out.push_str(&second_fault_table(second_faults, style));
     }
-    out.push_str(&clients(given, paint));
-    out.push_str(&advice(given));
-    out.push_str(&assumptions(given));
+    out.push_str(&clients(input, style));
+    out.push_str(&advice(input));
+    out.push_str(&assumptions(input));
     out
 }
 
 /// Advice on the cost of a failover that begins within seconds.
-fn advice(given: &Given) -> String {
-    let findings = profile::advice(&given.manifest);
-    let lines = findings.iter().map(|finding| match finding.mend.as_str() {
-        "" => format!("  {}\n", finding.text),
-        mend => format!("  {}\n      → {mend}\n", finding.text),
+fn advice(input: &SimulationInput) -> String {
+    let diagnostics = preset::advice(&input.manifest);
+    let lines = diagnostics.iter().map(|diagnostic| match diagnostic.remediation.as_str() {
+        "" => format!("  {}\n", diagnostic.text),
+        remediation => format!("  {}\n      → {remediation}\n", diagnostic.text),
     });
     let lines: String = lines.collect();
     if lines.is_empty() { lines } else { format!("\nA failover within seconds\n{lines}") }
 }
 
 /// `None` if clients do not follow until their connections end or they are restarted.
-fn millis(reach: Reach) -> Option<u64> {
-    match reach {
-        Reach::Within(time) => Some(duration_millis(time)),
-        Reach::Never => None,
+fn millis(recovery: RecoveryTime) -> Option<u64> {
+    match recovery {
+        RecoveryTime::Within(time) => Some(duration_millis(time)),
+        RecoveryTime::Never => None,
     }
 }
 
 /// When clients follow, which no run of the simulation shows.
-fn clients(given: &Given, paint: Paint) -> String {
+fn clients(input: &SimulationInput, style: TextStyle) -> String {
     let mut table = Table::new(&["client", "after a planned move", "when the region is lost", "what helps"]);
-    for one in forecast(&given.manifest) {
-        let planned = one.planned.in_words("stays until its connections end");
-        let lost = one.lost.in_words("fails until it is started again");
-        table.row(vec![one.client.to_owned(), planned, lost, one.setting.to_owned()]);
+    for client in forecast(&input.manifest) {
+        let planned = client.planned.describe("stays until its connections end");
+        let lost = client.region_loss.describe("fails until it is started again");
+        table.row(vec![client.client.to_owned(), planned, lost, client.setting.to_owned()]);
     }
     if table.is_empty() {
         String::new()
     } else {
-        format!("\nClients, on top of that\n{}", table.render("  ", paint.width))
+        format!("\nClients, on top of that\n{}", table.render("  ", style.width))
     }
 }
 
 // How it ended.
 
-fn outcome(answer: &Answer<'_>, paint: Paint) -> String {
-    let summary = answer.summary;
+fn outcome(report: &SimulationReport<'_>, style: TextStyle) -> String {
+    let summary = report.summary;
     let to = summary.to.keys().cloned().collect::<Vec<_>>().join(", ");
     let mut out = String::new();
     let mut line = |runs: usize, text: &str| {
@@ -161,27 +162,31 @@ fn outcome(answer: &Answer<'_>, paint: Paint) -> String {
             out.push_str(&format!("{:>6}  {text}\n", percent(runs, summary.runs)));
         }
     };
-    line(summary.done, &paint.green(&format!("it moves to {to}, and every step is done")));
-    line(summary.held, &paint.yellow("a run begins, and is held for a person"));
-    line(summary.blocked, &paint.yellow("the region counts as down, but a rule blocks the failover"));
-    line(summary.nothing, "the mesh sees no reason to act");
-    line(summary.no_leader, &paint.red("no quorum is left: nothing can be decided"));
-    line(summary.unfinished, &paint.red("it had not ended after an hour and a half"));
+    line(summary.done, &style.green(&format!("it moves to {to}, and every step is done")));
+    line(summary.blocked, &style.yellow("a run begins, and is held for a person"));
+    line(summary.prevented, &style.yellow("the region counts as down, but a rule blocks the failover"));
+    line(summary.no_action, "the mesh sees no reason to act");
+    line(summary.no_leader, &style.red("no quorum is left: nothing can be decided"));
+    line(summary.unfinished, &style.red("it had not ended after an hour and a half"));
     for (rule, tally) in &summary.violations {
         let runs = percent(tally.runs, summary.runs);
-        out.push_str(&format!("{runs:>6}  {} {rule} {}\n", paint.red("BROKEN:"), text::clip(&tally.text, TEXT_MAX)));
+        out.push_str(&format!(
+            "{runs:>6}  {} {rule} {}\n",
+            style.red("BROKEN:"),
+            text::truncate(&tally.text, TEXT_MAX)
+        ));
     }
-    let rto = answer.given.manifest.objectives.rto;
-    let met = summary.back.times().iter().filter(|back| Duration::from_micros(**back) <= rto).count();
-    if summary.back.count() > 0 {
+    let rto = report.input.manifest.objectives.rto;
+    let met = summary.recovery.times().iter().filter(|recovery| Duration::from_micros(**recovery) <= rto).count();
+    if summary.recovery.count() > 0 {
         let met = percent(met, summary.runs);
         out.push_str(&format!("{met:>6}  it is back within the objective (`rto: {}`)\n", text::duration(rto)));
     }
     out
 }
 
-fn percent(runs: usize, of: usize) -> String {
-    match runs * 1_000 / of.max(1) {
+fn percent(runs: usize, total: usize) -> String {
+    match runs * 1_000 / total.max(1) {
         1_000 => "100 %".to_owned(),
         0 if runs > 0 => "<0.1 %".to_owned(),
         tenths => format!("{}.{} %", tenths / 10, tenths % 10),
@@ -190,27 +195,31 @@ fn percent(runs: usize, of: usize) -> String {
 
 // How long it took.
 
-fn times(summary: &Summary, paint: Paint) -> String {
+fn times(summary: &Summary, style: TextStyle) -> String {
     let mut table = Table::new(&["from the fault on", "runs", "p50", "p95", "p99", "longest"]);
     let rows = [
         ("seen to be down", &summary.detected),
         ("decided", &summary.decided),
         ("the old region is closed", &summary.granted),
-        ("first write in the new one", &summary.written),
-        ("traffic moved", &summary.moved),
-        ("back: all of these", &summary.back),
-        ("  with the leader elsewhere", &summary.back_leader_elsewhere),
-        ("  with the leader lost too", &summary.back_leader_lost),
+        ("first write in the new one", &summary.first_write),
+        ("traffic moved", &summary.traffic_moved),
+        ("back: all of these", &summary.recovery),
+        ("  with the leader elsewhere", &summary.recovery_leader_elsewhere),
+        ("  with the leader lost too", &summary.recovery_leader_lost),
         ("every step done", &summary.ended),
     ];
-    rows.iter().filter(|(_, spread)| spread.count() > 0).for_each(|(name, spread)| table.row(row(name, spread)));
-    if table.is_empty() { String::new() } else { format!("\n{}", table.render("", paint.width)) }
+    rows.iter()
+        .filter(|(_, distribution)| distribution.count() > 0)
+        .for_each(|(name, distribution)| table.row(row(name, distribution)));
+    if table.is_empty() { String::new() } else { format!("\n{}", table.render("", style.width)) }
 }
 
-fn row(name: &str, spread: &Spread) -> Vec<String> {
+fn row(name: &str, distribution: &Distribution) -> Vec<String> {
     let at = |time: Option<u64>| time.map_or_else(|| "-".to_owned(), time_text);
-    let cells = [spread.at(50), spread.at(95), spread.at(99), spread.longest()].map(at);
-    [name.to_owned(), spread.count().to_string()].into_iter().chain(cells).collect()
+    let cells =
+        [distribution.percentile(50), distribution.percentile(95), distribution.percentile(99), distribution.longest()]
+            .map(at);
+    [name.to_owned(), distribution.count().to_string()].into_iter().chain(cells).collect()
 }
 
 fn time_text(micros: u64) -> String {
@@ -225,22 +234,24 @@ struct Bar {
 }
 
 /// Histogram bars up to the 99th percentile, and one bar for the rest.
-fn bars(spread: &Spread) -> Vec<Bar> {
-    let (Some(first), Some(last), Some(most)) = (spread.times().first(), spread.at(99), spread.longest()) else {
+fn bars(distribution: &Distribution) -> Vec<Bar> {
+    let (Some(first), Some(last), Some(max)) =
+        (distribution.times().first(), distribution.percentile(99), distribution.longest())
+    else {
         return Vec::new();
     };
     let width = round_up((last - first).max(1) / BARS as u64 + 1);
-    let begins = first / width * width;
+    let start = first / width * width;
     let mut bars: Vec<Bar> = Vec::new();
-    let mut from = begins;
+    let mut from = start;
     while from <= last {
         let to = from + width;
-        let runs = spread.times().iter().filter(|time| (from..to).contains(*time)).count();
+        let runs = distribution.times().iter().filter(|time| (from..to).contains(*time)).count();
         bars.push(Bar { from, to: Some(to), runs });
         from = to;
     }
-    let runs = spread.times().iter().filter(|time| **time >= from).count();
-    if most >= from {
+    let runs = distribution.times().iter().filter(|time| **time >= from).count();
+    if max >= from {
         bars.push(Bar { from, to: None, runs });
     }
     bars
@@ -259,10 +270,10 @@ fn round_up(micros: u64) -> u64 {
     }
 }
 
-fn histogram(spread: &Spread, paint: Paint) -> String {
-    let bars = bars(spread);
-    let most = bars.iter().map(|bar| bar.runs).max().unwrap_or_default();
-    if most == 0 {
+fn histogram(distribution: &Distribution, style: TextStyle) -> String {
+    let bars = bars(distribution);
+    let max = bars.iter().map(|bar| bar.runs).max().unwrap_or_default();
+    if max == 0 {
         return String::new();
     }
     let mut out = "\nBack after\n".to_owned();
@@ -271,126 +282,143 @@ fn histogram(spread: &Spread, paint: Paint) -> String {
             Some(_) => time_text(bar.from),
             None => format!("> {}", time_text(bar.from)),
         };
-        let filled = (bar.runs * BAR_WIDTH).div_ceil(most);
-        out.push_str(&format!("{label:>13} {} {}\n", paint.green(&"█".repeat(filled)), bar.runs));
+        let filled = (bar.runs * BAR_WIDTH).div_ceil(max);
+        out.push_str(&format!("{label:>13} {} {}\n", style.green(&"█".repeat(filled)), bar.runs));
     }
     out
 }
 
 // Losses.
 
-fn losses(answer: &Answer<'_>, paint: Paint) -> String {
-    let summary = answer.summary;
-    if summary.lost.count() == 0 && summary.expected.count() == 0 {
+fn losses(report: &SimulationReport<'_>, style: TextStyle) -> String {
+    let summary = report.summary;
+    if summary.lost.count() == 0 && summary.expected_loss.count() == 0 {
         return String::new();
     }
     let mut table = Table::new(&["lost, as time", "runs", "p50", "p95", "p99", "most"]);
     if summary.lost.count() > 0 {
         table.row(row("accepted there, missing here", &summary.lost));
     }
-    if summary.expected.count() > 0 {
-        table.row(row("what the mesh expects to lose", &summary.expected));
+    if summary.expected_loss.count() > 0 {
+        table.row(row("what the mesh expects to lose", &summary.expected_loss));
     }
-    let rpo = answer.given.manifest.objectives.rpo;
-    let over = summary.lost.times().iter().filter(|lost| Duration::from_micros(**lost) > rpo).count();
-    let over = match over {
+    let rpo = report.input.manifest.objectives.rpo;
+    let exceeded = summary.lost.times().iter().filter(|lost| Duration::from_micros(**lost) > rpo).count();
+    let exceeded = match exceeded {
         0 => format!("`rpo: {}` is kept in all of them", text::duration(rpo)),
-        over => {
-            paint.yellow(&format!("`rpo: {}` is exceeded in {over} of {}", text::duration(rpo), summary.lost.count()))
-        }
+        exceeded => style.yellow(&format!(
+            "`rpo: {}` is exceeded in {exceeded} of {}",
+            text::duration(rpo),
+            summary.lost.count()
+        )),
     };
-    let over = if summary.lost.count() > 0 { format!("{over}\n") } else { String::new() };
-    format!("\n{}{over}", table.render("", paint.width))
+    let exceeded = if summary.lost.count() > 0 { format!("{exceeded}\n") } else { String::new() };
+    format!("\n{}{exceeded}", table.render("", style.width))
 }
 
-fn stopped(summary: &Summary, paint: Paint) -> String {
+fn blockers(summary: &Summary, style: TextStyle) -> String {
     let mut out = String::new();
     if !summary.rules.is_empty() {
         out.push_str("\nRules that blocked the failover\n");
         for (rule, tally) in &summary.rules {
             let runs = percent(tally.runs, summary.runs);
-            out.push_str(&format!("{runs:>6}  {}  {}\n", paint.bold(rule), text::clip(&tally.text, TEXT_MAX)));
+            out.push_str(&format!("{runs:>6}  {}  {}\n", style.bold(rule), text::truncate(&tally.text, TEXT_MAX)));
         }
     }
-    if !summary.holds.is_empty() {
+    if !summary.blocked_on.is_empty() {
         out.push_str("\nHeld runs wait for\n");
-        for (step, tally) in &summary.holds {
+        for (step, tally) in &summary.blocked_on {
             let runs = percent(tally.runs, summary.runs);
-            out.push_str(&format!("{runs:>6}  {}  {}\n", paint.bold(step), text::clip(&tally.text, TEXT_MAX)));
+            out.push_str(&format!("{runs:>6}  {}  {}\n", style.bold(step), text::truncate(&tally.text, TEXT_MAX)));
         }
     }
     out
 }
 
-fn steps(summary: &Summary, paint: Paint) -> String {
+fn steps(summary: &Summary, style: TextStyle) -> String {
     if summary.steps.is_empty() {
         return String::new();
     }
     let mut table = Table::new(&["step", "runs", "begins p50", "takes p50", "p95", "p99"]);
-    for (name, began, took) in &summary.steps {
+    for (name, started_at, took) in &summary.steps {
         let at = |time: Option<u64>| time.map_or_else(|| "-".to_owned(), time_text);
-        let begins = began.at(50).map_or_else(|| "-".to_owned(), |began| format!("+{}", time_text(began)));
-        let mut cells = vec![name.clone(), took.count().to_string(), begins];
-        cells.extend([took.at(50), took.at(95), took.at(99)].map(at));
+        let start = started_at
+            .percentile(50)
+            .map_or_else(|| "-".to_owned(), |started_at| format!("+{}", time_text(started_at)));
+        let mut cells = vec![name.clone(), took.count().to_string(), start];
+        cells.extend([took.percentile(50), took.percentile(95), took.percentile(99)].map(at));
         table.row(cells);
     }
-    format!("\n{}", table.render("", paint.width))
+    format!("\n{}", table.render("", style.width))
 }
 
 // A second fault.
 
-fn second(seconds: &BySecond, paint: Paint) -> String {
+fn second_fault_table(second_faults: &SecondFaultSummary, style: TextStyle) -> String {
     let mut table = Table::new(&["second", "runs", "moved", "back p50", "p95", "held", "not begun", "no quorum"]);
-    let mut worst: Vec<(&String, &Summary)> = seconds.by.iter().collect();
-    worst.sort_by_key(|(name, of)| (of.done * 1_000 / of.runs.max(1), std::cmp::Reverse(of.back.at(95)), *name));
-    for (name, of) in worst.iter().take(SECONDS_SHOWN) {
-        table.row(second_row(name, of));
+    let mut worst: Vec<(&String, &Summary)> = second_faults.by_fault.iter().collect();
+    worst.sort_by_key(|(name, summary)| {
+        (summary.done * 1_000 / summary.runs.max(1), std::cmp::Reverse(summary.recovery.percentile(95)), *name)
+    });
+    for (name, summary) in worst.iter().take(SECOND_FAULTS_MAX) {
+        table.row(second_fault_row(name, summary));
     }
-    let left = worst.len().saturating_sub(SECONDS_SHOWN);
-    table.row(second_row("all", &seconds.all));
-    let more =
-        if left > 0 { format!("{left} others have the same or a better result: --json\n") } else { String::new() };
-    let broken: String = seconds
+    let omitted = worst.len().saturating_sub(SECOND_FAULTS_MAX);
+    table.row(second_fault_row("all", &second_faults.all));
+    let more = if omitted > 0 {
+        format!("{omitted} others have the same or a better result: --json\n")
+    } else {
+        String::new()
+    };
+    let violations: String = second_faults
         .all
         .violations
         .iter()
         .map(|(rule, tally)| {
-            format!("{} {rule} in {} runs: {}\n", paint.red("BROKEN:"), tally.runs, text::clip(&tally.text, TEXT_MAX))
+            format!(
+                "{} {rule} in {} runs: {}\n",
+                style.red("BROKEN:"),
+                tally.runs,
+                text::truncate(&tally.text, TEXT_MAX)
+            )
         })
         .collect();
-    let within = time_text(seconds.within);
-    format!("\nIf a second thing fails within {within}, for good\n{}{more}{broken}", table.render("", paint.width))
+    let within = time_text(second_faults.within);
+    format!(
+        "\nIf a second thing fails within {within}, permanently\n{}{more}{violations}",
+        table.render("", style.width)
+    )
 }
 
-fn second_row(name: &str, of: &Summary) -> Vec<String> {
-    let at = |percent| of.back.at(percent).map_or_else(|| "-".to_owned(), time_text);
-    let held = of.held + of.unfinished;
+fn second_fault_row(name: &str, summary: &Summary) -> Vec<String> {
+    let at = |percent| summary.recovery.percentile(percent).map_or_else(|| "-".to_owned(), time_text);
+    let blocked = summary.blocked + summary.unfinished;
     vec![
         name.to_owned(),
-        of.runs.to_string(),
-        percent(of.done, of.runs),
+        summary.runs.to_string(),
+        percent(summary.done, summary.runs),
         at(50),
         at(95),
-        held.to_string(),
-        (of.blocked + of.nothing).to_string(),
-        of.no_leader.to_string(),
+        blocked.to_string(),
+        (summary.prevented + summary.no_action).to_string(),
+        summary.no_leader.to_string(),
     ]
 }
 
 // Assumptions.
 
-fn assumptions(given: &Given) -> String {
+fn assumptions(input: &SimulationInput) -> String {
     let mut out = "\nAssumed (`--assume NAME=VALUE`): ".to_owned();
-    let assumed = given.assumed.all();
-    let assumed: Vec<String> = assumed.into_iter().map(|(name, value, _)| format!("{name} {value}")).collect();
-    out.push_str(&assumed.join(", "));
+    let assumptions = input.assumptions.all();
+    let assumptions: Vec<String> = assumptions.into_iter().map(|(name, value, _)| format!("{name} {value}")).collect();
+    out.push_str(&assumptions.join(", "));
     out.push_str(
         "\nAlso assumed: armed, not frozen, not moved lately; any time of the week; two agents in each region; ",
     );
-    let regions: Vec<&str> = given.regions.iter().map(|region| region.as_str()).collect();
+    let regions: Vec<&str> = input.regions.iter().map(|region| region.as_str()).collect();
     out.push_str(&format!("one coordinator in each of {}\n", regions.join(", ")));
-    for not in &given.not_simulated {
-        out.push_str(&format!("not simulated: {not}\n"));
+    for omission in &input.not_simulated {
+        out.push_str(&format!("not simulated: {omission}\n"));
     }
     out
 }

@@ -3,26 +3,26 @@
 
 use textwrap::core::display_width;
 
-use crate::fold::{HARD_SPACE, fold};
+use crate::wrap::{NO_BREAK_SPACE, wrap_text};
 
 const GAP: usize = 2;
 /// A column is not made narrower than this: a sentence in it would be a word a line.
 const COLUMN_MIN: usize = 16;
 
 pub struct Table {
-    head: Vec<String>,
+    header: Vec<String>,
     rows: Vec<Vec<String>>,
-    spare: usize,
+    optional_columns: usize,
 }
 
 impl Table {
-    pub fn new(head: &[&str]) -> Self {
-        Self { head: head.iter().map(|cell| (*cell).to_owned()).collect(), rows: Vec::new(), spare: 0 }
+    pub fn new(header: &[&str]) -> Self {
+        Self { header: header.iter().map(|cell| (*cell).to_owned()).collect(), rows: Vec::new(), optional_columns: 0 }
     }
 
     /// The last `columns` are left out where there is no room for them.
-    pub fn spare(self, columns: usize) -> Self {
-        Self { spare: columns, ..self }
+    pub fn optional_columns(self, columns: usize) -> Self {
+        Self { optional_columns: columns, ..self }
     }
 
     pub fn row(&mut self, cells: Vec<String>) {
@@ -35,49 +35,49 @@ impl Table {
 
     /// At most `width` columns wide, unless a single word is wider.
     pub fn render(&self, indent: &str, width: usize) -> String {
-        let head: Vec<String> = self.head.iter().map(|cell| cell.to_uppercase()).collect();
-        let all: Vec<&Vec<String>> = std::iter::once(&head).chain(&self.rows).collect();
-        let room = |columns: usize| width.saturating_sub(indent.len() + GAP * columns.saturating_sub(1));
-        let least = self.head.len().saturating_sub(self.spare);
-        let fits = |columns: &usize| natural(&all, *columns).iter().sum::<usize>() <= room(*columns);
-        let shown = (least..=self.head.len()).rev().find(fits).unwrap_or(least);
-        match widths(&all, shown, room(shown)) {
+        let header: Vec<String> = self.header.iter().map(|cell| cell.to_uppercase()).collect();
+        let all: Vec<&Vec<String>> = std::iter::once(&header).chain(&self.rows).collect();
+        let available = |columns: usize| width.saturating_sub(indent.len() + GAP * columns.saturating_sub(1));
+        let min = self.header.len().saturating_sub(self.optional_columns);
+        let fits = |columns: &usize| natural_widths(&all, *columns).iter().sum::<usize>() <= available(*columns);
+        let visible = (min..=self.header.len()).rev().find(fits).unwrap_or(min);
+        match widths(&all, visible, available(visible)) {
             Some(widths) => all.iter().map(|row| columns(row, &widths, indent)).collect(),
-            None => all.iter().map(|row| paragraph(row, shown, indent, width)).collect(),
+            None => all.iter().map(|row| paragraph(row, visible, indent, width)).collect(),
         }
     }
 }
 
 /// The cells one after another; only a long one is broken.
-fn paragraph(row: &[String], shown: usize, indent: &str, width: usize) -> String {
-    let whole = |cell: &String| match display_width(cell) > width / 2 {
+fn paragraph(row: &[String], visible: usize, indent: &str, width: usize) -> String {
+    let unbreakable = |cell: &String| match display_width(cell) > width / 2 {
         true => cell.clone(),
-        false => cell.replace(' ', HARD_SPACE),
+        false => cell.replace(' ', NO_BREAK_SPACE),
     };
-    let cells: Vec<String> = row.iter().take(shown).map(whole).collect();
-    fold(&format!("{indent}{}\n", cells.join("  ")), width).replace(HARD_SPACE, " ")
+    let cells: Vec<String> = row.iter().take(visible).map(unbreakable).collect();
+    wrap_text(&format!("{indent}{}\n", cells.join("  ")), width).replace(NO_BREAK_SPACE, " ")
 }
 
-fn widest(rows: &[&Vec<String>], column: usize, of: impl Fn(&str) -> usize) -> usize {
-    rows.iter().filter_map(|row| row.get(column)).map(|cell| of(cell)).max().unwrap_or(0)
+fn widest(rows: &[&Vec<String>], column: usize, measure: impl Fn(&str) -> usize) -> usize {
+    rows.iter().filter_map(|row| row.get(column)).map(|cell| measure(cell)).max().unwrap_or(0)
 }
 
 /// The width of each column if no cell is broken.
-fn natural(rows: &[&Vec<String>], columns: usize) -> Vec<usize> {
+fn natural_widths(rows: &[&Vec<String>], columns: usize) -> Vec<usize> {
     (0..columns).map(|column| widest(rows, column, display_width)).collect()
 }
 
 /// The width of each column; `None` if they do not fit side by side.
-fn widths(rows: &[&Vec<String>], columns: usize, room: usize) -> Option<Vec<usize>> {
+fn widths(rows: &[&Vec<String>], columns: usize, available: usize) -> Option<Vec<usize>> {
     let longest_word = |cell: &str| cell.split(' ').map(display_width).max().unwrap_or(0);
-    let mut widths = natural(rows, columns);
-    let least: Vec<usize> = widths
+    let mut widths = natural_widths(rows, columns);
+    let min: Vec<usize> = widths
         .iter()
         .enumerate()
         .map(|(column, width)| widest(rows, column, longest_word).max(COLUMN_MIN).min(*width))
         .collect();
-    while widths.iter().sum::<usize>() > room {
-        let can_shrink = widths.iter_mut().zip(&least).filter(|(width, least)| **width > **least);
+    while widths.iter().sum::<usize>() > available {
+        let can_shrink = widths.iter_mut().zip(&min).filter(|(width, min)| **width > **min);
         let (width, _) = can_shrink.max_by_key(|(width, _)| **width)?;
         *width -= 1;
     }
@@ -86,7 +86,7 @@ fn widths(rows: &[&Vec<String>], columns: usize, room: usize) -> Option<Vec<usiz
 
 /// One row; a cell that is wider than its column continues on the lines below.
 fn columns(row: &[String], widths: &[usize], indent: &str) -> String {
-    let cells: Vec<Vec<String>> = row.iter().zip(widths).map(|(cell, width)| broken(cell, *width)).collect();
+    let cells: Vec<Vec<String>> = row.iter().zip(widths).map(|(cell, width)| wrap_cell(cell, *width)).collect();
     let height = cells.iter().map(Vec::len).max().unwrap_or(0);
     let line = |nth: usize| {
         let cells = cells.iter().zip(widths).map(|(cell, width)| {
@@ -98,8 +98,8 @@ fn columns(row: &[String], widths: &[usize], indent: &str) -> String {
     (0..height).map(line).collect()
 }
 
-fn broken(cell: &str, width: usize) -> Vec<String> {
-    fold(cell, width).lines().map(|line| line.trim_start().to_owned()).collect()
+fn wrap_cell(cell: &str, width: usize) -> Vec<String> {
+    wrap_text(cell, width).lines().map(|line| line.trim_start().to_owned()).collect()
 }
 
 #[cfg(test)]
@@ -140,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn spare_columns_go_first() {
-        let text = table().spare(1).render("", 40);
+    fn optional_columns_are_dropped_first() {
+        let text = table().optional_columns(1).render("", 40);
         assert!(text.starts_with("STEP                  STATE\n") && text.lines().count() == 3, "{text}");
-        assert!(table().spare(1).render("", 80).contains("DETAIL"));
+        assert!(table().optional_columns(1).render("", 80).contains("DETAIL"));
     }
 }

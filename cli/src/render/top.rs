@@ -1,218 +1,246 @@
 //! The coordinators' web page for a terminal: first the items that need a person, then current activity, then
 //! everything else.
 
-use mesh_core::alerts::{Item, Wait};
+use mesh_core::alerts::{AlertCondition, WaitingStep};
 use mesh_core::model::ids::ServiceId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Service;
 use mesh_core::state::run::Run;
-use mesh_view::mark::{self, Mark};
+use mesh_view::indicator::{self, Indicator};
 use mesh_view::notifications;
-use mesh_view::status::{Headline, ServiceView, View, marks};
+use mesh_view::status::{Headline, MeshStatus, ServiceView, indicators};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::{Paragraph, Widget};
 
-use crate::fold::fold;
-use crate::output::Paint;
-use crate::pace::Pace;
+use crate::output::TextStyle;
 use crate::render::{live, status, text};
+use crate::timings::StepTimings;
+use crate::wrap::wrap_text;
 
 /// Maximum number of items shown that need a person; `meshctl status` shows all.
-const ITEMS_MAX: usize = 8;
-const NOTICES_MAX: usize = 5;
+const ALERTS_MAX: usize = 8;
+const NOTIFICATIONS_MAX: usize = 5;
 const KEYS: &str = "↑↓ choose  Enter open  PgUp PgDn  a approve  p pause  f freeze  F all  q end";
-const KEYS_INSIDE: &str = "↑↓ scroll  Esc back  a approve  p pause  f freeze  F all  q end";
+const KEYS_DETAIL: &str = "↑↓ scroll  Esc back  a approve  p pause  f freeze  F all  q end";
 const TOO_SMALL: &str = "Enlarge the terminal to read all of this.  Esc back";
 
-pub struct Shown {
-    pub view: View,
+pub struct Dashboard {
+    pub view: MeshStatus,
     /// The runs in progress.
-    pub going: Vec<Going>,
+    pub active_runs: Vec<ActiveRun>,
     /// Why the data shown is out of date.
-    pub lost: Option<String>,
+    pub stale_reason: Option<String>,
 }
 
-pub struct Going {
+pub struct ActiveRun {
     pub run: Run,
-    pub waits: Vec<Wait>,
-    pub pace: Pace,
+    pub waits: Vec<WaitingStep>,
+    pub timings: StepTimings,
 }
 
 /// The user's position in the display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place {
-    pub chosen: usize,
+pub struct Cursor {
+    pub selected: usize,
     /// The chosen service alone.
-    pub inside: bool,
-    pub scrolled: usize,
+    pub in_detail: bool,
+    pub scroll: usize,
     /// The person has just chosen a service, and wants to see it.
-    pub moved: bool,
+    pub selection_changed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Tone {
+enum RowStyle {
     Plain,
     Heading,
-    Faint,
-    Of(Mark),
+    Dim,
+    Status(Indicator),
 }
 
 struct Row {
     text: String,
-    tone: Tone,
+    row_style: RowStyle,
     /// The service that the person has chosen.
-    is_chosen: bool,
+    is_selected: bool,
 }
 
 impl Row {
-    fn new(text: impl Into<String>, tone: Tone) -> Self {
-        Self { text: text.into(), tone, is_chosen: false }
+    fn new(text: impl Into<String>, row_style: RowStyle) -> Self {
+        Self { text: text.into(), row_style, is_selected: false }
     }
 }
 
 /// Head and keys stay, the rest scrolls.
-pub fn draw(shown: &Shown, place: Place, area: Rect, buffer: &mut Buffer) {
+pub fn draw(dashboard: &Dashboard, cursor: Cursor, area: Rect, buffer: &mut Buffer) {
     let (width, height) = (usize::from(area.width), usize::from(area.height));
-    let mut rows = head(shown, width);
-    let body = if place.inside { inside(shown, place, width) } else { body(shown, place, width) };
-    let room = height.saturating_sub(rows.len() + 1);
-    let first = first_row(&body, place, room);
-    rows.extend(body.into_iter().skip(first).take(room));
-    rows.resize_with(height.saturating_sub(1), || Row::new("", Tone::Plain));
-    rows.push(Row::new(if place.inside { KEYS_INSIDE } else { KEYS }, Tone::Faint));
+    let mut rows = header(dashboard, width);
+    let body = if cursor.in_detail { detail_rows(dashboard, cursor, width) } else { body(dashboard, cursor, width) };
+    let available = height.saturating_sub(rows.len() + 1);
+    let first = first_row(&body, cursor, available);
+    rows.extend(body.into_iter().skip(first).take(available));
+    rows.resize_with(height.saturating_sub(1), || Row::new("", RowStyle::Plain));
+    rows.push(Row::new(if cursor.in_detail { KEYS_DETAIL } else { KEYS }, RowStyle::Dim));
     Paragraph::new(rows.iter().map(line).collect::<Vec<_>>()).render(area, buffer);
 }
 
 /// A question or a result in place of everything but the head. Returns false if the screen is too small for all of it.
-pub fn draw_dialog(shown: &Shown, text: &str, keys: &str, area: Rect, buffer: &mut Buffer) -> bool {
+pub fn draw_dialog(dashboard: &Dashboard, text: &str, keys: &str, area: Rect, buffer: &mut Buffer) -> bool {
     let (width, height) = (usize::from(area.width), usize::from(area.height));
-    let mut rows = head(shown, width);
-    rows.push(Row::new("", Tone::Plain));
+    let mut rows = header(dashboard, width);
+    rows.push(Row::new("", RowStyle::Plain));
     // Unlike `fold`, this also breaks a hash that is wider than the screen.
     let options = textwrap::Options::new(width.max(1)).subsequent_indent("    ");
-    rows.extend(text.lines().flat_map(|said| textwrap::wrap(said, &options)).map(|said| Row::new(said, Tone::Plain)));
+    rows.extend(
+        text.lines()
+            .flat_map(|message| textwrap::wrap(message, &options))
+            .map(|message| Row::new(message, RowStyle::Plain)),
+    );
     let fits = rows.len() < height;
-    rows.resize_with(height.saturating_sub(1), || Row::new("", Tone::Plain));
-    rows.push(if fits { Row::new(keys, Tone::Faint) } else { Row::new(TOO_SMALL, Tone::Of(Mark::Bad)) });
+    rows.resize_with(height.saturating_sub(1), || Row::new("", RowStyle::Plain));
+    rows.push(if fits {
+        Row::new(keys, RowStyle::Dim)
+    } else {
+        Row::new(TOO_SMALL, RowStyle::Status(Indicator::Critical))
+    });
     Paragraph::new(rows.iter().map(line).collect::<Vec<_>>()).render(area, buffer);
     fits
 }
 
 /// All of it as text, for scripts.
-pub fn whole(shown: &Shown, width: usize) -> String {
-    let nowhere = Place { chosen: usize::MAX, ..Place::default() };
-    let rows = head(shown, width).into_iter().chain(body(shown, nowhere, width));
+pub fn render_text(dashboard: &Dashboard, width: usize) -> String {
+    let no_selection = Cursor { selected: usize::MAX, ..Cursor::default() };
+    let rows = header(dashboard, width).into_iter().chain(body(dashboard, no_selection, width));
     rows.map(|row| format!("{}\n", row.text.trim_end())).collect()
 }
 
 /// The service that is chosen, by its place in the list.
-pub fn chosen(view: &View, place: Place) -> Option<(&ServiceId, &Service)> {
-    view.services.iter().nth(place.chosen)
+pub fn selected(view: &MeshStatus, cursor: Cursor) -> Option<(&ServiceId, &Service)> {
+    view.services.iter().nth(cursor.selected)
 }
 
 /// The first row that fits, so that the chosen one is seen.
-fn first_row(rows: &[Row], place: Place, room: usize) -> usize {
-    let last = rows.len().saturating_sub(room);
-    let scrolled = place.scrolled.min(last);
-    match rows.iter().position(|row| row.is_chosen) {
-        Some(at) if place.moved && !place.inside => at.saturating_add(1).saturating_sub(room).max(scrolled),
-        Some(_) | None => scrolled,
+fn first_row(rows: &[Row], cursor: Cursor, available: usize) -> usize {
+    let last = rows.len().saturating_sub(available);
+    let scroll = cursor.scroll.min(last);
+    match rows.iter().position(|row| row.is_selected) {
+        Some(at) if cursor.selection_changed && !cursor.in_detail => {
+            at.saturating_add(1).saturating_sub(available).max(scroll)
+        }
+        Some(_) | None => scroll,
     }
 }
 
-fn head(shown: &Shown, width: usize) -> Vec<Row> {
-    let view = &shown.view;
-    let headline = Headline::new(view, shown.lost.is_none(), &marks(view));
-    let said = format!("{} {}", headline.mark.shape(), headline.text);
+fn header(dashboard: &Dashboard, width: usize) -> Vec<Row> {
+    let view = &dashboard.view;
+    let headline = Headline::new(view, dashboard.stale_reason.is_none(), &indicators(view));
+    let message = format!("{} {}", headline.indicator.symbol(), headline.text);
     let right = format!("mesh {}  {}", view.mesh, clock(view.now));
-    let gap = width.saturating_sub(said.chars().count() + right.chars().count()).max(2);
-    let first = format!("{said}{}{right}", " ".repeat(gap));
-    let second = match &shown.lost {
-        Some(lost) => Row::new(text::clip(&format!("  {lost}"), width), Tone::Of(Mark::Bad)),
-        None => Row::new(text::clip(&format!("  {}", headline.notes.join(", ")), width), Tone::Faint),
+    let gap = width.saturating_sub(message.chars().count() + right.chars().count()).max(2);
+    let first = format!("{message}{}{right}", " ".repeat(gap));
+    let second = match &dashboard.stale_reason {
+        Some(stale_reason) => {
+            Row::new(text::truncate(&format!("  {stale_reason}"), width), RowStyle::Status(Indicator::Critical))
+        }
+        None => Row::new(text::truncate(&format!("  {}", headline.notes.join(", ")), width), RowStyle::Dim),
     };
-    vec![Row::new(first, Tone::Of(headline.mark)), second]
+    vec![Row::new(first, RowStyle::Status(headline.indicator)), second]
 }
 
-fn body(shown: &Shown, place: Place, width: usize) -> Vec<Row> {
+fn body(dashboard: &Dashboard, cursor: Cursor, width: usize) -> Vec<Row> {
     let mut rows = Vec::new();
-    let mut section = |heading: &str, of_section: Vec<Row>| {
-        if !of_section.is_empty() {
-            rows.push(Row::new("", Tone::Plain));
-            rows.push(Row::new(heading, Tone::Heading));
-            rows.extend(of_section);
+    let mut section = |heading: &str, section_rows: Vec<Row>| {
+        if !section_rows.is_empty() {
+            rows.push(Row::new("", RowStyle::Plain));
+            rows.push(Row::new(heading, RowStyle::Heading));
+            rows.extend(section_rows);
         }
     };
-    let view = &shown.view;
-    section("What to do", view.attention.iter().take(ITEMS_MAX).flat_map(|item| needed(item, width)).collect());
-    section("Runs", shown.going.iter().flat_map(|going| run(going, view.now, width)).collect());
-    section("Services", services(view, place, width));
+    let view = &dashboard.view;
+    section(
+        "What to do",
+        view.alert_conditions.iter().take(ALERTS_MAX).flat_map(|condition| alert_rows(condition, width)).collect(),
+    );
+    section("Runs", dashboard.active_runs.iter().flat_map(|active| run(active, view.now, width)).collect());
+    section("Services", services(view, cursor, width));
     section("Notifications", notification_rows(view, width));
     rows
 }
 
 /// Commands stand alone in their line, so that they can be copied.
-fn needed(item: &Item, width: usize) -> Vec<Row> {
-    let said = fold(&format!("{} {}: {}", Mark::Bad.shape(), item.service, item.text), width);
-    let said = said.lines().map(|line| Row::new(line, Tone::Of(Mark::Bad))).collect::<Vec<_>>();
-    let remedies = item.remedies.iter().map(|remedy| Row::new(format!("    {}", remedy.command), Tone::Plain));
-    said.into_iter().chain(remedies).collect()
+fn alert_rows(condition: &AlertCondition, width: usize) -> Vec<Row> {
+    let message =
+        wrap_text(&format!("{} {}: {}", Indicator::Critical.symbol(), condition.service, condition.text), width);
+    let message = message.lines().map(|line| Row::new(line, RowStyle::Status(Indicator::Critical))).collect::<Vec<_>>();
+    let remediations = condition
+        .remediations
+        .iter()
+        .map(|remediation| Row::new(format!("    {}", remediation.command), RowStyle::Plain));
+    message.into_iter().chain(remediations).collect()
 }
 
-fn run(going: &Going, now: Timestamp, width: usize) -> Vec<Row> {
-    let paint = Paint { width, ..Paint::PLAIN };
-    let lines = live::frame(&going.run, &going.waits, &going.pace, now, paint);
-    let tone = |nth: usize| if nth == 0 { Tone::Of(mark::of_run(&going.run.state)) } else { Tone::Plain };
-    lines.into_iter().enumerate().map(|(nth, line)| Row::new(line, tone(nth))).collect()
+fn run(active: &ActiveRun, now: Timestamp, width: usize) -> Vec<Row> {
+    let style = TextStyle { width, ..TextStyle::PLAIN };
+    let lines = live::frame(&active.run, &active.waits, &active.timings, now, style);
+    let row_style =
+        |nth: usize| if nth == 0 { RowStyle::Status(indicator::for_run(&active.run.state)) } else { RowStyle::Plain };
+    lines.into_iter().enumerate().map(|(nth, line)| Row::new(line, row_style(nth))).collect()
 }
 
-fn services(view: &View, place: Place, width: usize) -> Vec<Row> {
+fn services(view: &MeshStatus, cursor: Cursor, width: usize) -> Vec<Row> {
     let longest = view.services.keys().map(|id| id.as_str().chars().count()).max().unwrap_or_default();
-    let row = |(nth, it): (usize, ServiceView<'_>)| {
-        let mark = it.mark();
-        let is_chosen = nth == place.chosen;
-        let cursor = if is_chosen { '>' } else { ' ' };
-        let text = format!("{cursor} {} {:<longest$}  {}", mark.shape(), it.id.as_str(), summary(it));
-        Row { text: text::clip(&text, width), tone: Tone::Of(mark), is_chosen }
+    let row = |(nth, service_view): (usize, ServiceView<'_>)| {
+        let indicator = service_view.indicator();
+        let is_selected = nth == cursor.selected;
+        let pointer = if is_selected { '>' } else { ' ' };
+        let text = format!(
+            "{pointer} {} {:<longest$}  {}",
+            indicator.symbol(),
+            service_view.id.as_str(),
+            summary(service_view)
+        );
+        Row { text: text::truncate(&text, width), row_style: RowStyle::Status(indicator), is_selected }
     };
     view.service_views().enumerate().map(row).collect()
 }
 
 /// The active region first, each with its health; then the readiness.
-fn summary(it: ServiceView<'_>) -> String {
-    let health = |region| it.health(region).map_or("not observed", |health| mark::of_verdict(health.verdict).1);
-    let regions = std::iter::once(&it.service.active).chain(it.standbys());
+fn summary(service_view: ServiceView<'_>) -> String {
+    let health =
+        |region| service_view.health(region).map_or("not observed", |health| indicator::for_health(health.health).1);
+    let regions = std::iter::once(&service_view.service.active).chain(service_view.standbys());
     let regions: Vec<String> = regions.map(|region| format!("{region} {}", health(region))).collect();
-    let readiness = it.readiness().map_or_else(|| "only observed".to_owned(), |it| it.state().to_string());
-    let frozen = it.freeze().or(it.view.freeze_in_force(None)).map_or("", |_| ", frozen");
+    let readiness =
+        service_view.readiness().map_or_else(|| "only observed".to_owned(), |status| status.state().to_string());
+    let frozen = service_view.freeze().or(service_view.view.active_freeze(None)).map_or("", |_| ", frozen");
     format!("{}  {readiness}{frozen}", regions.join("  "))
 }
 
-fn notification_rows(view: &View, width: usize) -> Vec<Row> {
+fn notification_rows(view: &MeshStatus, width: usize) -> Vec<Row> {
     let lines = notifications::all(view, &|_| true);
-    let row = |line: &notifications::Line| {
+    let row = |line: &notifications::Delivery| {
         let at = clock(line.at);
-        let said = [at.as_str(), line.state.shown(), line.service.as_str(), line.kind.name(), &line.channel].join("  ");
-        let tone = match line.state {
-            notifications::State::Sent | notifications::State::Waiting => Tone::Faint,
-            notifications::State::Partly | notifications::State::NotSent | notifications::State::Unknown => {
-                Tone::Of(Mark::Bad)
-            }
+        let message =
+            [at.as_str(), line.state.label(), line.service.as_str(), line.kind.name(), &line.channel].join("  ");
+        let row_style = match line.state {
+            notifications::DeliveryStatus::Sent | notifications::DeliveryStatus::Waiting => RowStyle::Dim,
+            notifications::DeliveryStatus::Partial
+            | notifications::DeliveryStatus::NotSent
+            | notifications::DeliveryStatus::Unknown => RowStyle::Status(Indicator::Critical),
         };
-        Row::new(text::clip(&format!("  {said}"), width), tone)
+        Row::new(text::truncate(&format!("  {message}"), width), row_style)
     };
-    lines.iter().take(NOTICES_MAX).map(row).collect()
+    lines.iter().take(NOTIFICATIONS_MAX).map(row).collect()
 }
 
 /// One service in full, as `meshctl status` shows it.
-fn inside(shown: &Shown, place: Place, width: usize) -> Vec<Row> {
-    let Some((_, service)) = chosen(&shown.view, place) else { return Vec::new() };
-    let paint = Paint { width, ..Paint::PLAIN };
-    let said = fold(&status::service(&shown.view, service, paint), width);
-    std::iter::once("").chain(said.lines()).map(|line| Row::new(line, Tone::Plain)).collect()
+fn detail_rows(dashboard: &Dashboard, cursor: Cursor, width: usize) -> Vec<Row> {
+    let Some((_, service)) = selected(&dashboard.view, cursor) else { return Vec::new() };
+    let style = TextStyle { width, ..TextStyle::PLAIN };
+    let message = wrap_text(&status::service(&dashboard.view, service, style), width);
+    std::iter::once("").chain(message.lines()).map(|line| Row::new(line, RowStyle::Plain)).collect()
 }
 
 /// `22:13:40Z`.
@@ -222,18 +250,18 @@ fn clock(at: Timestamp) -> String {
 }
 
 fn line(row: &Row) -> Line<'_> {
-    let style = match row.tone {
-        Tone::Plain => Style::new(),
-        Tone::Heading => Style::new().add_modifier(Modifier::BOLD),
-        Tone::Faint => Style::new().add_modifier(Modifier::DIM),
-        Tone::Of(mark) => match mark {
-            Mark::Bad => Style::new().fg(Color::Red).add_modifier(Modifier::BOLD),
-            Mark::Busy => Style::new().fg(Color::Cyan),
-            Mark::Watch => Style::new().fg(Color::Yellow),
-            Mark::Unknown | Mark::Later => Style::new().add_modifier(Modifier::DIM),
-            Mark::Good => Style::new().fg(Color::Green),
+    let style = match row.row_style {
+        RowStyle::Plain => Style::new(),
+        RowStyle::Heading => Style::new().add_modifier(Modifier::BOLD),
+        RowStyle::Dim => Style::new().add_modifier(Modifier::DIM),
+        RowStyle::Status(indicator) => match indicator {
+            Indicator::Critical => Style::new().fg(Color::Red).add_modifier(Modifier::BOLD),
+            Indicator::InProgress => Style::new().fg(Color::Cyan),
+            Indicator::Warning => Style::new().fg(Color::Yellow),
+            Indicator::Unknown | Indicator::Pending => Style::new().add_modifier(Modifier::DIM),
+            Indicator::Ok => Style::new().fg(Color::Green),
         },
     };
-    let style = if row.is_chosen { style.add_modifier(Modifier::REVERSED) } else { style };
+    let style = if row.is_selected { style.add_modifier(Modifier::REVERSED) } else { style };
     Line::styled(row.text.as_str(), style)
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::model::ids::RegionId;
 use meshctl::commands::pki;
 
@@ -21,9 +21,9 @@ fn meshctl(dir: &Path, args: &[&str]) -> Output {
 }
 
 fn assert_exit(output: &Output, code: i32) {
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{said}");
-    assert!(!said.contains("panicked") && !said.contains("RUST_BACKTRACE"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    assert!(!stderr.contains("panicked") && !stderr.contains("RUST_BACKTRACE"), "{stderr}");
 }
 
 /// A profile with a certificate of `lifetime` and one coordinator where nobody listens.
@@ -33,10 +33,10 @@ fn profile(dir: &Path, lifetime: Duration) {
     let identity = Identity {
         mesh: "demo".to_owned(),
         region: RegionId::new("us-east-1").expect("a region"),
-        role: Role::Operator,
+        role: AccessRole::Operator,
         name: "ann".to_owned(),
     };
-    let authority = pki::authority(dir).expect("an authority");
+    let authority = pki::load_authority(dir).expect("an authority");
     pki::issue(&authority, &identity, &[], lifetime, dir, "ann").expect("a certificate");
     let text = format!(
         "mesh = \"demo\"\ncoordinators = [\"{port}\"]\n[tls]\ncertificate = \"ann.pem\"\nkey = \"ann.key\"\nauthorities = \"ca.pem\"\n"
@@ -45,26 +45,29 @@ fn profile(dir: &Path, lifetime: Duration) {
 }
 
 #[test]
-fn wrong_usage_is_exit_2_and_says_how_to_go_on() {
+fn wrong_usage_is_exit_2_with_a_hint() {
     let dir = tempfile::tempdir().expect("a directory");
     assert_exit(&meshctl(dir.path(), &["failover"]), 2);
     assert_exit(&meshctl(dir.path(), &["failover", "--to", "NOT A REGION"]), 2);
-    let unprofiled = meshctl(dir.path(), &["status"]);
-    assert_exit(&unprofiled, 2);
-    let said = String::from_utf8_lossy(&unprofiled.stderr).into_owned();
-    assert!(said.contains("error: ") && said.contains("hint: "), "{said}");
+    let without_profile = meshctl(dir.path(), &["status"]);
+    assert_exit(&without_profile, 2);
+    let stderr = String::from_utf8_lossy(&without_profile.stderr).into_owned();
+    assert!(stderr.contains("error: ") && stderr.contains("hint: "), "{stderr}");
 }
 
 #[test]
-fn a_key_is_explained_without_a_mesh_and_a_slip_names_the_nearest() {
+fn a_key_is_explained_offline_and_a_typo_gets_a_suggestion() {
     let dir = tempfile::tempdir().expect("a directory");
-    let known = meshctl(dir.path(), &["explain", "sustained"]);
-    assert_exit(&known, 0);
-    let said = String::from_utf8_lossy(&known.stdout);
-    assert!(said.contains("policy.sustained: a duration; default: 30s") && said.contains("  sustained: 30s"), "{said}");
-    let slip = meshctl(dir.path(), &["explain", "policy.sustaned"]);
-    assert_exit(&slip, 2);
-    assert!(String::from_utf8_lossy(&slip.stderr).contains("meshctl explain policy.sustained"));
+    let valid = meshctl(dir.path(), &["explain", "sustained"]);
+    assert_exit(&valid, 0);
+    let stdout = String::from_utf8_lossy(&valid.stdout);
+    assert!(
+        stdout.contains("policy.sustained: a duration; default: 30s") && stdout.contains("  sustained: 30s"),
+        "{stdout}"
+    );
+    let typo = meshctl(dir.path(), &["explain", "policy.sustaned"]);
+    assert_exit(&typo, 2);
+    assert!(String::from_utf8_lossy(&typo.stderr).contains("meshctl explain policy.sustained"));
     assert_exit(&meshctl(dir.path(), &["explain"]), 0);
 }
 
@@ -82,7 +85,7 @@ fn the_help_documents_every_exit_code() {
 }
 
 #[test]
-fn an_invalid_manifest_is_exit_1_with_every_error_at_its_place() {
+fn an_invalid_manifest_is_exit_1_with_the_location_of_every_error() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("bad.yaml"), "apiVersion: mesh/v1\nservice: UPPER\nwrter: single\n")
         .expect("written");
@@ -94,21 +97,21 @@ fn an_invalid_manifest_is_exit_1_with_every_error_at_its_place() {
 }
 
 #[test]
-fn what_looks_like_a_secret_in_a_manifest_is_a_warning_with_its_line() {
+fn a_suspected_secret_in_a_manifest_is_a_warning_with_its_line() {
     let dir = tempfile::tempdir().expect("a directory");
-    let clean = include_str!("../../../examples/maip.yaml");
-    let validate = |manifest: &str, more: &[&str]| {
-        std::fs::write(dir.path().join("maip.yaml"), manifest).expect("written");
-        let output = meshctl(dir.path(), &[&["validate", "maip.yaml"], more].concat());
+    let clean = include_str!("../../../examples/shop.yaml");
+    let validate = |manifest: &str, extra_args: &[&str]| {
+        std::fs::write(dir.path().join("shop.yaml"), manifest).expect("written");
+        let output = meshctl(dir.path(), &[&["validate", "shop.yaml"], extra_args].concat());
         assert_exit(&output, 0);
-        [output.stdout, output.stderr].map(|said| String::from_utf8(said).expect("text"))
+        [output.stdout, output.stderr].map(|stderr| String::from_utf8(stderr).expect("text"))
     };
-    let [_, said] = validate(clean, &[]);
-    assert!(!said.contains("warning"), "{said}");
-    let careless = format!("# password: hunter2-2026\n{clean}");
-    let [_, said] = validate(&careless, &[]);
-    assert!(said.contains("warning: maip.yaml:1:") && !said.contains("hunter2"), "{said}");
-    let [json, _] = validate(&careless, &["--json"]);
+    let [_, stderr] = validate(clean, &[]);
+    assert!(!stderr.contains("warning"), "{stderr}");
+    let with_secret = format!("# password: hunter2-2026\n{clean}");
+    let [_, stderr] = validate(&with_secret, &[]);
+    assert!(stderr.contains("warning: shop.yaml:1:") && !stderr.contains("hunter2"), "{stderr}");
+    let [json, _] = validate(&with_secret, &["--json"]);
     let value: serde_json::Value = serde_json::from_str(&json).expect("one JSON object");
     assert!(value["ok"] == true && value["warnings"][0]["line"] == 1, "{value}");
 }
@@ -154,12 +157,12 @@ fn into_a_closed_pipe(dir: &Path, args: &[&str]) -> Output {
 #[test]
 fn a_closed_pipe_ends_every_command_quietly() {
     let dir = tempfile::tempdir().expect("a directory");
-    std::fs::write(dir.path().join("maip.yaml"), include_str!("../../../examples/maip.yaml")).expect("written");
+    std::fs::write(dir.path().join("shop.yaml"), include_str!("../../../examples/shop.yaml")).expect("written");
     for args in [
         &["generate", "completions", "bash"] as &[&str],
         &["generate", "schema"],
-        &["validate", "maip.yaml"],
-        &["validate", "maip.yaml", "--json"],
+        &["validate", "shop.yaml"],
+        &["validate", "shop.yaml", "--json"],
     ] {
         let output = into_a_closed_pipe(dir.path(), args);
         assert_exit(&output, 141);
@@ -179,22 +182,22 @@ fn a_manifest_is_read_from_standard_input() {
             .spawn()
             .expect("meshctl runs");
         let mut stdin = child.stdin.take().expect("a pipe");
-        stdin.write_all(include_bytes!("../../../examples/maip.yaml")).expect("written");
+        stdin.write_all(include_bytes!("../../../examples/shop.yaml")).expect("written");
         drop(stdin);
         let output = child.wait_with_output().expect("meshctl ends");
         assert_exit(&output, 0);
-        assert!(String::from_utf8_lossy(&output.stdout).contains("service maip is valid"));
+        assert!(String::from_utf8_lossy(&output.stdout).contains("service shop is valid"));
     }
 }
 
 #[test]
-fn an_expired_certificate_is_exit_4_and_says_how_to_get_another() {
+fn an_expired_certificate_is_exit_4_with_a_renewal_hint() {
     let dir = tempfile::tempdir().expect("a directory");
     profile(dir.path(), Duration::ZERO);
     let output = meshctl(dir.path(), &["status", "--profile", "profile.toml"]);
     assert_exit(&output, 4);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("expired") && said.contains("pki issue"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(stderr.contains("expired") && stderr.contains("pki issue"), "{stderr}");
 }
 
 #[test]
@@ -240,18 +243,18 @@ fn the_commands_for_private_health_checks_are_filled_in_from_the_manifest() {
         serde_json::from_str(command.split('\'').nth(1).expect("a quoted document")).expect("JSON")
     };
     assert_eq!(document(0)["VpcId"], "<VPC in us-west-2>", "each region is checked from the other one");
-    let wanted = serde_json::json!({
+    let expected = serde_json::json!({
         "Type": "HTTP", "EndpointType": "PRIVATE", "HealthCheckSourceId": "<id of the source in us-west-2>",
         "IPAddress": "10.1.0.10", "Port": 9184, "ResourcePath": "/v1/traffic/web/us-east-1",
         "RequestInterval": 10, "FailureThreshold": 3,
     });
-    assert_eq!(document(2), wanted);
+    assert_eq!(document(2), expected);
     assert_eq!(document(5)["FullyQualifiedDomainName"], "mesh-usw2.example.com");
     let mixed = public.replace("mesh-use1.example.com", "100.64.0.10").replace("mesh-usw2.example.com", "198.51.100.5");
     std::fs::write(dir.path().join("web.yaml"), mixed).expect("written");
     let output = meshctl(dir.path(), &["generate", "health-checks", "web.yaml"]);
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(printed.contains("100.64.0.10") && !printed.contains("198.51.100.5"), "only private addresses: {printed}");
-    std::fs::write(dir.path().join("maip.yaml"), include_str!("../../../examples/maip.yaml")).expect("written");
-    assert_exit(&meshctl(dir.path(), &["generate", "health-checks", "maip.yaml"]), 1);
+    std::fs::write(dir.path().join("shop.yaml"), include_str!("../../../examples/shop.yaml")).expect("written");
+    assert_exit(&meshctl(dir.path(), &["generate", "health-checks", "shop.yaml"]), 1);
 }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 
-mod attention;
+mod alerts;
 mod exit_codes;
 mod mentions;
 mod rendering;

@@ -5,27 +5,27 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Command};
-use meshctl::args::{habits, suggest};
+use meshctl::args::{parser, suggest};
 
 const EXTENSIONS: [&str; 14] =
     ["cfg", "js", "json", "md", "proto", "py", "rs", "service", "sh", "tf", "toml", "txt", "yaml", "yml"];
 /// Build output, files with old or wrong commands on purpose, and a model whose scripts have a syntax of their own.
 const SKIPPED: [&str; 5] =
-    ["target", "CHANGELOG.md", "cli/src/args/habits.rs", "cli/tests/all/mentions.rs", "tests/operator"];
+    ["target", "CHANGELOG.md", "cli/src/args/parser.rs", "cli/tests/all/mentions.rs", "tests/operator"];
 /// Text that ends a command.
-const ENDS: [&str; 13] = ["`", "\"", "\\", "](", "  ", " #", "|", ";", "&&", ")", "$(", ", ", ": "];
+const TERMINATORS: [&str; 13] = ["`", "\"", "\\", "](", "  ", " #", "|", ";", "&&", ")", "$(", ", ", ": "];
 
 #[test]
 fn every_mentioned_command_and_flag_exists() {
-    let (root, mut found) = (command_tree(), Vec::new());
+    let (root, mut problems) = (command_tree(), Vec::new());
     let files = files(Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the repository"));
     assert!(files.iter().any(|file| file.ends_with("docs/cli.md")));
     for file in files {
         let bytes = std::fs::read(&file).expect("a readable file");
         let unknown = unknown_words(&root, &String::from_utf8_lossy(&bytes));
-        found.extend(unknown.iter().map(|problem| format!("{}: {problem}", file.display())));
+        problems.extend(unknown.iter().map(|problem| format!("{}: {problem}", file.display())));
     }
-    assert!(found.is_empty(), "{}", found.join("\n"));
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn wrong_commands_are_found_and_prose_is_ignored() {
         ("then meshctl arm shop", 1),
         ("`meshctl stauts`", 1),
         ("`meshctl run \\\n     report {run}`", 1),
-        ("meshctl --profile ann.toml failover --despite-freeze REASON", 1),
+        ("meshctl --profile ann.toml failover --override-freeze REASON", 1),
         ("meshctl admin key sign --subject \"erase 3\" -o ann.approval", 1),
         ("meshctl reads it; `meshctl run show {run} -o html --json`", 0),
     ] {
@@ -44,42 +44,42 @@ fn wrong_commands_are_found_and_prose_is_ignored() {
 }
 
 fn command_tree() -> Command {
-    let mut root = habits::command();
+    let mut root = parser::command();
     root.build();
     root
 }
 
 fn files(directory: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     for entry in std::fs::read_dir(directory).expect("a directory").flatten() {
         let path = entry.path();
         if entry.file_name().to_string_lossy().starts_with('.') || SKIPPED.iter().any(|name| path.ends_with(name)) {
             continue;
         }
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            found.extend(files(&path));
-        } else if path.extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known)) {
-            found.push(path);
+            paths.extend(files(&path));
+        } else if path.extension().is_some_and(|extension| EXTENSIONS.iter().any(|candidate| extension == *candidate)) {
+            paths.push(path);
         }
     }
-    found
+    paths
 }
 
 fn unknown_words(root: &Command, text: &str) -> Vec<String> {
     let joined: String = text.split("\\\n").map(str::trim_start).collect();
-    let mut found = Vec::new();
+    let mut problems = Vec::new();
     for line in joined.lines() {
         for (before, rest) in line.split("meshctl ").zip(line.split("meshctl ").skip(1)) {
             let rest = without_quoted_values(&rest.replace("\\\"", "\""));
-            let mention = ENDS.iter().fold(rest.as_str(), |rest, end| rest.split(*end).next().unwrap_or(rest));
+            let mention = TERMINATORS.iter().fold(rest.as_str(), |rest, end| rest.split(*end).next().unwrap_or(rest));
             let words: Vec<&str> = mention.split_whitespace().map(bare_word).collect();
             let is_cargo_package = before.ends_with("-p ");
             if !is_cargo_package && (before.ends_with('`') || starts_with_command(root, &words)) {
-                found.extend(unknown_word(root, &words).map(|word| format!("{word} in `meshctl {mention}`")));
+                problems.extend(unknown_word(root, &words).map(|word| format!("{word} in `meshctl {mention}`")));
             }
         }
     }
-    found
+    problems
 }
 
 fn without_quoted_values(text: &str) -> String {

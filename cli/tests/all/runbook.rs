@@ -9,7 +9,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::Value;
 
 const EXAMPLE: &str = include_str!("../../../examples/runbook.md");
-const SOUND: &str = "# Look\n\n```sh\naws s3 ls s3://logs --recursive\n```\n";
+const VALID: &str = "# Look\n\n```sh\naws s3 ls s3://logs --recursive\n```\n";
 
 fn lint(input: &str, args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
@@ -31,11 +31,11 @@ fn json(output: &Output) -> Value {
 
 #[test]
 fn errors_end_with_1_warnings_alone_with_0_and_a_wrong_call_with_2() {
-    let warned = "```sh\naws s3 cp /tmp/a-*.json s3://logs/\n```\n";
+    let with_warning = "```sh\naws s3 cp /tmp/a-*.json s3://logs/\n```\n";
     for (input, args, code) in [
         (EXAMPLE, &["-"] as &[&str], 1),
-        (SOUND, &["-"], 0),
-        (warned, &["-"], 0),
+        (VALID, &["-"], 0),
+        (with_warning, &["-"], 0),
         ("#!/bin/sh\naws s3 ls\n", &["-"], 0),
         ("#!/bin/sh\naws s3 ls --oops\n", &["-"], 1),
         ("", &[], 2),
@@ -60,7 +60,7 @@ fn a_file_without_commands_passes_only_as_markdown() {
 }
 
 #[test]
-fn text_begins_each_finding_with_its_place_and_says_what_comes_of_it_and_how_to_write_it() {
+fn each_finding_has_a_location_a_consequence_and_a_fix() {
     let text = String::from_utf8(lint(EXAMPLE, &["-"]).stdout).expect("text");
     let line = EXAMPLE.lines().position(|line| line.contains("Z35SXDOTRQ7X7K")).expect("the zone") + 1;
     let finding = text.split("\n\n").find(|finding| finding.contains("[alias-zone]")).expect("the finding");
@@ -77,9 +77,9 @@ fn json_and_sarif_are_one_value_with_the_same_findings() {
     assert_eq!(value, json(&lint(EXAMPLE, &["-", "--json"])));
     assert_eq!(value["ok"], false);
     let log = json(&lint(EXAMPLE, &["-", "-o", "sarif"]));
-    let lines = |list: &Value, at: &str| {
+    let lines = |list: &Value, pointer: &str| {
         let list = list.as_array().expect("a list");
-        list.iter().map(|one| one.pointer(at).and_then(Value::as_u64).expect("a line")).collect::<Vec<_>>()
+        list.iter().map(|entry| entry.pointer(pointer).and_then(Value::as_u64).expect("a line")).collect::<Vec<_>>()
     };
     let results = &log["runs"][0]["results"];
     assert_eq!(lines(&value["findings"], "/line"), lines(results, "/locations/0/physicalLocation/region/startLine"));

@@ -18,21 +18,21 @@ use tempfile::TempDir;
 
 const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/terraform");
 
-struct Stand(TempDir);
+struct Harness(TempDir);
 
-impl Stand {
-    fn new(wanted: &str) -> Self {
-        let stand = Self(tempfile::tempdir().expect("a directory"));
-        std::fs::create_dir(stand.path("infra")).expect("it can be made");
-        stand.wants(wanted);
-        stand
+impl Harness {
+    fn new(desired: &str) -> Self {
+        let harness = Self(tempfile::tempdir().expect("a directory"));
+        std::fs::create_dir(harness.path("infra")).expect("it can be made");
+        harness.set_desired(desired);
+        harness
     }
 
     fn path(&self, name: &str) -> std::path::PathBuf {
         self.0.path().join(name)
     }
 
-    fn wants(&self, resources: &str) {
+    fn set_desired(&self, resources: &str) {
         std::fs::write(self.path("infra/wanted"), resources).expect("it can be written");
     }
 
@@ -40,87 +40,87 @@ impl Stand {
         std::fs::read_to_string(self.path("infra/state-west")).expect("a state")
     }
 
-    fn command(&self, words: &[&str]) -> Command {
+    fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
-        command.args(["tools", "terraform", words[0], "--workspace", "west", "--json"]).args(&words[1..]);
+        command.args(["tools", "terraform", args[0], "--workspace", "west", "--json"]).args(&args[1..]);
         command.env("TERRAFORM_PROGRAM", PROGRAM);
         command.arg("-C").arg(self.path("infra")).arg("--state").arg(self.path("notes")).stdin(Stdio::null());
         command
     }
 
     /// The exit code, and the JSON value.
-    fn run(&self, words: &[&str]) -> (i32, Value) {
-        let Output { status, stdout, stderr } = self.command(words).output().expect("meshctl runs");
+    fn run(&self, args: &[&str]) -> (i32, Value) {
+        let Output { status, stdout, stderr } = self.command(args).output().expect("meshctl runs");
         let value = serde_json::from_slice(&stdout);
         (status.code().expect("it ends"), value.unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&stderr))))
     }
 }
 
 fn wait_for(path: &Path) {
-    let until = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while !path.exists() {
-        assert!(Instant::now() < until, "there is no {}", path.display());
+        assert!(Instant::now() < deadline, "there is no {}", path.display());
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
 #[test]
-fn a_configuration_is_applied_once_with_the_old_state_kept_and_nothing_is_deleted_unasked() {
-    let stand = Stand::new("network\ntable\n");
-    assert_eq!(stand.run(&["check"]).0, 1, "it differs");
-    assert_eq!(stand.run(&["apply"]).0, 2, "without a terminal and --yes the answer is no");
-    assert_eq!(stand.state(), "");
-    let (code, value) = stand.run(&["apply", "--yes"]);
+fn apply_is_idempotent_backs_up_the_state_and_deletes_only_if_allowed() {
+    let harness = Harness::new("network\ntable\n");
+    assert_eq!(harness.run(&["check"]).0, 1, "it differs");
+    assert_eq!(harness.run(&["apply"]).0, 2, "without a terminal and --yes the answer is no");
+    assert_eq!(harness.state(), "");
+    let (code, value) = harness.run(&["apply", "--yes"]);
     assert_eq!((code, value["changed"].as_bool(), value["resources"].as_u64()), (0, Some(true), Some(2)));
-    assert_eq!(stand.state(), "network\ntable\n");
-    assert_eq!(stand.run(&["check"]).0, 0);
-    assert_eq!(stand.run(&["apply", "--yes"]).1["changed"], false, "the same command again changes nothing");
+    assert_eq!(harness.state(), "network\ntable\n");
+    assert_eq!(harness.run(&["check"]).0, 0);
+    assert_eq!(harness.run(&["apply", "--yes"]).1["changed"], false, "the same command again changes nothing");
 
-    stand.wants("network\nqueue\n");
-    let (code, value) = stand.run(&["apply", "--yes"]);
+    harness.set_desired("network\nqueue\n");
+    let (code, value) = harness.run(&["apply", "--yes"]);
     assert_eq!(code, 3);
     assert!(value["error"].as_str().expect("why").contains("table"), "{value}");
-    let (code, value) = stand.run(&["apply", "--yes", "--delete"]);
-    assert_eq!((code, stand.state().as_str()), (0, "network\nqueue\n"));
-    let kept = value["state_before"].as_str().expect("a file");
-    assert_eq!(std::fs::read_to_string(kept).expect("it can be read"), "network\ntable\n");
-    assert_eq!(stand.run(&["apply", "--yes", "--destroy"]).0, 0);
-    assert_eq!(stand.state(), "");
+    let (code, value) = harness.run(&["apply", "--yes", "--delete"]);
+    assert_eq!((code, harness.state().as_str()), (0, "network\nqueue\n"));
+    let backup = value["state_before"].as_str().expect("a file");
+    assert_eq!(std::fs::read_to_string(backup).expect("it can be read"), "network\ntable\n");
+    assert_eq!(harness.run(&["apply", "--yes", "--destroy"]).0, 0);
+    assert_eq!(harness.state(), "");
 
-    std::fs::remove_file(stand.path("infra/wanted")).expect("it can be removed");
-    let (code, value) = stand.run(&["check"]);
+    std::fs::remove_file(harness.path("infra/wanted")).expect("it can be removed");
+    let (code, value) = harness.run(&["check"]);
     assert_eq!(code, 1);
     assert!(value["error"].as_str().expect("why").ends_with("exit code 1: Error: No configuration files"), "{value}");
-    let output = stand.command(&["output", "url"]).output().expect("meshctl runs");
+    let output = harness.command(&["output", "url"]).output().expect("meshctl runs");
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(String::from_utf8_lossy(&output.stdout), "\"url in west\"\n");
 }
 
 #[test]
 fn a_lock_of_a_killed_apply_does_not_stop_the_next_one_and_that_of_somebody_else_does() {
-    let stand = Stand::new("network\n");
-    let (slow, lock) = (stand.path("infra/slow"), stand.path("infra/lock-west"));
+    let harness = Harness::new("network\n");
+    let (slow, lock) = (harness.path("infra/slow"), harness.path("infra/lock-west"));
     std::fs::write(&slow, "").expect("it can be written");
     let mut killed =
-        stand.command(&["apply", "--yes"]).process_group(0).stdout(Stdio::null()).spawn().expect("meshctl runs");
-    wait_for(&stand.path("infra/applying"));
+        harness.command(&["apply", "--yes"]).process_group(0).stdout(Stdio::null()).spawn().expect("meshctl runs");
+    wait_for(&harness.path("infra/applying"));
     let group = Pid::from_raw(i32::try_from(killed.id()).expect("a number")).expect("a process");
     // As an agent ends a command: all of it at once.
     kill_process_group(group, Signal::KILL).expect("it runs");
     killed.wait().expect("it ends");
     assert!(lock.exists(), "nobody could remove it");
     std::fs::remove_file(&slow).expect("it can be removed");
-    assert_eq!(stand.run(&["apply", "--yes"]).0, 0);
-    assert_eq!(stand.state(), "network\n");
+    assert_eq!(harness.run(&["apply", "--yes"]).0, 0);
+    assert_eq!(harness.state(), "network\n");
 
-    stand.wants("network\ntable\n");
-    let theirs = "ID:        of-ann\nWho:       ann@laptop\nCreated:   2026-08-01 12:00:00.1 +0000 UTC\n";
-    std::fs::write(&lock, theirs).expect("it can be written");
-    let (code, value) = stand.run(&["apply", "--yes"]);
+    harness.set_desired("network\ntable\n");
+    let foreign_lock = "ID:        of-ann\nWho:       ann@laptop\nCreated:   2026-08-01 12:00:00.1 +0000 UTC\n";
+    std::fs::write(&lock, foreign_lock).expect("it can be written");
+    let (code, value) = harness.run(&["apply", "--yes"]);
     assert_eq!(code, 3);
     assert!(value["error"].as_str().expect("why").contains("ann@laptop"), "{value}");
     assert!(value["hint"].as_str().expect("a way").contains("meshctl tools terraform unlock"), "{value}");
-    assert_eq!(stand.run(&["unlock", "of-ann", "--yes"]).0, 0);
-    assert_eq!(stand.run(&["apply", "--yes"]).0, 0);
-    assert_eq!(stand.state(), "network\ntable\n");
+    assert_eq!(harness.run(&["unlock", "of-ann", "--yes"]).0, 0);
+    assert_eq!(harness.run(&["apply", "--yes"]).0, 0);
+    assert_eq!(harness.state(), "network\ntable\n");
 }

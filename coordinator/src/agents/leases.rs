@@ -8,26 +8,26 @@ use std::time::Duration;
 use mesh_core::agent::emergency;
 use mesh_core::auth::APPROVALS_NEEDED;
 use mesh_core::controller::engine;
-use mesh_core::controller::evaluation::last_look;
-use mesh_core::controller::leases::continuity::{Continuity, Limits};
-use mesh_core::controller::leases::due::{self, Due};
-use mesh_core::controller::leases::{Ledger, floor};
-use mesh_core::lease::{Mono, News};
+use mesh_core::controller::evaluation::loss_recheck;
+use mesh_core::controller::leases::continuity::{ContinuityLimits, ContinuityTracker};
+use mesh_core::controller::leases::due::{self, LeaseCommands};
+use mesh_core::controller::leases::{LeaseTable, min_generation};
+use mesh_core::lease::{LeaseUpdate, MonotonicTime};
 use mesh_core::model::ids::{AgentId, Generation, ServiceId};
 use mesh_core::model::time::duration_millis;
 use mesh_core::state::run::{Approval, run_id};
-use mesh_core::state::{AuthorityState, Command, Fleet, Service};
+use mesh_core::state::{AuthorityState, ClusterState, Command, Service};
 use mesh_proto::v1;
 use mesh_runtime::pki::approval::verify;
 use tracing::{debug, info};
 use v1::to_agent::Message;
 
-use crate::evidence::Snapshot;
+use crate::evidence::ObserverSnapshot;
 use crate::node::Node;
 use crate::sessions::Session;
 
 /// Maximum number of standings in one message: one for each service of a mesh.
-const STANDINGS_MAX: usize = 1_000;
+const STATUSES_MAX: usize = 1_000;
 /// Bounds the signatures that one message has verified. The next ping repeats the other orders.
 const ORDERS_VERIFIED_MAX: usize = 8;
 
@@ -37,92 +37,94 @@ fn term(node: &Node) -> Option<u64> {
     leadership.is_self.then_some(leadership.term)
 }
 
-fn limits(node: &Node) -> Limits {
-    Limits { outage: emergency::SILENCE_MIN, agent_silence: node.timing.agent_silence }
+fn limits(node: &Node) -> ContinuityLimits {
+    ContinuityLimits { outage: emergency::LEADERLESS_MIN, agent_timeout: node.timing.agent_silence }
 }
 
 /// The part of a pong that is about leases.
 #[derive(Clone, Default)]
-pub struct Update {
-    pub leases: Vec<v1::LeaseNews>,
+pub struct PongLeases {
+    pub leases: Vec<v1::LeaseUpdate>,
     pub orders_ruled_out: bool,
 }
 
 /// The lease updates to send with each agent's pong. Call this after the ReadIndex for those pongs.
-pub fn news<'a>(node: &Node, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Update> {
+pub fn updates<'a>(node: &Node, agents: impl Iterator<Item = &'a AgentId>) -> Vec<PongLeases> {
     let agents: Vec<&AgentId> = agents.collect();
     let silence = node.timing.agent_silence;
     let updates = term(node).and_then(|term| {
-        node.sessions.leases.with(term, |ledger, continuity, now| {
-            node.replica.with_fleet(|fleet| {
-                continuity.update(fleet, ledger, limits(node), now);
+        node.sessions.leases.with(term, |table, continuity, now| {
+            node.replica.with_cluster(|cluster| {
+                continuity.update(cluster, table, limits(node), now);
                 // Filter once for all agents, because most services of a large mesh have no leases.
-                let leased = fleet.services.iter().filter(|(_, service)| service.manifest.fence.is_leased());
+                let leased = cluster.services.iter().filter(|(_, service)| service.manifest.fence.is_leased());
                 let leased: Vec<(&ServiceId, &Service)> = leased.collect();
-                let update = |agent: &&AgentId| Update {
-                    leases: of_agent(fleet, &leased, ledger, continuity, agent, silence, now),
+                let update = |agent: &&AgentId| PongLeases {
+                    leases: updates_for_agent(cluster, &leased, table, continuity, agent, silence, now),
                     orders_ruled_out: continuity.has_ruled_out_all(),
                 };
                 agents.iter().map(update).collect()
             })
         })
     });
-    updates.unwrap_or_else(|| vec![Update::default(); agents.len()])
+    updates.unwrap_or_else(|| vec![PongLeases::default(); agents.len()])
 }
 
-fn of_agent(
-    fleet: &Fleet,
+fn updates_for_agent(
+    cluster: &ClusterState,
     leased: &[(&ServiceId, &Service)],
-    ledger: &mut Ledger,
-    continuity: &Continuity,
+    table: &mut LeaseTable,
+    continuity: &ContinuityTracker,
     agent: &AgentId,
     silence: Duration,
-    now: Mono,
-) -> Vec<v1::LeaseNews> {
-    let record = fleet.agents.get(agent);
-    let news = leased.iter().filter_map(|(id, service)| {
+    now: MonotonicTime,
+) -> Vec<v1::LeaseUpdate> {
+    let record = cluster.agents.get(agent);
+    let updates = leased.iter().filter_map(|(id, service)| {
         let is_permitted = record.is_none_or(|record| continuity.permits_lease(id, &record.region));
-        let news = match is_permitted && ledger.may_begin(id, agent, &fleet.agents, silence, now) {
-            true => ledger.news(id, service, agent, &fleet.agents, now)?,
-            false => News { floor: floor(service), lease: None },
+        let update = match is_permitted && table.may_start_writing(id, agent, &cluster.agents, silence, now) {
+            true => table.lease_update(id, service, agent, &cluster.agents, now)?,
+            false => LeaseUpdate { min_generation: min_generation(service), lease: None },
         };
-        Some(wire(fleet, id, news))
+        Some(encode_update(cluster, id, update))
     });
-    news.collect()
+    updates.collect()
 }
 
-fn wire(fleet: &Fleet, service: &ServiceId, news: News) -> v1::LeaseNews {
-    let asked = |agent: AgentId| v1::AskedAgent {
-        address: fleet.agents.get(&agent).and_then(|record| record.address.clone()),
+fn encode_update(cluster: &ClusterState, service: &ServiceId, update: LeaseUpdate) -> v1::LeaseUpdate {
+    let to_peer = |agent: AgentId| v1::LeasePeer {
+        address: cluster.agents.get(&agent).and_then(|record| record.address.clone()),
         agent: agent.to_string(),
     };
-    v1::LeaseNews {
+    v1::LeaseUpdate {
         service: service.to_string(),
-        floor: news.floor.0,
-        lease: news.lease.map(|lease| v1::LeaseOffer {
+        min_generation: update.min_generation.0,
+        lease: update.lease.map(|lease| v1::LeaseOffer {
             generation: lease.generation.0,
             length_ms: duration_millis(lease.length),
-            asks_version: lease.asks.version,
-            asks: lease.asks.members.into_iter().map(asked).collect(),
+            peers_version: lease.peers.version,
+            peers: lease.peers.members.into_iter().map(to_peer).collect(),
         }),
     }
 }
 
 /// Records the write rights and promises that an agent reports.
-pub fn record(node: &Node, session: &Session, standings: Vec<v1::LeaseStanding>) {
-    let Some(term) = term(node).filter(|_| !standings.is_empty()) else { return };
-    let orders = node.replica.with_fleet(|fleet| signed_orders(fleet, &node.mesh, &standings));
-    let changed = node.sessions.leases.with(term, |ledger, _, now| {
+pub fn record(node: &Node, session: &Session, statuses: Vec<v1::LeaseStatus>) {
+    let Some(term) = term(node).filter(|_| !statuses.is_empty()) else { return };
+    let orders = node.replica.with_cluster(|cluster| signed_orders(cluster, &node.mesh, &statuses));
+    let changed = node.sessions.leases.with(term, |table, _, now| {
         let mut changed = !orders.is_empty();
         for (service, generation) in &orders {
-            ledger.corroborate(service, *generation);
+            table.corroborate(service, *generation);
         }
-        for standing in standings.into_iter().take(STANDINGS_MAX) {
-            let ack = mesh_proto::lease_ack(&standing);
-            let Ok(service) = ServiceId::new(standing.service) else { continue };
-            let known = ledger.acked(&service, &session.agent).map(|known| (known.ack.floor, known.ack.writes));
-            changed |= known != Some((ack.floor, ack.writes));
-            ledger.acknowledged(&service, &session.agent, ack, now);
+        for status in statuses.into_iter().take(STATUSES_MAX) {
+            let ack = mesh_proto::lease_ack(&status);
+            let Ok(service) = ServiceId::new(status.service) else { continue };
+            let previous = table
+                .last_ack(&service, &session.agent)
+                .map(|previous| (previous.ack.min_generation, previous.ack.writes));
+            changed |= previous != Some((ack.min_generation, ack.writes));
+            table.record_ack(&service, &session.agent, ack, now);
         }
         changed
     });
@@ -132,51 +134,51 @@ pub fn record(node: &Node, session: &Session, standings: Vec<v1::LeaseStanding>)
 }
 
 /// Records that the agent has reported all its standings.
-pub fn note_ping(node: &Node, session: &Session, orders_ruled_out_ago: Option<Duration>) {
+pub fn record_ping(node: &Node, session: &Session, orders_ruled_out_ago: Option<Duration>) {
     let Some(term) = term(node) else { return };
     node.sessions.leases.with(term, |_, continuity, now| {
-        continuity.note_report(&session.agent, orders_ruled_out_ago, limits(node), now);
+        continuity.record_report(&session.agent, orders_ruled_out_ago, limits(node), now);
     });
 }
 
 /// The emergency orders in these standings that the mesh does not know yet, and that two people have signed.
-fn signed_orders(fleet: &Fleet, mesh: &str, standings: &[v1::LeaseStanding]) -> Vec<(ServiceId, Generation)> {
-    let unknown = standings.iter().filter(|standing| !standing.order.is_empty()).filter_map(|standing| {
-        let id = ServiceId::new(standing.service.as_str()).ok()?;
-        let service = fleet.services.get(&id)?;
-        (!service.unconfirmed && standing.floor > service.generation.0).then_some((id, standing))
+fn signed_orders(cluster: &ClusterState, mesh: &str, statuses: &[v1::LeaseStatus]) -> Vec<(ServiceId, Generation)> {
+    let unknown = statuses.iter().filter(|status| !status.order.is_empty()).filter_map(|status| {
+        let id = ServiceId::new(status.service.as_str()).ok()?;
+        let service = cluster.services.get(&id)?;
+        (!service.unconfirmed && status.min_generation > service.generation.0).then_some((id, status))
     });
-    let is_genuine = |approval: &Approval| {
-        let key = fleet.keys.get(&approval.key);
+    let is_authentic = |approval: &Approval| {
+        let key = cluster.keys.get(&approval.key);
         key.is_some_and(|key| {
             verify(&key.public_key, mesh, &approval.subject, approval.expires_at, &approval.signature)
         })
     };
-    let signed = unknown.take(ORDERS_VERIFIED_MAX).filter_map(|(id, standing)| {
-        let approvals = standing.order.iter().take(APPROVALS_NEEDED).cloned();
-        let approvals: Vec<Approval> = approvals.filter_map(|wire| wire.try_into().ok()).filter(is_genuine).collect();
-        let generation = Generation(standing.floor);
-        emergency::evidence(&run_id(&id, generation).ok()?, &approvals, &fleet.keys).map(|_| (id, generation))
+    let signed = unknown.take(ORDERS_VERIFIED_MAX).filter_map(|(id, status)| {
+        let approvals = status.order.iter().take(APPROVALS_NEEDED).cloned();
+        let approvals: Vec<Approval> = approvals.filter_map(|wire| wire.try_into().ok()).filter(is_authentic).collect();
+        let generation = Generation(status.min_generation);
+        emergency::evidence(&run_id(&id, generation).ok()?, &approvals, &cluster.keys).map(|_| (id, generation))
     });
     signed.collect()
 }
 
 /// Returns the lease commands that are due now, after notifying every connected agent of the rights that have ended.
-pub fn due(node: &Node, view: &engine::View) -> Due {
-    announce_ended(node);
+pub fn due_commands(node: &Node, view: &engine::LeaderView) -> LeaseCommands {
+    announce_revocations(node);
     let due = term(node).and_then(|term| {
-        node.sessions.leases.with(term, |ledger, continuity, now| {
-            node.replica.with_fleet(|fleet| {
-                ledger.take_over(fleet.services.iter());
-                ledger.retain(|service| fleet.services.contains_key(service));
-                let mut due = due::due(fleet, view, ledger, now);
-                due.commands.extend(continuity.due(fleet, limits(node), now));
+        node.sessions.leases.with(term, |table, continuity, now| {
+            node.replica.with_cluster(|cluster| {
+                table.take_over(cluster.services.iter());
+                table.retain(|service| cluster.services.contains_key(service));
+                let mut due = due::due(cluster, view, table, now);
+                due.commands.extend(continuity.due(cluster, limits(node), now));
                 due
             })
         })
     });
     let mut due = due.unwrap_or_default();
-    measure_again(node, view, &mut due);
+    remeasure_loss(node, view, &mut due);
     for (service, region, missing) in &due.missing {
         debug!(%service, %region, missing, "not proven closed yet");
     }
@@ -184,48 +186,51 @@ pub fn due(node: &Node, view: &engine::View) -> Due {
 }
 
 /// Measures the loss again, so that no region counts as closed on the basis of an old measurement.
-fn measure_again(node: &Node, view: &engine::View, due: &mut Due) {
-    let services = node.replica.with_fleet(|fleet| last_look::services(fleet, due));
+fn remeasure_loss(node: &Node, view: &engine::LeaderView, due: &mut LeaseCommands) {
+    let services = node.replica.with_cluster(|cluster| loss_recheck::services(cluster, due));
     if services.is_empty() {
         return;
     }
-    let evidence = Snapshot::take(node, view.led_since).evidence(node, &services);
-    node.replica.with_fleet(|fleet| last_look::check(fleet, &evidence, due));
+    let evidence = ObserverSnapshot::take(node, view.leader_since).evidence(node, &services);
+    node.replica.with_cluster(|cluster| loss_recheck::check(cluster, &evidence, due));
 }
 
-fn announce_ended(node: &Node) {
-    let ended = node.replica.with_fleet(ended);
-    if ended.is_empty() {
+fn announce_revocations(node: &Node) {
+    let revocations = node.replica.with_cluster(revocations);
+    if revocations.is_empty() {
         return;
     }
     for session in node.sessions.live() {
-        for (service, wanted) in session.mark_announced(&ended) {
-            info!(agent = %session.agent, %service, %wanted, "notified an agent that write rights of older generations have ended");
-            session.send(Message::Revoked(v1::Revoked { service: service.to_string(), wanted: wanted.0 }));
+        for (service, min_generation) in session.mark_announced(&revocations) {
+            info!(agent = %session.agent, %service, %min_generation, "notified an agent that write rights of older generations have ended");
+            session.send(Message::Revoked(v1::Revoked {
+                service: service.to_string(),
+                next_generation: min_generation.0,
+            }));
         }
     }
 }
 
-fn ended(fleet: &Fleet) -> BTreeSet<(ServiceId, Generation)> {
-    let endings = fleet.services.iter().flat_map(|(id, service)| {
+fn revocations(cluster: &ClusterState) -> BTreeSet<(ServiceId, Generation)> {
+    let revoking = cluster.services.iter().flat_map(|(id, service)| {
         service.authority.values().filter_map(move |authority| match authority.state {
-            AuthorityState::Ending { wanted } => Some((id.clone(), wanted)),
+            AuthorityState::Revoking { next_generation: min_generation } => Some((id.clone(), min_generation)),
             AuthorityState::Granted
-            | AuthorityState::Closed { .. }
-            | AuthorityState::ClosedByConsent { .. }
+            | AuthorityState::Fenced { .. }
+            | AuthorityState::AssumedFenced { .. }
             | AuthorityState::Proven { .. } => None,
         })
     });
-    endings.collect()
+    revoking.collect()
 }
 
 /// Commits the agent's address for promises, if it has changed.
-pub async fn note_address(node: &Arc<Node>, agent: &AgentId, address: Option<String>) {
-    let known = node.replica.with_fleet(|fleet| fleet.agents.get(agent).map(|record| record.address.clone()));
-    if known.is_none_or(|known| known == address) {
+pub async fn record_address(node: &Arc<Node>, agent: &AgentId, address: Option<String>) {
+    let previous = node.replica.with_cluster(|cluster| cluster.agents.get(agent).map(|record| record.address.clone()));
+    if previous.is_none_or(|previous| previous == address) {
         return;
     }
-    let command = Command::NoteAddress { agent: agent.clone(), address };
+    let command = Command::RecordAddress { agent: agent.clone(), address };
     // A failure does not end the session; the agent's next session tries again.
     if let Err(error) = node.replica.propose(command).await {
         info!(%agent, %error, "the agent's address for promises is not committed");

@@ -1,17 +1,17 @@
 //! Handles an agent's report of how an intent ended. The outcome is committed first and acknowledged afterwards.
 
-use mesh_core::alerts::notification::{self, Telling};
+use mesh_core::alerts::notification::{self, DeliveryState};
 use mesh_core::model::ids::{AgentId, IntentSeq, RunId, ServiceId, StepId};
-use mesh_core::model::step_output::Findings;
+use mesh_core::model::step_output::StepOutput;
 use mesh_core::plan::Direction;
 use mesh_core::state::run::{Outcome, OutcomeResult};
-use mesh_core::state::{Command, Fleet, Reply};
+use mesh_core::state::{ClusterState, Command, Reply};
 use mesh_proto::v1;
 use tonic::Status;
 use tracing::{info, warn};
 
 use crate::node::Node;
-use crate::{ahead, refusal};
+use crate::{pipelining, refusal};
 
 /// The most rejected recipients of a mail that are recorded.
 const REJECTED_MAX: usize = 16;
@@ -20,7 +20,7 @@ const ADDRESS_LEN_MAX: usize = 254;
 
 /// A report, decoded.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct OutcomeReport {
     service: String,
     run: RunId,
     step: StepId,
@@ -31,53 +31,58 @@ pub struct Report {
 
 /// The status of the reported intent in the replicated state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum IntentStatus {
     Open,
     /// A leader that had lost the agent closed the intent as unknown; the agent may know the outcome.
-    Doubtful,
-    Closed,
+    OutcomeUnknown,
+    Finished,
     /// The intent belongs to another agent.
-    Foreign,
-    Unheard,
+    OtherAgent,
+    NotFound,
 }
 
 /// Commits the outcome. Returns an acknowledgement if the agent may forget the outcome. An error ends the session.
-pub async fn settle(node: &Node, agent: &AgentId, report: v1::OutcomeReport) -> Result<Option<v1::OutcomeAck>, Status> {
+pub async fn handle_report(
+    node: &Node,
+    agent: &AgentId,
+    report: v1::OutcomeReport,
+) -> Result<Option<v1::OutcomeAck>, Status> {
     let report = decode(report)?;
     let acknowledgement = v1::OutcomeAck { service: report.service.clone(), intent: report.seq.0 };
-    let mut standing = node.replica.with_fleet(|fleet| standing(fleet, agent, &report));
-    if standing == Standing::Unheard {
+    let mut status = node.replica.with_cluster(|cluster| intent_status(cluster, agent, &report));
+    if status == IntentStatus::NotFound {
         // Only a state that includes every commit can show that the intent does not exist.
         node.replica.read_index().await.map_err(|error| refusal::from_consensus(&error))?;
-        standing = node.replica.with_fleet(|fleet| self::standing(fleet, agent, &report));
+        status = node.replica.with_cluster(|cluster| self::intent_status(cluster, agent, &report));
     }
-    match standing {
-        Standing::Open | Standing::Doubtful => {
-            commit(node, agent, report).await.map(|closed| closed.then_some(acknowledgement))
+    match status {
+        IntentStatus::Open | IntentStatus::OutcomeUnknown => {
+            commit(node, agent, report).await.map(|is_finished| is_finished.then_some(acknowledgement))
         }
-        Standing::Closed => Ok(Some(acknowledgement)),
-        Standing::Unheard => {
+        IntentStatus::Finished => Ok(Some(acknowledgement)),
+        IntentStatus::NotFound => {
             warn!(%agent, run = %report.run, step = %report.step, intent = %report.seq, "outcome of an unknown intent");
             Ok(Some(acknowledgement))
         }
-        Standing::Foreign => {
+        IntentStatus::OtherAgent => {
             warn!(%agent, run = %report.run, step = %report.step, intent = %report.seq, "outcome of another agent's intent");
             Ok(None)
         }
     }
 }
 
-async fn commit(node: &Node, agent: &AgentId, report: Report) -> Result<bool, Status> {
-    let command = closing(node, agent, &report);
-    let reply = ahead::commit(node, command).await.map_err(|error| refusal::from_consensus(&error))?;
+async fn commit(node: &Node, agent: &AgentId, report: OutcomeReport) -> Result<bool, Status> {
+    let command = finish_command(node, agent, &report);
+    let reply = pipelining::commit(node, command).await.map_err(|error| refusal::from_consensus(&error))?;
     match reply {
         Reply::Refused(refused) => {
             // The leader may have closed it as unknown in the meantime.
-            let closed = node.replica.with_fleet(|fleet| standing(fleet, agent, &report)) == Standing::Closed;
-            if !closed {
+            let is_finished =
+                node.replica.with_cluster(|cluster| intent_status(cluster, agent, &report)) == IntentStatus::Finished;
+            if !is_finished {
                 warn!(%agent, run = %report.run, step = %report.step, reason = %refused, "outcome refused");
             }
-            Ok(closed)
+            Ok(is_finished)
         }
         Reply::Ok | Reply::ManifestApplied { .. } | Reply::RunStarted { .. } | Reply::IntentOpened { .. } => {
             info!(
@@ -89,25 +94,27 @@ async fn commit(node: &Node, agent: &AgentId, report: Report) -> Result<bool, St
     }
 }
 
-fn closing(node: &Node, agent: &AgentId, report: &Report) -> Command {
-    let notice = node.replica.with_fleet(|fleet| {
-        let (service, _, topic) = asked(fleet, report)?;
+fn finish_command(node: &Node, agent: &AgentId, report: &OutcomeReport) -> Command {
+    let notification = node.replica.with_cluster(|cluster| {
+        let (service, _, topic) = pending_notification(cluster, report)?;
         let reason = format!("it may have been published: {}", report.outcome.detail);
-        let state = fleet.services.get(&service)?;
-        let in_doubt = notification::in_doubt(state, &report.step, &reason);
-        Some((service, topic, in_doubt))
+        let state = cluster.services.get(&service)?;
+        let unknown_outcome = notification::unknown_delivery(state, &report.step, &reason);
+        Some((service, topic, unknown_outcome))
     });
-    if let Some((service, topic, in_doubt)) = notice {
+    if let Some((service, topic, unknown_outcome)) = notification {
         let outcome = match report.outcome.result {
-            OutcomeResult::Done => {
-                Telling::Published { agent: agent.clone(), topic, rejected: rejected(&report.outcome.read_back) }
-            }
-            OutcomeResult::Refused { .. } => Telling::Refused { reason: report.outcome.detail.clone() },
-            OutcomeResult::Unknown => in_doubt,
+            OutcomeResult::Done => DeliveryState::Published {
+                agent: agent.clone(),
+                topic,
+                rejected: rejected_recipients(&report.outcome.read_back),
+            },
+            OutcomeResult::Refused { .. } => DeliveryState::Refused { reason: report.outcome.detail.clone() },
+            OutcomeResult::Unknown => unknown_outcome,
         };
-        return Command::CloseNotice { service, seq: report.seq, outcome };
+        return Command::FinishNotification { service, seq: report.seq, outcome };
     }
-    Command::CloseIntent {
+    Command::FinishIntent {
         run: report.run.clone(),
         step: report.step.clone(),
         direction: report.direction,
@@ -116,45 +123,54 @@ fn closing(node: &Node, agent: &AgentId, report: &Report) -> Command {
     }
 }
 
-fn rejected(read_back: &str) -> Vec<String> {
-    let recipients = Findings::read(read_back).rejected_recipients;
+fn rejected_recipients(read_back: &str) -> Vec<String> {
+    let recipients = StepOutput::parse(read_back).rejected_recipients;
     recipients.into_iter().filter(|address| address.len() <= ADDRESS_LEN_MAX).take(REJECTED_MAX).collect()
 }
 
-/// The service, the responsible agent and the topic of the reported notice.
-fn asked(fleet: &Fleet, report: &Report) -> Option<(ServiceId, AgentId, String)> {
+/// The service, the responsible agent and the topic of the reported notification.
+fn pending_notification(cluster: &ClusterState, report: &OutcomeReport) -> Option<(ServiceId, AgentId, String)> {
     let service = ServiceId::new(report.service.as_str()).ok()?;
-    if notification::run_name(&service).as_ref() != Some(&report.run) {
+    if notification::notification_run_id(&service).as_ref() != Some(&report.run) {
         return None;
     }
-    match notification::asked(fleet, &service, report.seq)? {
-        (_, _, Telling::Asked { agent, topic, .. }) => Some((service, agent.clone(), topic.clone())),
-        (_, _, Telling::Due | Telling::Published { .. } | Telling::Refused { .. } | Telling::Failed { .. }) => None,
+    match notification::find_assigned(cluster, &service, report.seq)? {
+        (_, _, DeliveryState::Assigned { agent, topic, .. }) => Some((service, agent.clone(), topic.clone())),
+        (
+            _,
+            _,
+            DeliveryState::Due
+            | DeliveryState::Published { .. }
+            | DeliveryState::Refused { .. }
+            | DeliveryState::Failed { .. },
+        ) => None,
     }
 }
 
-fn standing(fleet: &Fleet, agent: &AgentId, report: &Report) -> Standing {
-    if let Some((_, asked, _)) = asked(fleet, report) {
-        return if asked == *agent { Standing::Open } else { Standing::Foreign };
+fn intent_status(cluster: &ClusterState, agent: &AgentId, report: &OutcomeReport) -> IntentStatus {
+    if let Some((_, assignee, _)) = pending_notification(cluster, report) {
+        return if assignee == *agent { IntentStatus::Open } else { IntentStatus::OtherAgent };
     }
-    let work = fleet.runs.get(&report.run).and_then(|run| run.work(&report.step, report.direction));
+    let work = cluster.runs.get(&report.run).and_then(|run| run.work(&report.step, report.direction));
     let intent = work.and_then(|work| work.intents.iter().find(|intent| intent.seq == report.seq));
     match intent {
-        None => Standing::Unheard,
-        Some(intent) if intent.agent != *agent => Standing::Foreign,
+        None => IntentStatus::NotFound,
+        Some(intent) if intent.agent != *agent => IntentStatus::OtherAgent,
         Some(intent) => match intent.outcome.as_ref().map(|outcome| outcome.result) {
-            None => Standing::Open,
-            Some(OutcomeResult::Unknown) if report.outcome.result != OutcomeResult::Unknown => Standing::Doubtful,
-            Some(_) => Standing::Closed,
+            None => IntentStatus::Open,
+            Some(OutcomeResult::Unknown) if report.outcome.result != OutcomeResult::Unknown => {
+                IntentStatus::OutcomeUnknown
+            }
+            Some(_) => IntentStatus::Finished,
         },
     }
 }
 
-pub fn decode(report: v1::OutcomeReport) -> Result<Report, Status> {
+pub fn decode(report: v1::OutcomeReport) -> Result<OutcomeReport, Status> {
     let invalid = |error: String| Status::invalid_argument(format!("outcome report: {error}"));
     let direction = v1::Direction::try_from(report.direction).map_err(|error| invalid(error.to_string()))?;
     let outcome = report.outcome.ok_or_else(|| invalid("outcome is missing".to_owned()))?;
-    Ok(Report {
+    Ok(OutcomeReport {
         service: report.service,
         run: RunId::new(report.run).map_err(|error| invalid(error.to_string()))?,
         step: StepId::new(report.step).map_err(|error| invalid(error.to_string()))?,
@@ -169,11 +185,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_receivers_that_a_mail_server_refused_are_kept() {
+    fn recipients_that_a_mail_server_rejected_are_recorded() {
         let some = r#"{"answer":"250 taken","rejected_recipients":["bob@example.com","eve@example.com"]}"#;
-        assert_eq!(rejected(some), ["bob@example.com", "eve@example.com"]);
-        assert_eq!(rejected(r#"{"answer":"250 taken; not to bob@example.com"}"#), [""; 0]);
+        assert_eq!(rejected_recipients(some), ["bob@example.com", "eve@example.com"]);
+        assert_eq!(rejected_recipients(r#"{"answer":"250 taken; not to bob@example.com"}"#), [""; 0]);
         let many = serde_json::json!({ "rejected_recipients": vec!["bob@example.com"; 100] });
-        assert_eq!(rejected(&many.to_string()).len(), REJECTED_MAX);
+        assert_eq!(rejected_recipients(&many.to_string()).len(), REJECTED_MAX);
     }
 }

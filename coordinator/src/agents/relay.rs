@@ -23,30 +23,30 @@ use v1::to_agent::Message as Heard;
 
 use super::service::not_leader;
 use crate::node::Node;
-use crate::peers::lanes::Place;
+use crate::peers::relay_pool::RelaySlot;
 use crate::sessions::session::Outbound;
 
 /// Maximum number of the agent's messages queued for the leader. While the queue is full, nothing more is read from the
 /// agent.
-const WAITING_MAX: usize = 32;
+const QUEUE_MAX: usize = 32;
 /// The deadline for connecting to the leader and for its first answer. The agent waits 3 s and may have other
 /// coordinators to try.
-const OPEN_WITHIN: Duration = Duration::from_secs(1);
-const WARM_EVERY: Duration = Duration::from_secs(10);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
+const WARM_INTERVAL: Duration = Duration::from_secs(10);
 /// The leader answers one ping per second. The agent also gives up after 3 s.
-const LEADER_SILENT_MAX: Duration = Duration::from_secs(3);
+const LEADER_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The deadline for either side to accept one message.
-const TAKEN_WITHIN: Duration = Duration::from_secs(3);
+const SEND_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Keeps a connection to the current leader open, so that passing on a session need not wait for a new one.
 pub async fn run(node: Arc<Node>) {
     let mut leadership = node.replica.leadership();
     loop {
         if let Some((_, leader)) = node.other_leader() {
-            node.peers.lanes.warm(&leader).await;
+            node.peers.relay_pool.warm(&leader).await;
         }
         tokio::select! {
-            () = tokio::time::sleep(WARM_EVERY) => {}
+            () = tokio::time::sleep(WARM_INTERVAL) => {}
             changed = leadership.changed() => if changed.is_err() { return },
             () = node.draining.cancelled() => return,
         }
@@ -54,13 +54,13 @@ pub async fn run(node: Arc<Node>) {
 }
 
 /// The leader's address, if this node may pass a session on to it that begins with `hello`.
-pub fn wanted(node: &Node, hello: &v1::Hello) -> Option<String> {
-    let wanted = hello.pass_on_to.as_ref()?;
+pub fn forward_target(node: &Node, hello: &v1::Hello) -> Option<String> {
+    let target = hello.forward_to.as_ref()?;
     let (_, leader) = node.other_leader()?;
-    (leader == *wanted && node.replica.hears_leader()).then_some(leader)
+    (leader == *target && node.replica.has_leader_contact()).then_some(leader)
 }
 
-pub async fn pass_on(
+pub async fn forward(
     node: &Arc<Node>,
     agent: &Identity,
     (hello, leader): (v1::Hello, String),
@@ -68,7 +68,7 @@ pub async fn pass_on(
     outbound: Outbound,
 ) {
     let mut leadership = node.replica.leadership();
-    let (place, to_leader, from_leader) = match open(node, agent, hello, &leader).await {
+    let (slot, to_leader, from_leader) = match open(node, agent, hello, &leader).await {
         Ok(opened) => opened,
         Err(status) => {
             info!(agent = %agent.name, leader, reason = status.message(), "session not passed on");
@@ -79,12 +79,12 @@ pub async fn pass_on(
     info!(agent = %agent.name, region = %agent.region, leader, "session passed on");
     let changed = leadership.wait_for(|now| now.leader.as_ref().is_none_or(|(_, address)| *address != leader));
     let ended = tokio::select! {
-        ended = up(inbound, to_leader) => Some(ended),
-        ended = down(node, from_leader, &outbound, &place) => Some(ended),
+        ended = forward_to_leader(inbound, to_leader) => Some(ended),
+        ended = forward_to_agent(node, from_leader, &outbound, &slot) => Some(ended),
         () = node.draining.cancelled() => Some(Status::unavailable("this coordinator is stopping")),
         _ = changed => None,
     };
-    drop(place);
+    drop(slot);
     let reason = ended.as_ref().map_or("another leads", Status::message);
     info!(agent = %agent.name, leader, reason, "session is no longer passed on");
     // A full queue means that the agent reads nothing: it sees the stream end instead.
@@ -95,36 +95,37 @@ pub async fn pass_on(
     };
 }
 
-type Opened = (Place, mpsc::Sender<v1::FromAgent>, Streaming<v1::ToAgent>);
+type Upstream = (RelaySlot, mpsc::Sender<v1::FromAgent>, Streaming<v1::ToAgent>);
 
-async fn open(node: &Node, agent: &Identity, mut hello: v1::Hello, leader: &str) -> Result<Opened, Status> {
-    let place = node.peers.lanes.enter(leader)?;
-    hello.pass_on_to = None;
-    let (to_leader, messages) = mpsc::channel(WAITING_MAX);
+async fn open(node: &Node, agent: &Identity, mut hello: v1::Hello, leader: &str) -> Result<Upstream, Status> {
+    let slot = node.peers.relay_pool.acquire(leader)?;
+    hello.forward_to = None;
+    let (to_leader, messages) = mpsc::channel(QUEUE_MAX);
     let _ = to_leader.try_send(v1::FromAgent { message: Some(Said::Hello(hello)) });
     let mut request = Request::new(ReceiverStream::new(messages));
-    identity::speak_for(&mut request, agent);
-    let client = AgentSessionClient::new(place.channel.clone());
+    identity::set_on_behalf_of(&mut request, agent);
+    let client = AgentSessionClient::new(slot.channel.clone());
     let mut client = client.max_decoding_message_size(MESSAGE_MAX).max_encoding_message_size(MESSAGE_MAX);
-    let answer = timeout(OPEN_WITHIN, client.open(request)).await;
-    let answer = answer.unwrap_or_else(|_| Err(Status::unavailable(format!("the leader at {leader} does not answer"))));
-    match answer {
-        Ok(answer) => Ok((place, to_leader, answer.into_inner())),
+    let response = timeout(OPEN_TIMEOUT, client.open(request)).await;
+    let response =
+        response.unwrap_or_else(|_| Err(Status::unavailable(format!("the leader at {leader} does not answer"))));
+    match response {
+        Ok(response) => Ok((slot, to_leader, response.into_inner())),
         Err(status) => {
-            place.give_up();
+            slot.discard_connection();
             Err(status)
         }
     }
 }
 
-async fn up(mut inbound: Streaming<v1::FromAgent>, to_leader: mpsc::Sender<v1::FromAgent>) -> Status {
+async fn forward_to_leader(mut inbound: Streaming<v1::FromAgent>, to_leader: mpsc::Sender<v1::FromAgent>) -> Status {
     loop {
         let message = match inbound.message().await {
             Ok(Some(message)) => message,
             Ok(None) => return Status::ok("the agent ended it"),
             Err(status) => return status,
         };
-        match timeout(TAKEN_WITHIN, to_leader.send(message)).await {
+        match timeout(SEND_TIMEOUT, to_leader.send(message)).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return Status::unavailable("the leader ended it"),
             Err(_) => return Status::unavailable("the leader takes no messages"),
@@ -132,22 +133,27 @@ async fn up(mut inbound: Streaming<v1::FromAgent>, to_leader: mpsc::Sender<v1::F
     }
 }
 
-async fn down(node: &Node, mut from_leader: Streaming<v1::ToAgent>, outbound: &Outbound, place: &Place) -> Status {
+async fn forward_to_agent(
+    node: &Node,
+    mut from_leader: Streaming<v1::ToAgent>,
+    outbound: &Outbound,
+    slot: &RelaySlot,
+) -> Status {
     loop {
-        let mut message = match timeout(LEADER_SILENT_MAX, from_leader.message()).await {
+        let mut message = match timeout(LEADER_IDLE_TIMEOUT, from_leader.message()).await {
             Ok(Ok(Some(message))) => message,
             Ok(Ok(None)) => return Status::ok("the leader ended it"),
             Ok(Err(status)) => return status,
             Err(_) => {
-                place.give_up();
+                place.discard_connection();
                 return Status::unavailable("the leader is silent");
             }
         };
         // The agent must see this node's region here, not the leader's.
-        if let Some(Heard::NotLeader(not)) = &mut message.message {
-            not.region = node.region.to_string();
+        if let Some(Heard::NotLeader(redirect)) = &mut message.message {
+            redirect.region = node.region.to_string();
         }
-        match timeout(TAKEN_WITHIN, outbound.send(Ok(message))).await {
+        match timeout(SEND_TIMEOUT, outbound.send(Ok(message))).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return Status::ok("the agent has left"),
             Err(_) => return Status::unavailable("the agent does not read its messages"),

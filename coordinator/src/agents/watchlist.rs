@@ -8,7 +8,7 @@ use mesh_core::manifest::WriterMode;
 use mesh_core::model::ids::{KeyId, RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::shift::Shares;
-use mesh_core::state::{Fleet, Service};
+use mesh_core::state::{ClusterState, Service};
 use mesh_proto::v1;
 use mesh_runtime::grpc::MESSAGE_MAX;
 use prost::Message;
@@ -27,7 +27,7 @@ const REASON_MAX: usize = 128;
 const PEERS_PER_REGION: usize = 3;
 
 /// The inputs of the watchlist, which is rebuilt when they change.
-struct Edition {
+struct Fingerprint {
     /// Version, active region and shares of each service, and whether its names have short TTLs.
     services: BTreeMap<ServiceId, (u64, RegionId, Shares, bool)>,
     /// For each service: the target of its move, and whether its writer is unconfirmed. Naming the writer raises the
@@ -43,19 +43,19 @@ struct Edition {
 /// Keeps the watchlist in sync with the state until the node drains. Started once per node.
 pub async fn run(node: Arc<Node>) {
     let mut applied = node.replica.applied();
-    let mut shown: Option<Edition> = None;
+    let mut published: Option<Fingerprint> = None;
     loop {
         applied.mark_unchanged();
-        let news = node.replica.with_fleet(|fleet| {
-            let changed = !shown.as_ref().is_some_and(|shown| is_of(shown, fleet));
-            let denied = shown.as_ref().map_or(0, |shown| shown.denied);
-            let denied = (denied != fleet.denied.len()).then(|| fleet.denied.clone());
-            changed.then(|| (edition(fleet), watchlist(fleet), denied))
+        let update = node.replica.with_cluster(|cluster| {
+            let changed = !published.as_ref().is_some_and(|published| is_unchanged(published, cluster));
+            let denied = published.as_ref().map_or(0, |published| published.denied);
+            let denied = (denied != cluster.denied.len()).then(|| cluster.denied.clone());
+            changed.then(|| (fingerprint(cluster), watchlist(cluster), denied))
         });
-        if let Some((edition, watchlist, denied)) = news {
-            shown = Some(edition);
+        if let Some((fingerprint, watchlist, denied)) = update {
+            published = Some(fingerprint);
             if let Some(denied) = denied {
-                denials::take(&node, denied);
+                denials::enforce(&node, denied);
             }
             node.sessions.watchlists.publish(watchlist);
         }
@@ -68,80 +68,81 @@ pub async fn run(node: Arc<Node>) {
 
 /// The fields that determine a service's entry in the watchlist. The generation is not among them: agents may know an
 /// older one.
-fn marks(service: &Service) -> (u64, &RegionId, &Shares, bool) {
+fn entry_key(service: &Service) -> (u64, &RegionId, &Shares, bool) {
     (service.version, &service.active, &service.shares, service.ttls.short)
 }
 
 /// The target of a move in progress, which an emergency order to a third region would leave open.
-fn moving_to<'f>(fleet: &'f Fleet, service: &Service) -> Option<&'f RegionId> {
+fn moving_to<'f>(cluster: &'f ClusterState, service: &Service) -> Option<&'f RegionId> {
     let has_third = service.manifest.writer == WriterMode::Single && service.manifest.regions.len() > 2;
-    let run = fleet.runs.get(service.current_run.as_ref().filter(|_| has_third)?)?;
+    let run = cluster.runs.get(service.current_run.as_ref().filter(|_| has_third)?)?;
     Some(&run.plan.to).filter(|to| run.plan.kind.moves() && **to != service.active)
 }
 
-fn edition(fleet: &Fleet) -> Edition {
-    let of = |service: &Service| {
-        let (version, active, shares, short_ttls) = marks(service);
+fn fingerprint(cluster: &ClusterState) -> Fingerprint {
+    let owned_key = |service: &Service| {
+        let (version, active, shares, short_ttls) = entry_key(service);
         (version, active.clone(), shares.clone(), short_ttls)
     };
-    let services = fleet.services.iter().map(|(id, service)| (id.clone(), of(service))).collect();
-    let moves = fleet.services.values().map(|it| (moving_to(fleet, it).cloned(), it.unconfirmed)).collect();
-    Edition {
+    let services = cluster.services.iter().map(|(id, service)| (id.clone(), owned_key(service))).collect();
+    let moves =
+        cluster.services.values().map(|entry| (moving_to(cluster, entry).cloned(), entry.unconfirmed)).collect();
+    Fingerprint {
         services,
         moves,
-        instance: fleet.instance(),
-        denied: fleet.denied.len(),
-        keys: fleet.keys.keys().cloned().collect(),
-        peers: peers(fleet),
+        instance: cluster.instance(),
+        denied: cluster.denied.len(),
+        keys: cluster.keys.keys().cloned().collect(),
+        peers: peers(cluster),
     }
 }
 
 /// Compares without copying, because this runs on every commit.
-fn is_of(edition: &Edition, fleet: &Fleet) -> bool {
-    let mut pairs = edition.services.iter().zip(&fleet.services);
-    edition.denied == fleet.denied.len()
-        && edition.keys.iter().eq(fleet.keys.keys())
-        && edition.peers == peers(fleet)
-        && (edition.instance.is_some() || fleet.agents.is_empty())
-        && edition.services.len() == fleet.services.len()
-        && edition.moves.iter().zip(fleet.services.values()).all(|((target, unconfirmed), service)| {
-            target.as_ref() == moving_to(fleet, service) && *unconfirmed == service.unconfirmed
+fn is_unchanged(fingerprint: &Fingerprint, cluster: &ClusterState) -> bool {
+    let mut pairs = fingerprint.services.iter().zip(&cluster.services);
+    fingerprint.denied == cluster.denied.len()
+        && fingerprint.keys.iter().eq(cluster.keys.keys())
+        && fingerprint.peers == peers(cluster)
+        && (fingerprint.instance.is_some() || cluster.agents.is_empty())
+        && fingerprint.services.len() == cluster.services.len()
+        && fingerprint.moves.iter().zip(cluster.services.values()).all(|((target, unconfirmed), service)| {
+            target.as_ref() == moving_to(cluster, service) && *unconfirmed == service.unconfirmed
         })
-        && pairs.all(|((shown, (version, active, shares, short_ttls)), (id, service))| {
-            shown == id && marks(service) == (*version, active, shares, *short_ttls)
+        && pairs.all(|((published, (version, active, shares, short_ttls)), (id, service))| {
+            published == id && entry_key(service) == (*version, active, shares, *short_ttls)
         })
 }
 
 /// The services that fit one message, in the order of their names.
-pub fn watchlist(fleet: &Fleet) -> v1::Watchlist {
+pub fn watchlist(cluster: &ClusterState) -> v1::Watchlist {
     let mut services = Vec::new();
-    let mut room = MESSAGE_MAX - MESSAGE_MAX / 16;
-    for (id, service) in &fleet.services {
-        let manifest = Some(v1::Manifest::from(&service.watched_manifest()));
+    let mut bytes_left = MESSAGE_MAX - MESSAGE_MAX / 16;
+    for (id, service) in &cluster.services {
+        let manifest = Some(v1::Manifest::from(&service.effective_manifest()));
         let (active, version) = (service.active.to_string(), service.version);
-        let moving_to = moving_to(fleet, service).map(RegionId::to_string);
+        let moving_to = moving_to(cluster, service).map(RegionId::to_string);
         let watched = v1::WatchedService { manifest, active, version, generation: service.generation.0, moving_to };
-        let Some(rest) = room.checked_sub(watched.encoded_len() + 8) else {
+        let Some(rest) = bytes_left.checked_sub(watched.encoded_len() + 8) else {
             error!(service = %id, "the watchlist is full: this service and those after it are not watched");
             break;
         };
-        room = rest;
+        bytes_left = rest;
         services.push(watched);
     }
-    let keys = fleet.keys.iter().map(Into::into).collect();
-    let mesh_instance = fleet.instance().map_or(0, Timestamp::as_millis);
-    v1::Watchlist { services, denied: denied(fleet), keys, peers: peers(fleet), mesh_instance }
+    let keys = cluster.keys.iter().map(Into::into).collect();
+    let mesh_instance = cluster.instance().map_or(0, Timestamp::as_millis);
+    v1::Watchlist { services, denied: denied(cluster), keys, peers: peers(cluster), mesh_instance }
 }
 
 /// The first few agents of each region that have an address for promises.
-fn peers(fleet: &Fleet) -> Vec<v1::PeerAgent> {
-    let mut known: BTreeMap<&RegionId, usize> = BTreeMap::new();
+fn peers(cluster: &ClusterState) -> Vec<v1::PeerAgent> {
+    let mut counts: BTreeMap<&RegionId, usize> = BTreeMap::new();
     let mut peers = Vec::new();
-    for (agent, record) in &fleet.agents {
+    for (agent, record) in &cluster.agents {
         let Some(address) = &record.address else { continue };
-        let of_region = known.entry(&record.region).or_default();
-        if *of_region < PEERS_PER_REGION {
-            *of_region += 1;
+        let count = counts.entry(&record.region).or_default();
+        if *count < PEERS_PER_REGION {
+            *count += 1;
             let (agent, region) = (agent.to_string(), record.region.to_string());
             peers.push(v1::PeerAgent { agent, region, address: address.clone() });
         }
@@ -150,11 +151,11 @@ fn peers(fleet: &Fleet) -> Vec<v1::PeerAgent> {
 }
 
 /// The denied identities, most recently denied first.
-fn denied(fleet: &Fleet) -> Vec<v1::DeniedHolder> {
-    let mut newest: Vec<_> = fleet.denied.iter().collect();
+fn denied(cluster: &ClusterState) -> Vec<v1::DeniedPrincipal> {
+    let mut newest: Vec<_> = cluster.denied.iter().collect();
     newest.sort_by_key(|(_, denial)| std::cmp::Reverse(denial.at));
-    let holders = newest.into_iter().take(DENIED_SENT_MAX).map(|(holder, denial)| v1::DeniedHolder {
-        holder: holder.to_string(),
+    let holders = newest.into_iter().take(DENIED_SENT_MAX).map(|(holder, denial)| v1::DeniedPrincipal {
+        principal: holder.to_string(),
         reason: denial.reason.chars().take(REASON_MAX).collect(),
     });
     holders.collect()

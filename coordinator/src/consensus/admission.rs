@@ -21,60 +21,60 @@ use mesh_proto::v1;
 use mesh_runtime::connect_error::connect_error;
 use tonic::Status;
 
-use super::heard::Heard;
-use super::network::Peers;
+use super::last_contact::LastContact;
+use super::network::RaftPeers;
 use super::time::MeshTime;
-use super::{Founder, agreement};
+use super::{NodeInfo, consistency};
 use crate::store::identity::{self, DiskIdentity, GroupId};
 use crate::store::wal::Wal;
 use crate::store::{Store, StoreError};
 
-pub const ASK_DEADLINE: Duration = Duration::from_secs(2);
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval between checks of why this node is not in a group.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The reason is logged once in this many checks.
-const LOOKS_PER_LINE: u64 = 30;
+const POLLS_PER_LOG_LINE: u64 = 30;
 /// A group calls each of its members several times a second, and in an election every few seconds. A group that has not
 /// called for this long is assumed to have stopped.
-const CALLED_WITHIN: Duration = Duration::from_secs(30);
+const CALL_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// The group of this node, once it is in one.
-pub type Group = OnceLock<GroupId>;
+pub type GroupCell = OnceLock<GroupId>;
 
 pub struct Admission {
     data_dir: PathBuf,
     identity: DiskIdentity,
-    group: Arc<Group>,
-    admitting: Mutex<()>,
+    group: Arc<GroupCell>,
+    admit_lock: Mutex<()>,
     /// When a group last called this node as a member while this node was not in any group.
-    called: Heard,
+    last_call: LastContact,
     wal: Arc<Wal>,
     store: Arc<Store>,
     time: Arc<MeshTime>,
     /// The highest level that this version can apply.
-    pub level: u32,
+    pub supported_version: u32,
 }
 
 impl Admission {
     pub fn new(
         data_dir: PathBuf,
         identity: DiskIdentity,
-        group: Arc<Group>,
+        group: Arc<GroupCell>,
         wal: Arc<Wal>,
         store: Arc<Store>,
         time: Arc<MeshTime>,
-        level: u32,
+        supported_version: u32,
     ) -> Self {
         Self {
             data_dir,
             identity,
             group,
-            admitting: Mutex::default(),
-            called: Heard::default(),
+            admit_lock: Mutex::default(),
+            last_call: LastContact::default(),
             wal,
             store,
             time,
-            level,
+            supported_version,
         }
     }
 
@@ -89,14 +89,14 @@ impl Admission {
     }
 
     /// Records a Raft call received while this node is in no group. A new node is admitted before it gets calls.
-    pub fn note_call(&self) {
-        self.called.note();
+    pub fn record_call(&self) {
+        self.last_call.record();
     }
 
     /// Returns an error message if calls from a running mesh show that this node is a member that lost its disk.
-    pub fn missed_by_a_mesh(&self) -> Option<String> {
+    pub fn lost_disk_reason(&self) -> Option<String> {
         let node = self.identity.node;
-        self.called.within(CALLED_WITHIN).then(|| {
+        self.last_call.is_within(CALL_AGE_MAX).then(|| {
             format!(
                 "a running mesh calls node {node} as its member, and the disk of this node is empty: its votes are lost. Add \
                  this one under a new id, then remove node {node} from the mesh"
@@ -107,7 +107,7 @@ impl Admission {
     /// Admits this node to `group`, unless it is already in a group. Returns the group that it is in. The admission is
     /// on disk before the node promises anything.
     pub fn admit(&self, group: GroupId) -> Result<GroupId, StoreError> {
-        let _one = self.admitting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.admit_lock.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(own) = self.group() {
             return Ok(own);
         }
@@ -120,103 +120,110 @@ impl Admission {
     }
 
     /// Reports this node's standing, including the mark of its state at index `at`.
-    pub fn standing(&self, at: Option<u64>) -> v1::StandingResponse {
+    pub fn status(&self, at: Option<u64>) -> v1::NodeStatusResponse {
         let group = self.group();
-        v1::StandingResponse {
+        v1::NodeStatusResponse {
             node: self.identity.node,
             admitted: group.is_some(),
             pristine: self.is_pristine(),
             membership: Some(self.store.summary().membership),
-            segments_missing: self.store.history().troubled().len() as u64,
+            segments_missing: self.store.history().unavailable_segments().len() as u64,
             group: group.map(|group| group.as_bytes().to_vec()),
-            now: self.time.running().map(|now| now.as_millis()),
+            now: self.time.current().map(|now| now.as_millis()),
             clock: self.time.wall().as_millis(),
-            level: self.level,
+            cluster_version: self.supported_version,
             overdue_certificate_until: None,
-            mark: at.and_then(|at| self.store.with_machine(|machine| machine.mark_at(at))).map(agreement::mark_to),
+            checksum: at
+                .and_then(|at| self.store.with_machine(|machine| machine.checksum_at(at)))
+                .map(consistency::checksum_to_proto),
         }
     }
 }
 
 /// Periodically logs why this node is not in a group, until it is admitted to one.
-pub async fn explain(admission: Arc<Admission>, peers: Arc<Peers>, founders: Vec<Founder>) {
+pub async fn log_until_admitted(admission: Arc<Admission>, peers: Arc<RaftPeers>, initial_members: Vec<NodeInfo>) {
     let node = admission.identity.node;
-    let others: Vec<_> = founders.iter().filter(|founder| founder.id != node).collect();
+    let others: Vec<_> = founders.iter().filter(|member| member.id != node).collect();
     let mut was_lost = false;
-    for look in 0_u64.. {
+    for attempt in 0_u64.. {
         if admission.group().is_some() {
             return;
         }
-        let standings = join_all(others.iter().map(|founder| ask(&peers, founder, None))).await;
-        let lost = standings.into_iter().flatten().find_map(|standing| disk_was_lost(node, &standing));
-        let lost = lost.or_else(|| admission.missed_by_a_mesh());
-        let is_news = lost.is_some() && !was_lost;
-        was_lost |= is_news;
+        let statuses = join_all(others.iter().map(|member| fetch_status(&peers, member, None))).await;
+        let lost = statuses.into_iter().flatten().find_map(|status| lost_disk_reason_from_peer(node, &status));
+        let lost = lost.or_else(|| admission.lost_disk_reason());
+        let is_new = lost.is_some() && !was_lost;
+        was_lost |= is_new;
         match lost {
-            Some(reason) if is_news || look.is_multiple_of(LOOKS_PER_LINE) => {
+            Some(reason) if is_new || attempt.is_multiple_of(POLLS_PER_LOG_LINE) => {
                 tracing::error!(node, reason, "this node must not take part in the mesh");
             }
-            None if look.is_multiple_of(LOOKS_PER_LINE) => tracing::warn!(
+            None if attempt.is_multiple_of(POLLS_PER_LOG_LINE) => tracing::warn!(
                 node,
                 "this node is in no mesh yet. A new mesh is founded once, with `meshctl admin cluster init`; to add \
                  this node to a running mesh, use `meshctl admin cluster add`"
             ),
             Some(_) | None => {}
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns an error message if another coordinator lists `node`, whose disk is empty, as a member.
-pub fn disk_was_lost(node: u64, standing: &v1::StandingResponse) -> Option<String> {
-    let members = standing.membership.as_ref()?;
+pub fn lost_disk_reason_from_peer(node: u64, status: &v1::NodeStatusResponse) -> Option<String> {
+    let members = status.membership.as_ref()?;
     members.nodes.contains_key(&node).then(|| {
         format!(
             "node {} is in a mesh with node {node}, whose disk is empty here: its votes are lost. Add this one under a \
              new id, then remove node {node} from the mesh",
-            standing.node
+            status.node
         )
     })
 }
 
 /// Asks a node for its standing, whatever group it is in. With `admit`, a new node is also admitted to that group.
-pub async fn ask(peers: &Peers, node: &Founder, admit: Option<GroupId>) -> Result<v1::StandingResponse, String> {
+pub async fn fetch_status(
+    peers: &RaftPeers,
+    node: &NodeInfo,
+    admit: Option<GroupId>,
+) -> Result<v1::NodeStatusResponse, String> {
     let admit = admit.map(|group| group.as_bytes().to_vec());
-    ask_within(ASK_DEADLINE, peers, node, v1::StandingRequest { admit, at: None, differs: None }).await
+    fetch_status_with_timeout(STATUS_TIMEOUT, peers, node, v1::NodeStatusRequest { admit, at: None, diverged: None })
+        .await
 }
 
 /// Asks a member of this node's group. A node with an empty disk, or of another group, may have the member's id and address:
 /// its answer is an error.
-pub async fn ask_member(
+pub async fn fetch_member_status(
     deadline: Duration,
-    peers: &Peers,
-    node: &Founder,
-    request: v1::StandingRequest,
-) -> Result<v1::StandingResponse, String> {
-    let standing = ask_within(deadline, peers, node, request).await?;
-    match peers.is_own_group(standing.group.as_deref()) {
-        true => Ok(standing),
+    peers: &RaftPeers,
+    node: &NodeInfo,
+    request: v1::NodeStatusRequest,
+) -> Result<v1::NodeStatusResponse, String> {
+    let status = fetch_status_with_timeout(deadline, peers, node, request).await?;
+    match peers.is_own_group(status.group.as_deref()) {
+        true => Ok(status),
         false => Err(format!("node {} at {} has an empty disk, or belongs to another group", node.id, node.address)),
     }
 }
 
-async fn ask_within(
+async fn fetch_status_with_timeout(
     deadline: Duration,
-    peers: &Peers,
-    node: &Founder,
-    request: v1::StandingRequest,
-) -> Result<v1::StandingResponse, String> {
+    peers: &RaftPeers,
+    node: &NodeInfo,
+    request: v1::NodeStatusRequest,
+) -> Result<v1::NodeStatusResponse, String> {
     let peer = (node.id, node.address.as_str());
-    let asked =
-        peers.call(peer, request, deadline, |mut client, request| async move { client.standing(request).await });
+    let call =
+        peers.call(peer, request, deadline, |mut client, request| async move { client.node_status(request).await });
     // A connection error already names the address.
-    let wrong = |status: Status| match connect_error(&status) {
+    let describe_error = |status: Status| match connect_error(&status) {
         Some(error) => format!("node {} at {error}", node.id),
         None => format!("node {} at {}: {}", node.id, node.address, status.message()),
     };
-    let standing = asked.await.map_err(wrong)?;
-    match standing.node == node.id {
-        true => Ok(standing),
-        false => Err(format!("node {} answers at {}, not node {}", standing.node, node.address, node.id)),
+    let response = call.await.map_err(describe_error)?;
+    match response.node == node.id {
+        true => Ok(response),
+        false => Err(format!("node {} answers at {}, not node {}", response.node, node.address, node.id)),
     }
 }

@@ -19,7 +19,7 @@ pub enum ConsensusError {
     Storage(String),
 }
 
-pub fn forwarded(to: ForwardToLeader<Types>) -> ConsensusError {
+pub fn not_leader(to: ForwardToLeader<Types>) -> ConsensusError {
     let leader = to.leader_id.zip(to.leader_node.map(|member| member.address));
     ConsensusError::NotLeader { leader }
 }

@@ -10,9 +10,9 @@ use openraft::{OptionalSend, RaftTypeConfig};
 use tokio::sync::oneshot;
 
 use super::convert;
-use super::types::{Entry, LogId, Types, Vote};
+use super::types::{LogId, RaftEntry, Types, Vote};
 use crate::store::StoreError;
-use crate::store::wal::{Synced, Wal};
+use crate::store::wal::{SyncCallback, Wal};
 
 /// Maximum size of the entries in one replication request, well below the limit of a gRPC message.
 const READ_BYTES_MAX: usize = 1024 * 1024;
@@ -27,7 +27,7 @@ impl LogStore {
         Self { wal }
     }
 
-    fn read(&self, range: &impl RangeBounds<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+    fn read(&self, range: &impl RangeBounds<u64>, bytes_max: usize) -> io::Result<Vec<RaftEntry>> {
         let from = match range.start_bound() {
             Bound::Included(from) => *from,
             Bound::Excluded(before) => before.saturating_add(1),
@@ -39,12 +39,12 @@ impl LogStore {
             Bound::Unbounded => u64::MAX,
         };
         let entries = self.wal.read(from, to, bytes_max)?;
-        entries.into_iter().map(|entry| convert::entry_from(entry).map_err(io::Error::other)).collect()
+        entries.into_iter().map(|entry| convert::decode_entry(entry).map_err(io::Error::other)).collect()
     }
 }
 
 /// Runs a write and waits until it is on disk.
-async fn durably(write: impl FnOnce(Synced) -> Result<(), StoreError>) -> io::Result<()> {
+async fn durably(write: impl FnOnce(SyncCallback) -> Result<(), StoreError>) -> io::Result<()> {
     let (on_synced, until_synced) = oneshot::channel();
     write(Box::new(move || on_synced.send(()).unwrap_or_default()))?;
     until_synced.await.map_err(|_| io::Error::other("the log failed"))
@@ -54,7 +54,7 @@ impl RaftLogReader<Types> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> io::Result<Vec<Entry>> {
+    ) -> io::Result<Vec<RaftEntry>> {
         self.read(&range, usize::MAX)
     }
 
@@ -62,7 +62,7 @@ impl RaftLogReader<Types> for LogStore {
         Ok(self.wal.state().vote.map(convert::vote))
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
         self.read(&(start..end), READ_BYTES_MAX)
     }
 }
@@ -89,7 +89,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         match committed {
-            Some(committed) => Ok(self.wal.note_committed(convert::position(committed))?),
+            Some(committed) => Ok(self.wal.record_committed(convert::position(committed))?),
             None => Ok(()),
         }
     }
@@ -103,7 +103,7 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = <Types as RaftTypeConfig>::Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries = entries.into_iter().map(convert::entry_to).collect();
+        let entries = entries.into_iter().map(convert::encode_entry).collect();
         Ok(self.wal.append(entries, Box::new(move || callback.io_completed(Ok(()))))?)
     }
 

@@ -9,9 +9,9 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 
 use super::convert;
-use super::types::{Answer, LogId, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types};
+use super::types::{ApplyResponse, LogId, RaftSnapshot, SnapshotData, SnapshotMeta, StoredMembership, Types};
 use crate::store::snapshot::SnapshotFile;
-use crate::store::{Store, View};
+use crate::store::{StateSnapshot, Store};
 
 /// Maximum number of entries that are applied and written to the state store in one batch.
 const BATCH_MAX: usize = 64;
@@ -20,9 +20,9 @@ pub struct StateMachine {
     store: Arc<Store>,
 }
 
-pub struct Builder {
+pub struct SnapshotBuilder {
     store: Arc<Store>,
-    view: View,
+    view: StateSnapshot,
 }
 
 impl StateMachine {
@@ -32,17 +32,17 @@ impl StateMachine {
 
     fn apply_batch(&self, batch: Vec<EntryResponder<Types>>) -> io::Result<()> {
         let (entries, responders): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        let replies = self.store.apply(entries.into_iter().map(convert::entry_to).collect())?;
+        let replies = self.store.apply(entries.into_iter().map(convert::encode_entry).collect())?;
         for (responder, reply) in responders.into_iter().zip(replies) {
-            responder.into_iter().for_each(|responder| responder.send(Answer(reply.clone())));
+            responder.into_iter().for_each(|responder| responder.send(ApplyResponse(reply.clone())));
         }
         Ok(())
     }
 }
 
-fn snapshot(file: SnapshotFile) -> io::Result<Snapshot> {
-    let meta = convert::meta_of(&file.summary).map_err(io::Error::other)?;
-    Ok(Snapshot { meta, snapshot: SnapshotData { path: file.path, part: None } })
+fn snapshot(file: SnapshotFile) -> io::Result<RaftSnapshot> {
+    let meta = convert::snapshot_meta(&file.summary).map_err(io::Error::other)?;
+    Ok(RaftSnapshot { meta, snapshot: SnapshotData { path: file.path, part: None } })
 }
 
 async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
@@ -51,7 +51,7 @@ async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Se
 
 impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let summary = self.store.summary();
@@ -73,29 +73,29 @@ impl RaftStateMachine<Types> for StateMachine {
         if batch.is_empty() { Ok(()) } else { self.apply_batch(batch) }
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder { store: Arc::clone(&self.store), view: self.store.view() }
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder { store: Arc::clone(&self.store), view: self.store.capture() }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         let store = Arc::clone(&self.store);
         let file = off_thread(move || Ok(store.install_snapshot(&snapshot.path, snapshot.part)?)).await?;
-        let found = convert::meta_of(&file.summary).map_err(io::Error::other)?;
-        match found == *meta {
+        let actual = convert::snapshot_meta(&file.summary).map_err(io::Error::other)?;
+        match actual == *meta {
             true => Ok(()),
-            false => Err(io::Error::other(format!("the snapshot holds {found} where {meta} was announced"))),
+            false => Err(io::Error::other(format!("the snapshot holds {actual} where {meta} was announced"))),
         }
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
         self.store.newest_snapshot().map(snapshot).transpose()
     }
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let (store, view) = (Arc::clone(&self.store), self.view.clone());
         snapshot(off_thread(move || Ok(store.build_snapshot(&view)?)).await?)
     }

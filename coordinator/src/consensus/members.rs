@@ -10,9 +10,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftMetrics;
 
-use super::errors::{forwarded, stopped};
+use super::errors::{not_leader, stopped};
 use super::types::{Member, Types};
-use super::{Consensus, ConsensusError, Founder, admission, refused};
+use super::{Consensus, ConsensusError, NodeInfo, admission, refused};
 use crate::store::identity::GroupId;
 
 /// The deadline for a membership change to commit. A joint change commits twice.
@@ -28,18 +28,18 @@ impl Consensus {
         let metrics = self.metrics();
         let config = &metrics.membership_config;
         let voters: BTreeSet<u64> = config.voter_ids().collect();
-        let differing = self.differing.borrow();
+        let divergent = self.divergent.borrow();
         let member = |(id, member): (&u64, &Member)| v1::Member {
             id: *id,
             address: member.address.clone(),
             region: member.region.clone(),
             voter: voters.contains(id),
-            matched_index: matched(&metrics, *id),
-            last_heard_ms_ago: heard(&metrics, *id)
+            matched_index: matched_index(&metrics, *id),
+            last_seen_ms_ago: heartbeat_age(&metrics, *id)
                 .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX))
                 .filter(|_| *id != self.config.node_id),
-            state_differs: differing.get(*id).is_some(),
-            state_unclear: differing.get(*id).is_some_and(|difference| difference.is_unclear),
+            state_diverged: divergent.get(*id).is_some(),
+            state_unclear: divergent.get(*id).is_some_and(|difference| difference.has_no_majority),
             certificates: Vec::new(),
             overdue_certificate_until: self.overdue.borrow().get(id).copied(),
         };
@@ -53,27 +53,27 @@ impl Consensus {
     /// Adds a node that gets the log and does not vote. It must be up: the leader asks it first whether it is new.
     pub async fn add_learner(&self, id: u64, address: String, region: String) -> Result<(), ConsensusError> {
         self.read_index().await?;
-        let node = Founder { id, address, region };
-        if self.is_known(&node)? {
+        let node = NodeInfo { id, address, region };
+        if self.is_member(&node)? {
             return Ok(());
         }
         let own = self.admission.group().ok_or_else(|| refused("this node is in no mesh yet".to_owned()))?;
         self.check_new(&node, own, Some(own)).await?;
         let member = Member { address: node.address, region: node.region };
         let change = self.raft.add_learner(id, member, false);
-        committed(tokio::time::timeout(CHANGE_DEADLINE, change).await)
+        map_change_result(tokio::time::timeout(CHANGE_DEADLINE, change).await)
     }
 
     /// Makes a learner that has caught up a voter.
     pub async fn promote(&self, id: u64) -> Result<(), ConsensusError> {
         self.read_index().await?;
         let metrics = self.metrics();
-        if votes(&metrics, id) {
+        if is_voter(&metrics, id) {
             return Ok(());
         }
         self.check_promote(&metrics, id).await?;
         let change = self.raft.change_membership(ChangeMembers::AddVoterIds([id].into()), true);
-        committed(tokio::time::timeout(CHANGE_DEADLINE, change).await)
+        map_change_result(tokio::time::timeout(CHANGE_DEADLINE, change).await)
     }
 
     pub async fn remove(&self, id: u64) -> Result<(), ConsensusError> {
@@ -83,11 +83,11 @@ impl Consensus {
         if metrics.membership_config.get_node(&id).is_none() {
             return Ok(());
         }
-        let change = match votes(&metrics, id) {
+        let change = match is_voter(&metrics, id) {
             true => ChangeMembers::RemoveVoters([id].into()),
             false => ChangeMembers::RemoveNodes([id].into()),
         };
-        committed(tokio::time::timeout(CHANGE_DEADLINE, self.raft.change_membership(change, false)).await)
+        map_change_result(tokio::time::timeout(CHANGE_DEADLINE, self.raft.change_membership(change, false)).await)
     }
 
     /// Hands leadership to a voter that has the whole log and answers now. openraft cannot take a transfer back: the
@@ -100,8 +100,8 @@ impl Consensus {
         self.check_transfer(&self.metrics(), id)?;
         let mut leadership = self.leadership();
         self.raft.trigger().transfer_leader(id).await.map_err(stopped)?;
-        let led = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(leader, _)| *leader == id));
-        match tokio::time::timeout(TRANSFER_DEADLINE, led).await {
+        let elected = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(leader, _)| *leader == id));
+        match tokio::time::timeout(TRANSFER_DEADLINE, elected).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(ConsensusError::Unavailable(format!("node {id} has not taken over in time"))),
         }
@@ -110,36 +110,36 @@ impl Consensus {
     /// Refuses a change after which no majority of `voters` would answer. It could not be undone: a change takes effect
     /// as soon as it is in the log, and from then on every decision, including another change, needs that majority.
     fn check_majority(&self, metrics: &Metrics, voters: &BTreeSet<u64>) -> Result<(), ConsensusError> {
-        let answers = |id: &u64| {
-            *id == self.config.node_id || heard(metrics, *id).is_some_and(|ago| ago <= self.config.election_min)
+        let is_reachable = |id: &u64| {
+            *id == self.config.node_id || heartbeat_age(metrics, *id).is_some_and(|ago| ago <= self.config.election_min)
         };
-        let (living, missing): (Vec<u64>, Vec<u64>) = voters.iter().partition(|id| answers(id));
-        if living.len() > voters.len() / 2 {
+        let (reachable, missing): (Vec<u64>, Vec<u64>) = voters.iter().partition(|id| is_reachable(id));
+        if reachable.len() > voters.len() / 2 {
             return Ok(());
         }
-        let since = |id: &u64| match heard(metrics, *id) {
+        let describe = |id: &u64| match heartbeat_age(metrics, *id) {
             Some(ago) => format!("node {id} has not answered for {} s", ago.as_secs()),
             None => format!("node {id} has not answered this leader yet"),
         };
-        let missing: Vec<String> = missing.iter().map(since).collect();
+        let missing: Vec<String> = missing.iter().map(describe).collect();
         Err(refused(format!(
             "the mesh could never decide anything again: of its {} voters after this change only {} would answer ({}). \
              Remove or restart what is down first",
             voters.len(),
-            living.len(),
+            reachable.len(),
             missing.join(", ")
         )))
     }
 
     /// Checks that node `id` answered within an election timeout and lacks at most `lag_max` entries.
-    fn check_follows(&self, metrics: &Metrics, id: u64, lag_max: u64) -> Result<(), ConsensusError> {
-        match heard(metrics, id) {
+    fn check_caught_up(&self, metrics: &Metrics, id: u64, lag_max: u64) -> Result<(), ConsensusError> {
+        match heartbeat_age(metrics, id) {
             Some(ago) if ago <= self.config.election_min => {}
             Some(ago) => return Err(refused(format!("node {id} was last heard {} ms ago", ago.as_millis()))),
             None => return Err(refused(format!("node {id} has not answered this leader yet"))),
         }
         let last = metrics.last_log_index.unwrap_or_default();
-        let lag = last.saturating_sub(matched(metrics, id).unwrap_or_default());
+        let lag = last.saturating_sub(matched_index(metrics, id).unwrap_or_default());
         match lag <= lag_max {
             true => Ok(()),
             false => Err(refused(format!("node {id} lacks {lag} entries of the log"))),
@@ -149,10 +149,10 @@ impl Consensus {
     /// Checks that node `id` has the whole history. A voter needs it to replace nodes that lose their disks.
     async fn check_history(&self, metrics: &Metrics, id: u64) -> Result<(), ConsensusError> {
         let Some(member) = metrics.membership_config.get_node(&id) else { return Ok(()) };
-        let node = Founder { id, address: member.address.clone(), region: member.region.clone() };
-        let asked = admission::ask_member(admission::ASK_DEADLINE, &self.peers, &node, Default::default());
-        let standing = asked.await.map_err(ConsensusError::Refused)?;
-        match standing.segments_missing {
+        let node = NodeInfo { id, address: member.address.clone(), region: member.region.clone() };
+        let call = admission::fetch_member_status(admission::STATUS_TIMEOUT, &self.peers, &node, Default::default());
+        let status = call.await.map_err(ConsensusError::Refused)?;
+        match status.segments_missing {
             0 => Ok(()),
             missing => Err(refused(format!("node {id} still lacks {missing} segments of the history: try again soon"))),
         }
@@ -164,15 +164,15 @@ impl Consensus {
         let metrics = self.metrics();
         match change {
             MembershipChange::AddLearner { id, address, region } => {
-                let node = Founder { id: *id, address: address.clone(), region: region.to_string() };
+                let node = NodeInfo { id: *id, address: address.clone(), region: region.to_string() };
                 let own = self.admission.group().ok_or_else(|| refused("this node is in no mesh yet".to_owned()))?;
-                match self.is_known(&node)? {
+                match self.is_member(&node)? {
                     true => Ok(()),
                     false => self.check_new(&node, own, None).await,
                 }
             }
             MembershipChange::Remove(id) => self.check_remove(&metrics, *id),
-            MembershipChange::Promote(id) if votes(&metrics, *id) => Ok(()),
+            MembershipChange::Promote(id) if is_voter(&metrics, *id) => Ok(()),
             MembershipChange::Promote(id) => self.check_promote(&metrics, *id).await,
             MembershipChange::TransferLeader(id) if *id == self.config.node_id => Ok(()),
             MembershipChange::TransferLeader(id) => self.check_transfer(&metrics, *id),
@@ -180,25 +180,25 @@ impl Consensus {
     }
 
     /// Whether `node` is already a member. Fails if another node has its id.
-    fn is_known(&self, node: &Founder) -> Result<bool, ConsensusError> {
+    fn is_member(&self, node: &NodeInfo) -> Result<bool, ConsensusError> {
         if node.id == 0 {
             return Err(refused("node ids begin at 1".to_owned()));
         }
         match self.metrics().membership_config.get_node(&node.id) {
-            Some(known) if known.address == node.address && known.region == node.region => Ok(true),
-            Some(known) => Err(refused(format!("node {} is a member already, at {}", node.id, known.address))),
+            Some(member) if member.address == node.address && member.region == node.region => Ok(true),
+            Some(member) => Err(refused(format!("node {} is a member already, at {}", node.id, member.address))),
             None => Ok(false),
         }
     }
 
     /// Checks that `node` answers, that its disk is empty or belongs to the group `own`, and that its version is new
     /// enough. With `admit`, also admits it to that group.
-    async fn check_new(&self, node: &Founder, own: GroupId, admit: Option<GroupId>) -> Result<(), ConsensusError> {
+    async fn check_new(&self, node: &NodeInfo, own: GroupId, admit: Option<GroupId>) -> Result<(), ConsensusError> {
         let id = node.id;
-        let standing = admission::ask(&self.peers, node, admit).await.map_err(ConsensusError::Refused)?;
-        match standing.group {
+        let status = admission::fetch_status(&self.peers, node, admit).await.map_err(ConsensusError::Refused)?;
+        match status.group {
             Some(group) if group == own.as_bytes() => {}
-            None if standing.pristine && admit.is_none() => {}
+            None if status.pristine && admit.is_none() => {}
             Some(_) => {
                 return Err(refused(format!("node {id} belongs to another group: empty its data directory first")));
             }
@@ -206,7 +206,7 @@ impl Consensus {
                 return Err(refused(format!("node {id} holds a log but no identity: empty its data directory first")));
             }
         }
-        match standing.level >= self.with_fleet(|fleet| fleet.level) {
+        match status.cluster_version >= self.with_cluster(|cluster| cluster.cluster_version) {
             true => Ok(()),
             false => Err(refused(format!(
                 "node {id} runs an older version of mesh-coordinator than the mesh now needs: install the one that the \
@@ -219,8 +219,8 @@ impl Consensus {
         if metrics.membership_config.get_node(&id).is_none() {
             return Err(refused(format!("node {id} is not a member: add it as a learner first")));
         }
-        self.check_follows(metrics, id, PROMOTE_LAG_MAX)?;
-        self.check_majority(metrics, &with(metrics, id))?;
+        self.check_caught_up(metrics, id, PROMOTE_LAG_MAX)?;
+        self.check_majority(metrics, &voters_with(metrics, id))?;
         self.check_history(metrics, id).await
     }
 
@@ -228,18 +228,18 @@ impl Consensus {
         if id == self.config.node_id {
             return Err(refused(format!("node {id} leads: transfer its leadership first")));
         }
-        match votes(metrics, id) {
-            true => self.check_majority(metrics, &without(metrics, id)),
+        match is_voter(metrics, id) {
+            true => self.check_majority(metrics, &voters_without(metrics, id)),
             false => Ok(()),
         }
     }
 
     fn check_transfer(&self, metrics: &Metrics, id: u64) -> Result<(), ConsensusError> {
-        if !votes(metrics, id) {
+        if !is_voter(metrics, id) {
             return Err(refused(format!("node {id} is not a voter")));
         }
-        self.check_follows(metrics, id, 0)?;
-        self.check_majority(metrics, &with(metrics, id))
+        self.check_caught_up(metrics, id, 0)?;
+        self.check_majority(metrics, &voters_with(metrics, id))
     }
 
     pub(super) fn metrics(&self) -> Metrics {
@@ -247,34 +247,34 @@ impl Consensus {
     }
 }
 
-fn votes(metrics: &Metrics, id: u64) -> bool {
+fn is_voter(metrics: &Metrics, id: u64) -> bool {
     metrics.membership_config.voter_ids().any(|voter| voter == id)
 }
 
-fn with(metrics: &Metrics, id: u64) -> BTreeSet<u64> {
+fn voters_with(metrics: &Metrics, id: u64) -> BTreeSet<u64> {
     metrics.membership_config.voter_ids().chain([id]).collect()
 }
 
-fn without(metrics: &Metrics, id: u64) -> BTreeSet<u64> {
+fn voters_without(metrics: &Metrics, id: u64) -> BTreeSet<u64> {
     metrics.membership_config.voter_ids().filter(|voter| *voter != id).collect()
 }
 
-fn matched(metrics: &Metrics, id: u64) -> Option<u64> {
-    let place = metrics.replication.as_ref()?.get(&id)?.as_ref()?;
-    Some(place.index)
+fn matched_index(metrics: &Metrics, id: u64) -> Option<u64> {
+    let position = metrics.replication.as_ref()?.get(&id)?.as_ref()?;
+    Some(position.index)
 }
 
-fn heard(metrics: &Metrics, id: u64) -> Option<Duration> {
+fn heartbeat_age(metrics: &Metrics, id: u64) -> Option<Duration> {
     let at = metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?;
     Some(openraft::Instant::elapsed(&**at))
 }
 
-type Changed<T> = Result<Result<T, RaftError<Types, ClientWriteError<Types>>>, tokio::time::error::Elapsed>;
+type ChangeResult<T> = Result<Result<T, RaftError<Types, ClientWriteError<Types>>>, tokio::time::error::Elapsed>;
 
-fn committed<T>(changed: Changed<T>) -> Result<(), ConsensusError> {
+fn map_change_result<T>(changed: ChangeResult<T>) -> Result<(), ConsensusError> {
     match changed {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => Err(forwarded(to)),
+        Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => Err(not_leader(to)),
         Ok(Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)))) => {
             Err(ConsensusError::Unavailable("leadership was lost while the change was made".to_owned()))
         }

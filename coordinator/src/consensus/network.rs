@@ -31,17 +31,17 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-use super::admission::Group;
+use super::admission::GroupCell;
 use super::convert::{self, WireError};
 use super::time::MeshTime;
-use super::types::{Member, Snapshot, SnapshotData, Types, Vote};
+use super::types::{Member, RaftSnapshot, SnapshotData, Types, Vote};
 
 mod pipeline;
 
 /// Names the node that a call is meant for, so that a reused address cannot stand in for another node.
-pub const TARGET: &str = "mesh-node";
+pub const TARGET_HEADER: &str = "mesh-node";
 /// Names the group that the caller belongs to. A node answers only its own group, and names that group when it refuses.
-pub const GROUP: &str = "mesh-group";
+pub const GROUP_HEADER: &str = "mesh-group";
 pub const CHUNK_BYTES: usize = 1024 * 1024;
 /// An append takes entries until it reaches this size. The last entry may exceed it by up to half a gRPC message.
 const APPEND_BYTES_MAX: usize = grpc::MESSAGE_MAX / 4;
@@ -50,33 +50,40 @@ const APPEND_BYTES_MAX: usize = grpc::MESSAGE_MAX / 4;
 pub type Dial = Arc<dyn Fn(&str) -> Result<Channel, String> + Send + Sync>;
 
 /// The channels to the other coordinators, by address.
-pub struct Peers {
+pub struct RaftPeers {
     own_id: u64,
     dial: Dial,
-    group: Arc<Group>,
+    group: Arc<GroupCell>,
     time: Arc<MeshTime>,
     channels: Mutex<BTreeMap<String, Channel>>,
     /// Set once it has been logged that this node's peers belong to another group.
-    foreign: AtomicBool,
+    foreign_group_logged: AtomicBool,
 }
 
 #[derive(Clone)]
-pub struct Network(pub Arc<Peers>);
+pub struct Network(pub Arc<RaftPeers>);
 
 pub struct Peer {
-    peers: Arc<Peers>,
+    peers: Arc<RaftPeers>,
     target: u64,
     address: String,
 }
 
-impl Peers {
-    pub fn new(own_id: u64, dial: Dial, group: Arc<Group>, time: Arc<MeshTime>) -> Arc<Self> {
-        Arc::new(Self { own_id, dial, group, time, channels: Mutex::default(), foreign: AtomicBool::new(false) })
+impl RaftPeers {
+    pub fn new(own_id: u64, dial: Dial, group: Arc<GroupCell>, time: Arc<MeshTime>) -> Arc<Self> {
+        Arc::new(Self {
+            own_id,
+            dial,
+            group,
+            time,
+            channels: Mutex::default(),
+            foreign_group_logged: AtomicBool::new(false),
+        })
     }
 
     /// Is `group` the one that this node is in?
     pub fn is_own_group(&self, group: Option<&[u8]>) -> bool {
-        self.group.get().zip(group).is_some_and(|(own, theirs)| own.as_bytes() == theirs)
+        self.group.get().zip(group).is_some_and(|(own, peer_group)| own.as_bytes() == peer_group)
     }
 
     pub fn client(&self, address: &str) -> Result<RaftClient<Channel>, Status> {
@@ -106,35 +113,35 @@ impl Peers {
     {
         let mut request = self.for_node(node, message);
         request.set_timeout(deadline);
-        let late = |_| Status::deadline_exceeded(format!("no answer within {} ms", deadline.as_millis()));
-        let answer = tokio::time::timeout(deadline, call(self.client(address)?, request)).await;
-        answer.map_err(late)?.map(Response::into_inner)
+        let timed_out = |_| Status::deadline_exceeded(format!("no answer within {} ms", deadline.as_millis()));
+        let response = tokio::time::timeout(deadline, call(self.client(address)?, request)).await;
+        response.map_err(timed_out)?.map(Response::into_inner)
     }
 
     fn for_node<T>(&self, node: u64, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request.metadata_mut().insert(TARGET, MetadataValue::from(node));
+        request.metadata_mut().insert(TARGET_HEADER, MetadataValue::from(node));
         if let Some(group) = self.group.get().and_then(|group| MetadataValue::try_from(group.to_string()).ok()) {
-            request.metadata_mut().insert(GROUP, group);
+            request.metadata_mut().insert(GROUP_HEADER, group);
         }
         request
     }
 
     /// Builds an append request. It includes the mesh's time, which the next leader continues from.
     fn append(&self, request: AppendEntriesRequest<Types>) -> v1::RaftMessage {
-        let now = self.time.running().unwrap_or_default().as_millis();
-        convert::message(Message::Append(v1::RaftAppendRequest { now, ..convert::append_to(request) }))
+        let now = self.time.current().unwrap_or_default().as_millis();
+        convert::message(Message::Append(v1::RaftAppendRequest { now, ..convert::encode_append_request(request) }))
     }
 
     fn unreachable(&self, status: &Status) -> RPCError<Types> {
-        if let Some(theirs) = status.metadata().get(GROUP).and_then(|group| group.to_str().ok())
-            && !self.foreign.swap(true, Ordering::Relaxed)
+        if let Some(peer_group) = status.metadata().get(GROUP_HEADER).and_then(|group| group.to_str().ok())
+            && !self.foreign_group_logged.swap(true, Ordering::Relaxed)
         {
             let own = self.group.get().map(ToString::to_string).unwrap_or_default();
             tracing::error!(
                 node = self.own_id,
                 own,
-                theirs,
+                peer_group,
                 said = status.message(),
                 "two groups of coordinators meet: the mesh was founded again or restored, and one of them runs with \
                  a disk from before. Stop the one that `meshctl admin cluster members` does not show, empty its data \
@@ -145,7 +152,8 @@ impl Peers {
     }
 }
 
-type Opened<'s> = Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>;
+type AppendStreamResult<'s> =
+    Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>;
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
@@ -183,7 +191,7 @@ impl Peer {
     }
 }
 
-fn timed_out(peers: &Peers, target: u64, after: Duration) -> RPCError<Types> {
+fn timed_out(peers: &RaftPeers, target: u64, after: Duration) -> RPCError<Types> {
     let (action, id) = (RPCTypes::AppendEntries, peers.own_id);
     RPCError::Timeout(Timeout { action, id, target, timeout: after })
 }
@@ -192,7 +200,7 @@ fn unreachable(status: &Status) -> RPCError<Types> {
     RPCError::Unreachable(Unreachable::from_string(format!("{:?}: {}", status.code(), status.message())))
 }
 
-fn garbled(error: WireError) -> RPCError<Types> {
+fn malformed(error: WireError) -> RPCError<Types> {
     RPCError::Network(NetworkError::from_string(error))
 }
 
@@ -204,20 +212,20 @@ impl RaftNetworkV2<Types> for Peer {
         mut rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let cut = cut_to_size(&mut rpc);
+        let truncated = truncate_to_fit(&mut rpc);
         let message = self.peers.append(rpc);
-        let answer = self.send(message, &option, |mut client, request| async move { client.append(request).await });
-        let answer = answer.await.map_err(|status| self.failed(RPCTypes::AppendEntries, &option, status))?;
-        let picked = convert::picked(answer, |message| {
+        let reply = self.send(message, &option, |mut client, request| async move { client.append(request).await });
+        let reply = reply.await.map_err(|status| self.failed(RPCTypes::AppendEntries, &option, status))?;
+        let extracted = convert::extract(reply, |message| {
             if let Message::AppendResponse(response) = message { Some(response) } else { None }
         });
-        match (picked.and_then(convert::appended_from).map_err(garbled)?, cut) {
+        match (extracted.and_then(convert::decode_append_response).map_err(malformed)?, truncated) {
             (AppendEntriesResponse::Success, Some(upto)) => Ok(AppendEntriesResponse::PartialSuccess(Some(upto))),
             (response, _) => Ok(response),
         }
     }
 
-    fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> BoxFuture<'s, Opened<'s>>
+    fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> BoxFuture<'s, AppendStreamResult<'s>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -233,10 +241,10 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let message = convert::message(Message::Vote(convert::vote_request_to(&rpc)));
-        let answer = self.send(message, &option, |mut client, request| async move { client.vote(request).await });
-        let answer = answer.await.map_err(|status| self.failed(RPCTypes::Vote, &option, status))?;
-        voted(answer).map_err(garbled)
+        let message = convert::message(Message::Vote(convert::encode_vote_request(&rpc)));
+        let reply = self.send(message, &option, |mut client, request| async move { client.vote(request).await });
+        let reply = reply.await.map_err(|status| self.failed(RPCTypes::Vote, &option, status))?;
+        vote_response(reply).map_err(malformed)
     }
 
     async fn pre_vote(
@@ -244,39 +252,39 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let message = convert::message(Message::Vote(convert::vote_request_to(&rpc)));
-        let answer = self.send(message, &option, |mut client, request| async move { client.pre_vote(request).await });
-        voted(answer.await.map_err(|status| self.peers.unreachable(&status))?).map_err(garbled)
+        let message = convert::message(Message::Vote(convert::encode_vote_request(&rpc)));
+        let reply = self.send(message, &option, |mut client, request| async move { client.pre_vote(request).await });
+        vote_response(reply.await.map_err(|status| self.peers.unreachable(&status))?).map_err(malformed)
     }
 
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let unreadable = |error: io::Error| StreamingError::Network(NetworkError::new(&error));
         let file = tokio::fs::File::open(&snapshot.snapshot.path).await.map_err(unreadable)?;
         let first = v1::SnapshotChunk {
-            vote: Some(convert::vote_to(&vote)),
-            meta: Some(convert::meta_to(&snapshot.meta)),
+            vote: Some(convert::encode_vote(&vote)),
+            meta: Some(convert::encode_meta(&snapshot.meta)),
             data: Vec::new(),
         };
         let peer = (self.target, self.address.as_str());
         let sending = self.peers.call(peer, chunks(first, file), option.soft_ttl(), |mut client, request| async move {
             client.snapshot(request).await
         });
-        let answer = tokio::select! {
-            answer = sending => answer.map_err(|status| self.failed(RPCTypes::InstallSnapshot, &option, status))?,
+        let reply = tokio::select! {
+            reply = sending => reply.map_err(|status| self.failed(RPCTypes::InstallSnapshot, &option, status))?,
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         let vote =
-            convert::picked(
-                answer,
+            convert::extract(
+                reply,
                 |message| if let Message::SnapshotResponse(vote) = message { Some(vote) } else { None },
             );
-        let vote = vote.and_then(|vote| convert::vote_from(Some(vote))).map_err(garbled)?;
+        let vote = vote.and_then(|vote| convert::decode_vote(Some(vote))).map_err(malformed)?;
         Ok(SnapshotResponse::new(vote))
     }
 
@@ -285,17 +293,17 @@ impl RaftNetworkV2<Types> for Peer {
         req: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let message = convert::message(Message::TransferLeader(convert::transfer_to(&req)));
-        let answer =
+        let message = convert::message(Message::TransferLeader(convert::encode_transfer(&req)));
+        let reply =
             self.send(message, &option, |mut client, request| async move { client.transfer_leader(request).await });
-        answer.await.map_err(|status| self.failed(RPCTypes::TransferLeader, &option, status))?;
+        reply.await.map_err(|status| self.failed(RPCTypes::TransferLeader, &option, status))?;
         Ok(Ok(()))
     }
 }
 
 /// Keeps only the entries that fit into one message, at least one. If any were dropped, returns the id of the last one
 /// kept.
-fn cut_to_size(rpc: &mut AppendEntriesRequest<Types>) -> Option<super::types::LogId> {
+fn truncate_to_fit(rpc: &mut AppendEntriesRequest<Types>) -> Option<super::types::LogId> {
     let mut bytes = 0;
     let fitting = rpc.entries.iter().take_while(|entry| {
         let fits = bytes < APPEND_BYTES_MAX;
@@ -313,13 +321,13 @@ fn cut_to_size(rpc: &mut AppendEntriesRequest<Types>) -> Option<super::types::Lo
     rpc.entries.last().map(|entry| entry.log_id)
 }
 
-fn voted(answer: v1::RaftMessage) -> Result<VoteResponse<Types>, WireError> {
+fn vote_response(reply: v1::RaftMessage) -> Result<VoteResponse<Types>, WireError> {
     let response =
-        convert::picked(
-            answer,
+        convert::extract(
+            reply,
             |message| if let Message::VoteResponse(response) = message { Some(response) } else { None },
         );
-    convert::vote_response_from(response?)
+    convert::decode_vote_response(response?)
 }
 
 /// Streams `first`, then the file in chunks. A failed read ends the stream early; the receiver detects that by the
@@ -345,12 +353,12 @@ fn chunks(first: v1::SnapshotChunk, file: tokio::fs::File) -> impl Stream<Item =
 mod tests {
     use super::*;
     use crate::consensus::COMMAND_BYTES_MAX;
-    use crate::consensus::types::{Entry, LogBytes};
+    use crate::consensus::types::{LogBytes, RaftEntry};
 
     fn request(lengths: &[usize]) -> AppendEntriesRequest<Types> {
-        let place = |index| convert::log_id(crate::store::position::LogPosition { term: 1, node: 1, index });
-        let entry = |(index, length): (u64, &usize)| Entry {
-            log_id: place(index),
+        let position = |index| convert::log_id(crate::store::position::LogPosition { term: 1, node: 1, index });
+        let entry = |(index, length): (u64, &usize)| RaftEntry {
+            log_id: position(index),
             payload: openraft::EntryPayload::Normal(LogBytes(vec![0; *length].into())),
         };
         AppendEntriesRequest {
@@ -362,14 +370,14 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_appended_fits_into_one_message() {
+    fn every_append_fits_into_one_message() {
         for lengths in [&[COMMAND_BYTES_MAX; 5][..], &[APPEND_BYTES_MAX - 1, COMMAND_BYTES_MAX, 1], &[1; 300]] {
-            let mut cut = request(lengths);
-            let upto = cut_to_size(&mut cut);
-            assert!(!cut.entries.is_empty(), "the first always goes");
-            assert_eq!(upto.is_none(), cut.entries.len() == lengths.len());
-            assert!(upto.is_none() || upto == cut.entries.last().map(|entry| entry.log_id));
-            let message = convert::message(Message::Append(convert::append_to(cut)));
+            let mut truncated = request(lengths);
+            let upto = truncate_to_fit(&mut truncated);
+            assert!(!truncated.entries.is_empty(), "the first always goes");
+            assert_eq!(upto.is_none(), truncated.entries.len() == lengths.len());
+            assert!(upto.is_none() || upto == truncated.entries.last().map(|entry| entry.log_id));
+            let message = convert::message(Message::Append(convert::encode_append_request(truncated)));
             assert!(prost::Message::encoded_len(&message) <= grpc::MESSAGE_MAX);
         }
     }

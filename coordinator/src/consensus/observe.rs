@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mesh_core::state::{Command, level};
+use mesh_core::state::{Command, cluster_version};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal as RaftFatal;
 use openraft::metrics::RaftMetrics;
 use tokio::sync::watch;
 
-use super::admission::{ASK_DEADLINE, ask_member};
+use super::admission::{STATUS_TIMEOUT, fetch_member_status};
 use super::types::{Raft, Types};
-use super::{Consensus, Founder, Leadership};
-use crate::store::fatal::Fatal;
+use super::{Consensus, Leadership, NodeInfo};
+use crate::store::fatal::FatalHandler;
 
-const LEVEL_EVERY: Duration = Duration::from_secs(30);
+const VERSION_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const NAMING_RETRY: Duration = Duration::from_secs(1);
 
 fn leadership(metrics: &RaftMetrics<Types>) -> Leadership {
@@ -29,7 +29,7 @@ fn leadership(metrics: &RaftMetrics<Types>) -> Leadership {
 
 /// Publishes each change of leadership. An orderly shutdown stops this task first, so if it sees consensus stop, it
 /// ends the process: otherwise a coordinator that can decide nothing would look healthy.
-pub async fn publish(raft: Raft, leadership: watch::Sender<Leadership>, fatal: Fatal) {
+pub async fn publish(raft: Raft, leadership: watch::Sender<Leadership>, fatal: FatalHandler) {
     let mut metrics = raft.metrics();
     loop {
         let (now, running) = {
@@ -46,7 +46,7 @@ pub async fn publish(raft: Raft, leadership: watch::Sender<Leadership>, fatal: F
         });
         match running {
             Ok(()) => {}
-            Err(RaftFatal::StorageError(error)) => return fatal.call(&format!("consensus stopped: {error}")),
+            Err(RaftFatal::StorageError(error)) => return fatal.storage(&format!("consensus stopped: {error}")),
             Err(ended @ (RaftFatal::Panicked | RaftFatal::Stopped)) => return fatal.consensus(&ended.to_string()),
         }
         if metrics.changed().await.is_err() {
@@ -60,34 +60,43 @@ pub async fn name_mesh(consensus: Arc<Consensus>) {
     let mut leadership = consensus.leadership();
     while leadership.wait_for(|now| now.is_self).await.is_ok() {
         if consensus.read_index().await.is_ok() {
-            if consensus.with_fleet(|fleet| !fleet.mesh.is_empty()) {
+            if consensus.with_cluster(|cluster| !cluster.mesh.is_empty()) {
                 return;
             }
-            let named = consensus.propose(Command::NameMesh { mesh: consensus.config.mesh.clone() }).await;
-            tracing::info!(mesh = consensus.config.mesh, ?named, "naming the mesh");
+            let result = consensus.propose(Command::NameMesh { mesh: consensus.config.mesh.clone() }).await;
+            tracing::info!(mesh = consensus.config.mesh, ?result, "naming the mesh");
         }
         tokio::time::sleep(NAMING_RETRY).await;
     }
 }
 
 /// While this node leads: raises the mesh's level to the highest that all coordinators support.
-pub async fn raise_level(consensus: Arc<Consensus>) {
+pub async fn raise_cluster_version(consensus: Arc<Consensus>) {
     let mut leadership = consensus.leadership();
     while leadership.wait_for(|now| now.is_self).await.is_ok() {
-        let current = consensus.with_fleet(|fleet| fleet.level);
-        if current < consensus.admission.level {
+        let current = consensus.with_cluster(|cluster| cluster.cluster_version);
+        if current < consensus.admission.supported_version {
             let nodes = consensus.store.summary().membership.nodes;
             let others = nodes.into_iter().filter(|(id, _)| *id != consensus.config.node_id);
-            let asked = others.map(|(id, node)| {
+            let calls = others.map(|(id, node)| {
                 let (peers, node) =
-                    (Arc::clone(&consensus.peers), Founder { id, address: node.address, region: node.region });
-                async move { Some(ask_member(ASK_DEADLINE, &peers, &node, Default::default()).await.ok()?.level) }
+                    (Arc::clone(&consensus.peers), NodeInfo { id, address: node.address, region: node.region });
+                async move {
+                    Some(
+                        fetch_member_status(STATUS_TIMEOUT, &peers, &node, Default::default())
+                            .await
+                            .ok()?
+                            .cluster_version,
+                    )
+                }
             });
-            if let Some(level) = level::next(current, consensus.admission.level, join_all(asked).await) {
-                let raised = consensus.propose(Command::RaiseLevel { level }).await;
-                tracing::info!(level, ?raised, "every coordinator supports a higher level");
+            if let Some(cluster_version) =
+                cluster_version::next(current, consensus.admission.supported_version, join_all(calls).await)
+            {
+                let result = consensus.propose(Command::RaiseClusterVersion { cluster_version }).await;
+                tracing::info!(cluster_version, ?result, "every coordinator supports a higher level");
             }
         }
-        tokio::time::sleep(LEVEL_EVERY).await;
+        tokio::time::sleep(VERSION_CHECK_INTERVAL).await;
     }
 }

@@ -12,26 +12,26 @@ use mesh_proto::v1;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::admission::ask_member;
-use super::network::Peers;
-use super::{Founder, Wall, voters};
-use crate::clock::{MeshClock, believable};
+use super::admission::fetch_member_status;
+use super::network::RaftPeers;
+use super::{NodeInfo, WallClock, voters};
+use crate::clock::{MeshClock, lower_median};
 use crate::store::Store;
 
 /// How long to wait for all other voters to report their time; after that a majority is enough. An election takes as
 /// long, so this delays nothing.
-const COMPARE_WITHIN: Duration = Duration::from_secs(1);
-const COMPARE_AGAIN: Duration = Duration::from_millis(100);
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
+const COMPARE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub struct MeshTime {
     clock: MeshClock,
-    wall: Wall,
-    runs: watch::Sender<bool>,
+    wall: WallClock,
+    initialized: watch::Sender<bool>,
 }
 
 impl MeshTime {
-    pub fn new(wall: Wall) -> Self {
-        Self { clock: MeshClock::default(), wall, runs: watch::Sender::new(false) }
+    pub fn new(wall: WallClock) -> Self {
+        Self { clock: MeshClock::default(), wall, initialized: watch::Sender::new(false) }
     }
 
     pub fn wall(&self) -> Timestamp {
@@ -44,52 +44,55 @@ impl MeshTime {
     }
 
     /// The mesh's time, if this node has it.
-    pub fn running(&self) -> Option<Timestamp> {
-        let runs = *self.runs.borrow();
-        runs.then(|| self.stamp(Timestamp::default()))
+    pub fn current(&self) -> Option<Timestamp> {
+        let initialized = *self.initialized.borrow();
+        initialized.then(|| self.stamp(Timestamp::default()))
     }
 
     /// Records that the leader of `term` reported the time `now`.
-    pub fn follow(&self, term: u64, now: Timestamp) {
-        if now > Timestamp::default() && self.clock.follow(term, now, Instant::now()) {
-            self.runs.send_if_modified(|runs| !std::mem::replace(runs, true));
+    pub fn sync_to_leader(&self, term: u64, now: Timestamp) {
+        if now > Timestamp::default() && self.clock.sync_to_leader(term, now, Instant::now()) {
+            self.initialized.send_if_modified(|initialized| !std::mem::replace(initialized, true));
         }
     }
 
     /// Returns once this node has the mesh's time.
-    pub async fn begun(&self) {
-        let mut runs = self.runs.subscribe();
+    pub async fn wait_initialized(&self) {
+        let mut initialized = self.initialized.subscribe();
         // This value owns the sender.
-        let _ = runs.wait_for(|runs| *runs).await;
+        let _ = initialized.wait_for(|initialized| *initialized).await;
     }
 
-    fn begin(&self, at: Timestamp) {
-        self.clock.begin(at, Instant::now());
-        self.runs.send_if_modified(|runs| !std::mem::replace(runs, true));
+    fn initialize(&self, at: Timestamp) {
+        self.clock.initialize(at, Instant::now());
+        self.initialized.send_if_modified(|initialized| !std::mem::replace(initialized, true));
     }
 }
 
 /// Compares clocks with the other voters until a majority has answered, or a leader is heard.
-pub async fn compare(time: Arc<MeshTime>, own: u64, store: Arc<Store>, peers: Arc<Peers>) {
+pub async fn sync_with_peers(time: Arc<MeshTime>, own: u64, store: Arc<Store>, peers: Arc<RaftPeers>) {
     let started = Instant::now();
-    while time.running().is_none() {
+    while time.current().is_none() {
         let voters = voters(&store.summary().membership);
-        let others: Vec<&Founder> = voters.iter().filter(|voter| voter.id != own).collect();
-        let answers =
-            join_all(others.iter().map(|voter| ask_member(COMPARE_WITHIN, &peers, voter, Default::default()))).await;
-        let heard: Vec<v1::StandingResponse> = answers.into_iter().flatten().collect();
-        let needed = if started.elapsed() < COMPARE_WITHIN { others.len() } else { voters.len() / 2 };
-        if !voters.is_empty() && heard.len() >= needed {
-            let kept: Vec<Timestamp> = heard.iter().filter_map(|said| said.now).map(Timestamp::from_millis).collect();
-            let clocks = heard.iter().map(|said| Timestamp::from_millis(said.clock)).chain([time.wall()]);
-            let at = believable(kept).or_else(|| believable(clocks.collect())).unwrap_or_else(|| time.wall());
-            if time.running().is_none() {
-                let off = time.wall().since(at).max(at.since(time.wall()));
-                tracing::info!(now = at.as_millis(), own_clock_off_ms = off.as_millis(), "clocks were compared");
-                time.begin(at);
+        let others: Vec<&NodeInfo> = voters.iter().filter(|voter| voter.id != own).collect();
+        let responses = join_all(
+            others.iter().map(|voter| fetch_member_status(COMPARE_TIMEOUT, &peers, voter, Default::default())),
+        )
+        .await;
+        let statuses: Vec<v1::NodeStatusResponse> = responses.into_iter().flatten().collect();
+        let needed = if started.elapsed() < COMPARE_TIMEOUT { others.len() } else { voters.len() / 2 };
+        if !voters.is_empty() && statuses.len() >= needed {
+            let mesh_times: Vec<Timestamp> =
+                statuses.iter().filter_map(|status| status.now).map(Timestamp::from_millis).collect();
+            let clocks = statuses.iter().map(|status| Timestamp::from_millis(status.clock)).chain([time.wall()]);
+            let at = lower_median(mesh_times).or_else(|| lower_median(clocks.collect())).unwrap_or_else(|| time.wall());
+            if time.current().is_none() {
+                let offset = time.wall().since(at).max(at.since(time.wall()));
+                tracing::info!(now = at.as_millis(), own_clock_off_ms = offset.as_millis(), "clocks were compared");
+                time.initialize(at);
             }
             return;
         }
-        tokio::time::sleep(COMPARE_AGAIN).await;
+        tokio::time::sleep(COMPARE_RETRY_INTERVAL).await;
     }
 }

@@ -8,7 +8,7 @@ use mesh_core::state::Reply;
 openraft::declare_raft_types!(
     pub Types:
         D = LogBytes,
-        R = Answer,
+        R = ApplyResponse,
         NodeId = u64,
         Node = Member,
         AsyncRuntime = openraft_rt_tokio::TokioRuntime,
@@ -20,9 +20,9 @@ pub type Vote = openraft::Vote<LeaderId>;
 pub type Membership = openraft::Membership<u64, Member>;
 pub type StoredMembership = openraft::StoredMembership<LeaderId, u64, Member>;
 pub type Payload = openraft::EntryPayload<LogBytes, u64, Member>;
-pub type Entry = openraft::Entry<LeaderId, Payload>;
+pub type RaftEntry = openraft::Entry<LeaderId, Payload>;
 pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Member>;
-pub type Snapshot = openraft::Snapshot<LeaderId, u64, Member, SnapshotData>;
+pub type RaftSnapshot = openraft::Snapshot<LeaderId, u64, Member, SnapshotData>;
 pub type Raft = openraft::Raft<Types, super::machine::StateMachine>;
 
 /// An encoded `mesh.v1.LogCommand`. The mesh defines the log's bytes, independently of openraft's types.
@@ -31,7 +31,7 @@ pub struct LogBytes(pub Bytes);
 
 /// The reply of `apply`; `None` for entries that carry no command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer(pub Option<Reply>);
+pub struct ApplyResponse(pub Option<Reply>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
@@ -44,7 +44,7 @@ pub struct Member {
 pub struct SnapshotData {
     pub path: std::path::PathBuf,
     /// Owns a received file until it is renamed to its final name.
-    pub part: Option<crate::store::snapshot::Part>,
+    pub part: Option<crate::store::snapshot::PartialFile>,
 }
 
 impl fmt::Debug for LogBytes {

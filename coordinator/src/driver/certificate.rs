@@ -5,106 +5,110 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::alerts::Kind;
+use mesh_core::alerts::AlertKind;
 use mesh_core::apply::certificate_due;
 use mesh_core::model::ids::AgentId;
 use mesh_core::model::time::Timestamp;
-use mesh_core::state::{Command, Fleet};
+use mesh_core::state::{ClusterState, Command};
 use tokio::time::sleep;
 use tracing::info;
 
 use crate::node::Node;
 
 /// A one-hour certificate is overdue for the last ten minutes before it expires.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// A coordinator that has not answered for this long may be locked out.
-const SILENT_AFTER_MS: u64 = 5_000;
+const UNREACHABLE_AFTER_MS: u64 = 5_000;
 
 /// When each program's certificate expires, keyed by a name such as `agent use1-a`.
-pub type Overdue = BTreeMap<String, Timestamp>;
+pub type OverdueCertificates = BTreeMap<String, Timestamp>;
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
-    let mut watch = Watch::default();
+    let mut monitor = CertificateMonitor::default();
     loop {
-        let (authority, now) = (node.peers.authority_until(), node.now());
-        let (overdue, silent) = (overdue(&node, now), silent(&node));
-        if let Some(command) = node.replica.with_fleet(|fleet| watch.next(fleet, authority, &overdue, &silent, now)) {
-            let (noted, overdue) = (node.replica.propose(command).await, overdue.len());
-            info!(%authority, overdue, ?noted, "people are notified of a certificate that expires soon, or of its renewal");
+        let (authority, now) = (node.peers.authority_expiry(), node.now());
+        let (overdue, silent) = (overdue(&node, now), unreachable_programs(&node));
+        if let Some(command) =
+            node.replica.with_cluster(|cluster| monitor.next(cluster, authority, &overdue, &silent, now))
+        {
+            let (result, overdue) = (node.replica.propose(command).await, overdue.len());
+            info!(%authority, overdue, ?result, "people are notified of a certificate that expires soon, or of its renewal");
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The results of this term's earlier checks. One check proves nothing: a program that has just started renews seconds
 /// later, and a new leader has heard nobody yet.
 #[derive(Default)]
-pub struct Watch {
-    before: Option<Overdue>,
+pub struct CertificateMonitor {
+    previous: Option<OverdueCertificates>,
     /// If an earlier leader reported overdue programs: those that this leader has not heard yet. The state does not
     /// record which programs were overdue, so each of them may be locked out. `None` before the first check.
-    unheard: Option<BTreeSet<String>>,
+    unseen: Option<BTreeSet<String>>,
 }
 
-impl Watch {
+impl CertificateMonitor {
     /// Records one check, and returns the command that is due. `authority` is when the issuing authority ends.
     pub fn next(
         &mut self,
-        fleet: &Fleet,
+        cluster: &ClusterState,
         authority: Timestamp,
-        overdue: &Overdue,
+        overdue: &OverdueCertificates,
         silent: &BTreeSet<String>,
         now: Timestamp,
     ) -> Option<Command> {
-        let inherited = || if reports_programs(fleet) { silent.clone() } else { BTreeSet::new() };
-        let unheard = self.unheard.get_or_insert_with(inherited);
+        let inherited = || if has_overdue_alert(cluster) { silent.clone() } else { BTreeSet::new() };
+        let unseen = self.unseen.get_or_insert_with(inherited);
         // As of the previous check: a program that has just connected may not have reported its certificate yet.
-        let has_heard_all = unheard.is_empty();
-        unheard.retain(|program| silent.contains(program));
-        let command = certificate_due(fleet, authority, &self.record(overdue.clone(), silent)?, now)?;
-        let is_all_clear = matches!(command, Command::NoteCertificate { until: None, .. });
-        (has_heard_all || !is_all_clear).then_some(command)
+        let has_seen_all = unseen.is_empty();
+        unseen.retain(|program| silent.contains(program));
+        let command = certificate_due(cluster, authority, &self.record(overdue.clone(), silent)?, now)?;
+        let is_all_clear = matches!(command, Command::RecordCertificateExpiry { until: None, .. });
+        (has_seen_all || !is_all_clear).then_some(command)
     }
 
     /// The programs that two checks in a row found overdue. `None`: it is too early to say that there are none. A
     /// program that falls silent stays overdue, since its certificate may have ended.
-    fn record(&mut self, mut overdue: Overdue, silent: &BTreeSet<String>) -> Option<Overdue> {
-        let before = self.before.take();
-        let kept = before.iter().flatten().filter(|(program, _)| silent.contains(*program));
+    fn record(&mut self, mut overdue: OverdueCertificates, silent: &BTreeSet<String>) -> Option<OverdueCertificates> {
+        let previous = self.previous.take();
+        let kept = previous.iter().flatten().filter(|(program, _)| silent.contains(*program));
         overdue.extend(kept.map(|(program, until)| (program.clone(), *until)));
-        self.before = Some(overdue.clone());
-        let before = before?;
-        let is_clear = before.is_empty() && overdue.is_empty();
-        overdue.retain(|program, _| before.contains_key(program));
+        self.previous = Some(overdue.clone());
+        let previous = previous?;
+        let is_clear = previous.is_empty() && overdue.is_empty();
+        overdue.retain(|program, _| previous.contains_key(program));
         (is_clear || !overdue.is_empty()).then_some(overdue)
     }
 }
 
-/// Whether an episode about overdue programs is open. An episode about the authority has no subject.
-fn reports_programs(fleet: &Fleet) -> bool {
-    let mut episodes = fleet.services.values().filter_map(|service| service.episodes.get(&Kind::Certificate));
-    episodes.any(|episode| episode.ended.is_none() && !episode.subject.is_empty())
+/// Whether an alert about overdue programs is open. An alert about the authority has no subject.
+fn has_overdue_alert(cluster: &ClusterState) -> bool {
+    let mut alerts = cluster.services.values().filter_map(|service| service.alerts.get(&AlertKind::Certificate));
+    alerts.any(|alert| alert.resolved_at.is_none() && !alert.subject.is_empty())
 }
 
 /// The programs of the mesh that the leader does not hear.
-fn silent(node: &Node) -> BTreeSet<String> {
-    let members = node.replica.membership().members.into_iter().filter(|one| one.id != node.id);
-    let members = members.filter(|one| one.last_heard_ms_ago.is_none_or(|ago| ago > SILENT_AFTER_MS));
-    let agents: Vec<AgentId> = node.replica.with_fleet(|fleet| fleet.agents.keys().cloned().collect());
+fn unreachable_programs(node: &Node) -> BTreeSet<String> {
+    let members = node.replica.membership().members.into_iter().filter(|member| member.id != node.id);
+    let members = members.filter(|member| member.last_seen_ms_ago.is_none_or(|ago| ago > UNREACHABLE_AFTER_MS));
+    let agents: Vec<AgentId> = node.replica.with_cluster(|cluster| cluster.agents.keys().cloned().collect());
     let agents =
         agents.iter().filter(|agent| node.sessions.for_agent(agent).is_none()).map(|agent| format!("agent {agent}"));
-    members.map(|one| format!("coordinator {}", one.id)).chain(agents).collect()
+    members.map(|member| format!("coordinator {}", member.id)).chain(agents).collect()
 }
 
 /// The programs that reported an overdue renewal, and when each certificate expires.
-pub fn overdue(node: &Node, now: Timestamp) -> Overdue {
+pub fn overdue(node: &Node, now: Timestamp) -> OverdueCertificates {
     let members = node.replica.membership().members.into_iter();
-    let others = members.filter_map(|one| Some((one.id, Timestamp::from_millis(one.overdue_certificate_until?))));
-    let own = node.peers.overdue_until(now).map(|until| (node.id, until));
+    let others =
+        members.filter_map(|member| Some((member.id, Timestamp::from_millis(member.overdue_certificate_until?))));
+    let own = node.peers.overdue_expiry(now).map(|until| (node.id, until));
     let coordinators = others.chain(own).map(|(id, until)| (format!("coordinator {id}"), until));
     let sessions = node.sessions.live().into_iter();
-    let agents = sessions.filter_map(|one| one.overdue_until().map(|until| (format!("agent {}", one.agent), until)));
+    let agents = sessions
+        .filter_map(|session| session.overdue_expiry().map(|until| (format!("agent {}", session.agent), until)));
     coordinators.chain(agents).collect()
 }
 
@@ -114,28 +118,29 @@ mod tests {
 
     const AGENT: &str = "agent use1-a";
 
-    fn found() -> Overdue {
-        Overdue::from([(AGENT.to_owned(), Timestamp::from_millis(7_000))])
+    fn one_overdue() -> OverdueCertificates {
+        OverdueCertificates::from([(AGENT.to_owned(), Timestamp::from_millis(7_000))])
     }
 
     #[test]
     fn a_program_that_renews_soon_after_its_start_pages_nobody() {
-        let (mut watch, nobody) = (Watch::default(), BTreeSet::new());
-        assert_eq!(watch.record(Overdue::new(), &nobody), None, "a new leader has heard nobody yet");
-        assert_eq!(watch.record(found(), &nobody), None);
-        assert_eq!(watch.record(Overdue::new(), &nobody), None);
-        assert_eq!(watch.record(Overdue::new(), &nobody), Some(Overdue::new()));
+        let (mut monitor, nobody) = (CertificateMonitor::default(), BTreeSet::new());
+        assert_eq!(monitor.record(OverdueCertificates::new(), &nobody), None, "a new leader has heard nobody yet");
+        assert_eq!(monitor.record(one_overdue(), &nobody), None);
+        assert_eq!(monitor.record(OverdueCertificates::new(), &nobody), None);
+        assert_eq!(monitor.record(OverdueCertificates::new(), &nobody), Some(OverdueCertificates::new()));
     }
 
     #[test]
-    fn a_program_that_is_locked_out_stays_overdue_until_it_is_heard_again() {
-        let (mut watch, nobody, silent) = (Watch::default(), BTreeSet::new(), BTreeSet::from([AGENT.to_owned()]));
-        watch.record(found(), &nobody);
-        assert_eq!(watch.record(found(), &nobody), Some(found()));
+    fn a_locked_out_program_stays_overdue_until_it_reconnects() {
+        let (mut monitor, nobody, silent) =
+            (CertificateMonitor::default(), BTreeSet::new(), BTreeSet::from([AGENT.to_owned()]));
+        monitor.record(one_overdue(), &nobody);
+        assert_eq!(monitor.record(one_overdue(), &nobody), Some(one_overdue()));
         for _ in 0..3 {
-            assert_eq!(watch.record(Overdue::new(), &silent), Some(found()));
+            assert_eq!(monitor.record(OverdueCertificates::new(), &silent), Some(one_overdue()));
         }
-        watch.record(Overdue::new(), &nobody);
-        assert_eq!(watch.record(Overdue::new(), &nobody), Some(Overdue::new()));
+        monitor.record(OverdueCertificates::new(), &nobody);
+        assert_eq!(monitor.record(OverdueCertificates::new(), &nobody), Some(OverdueCertificates::new()));
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::controller::engine::starts::{self, Requires, Start, Starter};
+use mesh_core::controller::engine::child_runs::{self, ChildRunRequest, ChildRunStarter, StartPrecondition};
 use mesh_core::plan::Direction;
 use mesh_core::state::Command;
 use mesh_core::state::soak::GateResult;
@@ -12,35 +12,35 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::node::Node;
-use crate::operator::drills::{self, Obstacle};
+use crate::operator::drills::{self, DrillBlocker};
 use crate::operator::plans;
 use crate::refusal;
 
-mod rehearsal;
+mod preflight_drill;
 
-const ROUND_EVERY: Duration = Duration::from_secs(1);
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
     // A rehearsal takes some seconds, and must not delay a move.
-    tokio::join!(start_runs(&node), rehearse(&node));
+    tokio::join!(start_runs(&node), run_preflight_drills(&node));
 }
 
 async fn start_runs(node: &Node) {
-    let mut starter = Starter::default();
+    let mut starter = ChildRunStarter::default();
     loop {
         let now = node.now();
-        for failure in node.replica.with_fleet(|fleet| starter.failures(fleet, now)) {
+        for failure in node.replica.with_cluster(|cluster| starter.failures(cluster, now)) {
             warn!(?failure, "a step of a procedure cannot start");
             commit(node, failure).await;
         }
-        for due in node.replica.with_fleet(|fleet| starter.due(fleet, now)) {
+        for due in node.replica.with_cluster(|cluster| starter.due(cluster, now)) {
             // People may have paused or aborted this procedure during the starts before it.
             let now = node.now();
-            if !node.replica.with_fleet(|fleet| starts::to_start(fleet, now).contains(&due)) {
+            if !node.replica.with_cluster(|cluster| child_runs::startable(cluster, now).contains(&due)) {
                 continue;
             }
-            let Start { procedure, step, kind, to, .. } = &due;
+            let ChildRunRequest { procedure, step, kind, to, .. } = &due;
             match start(node, &due).await {
                 Ok(()) => info!(%procedure, %step, %kind, %to, "started the run of a step"),
                 Err(reason) => {
@@ -49,36 +49,37 @@ async fn start_runs(node: &Node) {
                 }
             }
         }
-        sleep(ROUND_EVERY).await;
+        sleep(ROUND_INTERVAL).await;
     }
 }
 
-async fn start(node: &Node, due: &Start) -> Result<(), String> {
-    let obstacle = match due.requires {
-        Requires::Nothing => None,
-        Requires::Health => drills::failing(node, &due.service),
-        Requires::Readiness => drills::obstacle(node, &due.service),
+async fn start(node: &Node, due: &ChildRunRequest) -> Result<(), String> {
+    let blocker = match due.requires {
+        StartPrecondition::Nothing => None,
+        StartPrecondition::Health => drills::health_blocker(node, &due.service),
+        StartPrecondition::Readiness => drills::blocker(node, &due.service),
     };
-    if let Some(Obstacle::Stands(reason) | Obstacle::NotKnown(reason)) = obstacle {
+    if let Some(DrillBlocker::Confirmed(reason) | DrillBlocker::Unknown(reason)) = blocker {
         return Err(reason);
     }
     plans::start_child(node, due).await.map_err(|status| status.message().to_owned())
 }
 
-async fn rehearse(node: &Node) {
+async fn run_preflight_drills(node: &Node) {
     loop {
         let now = node.now();
-        let due = node.replica.with_fleet(|fleet| {
-            starts::to_rehearse(fleet, now).map(|(service, run, step)| (service.clone(), run.id.clone(), step.clone()))
+        let due = node.replica.with_cluster(|cluster| {
+            child_runs::next_preflight_drill(cluster, now)
+                .map(|(service, run, step)| (service.clone(), run.id.clone(), step.clone()))
         });
         if let Some((service, run, step)) = due {
-            let result = match rehearsal::rehearse(node, &service, &step.region).await {
+            let result = match preflight_drill::run(node, &service, &step.region).await {
                 Ok(detail) => Command::RecordGates { run, step: step.id, result: GateResult::Passing, detail },
                 Err(reason) => Command::FailStep { run, step: step.id, direction: Direction::Forward, reason },
             };
             commit(node, result).await;
         }
-        sleep(ROUND_EVERY).await;
+        sleep(ROUND_INTERVAL).await;
     }
 }
 

@@ -11,23 +11,23 @@ use mesh_core::state::{Command, Reply};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::ahead;
 use crate::consensus::ConsensusError;
 use crate::node::Node;
+use crate::pipelining;
 use crate::replicated::Replicated;
 
-type Proposed = Result<Reply, ConsensusError>;
-type Done = (String, Command, Proposed);
+type ProposalResult = Result<Reply, ConsensusError>;
+type Completion = (String, Command, ProposalResult);
 
 pub struct Proposals {
     origin: Instant,
     rules: proposals::Proposals,
-    flying: FuturesUnordered<BoxFuture<'static, Done>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Completion>>,
 }
 
 impl Default for Proposals {
     fn default() -> Self {
-        Self { origin: Instant::now(), rules: proposals::Proposals::default(), flying: FuturesUnordered::new() }
+        Self { origin: Instant::now(), rules: proposals::Proposals::default(), in_flight: FuturesUnordered::new() }
     }
 }
 
@@ -39,28 +39,28 @@ impl Proposals {
     }
 
     /// Like [`Proposals::propose`], but also proposes what the command makes due.
-    pub fn propose_ahead(&mut self, node: &Arc<Node>, command: Command) {
+    pub fn propose_pipelined(&mut self, node: &Arc<Node>, command: Command) {
         let node = Arc::clone(node);
-        self.begin(command, |command| async move { ahead::commit(&node, command).await }.boxed());
+        self.begin(command, |command| async move { pipelining::commit(&node, command).await }.boxed());
     }
 
-    pub fn have_room_for_notices(&self) -> bool {
-        self.rules.have_room_for_notices()
+    pub fn has_notification_capacity(&self) -> bool {
+        self.rules.has_notification_capacity()
     }
 
-    fn begin(&mut self, command: Command, propose: impl FnOnce(Command) -> BoxFuture<'static, Proposed>) {
+    fn begin(&mut self, command: Command, propose: impl FnOnce(Command) -> BoxFuture<'static, ProposalResult>) {
         let subject = subject(&command);
         if !self.rules.begin(&subject, self.origin.elapsed()) {
             return;
         }
         let proposed = propose(command.clone());
-        self.flying.push(proposed.map(|result| (subject, command, result)).boxed());
+        self.in_flight.push(proposed.map(|result| (subject, command, result)).boxed());
     }
 
     /// Resolves when a proposal ends. Stays pending while no proposal is in flight.
     pub async fn next_done(&mut self) {
-        match self.flying.next().await {
-            Some(done) => self.note(done),
+        match self.in_flight.next().await {
+            Some(done) => self.record_completion(done),
             None => pending().await,
         }
     }
@@ -70,7 +70,7 @@ impl Proposals {
         self.rules.until_retry(self.origin.elapsed())
     }
 
-    fn note(&mut self, (subject, command, result): Done) {
+    fn record_completion(&mut self, (subject, command, result): Completion) {
         match result {
             Ok(Reply::Refused(refusal)) => {
                 warn!(?command, reason = %refusal, "the state refused what the engine proposed");

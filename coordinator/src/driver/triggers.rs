@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::alerts::drills::unnoted;
-use mesh_core::controller::drill::{self, Kind};
+use mesh_core::alerts::drills::unrecorded;
+use mesh_core::controller::drill::{self, DrillKind};
 use mesh_core::controller::request::RunRequest;
 use mesh_core::controller::schedule;
 use mesh_core::model::ids::ServiceId;
@@ -22,29 +22,29 @@ use super::procedures::commit;
 use crate::node::Node;
 use crate::operator::{drills, plans};
 
-const ROUND_EVERY: Duration = Duration::from_secs(1);
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a refusal. Each attempt can add a record to the audit.
-const RETRY_EVERY: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The services whose run was refused, and when to retry each.
 type Retries = BTreeMap<ServiceId, Timestamp>;
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
-    let (mut of_ttls, mut of_drills) = (Retries::new(), Retries::new());
+    let (mut ttl_retries, mut drill_retries) = (Retries::new(), Retries::new());
     loop {
-        change_ttls(&node, node.now(), &mut of_ttls).await;
-        start_drills(&node, node.now(), &mut of_drills).await;
-        sleep(ROUND_EVERY).await;
+        change_ttls(&node, node.now(), &mut ttl_retries).await;
+        start_drills(&node, node.now(), &mut drill_retries).await;
+        sleep(ROUND_INTERVAL).await;
     }
 }
 
 async fn change_ttls(node: &Node, now: Timestamp, retries: &mut Retries) {
     retries.retain(|_, at| *at > now);
-    for (service, short) in node.replica.with_fleet(|fleet| schedule::ttls_due(fleet, now)) {
+    for (service, short) in node.replica.with_cluster(|cluster| schedule::ttls_due(cluster, now)) {
         commit(node, Command::SetTtls { service, short }).await;
     }
-    for (service, active) in node.replica.with_fleet(|fleet| schedule::unwritten(fleet, now)) {
+    for (service, active) in node.replica.with_cluster(|cluster| schedule::pending_ttl_updates(cluster, now)) {
         if retries.contains_key(&service) {
             continue;
         }
@@ -52,7 +52,7 @@ async fn change_ttls(node: &Node, now: Timestamp, retries: &mut Retries) {
             Ok(()) => info!(%service, "changing the TTLs of the service's names"),
             Err(status) => {
                 warn!(%service, reason = status.message(), "the TTLs of the service's names cannot be changed yet");
-                retries.insert(service, now.plus(RETRY_EVERY));
+                retries.insert(service, now.plus(RETRY_INTERVAL));
             }
         }
     }
@@ -60,17 +60,19 @@ async fn change_ttls(node: &Node, now: Timestamp, retries: &mut Retries) {
 
 async fn start_drills(node: &Node, now: Timestamp, retries: &mut Retries) {
     retries.retain(|_, at| *at > now);
-    for (service, kind, until) in node.replica.with_fleet(|fleet| drill::scheduled(fleet, now)) {
-        if retries.contains_key(&service) || kind == Kind::Switchover && !node.replica.with_fleet(drill::has_room) {
+    for (service, kind, until) in node.replica.with_cluster(|cluster| drill::scheduled(cluster, now)) {
+        if retries.contains_key(&service)
+            || kind == DrillKind::Switchover && !node.replica.with_cluster(drill::has_capacity)
+        {
             continue;
         }
-        let wanted = RunRequest::of_workflow(Workflow::Drill { kind, until }, drills::target(node, &service));
-        if let Err(status) = plans::start_requested(node, &service, &wanted, BY_MESH).await {
+        let request = RunRequest::for_workflow(Workflow::Drill { kind, until }, drills::target(node, &service));
+        if let Err(status) = plans::start_requested(node, &service, &request, BY_MESH).await {
             info!(%service, reason = status.message(), "the drill cannot start yet");
-            retries.insert(service, now.plus(RETRY_EVERY));
+            retries.insert(service, now.plus(RETRY_INTERVAL));
         }
     }
-    for service in node.replica.with_fleet(|fleet| unnoted(fleet, now)) {
-        commit(node, Command::NoteOverdueDrill { service }).await;
+    for service in node.replica.with_cluster(|cluster| unrecorded(cluster, now)) {
+        commit(node, Command::RecordOverdueDrill { service }).await;
     }
 }

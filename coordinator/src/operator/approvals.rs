@@ -1,15 +1,15 @@
 //! Approvals and the keys that give them. Signatures are verified here, by the leader; the core counts them.
 
 use mesh_core::auth::{
-    APPROVAL_VALID_MAX, APPROVALS_NEEDED, Identity, SIGNER_SKEW_MAX, Signed, enroll_subject, loss_subject,
+    APPROVAL_VALID_MAX, APPROVALS_NEEDED, ApprovalKind, Identity, SIGNER_SKEW_MAX, enroll_subject, loss_subject,
     proceed_subject, revoke_subject, step_subject,
 };
 use mesh_core::model::ids::KeyId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Action;
-use mesh_core::policy::progress::consent::consents_missing;
-use mesh_core::state::run::{Approval, Need, Run, RunState};
-use mesh_core::state::{Command, EnrolledKey, Fleet};
+use mesh_core::policy::progress::approvals::loss_approvals_missing;
+use mesh_core::state::run::{Approval, RequiredAction, Run, RunState};
+use mesh_core::state::{ClusterState, Command, EnrolledKey};
 use mesh_proto::v1;
 use mesh_runtime::pki::approval::{PUBLIC_KEY_LEN, verify};
 use tonic::Status;
@@ -29,18 +29,18 @@ pub async fn approve(
     let run = reads::run_id(&request.run)?;
     let approval = decode(request.approval)?;
     let now = node.now();
-    let owner = node.replica.with_fleet(|fleet| {
-        let known = fleet.runs.get(&run);
-        let known = known.ok_or_else(|| Status::not_found(format!("no run {run}: see `meshctl run list`")))?;
+    let owner = node.replica.with_cluster(|cluster| {
+        let stored = cluster.runs.get(&run);
+        let stored = stored.ok_or_else(|| Status::not_found(format!("no run {run}: see `meshctl run list`")))?;
         // The core refuses a step that is not in the plan, a step that may not be skipped, and too small a loss.
-        let subject = if is_checked_by_core(&approval.subject) || accepts_less(known, &approval.subject) {
+        let subject = if is_checked_by_core(&approval.subject) || is_for_same_plan(stored, &approval.subject) {
             approval.subject.clone()
-        } else if Signed::from_subject(&approval.subject) == Some(Signed::Proceed) {
-            proceed_subject(&run, &known.plan_hash, &known.loss)
+        } else if ApprovalKind::from_subject(&approval.subject) == Some(ApprovalKind::Proceed) {
+            proceed_subject(&run, &stored.plan_hash, &stored.loss)
         } else {
-            loss_subject(&run, &known.plan_hash, &known.loss)
+            loss_subject(&run, &stored.plan_hash, &stored.loss)
         };
-        check(fleet, &node.mesh, &approval, &subject, now).map(|key| key.owner.clone())
+        check(cluster, &node.mesh, &approval, &subject, now).map(|key| key.owner.clone())
     })?;
     if owner != caller.name {
         return Err(Status::permission_denied(format!(
@@ -51,41 +51,48 @@ pub async fn approve(
     let subject = approval.subject.clone();
     let command = Command::Approve { run: run.clone(), approval, by: caller.to_string() };
     refusal::commit(node, command).await?;
-    let missing = node.replica.with_fleet(|fleet| match fleet.runs.get(&run) {
+    let missing = node.replica.with_cluster(|cluster| match cluster.runs.get(&run) {
         // Each person may have accepted a different loss.
-        Some(run) if Signed::from_subject(&subject) == Some(Signed::Loss) => consents_missing(run, now),
+        Some(run) if ApprovalKind::from_subject(&subject) == Some(ApprovalKind::Loss) => {
+            loss_approvals_missing(run, now)
+        }
         _ => {
-            let missing = needed(fleet, &run, &subject).saturating_sub(owners(fleet, &run, &subject, now));
+            let missing =
+                approvals_needed(cluster, &run, &subject).saturating_sub(count_approvers(cluster, &run, &subject, now));
             u32::try_from(missing).unwrap_or(u32::MAX)
         }
     });
-    Ok(v1::ApproveResponse { run: Some(reads::run_now(node, &run)?), missing })
+    Ok(v1::ApproveResponse { run: Some(reads::current_run(node, &run)?), missing })
 }
 
 /// Whether the subject is for this run and plan, possibly with a different loss than is expected now.
-fn accepts_less(run: &Run, subject: &str) -> bool {
-    [Signed::Loss, Signed::Proceed]
-        .map(Signed::word)
+fn is_for_same_plan(run: &Run, subject: &str) -> bool {
+    [ApprovalKind::Loss, ApprovalKind::Proceed]
+        .map(ApprovalKind::keyword)
         .iter()
-        .any(|word| subject.starts_with(&format!("{word} {} {} ", run.id, run.plan_hash)))
+        .any(|prefix| subject.starts_with(&format!("{prefix} {} {} ", run.id, run.plan_hash)))
 }
 
 /// The number of signatures that the run needs for this subject. A run that is proceeding needs no more.
-fn needed(fleet: &Fleet, run: &mesh_core::model::ids::RunId, subject: &str) -> usize {
-    let state = fleet.runs.get(run).map(|run| &run.state);
-    let signed = Signed::from_subject(subject);
+fn approvals_needed(cluster: &ClusterState, run: &mesh_core::model::ids::RunId, subject: &str) -> usize {
+    let state = cluster.runs.get(run).map(|run| &run.state);
+    let signed = ApprovalKind::from_subject(subject);
     match state {
-        Some(RunState::Held { need: Need::Approval { people, .. }, .. }) if signed == Some(Signed::Proceed) => {
+        Some(RunState::Blocked { need: RequiredAction::Approval { people, .. }, .. })
+            if signed == Some(ApprovalKind::Proceed) =>
+        {
             usize::try_from(*people).unwrap_or(APPROVALS_NEEDED)
         }
-        Some(RunState::Running) if signed == Some(Signed::Proceed) => 0,
-        Some(_) if signed == Some(Signed::Step) => fleet.runs.get(run).map_or(1, |run| people_asked(run, subject)),
+        Some(RunState::Running) if signed == Some(ApprovalKind::Proceed) => 0,
+        Some(_) if signed == Some(ApprovalKind::Step) => {
+            cluster.runs.get(run).map_or(1, |run| step_approvals_needed(run, subject))
+        }
         _ => APPROVALS_NEEDED,
     }
 }
 
 /// How many people answer this question of a procedure.
-fn people_asked(run: &Run, subject: &str) -> usize {
+fn step_approvals_needed(run: &Run, subject: &str) -> usize {
     let people = run.plan.steps.iter().find_map(|step| {
         let Action::Approve { question } = &step.action else { return None };
         usize::try_from(question.people).ok().filter(|_| step_subject(&run.id, &step.id, &run.plan_hash) == subject)
@@ -94,14 +101,14 @@ fn people_asked(run: &Run, subject: &str) -> usize {
 }
 
 fn is_checked_by_core(subject: &str) -> bool {
-    matches!(Signed::from_subject(subject), Some(Signed::Skip | Signed::Step | Signed::Discard))
+    matches!(ApprovalKind::from_subject(subject), Some(ApprovalKind::Skip | ApprovalKind::Step | ApprovalKind::Discard))
 }
 
 /// The number of distinct owners whose approval of this subject is still valid.
-fn owners(fleet: &Fleet, run: &mesh_core::model::ids::RunId, subject: &str, now: Timestamp) -> usize {
-    let Some(run) = fleet.runs.get(run) else { return 0 };
+fn count_approvers(cluster: &ClusterState, run: &mesh_core::model::ids::RunId, subject: &str, now: Timestamp) -> usize {
+    let Some(run) = cluster.runs.get(run) else { return 0 };
     let valid = run.approvals.iter().filter(|approval| approval.subject == subject && approval.expires_at > now);
-    let owners = valid.filter_map(|approval| fleet.keys.get(&approval.key)).map(|key| key.owner.as_str());
+    let owners = valid.filter_map(|approval| cluster.keys.get(&approval.key)).map(|key| key.owner.as_str());
     owners.collect::<std::collections::BTreeSet<_>>().len()
 }
 
@@ -143,8 +150,8 @@ pub fn check_all(node: &Node, approvals: Vec<v1::Approval>, subject: &str) -> Re
     let now = node.now();
     let approvals = approvals.into_iter().map(|approval| decode(Some(approval)));
     let approvals = approvals.collect::<Result<Vec<_>, _>>()?;
-    node.replica.with_fleet(|fleet| {
-        approvals.iter().try_for_each(|approval| check(fleet, &node.mesh, approval, subject, now).map(drop))
+    node.replica.with_cluster(|cluster| {
+        approvals.iter().try_for_each(|approval| check(cluster, &node.mesh, approval, subject, now).map(drop))
     })?;
     Ok(approvals)
 }
@@ -164,7 +171,7 @@ pub fn check_each(node: &Node, approvals: Vec<v1::Approval>) -> Result<Vec<Appro
 
 /// The key with which `approval` was given, if it is a valid signature over `subject` that holds now.
 fn check<'a>(
-    fleet: &'a Fleet,
+    cluster: &'a ClusterState,
     mesh: &str,
     approval: &Approval,
     subject: &str,
@@ -172,7 +179,7 @@ fn check<'a>(
 ) -> Result<&'a EnrolledKey, Status> {
     let id = &approval.key;
     let invalid = |reason: String| Status::invalid_argument(format!("approval by {id}: {reason}"));
-    let key = fleet.keys.get(id);
+    let key = cluster.keys.get(id);
     let key =
         key.ok_or_else(|| Status::not_found(format!("key {id} is not enrolled: see `meshctl admin key list`")))?;
     if approval.subject != subject {
@@ -199,6 +206,6 @@ fn decode(approval: Option<v1::Approval>) -> Result<Approval, Status> {
     Approval::try_from(approval).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-fn key_id(given: &str) -> Result<KeyId, Status> {
-    KeyId::new(given).map_err(|error| Status::invalid_argument(error.to_string()))
+fn key_id(text: &str) -> Result<KeyId, Status> {
+    KeyId::new(text).map_err(|error| Status::invalid_argument(error.to_string()))
 }

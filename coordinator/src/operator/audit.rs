@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use mesh_core::apply::ERASED_AT_ONCE;
+use mesh_core::apply::ERASE_BATCH_MAX;
 use mesh_core::auth::{Identity, erase_subject};
 use mesh_core::model::ids::RunId;
 use mesh_core::state::Command;
@@ -14,28 +14,28 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
-use super::route::{self, Asked, Route, pass_on_stream};
+use super::route::{self, CallerRequest, Route, forward_stream};
 use super::{StreamOf, approvals};
 use crate::node::Node;
 use crate::refusal;
 use crate::store::machine::decode_command;
 
 /// The number of records read from the store at a time, and queued for the reader.
-const PAGE: usize = 64;
+const PAGE_SIZE: usize = 64;
 
 pub async fn export_audit(
     node: &Arc<Node>,
-    asked: Asked<v1::ExportAuditRequest>,
+    request: CallerRequest<v1::ExportAuditRequest>,
 ) -> Result<Response<StreamOf<v1::AuditRecord>>, Status> {
-    match route::route(node, asked.passed_on).await? {
-        Route::There(mut leader) => {
-            let records = leader.export_audit(pass_on_stream(&asked.caller, asked.body)).await?.into_inner();
+    match route::route(node, asked.forwarded).await? {
+        Route::Forward(mut leader) => {
+            let records = leader.export_audit(forward_stream(&asked.caller, asked.body)).await?.into_inner();
             let draining = node.draining.clone();
             Ok(Response::new(Box::pin(records.take_until(draining.cancelled_owned()))))
         }
-        Route::Here => {
+        Route::Local => {
             let last = *node.replica.applied().borrow();
-            let (records, stream) = mpsc::channel(PAGE);
+            let (records, stream) = mpsc::channel(PAGE_SIZE);
             tokio::spawn(export(Arc::clone(node), asked.body.from_index, last, records));
             Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
         }
@@ -44,14 +44,14 @@ pub async fn export_audit(
 
 async fn export(node: Arc<Node>, mut from: u64, last: u64, records: mpsc::Sender<Result<v1::AuditRecord, Status>>) {
     loop {
-        let page = match node.replica.audit(from, PAGE).await {
+        let page = match node.replica.audit(from, PAGE_SIZE).await {
             Ok(page) => page,
             Err(error) => {
                 let _ = records.send(Err(refusal::from_consensus(&error))).await;
                 return;
             }
         };
-        let full = page.len() == PAGE;
+        let full = page.len() == PAGE_SIZE;
         for record in page.into_iter().filter(|record| record.index <= last) {
             from = record.index.saturating_add(1);
             if records.send(Ok(record)).await.is_err() || node.draining.is_cancelled() {
@@ -70,13 +70,13 @@ pub async fn erase_audit(
     request: v1::EraseAuditRequest,
 ) -> Result<v1::EraseAuditResponse, Status> {
     let records: BTreeSet<u64> = request.indexes.into_iter().collect();
-    if records.len() > ERASED_AT_ONCE {
-        return Err(Status::invalid_argument(format!("at most {ERASED_AT_ONCE} records are erased at once")));
+    if records.len() > ERASE_BATCH_MAX {
+        return Err(Status::invalid_argument(format!("at most {ERASE_BATCH_MAX} records are erased at once")));
     }
     let mut runs = BTreeSet::new();
     for index in &records {
-        let found = node.replica.audit(*index, 1).await.map_err(|error| refusal::from_consensus(&error))?;
-        let record = found.into_iter().find(|record| record.index == *index);
+        let page = node.replica.audit(*index, 1).await.map_err(|error| refusal::from_consensus(&error))?;
+        let record = page.into_iter().find(|record| record.index == *index);
         let record = record.ok_or_else(|| Status::not_found(format!("the audit has no record {index}")))?;
         check_is_replaced(node, &record)?;
         if record.kind == "start-run" && !record.refused {
@@ -84,9 +84,9 @@ pub async fn erase_audit(
         }
     }
     let approvals = approvals::check_all(node, request.approvals, &erase_subject(&records))?;
-    let gone = runs.iter().map(ToString::to_string).collect();
+    let erased = runs.iter().map(ToString::to_string).collect();
     refusal::commit(node, Command::Erase { records, runs, approvals, by: caller.to_string() }).await?;
-    Ok(v1::EraseAuditResponse { runs: gone })
+    Ok(v1::EraseAuditResponse { runs: erased })
 }
 
 /// Refuses to erase the manifest that is in force, because the state would still hold it.
@@ -95,8 +95,10 @@ fn check_is_replaced(node: &Node, record: &v1::AuditRecord) -> Result<(), Status
         return Ok(());
     };
     let service = manifest.service;
-    let in_force = |fleet: &mesh_core::state::Fleet| fleet.services.get(&service).is_some_and(|it| it.source == source);
-    match node.replica.with_fleet(in_force) {
+    let is_current = |cluster: &mesh_core::state::ClusterState| {
+        cluster.services.get(&service).is_some_and(|stored| stored.source == source)
+    };
+    match node.replica.with_cluster(is_current) {
         true => Err(Status::failed_precondition(format!(
             "record {} has the manifest of {service} that is in force: apply one without the secret first",
             record.index

@@ -8,30 +8,30 @@ use futures::future::join_all;
 use mesh_core::auth::Identity;
 use mesh_core::model::ids::{IntentSeq, RegionId, StepId, Token};
 use mesh_core::plan::job::Job;
-use mesh_core::plan::{Action, Direction, Plan, PlanKind, Role, Step, System};
+use mesh_core::plan::{Action, Direction, Plan, PlanKind, Step, StepRole, TargetSystem};
 use mesh_core::state::Service;
 use mesh_core::state::run::{effect_key, run_id};
 use mesh_proto::v1;
 use tokio::time::Instant;
 use tonic::Status;
-use v1::CheckVerdict as Verdict;
+use v1::CheckResult as Verdict;
 
-use super::looking::{Silence, look, settle};
+use super::agent_query::{QueryError, query_agent, wait_for_reconnects};
 use super::plans::{decode_plan, refuse_unplanned};
 use super::reads;
 use crate::node::Node;
 use crate::sessions::Session;
 
 /// The time limit for one check by an agent.
-const CHECK_WITHIN: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit in a procedure, whose checks are programs, which an agent runs a few at a time. No region's failover
 /// waits for them.
-const PROGRAMS_WITHIN: Duration = Duration::from_secs(40);
+const PROGRAM_CHECK_TIMEOUT: Duration = Duration::from_secs(40);
 /// The time limit for checking a whole plan: first the wait for agents, then all checks concurrently.
-pub const CHECK_PLAN_MAX: Duration = Duration::from_secs(50);
+pub const CHECK_PLAN_TIMEOUT: Duration = Duration::from_secs(50);
 /// How long to wait for an agent that is between two sessions. It is short, because an operator is waiting to fail
 /// over.
-const SETTLED_WITHIN: Duration = Duration::from_secs(3);
+const RECONNECT_WAIT: Duration = Duration::from_secs(3);
 
 pub async fn check_plan(
     node: &Node,
@@ -39,20 +39,20 @@ pub async fn check_plan(
     request: v1::CheckPlanRequest,
 ) -> Result<v1::CheckPlanResponse, Status> {
     let plan = decode_plan(request.plan)?;
-    let service = node.replica.with_fleet(|fleet| {
-        let service = fleet.services.get(&plan.service).ok_or_else(|| reads::no_service(&plan.service))?;
-        refuse_unplanned(service, fleet, &plan)?;
+    let service = node.replica.with_cluster(|cluster| {
+        let service = cluster.services.get(&plan.service).ok_or_else(|| reads::service_not_found(&plan.service))?;
+        refuse_unplanned(service, cluster, &plan)?;
         Ok::<_, Status>(service.clone())
     })?;
-    Ok(v1::CheckPlanResponse { steps: look_at(node, &plan, &service).await })
+    Ok(v1::CheckPlanResponse { steps: check_steps(node, &plan, &service).await })
 }
 
 /// Checks each step of a current plan through its agents.
-pub async fn look_at(node: &Node, plan: &Plan, service: &Service) -> Vec<v1::StepCheck> {
-    settle(node, SETTLED_WITHIN).await;
-    let asked = plan.steps.iter().enumerate().map(|(position, step)| async move {
-        if step.action.system() != System::Mesh {
-            return for_operators(ask(node, plan, step, position).await);
+pub async fn check_steps(node: &Node, plan: &Plan, service: &Service) -> Vec<v1::StepCheck> {
+    wait_for_reconnects(node, RECONNECT_WAIT).await;
+    let checks = plan.steps.iter().enumerate().map(|(position, step)| async move {
+        if step.action.system() != TargetSystem::Mesh {
+            return denied_as_blocked(check_step(node, plan, step, position).await);
         }
         if step.action == Action::Grant {
             return check_grant(plan, step, service);
@@ -64,13 +64,13 @@ pub async fn look_at(node: &Node, plan: &Plan, service: &Service) -> Vec<v1::Ste
         } else {
             "it is planned when its turn comes"
         };
-        answer(step, Verdict::Ready, text.to_owned(), String::new())
+        step_check(step, Verdict::Ready, text.to_owned(), String::new())
     });
-    join_all(asked).await
+    join_all(checks).await
 }
 
 /// Operators see a denied check as blocked. The monitoring of standbys has to distinguish the two.
-fn for_operators(mut check: v1::StepCheck) -> v1::StepCheck {
+fn denied_as_blocked(mut check: v1::StepCheck) -> v1::StepCheck {
     if check.verdict() == Verdict::Denied {
         check.set_verdict(Verdict::Blocked);
     }
@@ -78,34 +78,38 @@ fn for_operators(mut check: v1::StepCheck) -> v1::StepCheck {
 }
 
 /// One agent's check of one step. `position` spreads the steps of a region over its agents.
-pub async fn ask(node: &Node, plan: &Plan, step: &Step, position: usize) -> v1::StepCheck {
+pub async fn check_step(node: &Node, plan: &Plan, step: &Step, position: usize) -> v1::StepCheck {
     let Some(session) = pick(node.sessions.in_region(&step.region), position) else {
-        return answer(step, Verdict::Unknown, no_agents(&step.region), String::new());
+        return step_check(step, Verdict::Unknown, no_agents(&step.region), String::new());
     };
     let agent = session.agent.to_string();
-    let within = if plan.kind == PlanKind::Procedure { PROGRAMS_WITHIN } else { CHECK_WITHIN };
-    let job = match job(plan, step, within) {
+    let timeout = if plan.kind == PlanKind::Procedure { PROGRAM_CHECK_TIMEOUT } else { CHECK_TIMEOUT };
+    let job = match job(plan, step, timeout) {
         Ok(job) => job,
-        Err(reason) => return answer(step, Verdict::Unknown, reason, agent),
+        Err(reason) => return step_check(step, Verdict::Unknown, reason, agent),
     };
     let job = v1::Job::from(&job);
-    match look(node, session, Instant::now() + within, |session| session.check(job.clone())).await {
+    match query_agent(node, session, Instant::now() + timeout, |session| session.check(job.clone())).await {
         Ok(report) => {
-            let verdict = match report.verdict() {
+            let result = match report.verdict() {
                 Verdict::Unspecified => Verdict::Unknown,
-                verdict @ (Verdict::Ready
+                result @ (Verdict::Ready
                 | Verdict::Satisfied
                 | Verdict::Blocked
                 | Verdict::Denied
-                | Verdict::Unknown) => verdict,
+                | Verdict::Unknown) => result,
             };
-            answer(step, verdict, report.detail, agent)
+            step_check(step, result, report.detail, agent)
         }
-        Err(Silence::Busy) => answer(step, Verdict::Unknown, format!("{agent} is busy with other checks"), agent),
-        Err(Silence::Gone) => answer(step, Verdict::Unknown, format!("the session of {agent} ended"), agent),
-        Err(Silence::Late) => {
-            let text = format!("{agent} did not answer within {} s", within.as_secs());
-            answer(step, Verdict::Unknown, text, agent)
+        Err(QueryError::Busy) => {
+            step_check(step, Verdict::Unknown, format!("{agent} is busy with other checks"), agent)
+        }
+        Err(QueryError::Disconnected) => {
+            step_check(step, Verdict::Unknown, format!("the session of {agent} ended"), agent)
+        }
+        Err(QueryError::TimedOut) => {
+            let text = format!("{agent} did not answer within {} s", timeout.as_secs());
+            step_check(step, Verdict::Unknown, text, agent)
         }
     }
 }
@@ -144,14 +148,14 @@ fn job(plan: &Plan, step: &Step, time_left: Duration) -> Result<Job, String> {
 /// The grant is the coordinators' own: it can be given once every region that may write is closed, which the plan's
 /// own fence steps have to do.
 fn check_grant(plan: &Plan, step: &Step, service: &Service) -> v1::StepCheck {
-    let open = service.authority.iter().filter(|(region, authority)| {
+    let writable = service.authority.iter().filter(|(region, authority)| {
         **region != plan.to && authority.generation < plan.generation && authority.state.may_write()
     });
     let leased = service.manifest.fence.is_leased();
     let (fenced, not_fenced): (Vec<&RegionId>, Vec<&RegionId>) =
-        open.map(|(region, _)| region).partition(|region| leased || !fences(plan, step, region).is_empty());
+        writable.map(|(region, _)| region).partition(|region| leased || !fences(plan, step, region).is_empty());
     let names = |regions: &[&RegionId]| regions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let (verdict, detail) = if !not_fenced.is_empty() {
+    let (result, detail) = if !not_fenced.is_empty() {
         let text = format!("{} may write, and no step before this one closes it", names(&not_fenced));
         (Verdict::Blocked, text)
     } else if fenced.is_empty() {
@@ -159,14 +163,14 @@ fn check_grant(plan: &Plan, step: &Step, service: &Service) -> v1::StepCheck {
     } else {
         (Verdict::Ready, format!("once the steps before it have closed {}", names(&fenced)))
     };
-    answer(step, verdict, detail, String::new())
+    step_check(step, result, detail, String::new())
 }
 
 /// Fence steps of `region` that come before `step`.
 fn fences<'a>(plan: &'a Plan, step: &Step, region: &RegionId) -> Vec<&'a StepId> {
     let before = plan.steps.iter().take_while(|other| other.id != step.id);
     let fences = before.filter(|other| {
-        let fence = other.action.role() == Role::Fence;
+        let fence = other.action.role() == StepRole::Fence;
         fence && other.region == *region
     });
     fences.map(|fence| &fence.id).collect()
@@ -176,6 +180,6 @@ fn no_agents(region: &RegionId) -> String {
     format!("no agent of {region} is connected to the leader")
 }
 
-fn answer(step: &Step, verdict: Verdict, detail: String, agent: String) -> v1::StepCheck {
-    v1::StepCheck { step: step.id.to_string(), verdict: verdict.into(), detail, agent }
+fn step_check(step: &Step, result: Verdict, detail: String, agent: String) -> v1::StepCheck {
+    v1::StepCheck { step: step.id.to_string(), result: result.into(), detail, agent }
 }

@@ -21,15 +21,15 @@ pub async fn get_membership(
     _: &Identity,
     _: v1::GetMembershipRequest,
 ) -> Result<v1::GetMembershipResponse, Status> {
-    Ok(v1::GetMembershipResponse { membership: Some(described(node)) })
+    Ok(v1::GetMembershipResponse { membership: Some(with_certificates(node)) })
 }
 
 /// The membership, with the names in the members' certificates.
-fn described(node: &Node) -> v1::Membership {
+fn with_certificates(node: &Node) -> v1::Membership {
     let mut membership = node.replica.membership();
-    node.replica.with_fleet(|fleet| {
+    node.replica.with_cluster(|cluster| {
         for member in &mut membership.members {
-            member.certificates = fleet.coordinators.get(&member.id).into_iter().flatten().cloned().collect();
+            member.certificates = cluster.coordinators.get(&member.id).into_iter().flatten().cloned().collect();
         }
     });
     membership
@@ -44,20 +44,20 @@ pub async fn change_membership(
     // Check first, so that a change that would be refused is not recorded in the audit as decided.
     node.replica.check_membership(&change).await.map_err(|error| refusal::from_consensus(&error))?;
     if let MembershipChange::AddLearner { address, .. } = &change {
-        denials::check_newcomer(node, address)?;
+        denials::check_new_member(node, address)?;
     }
     // A transfer of leadership does not change who votes, so it needs no second person.
-    if let Some(text) = decision(&change) {
+    if let Some(text) = approval_text(&change) {
         let approvals = approvals::check_all(node, request.approvals, &membership_subject(&text))?;
         let by = caller.to_string();
-        refusal::commit(node, Command::NoteMembership { text, approvals, by }).await?;
+        refusal::commit(node, Command::RecordMembership { text, approvals, by }).await?;
     }
     tracing::info!(by = %caller, ?change, "membership changes");
     node.replica.change_membership(change).await.map_err(|error| refusal::from_consensus(&error))?;
     // A removed coordinator loses its certificate with its vote. If that is not committed here, a background task does
     // it within seconds.
-    if node.leads()
-        && let Err(error) = denials::settle(node, &caller.to_string()).await
+    if node.is_leader()
+        && let Err(error) = denials::sync_member_certificates(node, &caller.to_string()).await
     {
         tracing::warn!(%error, "the coordinators' certificates are not recorded yet");
     }
@@ -65,14 +65,14 @@ pub async fn change_membership(
 }
 
 /// Answered by the node that is asked: there is no leader yet.
-pub async fn found_mesh(node: &Node, caller: &Identity) -> Result<v1::FoundMeshResponse, Status> {
+pub async fn bootstrap_mesh(node: &Node, caller: &Identity) -> Result<v1::BootstrapResponse, Status> {
     tracing::info!(by = %caller, "a mesh is to be founded");
-    node.replica.found().await.map_err(|error| refusal::from_consensus(&error))?;
-    Ok(v1::FoundMeshResponse { membership: Some(node.replica.membership()) })
+    node.replica.bootstrap().await.map_err(|error| refusal::from_consensus(&error))?;
+    Ok(v1::BootstrapResponse { membership: Some(node.replica.membership()) })
 }
 
 /// The change as its approvers sign it.
-fn decision(change: &MembershipChange) -> Option<String> {
+fn approval_text(change: &MembershipChange) -> Option<String> {
     match change {
         MembershipChange::AddLearner { id, address, .. } => Some(format!("add-learner {id} {address}")),
         MembershipChange::Promote(id) => Some(format!("promote {id}")),

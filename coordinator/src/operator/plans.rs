@@ -3,29 +3,29 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::auth::Identity;
-use mesh_core::controller::engine::starts::Start;
+use mesh_core::controller::engine::child_runs::ChildRunRequest;
 use mesh_core::controller::evaluation::RuleRecord;
-use mesh_core::controller::request::{self, FENCE_BEGINS, RunRequest};
+use mesh_core::controller::request::{self, FENCE_IS_AUTOMATIC, RunRequest};
 use mesh_core::model::ids::{Hash32, RegionId, RunId, ServiceId};
 use mesh_core::plan::shift::Shares;
 use mesh_core::plan::workflow::Workflow;
 use mesh_core::plan::{MIGRATION, Plan, PlanKind, PredictedLoss};
-use mesh_core::state::run::Cause;
-use mesh_core::state::{Command, Fleet, Reply, Service, WAVE_SIZE};
+use mesh_core::state::run::RunCause;
+use mesh_core::state::{ClusterState, Command, Reply, Service, WAVE_SIZE};
 use mesh_core::{health, planner};
 use mesh_proto::v1;
 use tonic::{Code, Status};
 
 use super::writes::unexpected;
 use super::{approvals, drills, reads};
-use crate::evidence::Snapshot;
+use crate::evidence::ObserverSnapshot;
 use crate::node::Node;
 use crate::refusal;
 
-const ALTERED: &str = "the plan does not fit the present state of the service: make the plan again";
+const ALTERED_PLAN_MESSAGE: &str = "the plan does not fit the present state of the service: make the plan again";
 
 /// A request, decoded.
-struct Wanted {
+struct PlanRequest {
     services: BTreeSet<ServiceId>,
     run: RunRequest,
 }
@@ -37,7 +37,7 @@ struct Skip {
     reason: String,
 }
 
-struct Planned {
+struct PlannedRun {
     plan: Plan,
     hash: Hash32,
     existing_run: Option<RunId>,
@@ -48,24 +48,24 @@ pub async fn make_plan(
     _: &Identity,
     request: v1::MakePlanRequest,
 ) -> Result<v1::MakePlanResponse, Status> {
-    let mut wanted = decode(request)?;
-    if matches!(wanted.run.workflow, Some(Workflow::Drill { .. })) && wanted.run.to.is_none() {
-        wanted.run.to = wanted.services.first().and_then(|id| drills::target(node, id));
+    let mut plan_request = decode(request)?;
+    if matches!(plan_request.run.workflow, Some(Workflow::Drill { .. })) && plan_request.run.to.is_none() {
+        plan_request.run.to = plan_request.services.first().and_then(|id| drills::target(node, id));
     }
-    let services: Vec<ServiceId> = node.replica.with_fleet(|fleet| fleet.services.keys().cloned().collect());
-    let seen = seen(node, &services);
-    node.replica.with_fleet(|fleet| {
-        if let Some(unknown) = wanted.services.iter().find(|id| !fleet.services.contains_key(*id)) {
-            return Err(reads::no_service(unknown));
+    let services: Vec<ServiceId> = node.replica.with_cluster(|cluster| cluster.services.keys().cloned().collect());
+    let evidence = collect_evidence(node, &services);
+    node.replica.with_cluster(|cluster| {
+        if let Some(unknown) = plan_request.services.iter().find(|id| !cluster.services.contains_key(*id)) {
+            return Err(reads::service_not_found(unknown));
         }
-        if fleet.services.is_empty() {
+        if cluster.services.is_empty() {
             return Err(Status::not_found("the mesh has no services yet: `meshctl apply -f MANIFEST` adds one"));
         }
-        let (mut planned, skipped) = plan_each(fleet, &wanted, &seen);
+        let (mut planned, skipped) = plan_each(cluster, &plan_request, &evidence);
         if planned.is_empty() {
-            return Err(nothing_moves(&skipped));
+            return Err(all_skipped_error(&skipped));
         }
-        let moving: Vec<&Service> = planned.keys().filter_map(|id| fleet.services.get(id)).collect();
+        let moving: Vec<&Service> = planned.keys().filter_map(|id| cluster.services.get(id)).collect();
         let waves =
             planner::waves(&moving, WAVE_SIZE).map_err(|error| Status::failed_precondition(error.to_string()))?;
         let in_order = (0u32..).zip(waves).flat_map(|(wave, ids)| ids.into_iter().map(move |id| (wave, id)));
@@ -79,18 +79,22 @@ pub async fn make_plan(
 }
 
 /// This node's evidence about the services. Do not call this while reading the replicated state.
-fn seen(node: &Node, services: &[ServiceId]) -> health::Evidence {
-    let led_since = node.judgements.led_since().unwrap_or_else(|| node.now());
-    Snapshot::take(node, led_since).evidence(node, services)
+fn collect_evidence(node: &Node, services: &[ServiceId]) -> health::Evidence {
+    let leader_since = node.evaluations.leader_since().unwrap_or_else(|| node.now());
+    ObserverSnapshot::take(node, leader_since).evidence(node, services)
 }
 
-fn plan_each(fleet: &Fleet, wanted: &Wanted, seen: &health::Evidence) -> (BTreeMap<ServiceId, Planned>, Vec<Skip>) {
+fn plan_each(
+    cluster: &ClusterState,
+    request: &PlanRequest,
+    evidence: &health::Evidence,
+) -> (BTreeMap<ServiceId, PlannedRun>, Vec<Skip>) {
     let (mut planned, mut skipped) = (BTreeMap::new(), Vec::new());
-    for (id, service) in &fleet.services {
-        if !wanted.services.is_empty() && !wanted.services.contains(id) {
+    for (id, service) in &cluster.services {
+        if !request.services.is_empty() && !request.services.contains(id) {
             continue;
         }
-        match plan_one(fleet, service, &wanted.run, seen) {
+        match plan_one(cluster, service, &request.run, evidence) {
             Ok(plan) => drop(planned.insert(id.clone(), plan)),
             Err(status) => {
                 skipped.push(Skip { service: id.clone(), code: status.code(), reason: status.message().to_owned() })
@@ -100,18 +104,23 @@ fn plan_each(fleet: &Fleet, wanted: &Wanted, seen: &health::Evidence) -> (BTreeM
     (planned, skipped)
 }
 
-fn plan_one(fleet: &Fleet, service: &Service, wanted: &RunRequest, seen: &health::Evidence) -> Result<Planned, Status> {
-    match request::plan(fleet, service, wanted, seen).map_err(|refused| refusal::to_status(&refused))? {
-        request::Planned::New(plan) => {
-            Ok(Planned { hash: mesh_proto::plan_hash(&plan), plan: *plan, existing_run: None })
+fn plan_one(
+    cluster: &ClusterState,
+    service: &Service,
+    request: &RunRequest,
+    evidence: &health::Evidence,
+) -> Result<PlannedRun, Status> {
+    match request::plan(cluster, service, request, evidence).map_err(|refused| refusal::to_status(&refused))? {
+        request::PlanOutcome::New(plan) => {
+            Ok(PlannedRun { hash: mesh_proto::plan_hash(&plan), plan: *plan, existing_run: None })
         }
-        request::Planned::Existing(run) => {
-            Ok(Planned { plan: run.plan.clone(), hash: run.plan_hash, existing_run: Some(run.id.clone()) })
+        request::PlanOutcome::Existing(run) => {
+            Ok(PlannedRun { plan: run.plan.clone(), hash: run.plan_hash, existing_run: Some(run.id.clone()) })
         }
     }
 }
 
-fn nothing_moves(skipped: &[Skip]) -> Status {
+fn all_skipped_error(skipped: &[Skip]) -> Status {
     let code = skipped.first().map_or(Code::FailedPrecondition, |first| first.code);
     match skipped {
         [only] => Status::new(only.code, only.reason.clone()),
@@ -122,7 +131,7 @@ fn nothing_moves(skipped: &[Skip]) -> Status {
     }
 }
 
-fn encode(wave: u32, planned: &Planned) -> v1::PlannedService {
+fn encode(wave: u32, planned: &PlannedRun) -> v1::PlannedService {
     v1::PlannedService {
         plan: Some(v1::Plan::from(&planned.plan)),
         plan_hash: planned.hash.0.to_vec(),
@@ -144,12 +153,12 @@ pub async fn start_run(
             plan_hash.short()
         )));
     }
-    node.replica.with_fleet(|fleet| refuse_altered(fleet, &plan))?;
+    node.replica.with_cluster(|cluster| refuse_altered(cluster, &plan))?;
     drills::admit(node, &plan)?;
     let approvals = approvals::check_each(node, request.approvals)?;
     let (loss, safety) = measure(node, &plan);
     let by = caller.to_string();
-    let cause = request.despite_freeze.map_or(Cause::Asked, |reason| Cause::DespiteFreeze { reason });
+    let cause = request.override_freeze.map_or(RunCause::Manual, |reason| RunCause::OverrideFreeze { reason });
     let command =
         Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals, parent: None };
     match refusal::commit(node, command).await? {
@@ -165,32 +174,32 @@ pub async fn start_due(node: &Node, id: &ServiceId, kind: PlanKind, to: &RegionI
     start_requested(node, id, &RunRequest::new(kind, Some(to.clone())), by).await
 }
 
-pub async fn start_requested(node: &Node, id: &ServiceId, wanted: &RunRequest, by: &str) -> Result<(), Status> {
+pub async fn start_requested(node: &Node, id: &ServiceId, request: &RunRequest, by: &str) -> Result<(), Status> {
     plan_and_start(node, id, wanted, by, None).await
 }
 
 /// Plans and starts the run of a procedure's step.
-pub async fn start_child(node: &Node, due: &Start) -> Result<(), Status> {
-    let wanted = RunRequest::new(due.kind, Some(due.to.clone()));
-    plan_and_start(node, &due.service, &wanted, &due.by, Some(due.procedure.clone())).await
+pub async fn start_child(node: &Node, due: &ChildRunRequest) -> Result<(), Status> {
+    let request = RunRequest::new(due.kind, Some(due.to.clone()));
+    plan_and_start(node, &due.service, &request, &due.by, Some(due.procedure.clone())).await
 }
 
 async fn plan_and_start(
     node: &Node,
     id: &ServiceId,
-    wanted: &RunRequest,
+    request: &RunRequest,
     by: &str,
     parent: Option<RunId>,
 ) -> Result<(), Status> {
-    let seen = seen(node, std::slice::from_ref(id));
-    let planned = node.replica.with_fleet(|fleet| {
-        let service = fleet.services.get(id).ok_or_else(|| reads::no_service(id))?;
-        plan_one(fleet, service, wanted, &seen)
+    let evidence = collect_evidence(node, std::slice::from_ref(id));
+    let planned = node.replica.with_cluster(|cluster| {
+        let service = cluster.services.get(id).ok_or_else(|| reads::service_not_found(id))?;
+        plan_one(cluster, service, wanted, &evidence)
     })?;
-    let Planned { plan, hash: plan_hash, .. } = planned;
+    let PlannedRun { plan, hash: plan_hash, .. } = planned;
     drills::admit(node, &plan)?;
     let (loss, safety) = measure(node, &plan);
-    let (by, cause, approvals) = (by.to_owned(), Cause::Asked, Vec::new());
+    let (by, cause, approvals) = (by.to_owned(), RunCause::Manual, Vec::new());
     refusal::commit(
         node,
         Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals, parent },
@@ -200,16 +209,16 @@ async fn plan_and_start(
 }
 
 fn measure(node: &Node, plan: &Plan) -> (Option<PredictedLoss>, Vec<RuleRecord>) {
-    let seen = seen(node, std::slice::from_ref(&plan.service));
-    node.replica.with_fleet(|fleet| request::measure(fleet, plan, &seen))
+    let evidence = collect_evidence(node, std::slice::from_ref(&plan.service));
+    node.replica.with_cluster(|cluster| request::measure(cluster, plan, &evidence))
 }
 
 /// Refuses a plan that the planner would not make, whatever its hash. Its steps are neither run nor checked, because
 /// they could point the agents and their credentials anywhere. An outdated plan is left for the commit to refuse:
 /// versions and generations only grow, so it can never start. A plan for a future state could start if that state were
 /// reached before the commit, so it is compared with the current state, whether or not the service is moving.
-fn refuse_altered(fleet: &Fleet, plan: &Plan) -> Result<(), Status> {
-    let service = fleet.services.get(&plan.service).ok_or_else(|| reads::no_service(&plan.service))?;
+fn refuse_altered(cluster: &ClusterState, plan: &Plan) -> Result<(), Status> {
+    let service = cluster.services.get(&plan.service).ok_or_else(|| reads::service_not_found(&plan.service))?;
     let next = service.generation.next();
     if plan.manifest_version < service.version || plan.generation < next {
         return Ok(());
@@ -217,17 +226,17 @@ fn refuse_altered(fleet: &Fleet, plan: &Plan) -> Result<(), Status> {
     if plan.manifest_version > service.version || plan.generation > next || plan.from != service.active {
         return Err(Status::aborted("the service has changed since the plan was made: make the plan again"));
     }
-    match planner::is_genuine(service, plan) {
+    match planner::is_reproducible(service, plan) {
         Ok(true) => Ok(()),
-        Ok(false) => Err(Status::invalid_argument(ALTERED)),
+        Ok(false) => Err(Status::invalid_argument(ALTERED_PLAN_MESSAGE)),
         // If the planner can make no plan for this request, the submitted plan is not one of its plans.
         Err(error) => Err(refusal::to_status(&request::refusal(&error))),
     }
 }
 
-fn is_of_now(service: &Service, fleet: &Fleet, plan: &Plan) -> bool {
-    let current = service.current_run.as_ref().and_then(|run| fleet.runs.get(run));
-    current.is_none_or(|run| service.gives_up(run, plan.kind))
+fn is_current(service: &Service, cluster: &ClusterState, plan: &Plan) -> bool {
+    let current = service.current_run.as_ref().and_then(|run| cluster.runs.get(run));
+    current.is_none_or(|run| service.is_preemptible(run, plan.kind))
         && service.version == plan.manifest_version
         && service.generation.next() == plan.generation
         && service.active == plan.from
@@ -235,15 +244,15 @@ fn is_of_now(service: &Service, fleet: &Fleet, plan: &Plan) -> bool {
 
 /// Like [`refuse_altered`], for requests that commit nothing. The plan must be the current one, or that of the active
 /// run.
-pub fn refuse_unplanned(service: &Service, fleet: &Fleet, plan: &Plan) -> Result<(), Status> {
-    let mut going = service.current_run.iter().chain(&service.procedure).filter_map(|run| fleet.runs.get(run));
-    if going.any(|run| run.plan == *plan) {
+pub fn refuse_unplanned(service: &Service, cluster: &ClusterState, plan: &Plan) -> Result<(), Status> {
+    let mut active_runs = service.current_run.iter().chain(&service.procedure).filter_map(|run| cluster.runs.get(run));
+    if active_runs.any(|run| run.plan == *plan) {
         return Ok(());
     }
-    if !is_of_now(service, fleet, plan) {
+    if !is_current(service, cluster, plan) {
         return Err(Status::aborted("the service has changed since the plan was made: make the plan again"));
     }
-    refuse_altered(fleet, plan)
+    refuse_altered(cluster, plan)
 }
 
 pub fn decode_plan(plan: Option<v1::Plan>) -> Result<Plan, Status> {
@@ -253,11 +262,11 @@ pub fn decode_plan(plan: Option<v1::Plan>) -> Result<Plan, Status> {
     Ok(plan)
 }
 
-fn decode(request: v1::MakePlanRequest) -> Result<Wanted, Status> {
+fn decode(request: v1::MakePlanRequest) -> Result<PlanRequest, Status> {
     let invalid = |error: mesh_core::model::ids::NameError| Status::invalid_argument(error.to_string());
     let kind = PlanKind::try_from(request.kind()).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let region = |given: &str| -> Result<Option<RegionId>, Status> {
-        if given.is_empty() { Ok(None) } else { RegionId::new(given).map(Some).map_err(invalid) }
+    let region = |text: &str| -> Result<Option<RegionId>, Status> {
+        if text.is_empty() { Ok(None) } else { RegionId::new(text).map(Some).map_err(invalid) }
     };
     let workflow = request.workflow.map(Workflow::try_from).transpose();
     let workflow = workflow.map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -266,14 +275,14 @@ fn decode(request: v1::MakePlanRequest) -> Result<Wanted, Status> {
     }
     let to = match kind {
         PlanKind::Procedure if workflow.is_some() => region(&request.to)?,
-        PlanKind::Fence => return Err(Status::invalid_argument(FENCE_BEGINS)),
+        PlanKind::Fence => return Err(Status::invalid_argument(FENCE_IS_AUTOMATIC)),
         PlanKind::Switchover if request.to.is_empty() => {
             return Err(Status::invalid_argument("a switchover needs a target region"));
         }
         PlanKind::Rejoin if request.to.is_empty() => {
             return Err(Status::invalid_argument("a rejoin needs the region that is to be rebuilt"));
         }
-        PlanKind::Failover | PlanKind::Switchover | PlanKind::Rejoin | PlanKind::Protect => region(&request.to)?,
+        PlanKind::Failover | PlanKind::Switchover | PlanKind::Rejoin | PlanKind::Reprotect => region(&request.to)?,
         PlanKind::Procedure if request.procedure == MIGRATION && request.services.len() == 1 => region(&request.to)?,
         PlanKind::TrafficSetup | PlanKind::TrafficRepair | PlanKind::Shift | PlanKind::Procedure
             if !request.to.is_empty() =>
@@ -289,8 +298,12 @@ fn decode(request: v1::MakePlanRequest) -> Result<Wanted, Status> {
         PlanKind::TrafficSetup | PlanKind::TrafficRepair | PlanKind::Shift | PlanKind::Procedure => None,
     };
     let procedure = Some(request.procedure).filter(|name| !name.is_empty());
-    let shares = if kind == PlanKind::Shift { Shares::new(request.shares) } else { Shares::read(request.shares) };
+    let shares =
+        if kind == PlanKind::Shift { Shares::new(request.shares) } else { Shares::from_weights(request.shares) };
     let shares = shares.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let services = request.services.into_iter().map(ServiceId::new).collect::<Result<_, _>>().map_err(invalid)?;
-    Ok(Wanted { services, run: RunRequest { kind, to, from: region(&request.from)?, shares, procedure, workflow } })
+    Ok(PlanRequest {
+        services,
+        run: RunRequest { kind, to, from: region(&request.from)?, shares, procedure, workflow },
+    })
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_proto::v1::operator_client::OperatorClient;
 use mesh_runtime::grpc::MESSAGE_MAX;
 use mesh_runtime::{identity, telemetry};
@@ -14,34 +14,34 @@ use crate::node::Node;
 use crate::refusal;
 
 /// The default time limit for a request that is passed on.
-const PASS_ON_MAX: Duration = Duration::from_secs(15);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub enum Route {
     /// This node leads, a quorum has confirmed it, and its state holds every commit.
-    Here,
-    There(OperatorClient<Channel>),
+    Local,
+    Forward(OperatorClient<Channel>),
 }
 
 /// A request, taken apart.
-pub struct Asked<T> {
+pub struct CallerRequest<T> {
     pub caller: Identity,
     /// Another coordinator passed the request on, so it is not passed on again.
-    pub passed_on: bool,
+    pub forwarded: bool,
     pub body: T,
 }
 
-impl<T> Asked<T> {
+impl<T> CallerRequest<T> {
     pub fn from_request(request: Request<T>) -> Result<Self, Status> {
         let caller = identity::caller(&request)?;
-        let passed_on = identity::peer(&request)?.role == Role::Coordinator;
-        Ok(Self { caller, passed_on, body: request.into_inner() })
+        let forwarded = identity::peer(&request)?.role == AccessRole::Coordinator;
+        Ok(Self { caller, forwarded, body: request.into_inner() })
     }
 }
 
-pub async fn route(node: &Node, passed_on: bool) -> Result<Route, Status> {
-    let leader = if node.leads() {
+pub async fn route(node: &Node, forwarded: bool) -> Result<Route, Status> {
+    let leader = if node.is_leader() {
         match node.replica.read_index().await {
-            Ok(()) => return Ok(Route::Here),
+            Ok(()) => return Ok(Route::Local),
             Err(ConsensusError::NotLeader { leader }) => leader.filter(|(id, _)| *id != node.id),
             Err(error) => return Err(refusal::from_consensus(&error)),
         }
@@ -56,7 +56,7 @@ pub async fn route(node: &Node, passed_on: bool) -> Result<Route, Status> {
         Some(_) if passed_on => {
             Err(Status::unavailable("the leader changed while the request was passed on: ask again"))
         }
-        Some((_, address)) => Ok(Route::There(client(node, &address)?)),
+        Some((_, address)) => Ok(Route::Forward(client(node, &address)?)),
     }
 }
 
@@ -66,21 +66,21 @@ fn client(node: &Node, address: &str) -> Result<OperatorClient<Channel>, Status>
 }
 
 /// The same request in the name of the same caller.
-pub fn pass_on<T>(caller: &Identity, body: T) -> Request<T> {
-    pass_on_within(caller, body, PASS_ON_MAX)
+pub fn forward<T>(caller: &Identity, body: T) -> Request<T> {
+    forward_with_timeout(caller, body, FORWARD_TIMEOUT)
 }
 
-/// Like [`pass_on`], for a request that takes longer to answer.
-pub fn pass_on_within<T>(caller: &Identity, body: T, within: Duration) -> Request<T> {
-    let mut request = pass_on_stream(caller, body);
-    request.set_timeout(within);
+/// Like [`forward`], for a request that takes longer to answer.
+pub fn forward_with_timeout<T>(caller: &Identity, body: T, timeout: Duration) -> Request<T> {
+    let mut request = forward_stream(caller, body);
+    request.set_timeout(timeout);
     request
 }
 
-/// Like [`pass_on`], without a deadline.
-pub fn pass_on_stream<T>(caller: &Identity, body: T) -> Request<T> {
+/// Like [`forward`], without a deadline.
+pub fn forward_stream<T>(caller: &Identity, body: T) -> Request<T> {
     let mut request = Request::new(body);
-    identity::speak_for(&mut request, caller);
+    identity::set_on_behalf_of(&mut request, caller);
     telemetry::inject(request.metadata_mut());
     request
 }

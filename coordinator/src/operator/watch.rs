@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::alerts::{self, Wait};
+use mesh_core::alerts::{self, WaitingStep};
 use mesh_core::model::ids::RunId;
 use mesh_core::state::run::Run;
 use mesh_proto::v1;
@@ -13,39 +13,39 @@ use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
-use super::route::{self, Asked, Route, pass_on};
+use super::route::{self, CallerRequest, Route, forward};
 use super::{StreamOf, reads};
 use crate::node::Node;
 
 /// A watcher that reads slowly gets fewer, newer states: each is taken when there is room for it.
-const QUEUE: usize = 2;
+const QUEUE_MAX: usize = 2;
 /// How long a follower may take to apply the run that the leader knows.
-const CATCH_UP_MAX: Duration = Duration::from_secs(10);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a watch without updates checks that this node is not cut off.
-const CONFIRM_EVERY: Duration = Duration::from_secs(5);
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(5);
 
 pub async fn watch_run(
     node: &Arc<Node>,
-    asked: Asked<v1::GetRunRequest>,
+    request: CallerRequest<v1::GetRunRequest>,
 ) -> Result<Response<StreamOf<v1::GetRunResponse>>, Status> {
     let id = reads::run_id(&asked.body.run)?;
-    match route::route(node, asked.passed_on).await? {
-        Route::Here => {
-            if !node.replica.with_fleet(|fleet| fleet.runs.contains_key(&id)) {
-                return Ok(once(reads::whole_run(node, &id).await?));
+    match route::route(node, asked.forwarded).await? {
+        Route::Local => {
+            if !node.replica.with_cluster(|cluster| cluster.runs.contains_key(&id)) {
+                return Ok(once(reads::find_run(node, &id).await?));
             }
         }
-        Route::There(mut leader) => {
-            let run = leader.get_run(pass_on(&asked.caller, asked.body)).await?.into_inner();
+        Route::Forward(mut leader) => {
+            let run = leader.get_run(forward(&asked.caller, asked.body)).await?.into_inner();
             // An ended run will not change any more, and may already have left the state.
             if run.run.as_ref().is_some_and(|run| run.ended_at.is_some()) {
                 return Ok(once(run));
             }
-            caught_up(node, &id).await?;
+            wait_for_run(node, &id).await?;
         }
     }
-    let (states, stream) = mpsc::channel(QUEUE);
-    tokio::spawn(show(Arc::clone(node), id, states));
+    let (states, stream) = mpsc::channel(QUEUE_MAX);
+    tokio::spawn(stream_updates(Arc::clone(node), id, states));
     Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
 }
 
@@ -53,10 +53,10 @@ fn once(run: v1::GetRunResponse) -> Response<StreamOf<v1::GetRunResponse>> {
     Response::new(Box::pin(tokio_stream::once(Ok(run))))
 }
 
-async fn caught_up(node: &Node, id: &RunId) -> Result<(), Status> {
-    let deadline = Instant::now() + CATCH_UP_MAX;
+async fn wait_for_run(node: &Node, id: &RunId) -> Result<(), Status> {
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let mut applied = node.replica.applied();
-    while !node.replica.with_fleet(|fleet| fleet.runs.contains_key(id)) {
+    while !node.replica.with_cluster(|cluster| cluster.runs.contains_key(id)) {
         match timeout_at(deadline, applied.changed()).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) | Err(_) => return Err(Status::unavailable("this coordinator is behind: ask another")),
@@ -65,30 +65,30 @@ async fn caught_up(node: &Node, id: &RunId) -> Result<(), Status> {
     Ok(())
 }
 
-async fn show(node: Arc<Node>, id: RunId, states: mpsc::Sender<Result<v1::GetRunResponse, Status>>) {
+async fn stream_updates(node: Arc<Node>, id: RunId, states: mpsc::Sender<Result<v1::GetRunResponse, Status>>) {
     let mut applied = node.replica.applied();
-    let mut shown: Option<(Run, Vec<Wait>)> = None;
+    let mut last_sent: Option<(Run, Vec<WaitingStep>)> = None;
     loop {
         // Reserve queue space before reading the state, so that the newest state is sent.
-        let Ok(room) = states.reserve().await else { return };
+        let Ok(permit) = states.reserve().await else { return };
         applied.mark_unchanged();
         let now = node.now();
-        let (news, gone) = node.replica.with_fleet(|fleet| {
-            let Some(run) = fleet.runs.get(&id) else { return (None, true) };
-            let waits = alerts::waits(fleet, run, now);
-            let is_shown = shown.as_ref().is_some_and(|(known, before)| known == run && *before == waits);
-            ((!is_shown).then(|| (reads::answer(fleet, run, now), (run.clone(), waits))), false)
+        let (update, gone) = node.replica.with_cluster(|cluster| {
+            let Some(run) = cluster.runs.get(&id) else { return (None, true) };
+            let waits = alerts::waits(cluster, run, now);
+            let is_unchanged = last_sent.as_ref().is_some_and(|(previous, before)| previous == run && *before == waits);
+            ((!is_unchanged).then(|| (reads::run_response(cluster, run, now), (run.clone(), waits))), false)
         });
         if gone {
-            return room.send(Err(Status::not_found(format!("run {id} is no longer kept"))));
+            return permit.send(Err(Status::not_found(format!("run {id} is no longer kept"))));
         }
-        if let Some((answer, now)) = news {
+        if let Some((response, now)) = update {
             let ended = now.0.state.is_terminal();
-            room.send(Ok(answer));
+            permit.send(Ok(response));
             if ended {
                 return;
             }
-            shown = Some(now);
+            last_sent = Some(now);
             continue;
         }
         let wait = async {
@@ -96,26 +96,26 @@ async fn show(node: Arc<Node>, id: RunId, states: mpsc::Sender<Result<v1::GetRun
                 () = node.draining.cancelled() => Err(Status::unavailable("this coordinator is stopping: watch again")),
                 () = states.closed() => Err(Status::cancelled("the watcher is gone")),
                 changed = applied.changed() => changed.map_err(|_| Status::unavailable("consensus has stopped")),
-                () = tokio::time::sleep(CONFIRM_EVERY) => confirm(&node).await,
+                () = tokio::time::sleep(CONFIRM_INTERVAL) => check_connected(&node).await,
             }
         };
         if let Err(status) = wait.await {
-            return room.send(Err(status));
+            return permit.send(Err(status));
         }
     }
 }
 
 /// Ends the watch if this node is cut off. It would get no updates, and the run would wrongly appear unchanged.
-async fn confirm(node: &Node) -> Result<(), Status> {
-    let (leads, known) = {
+async fn check_connected(node: &Node) -> Result<(), Status> {
+    let (is_leader, has_leader) = {
         let leadership = node.replica.leadership();
         let leadership = leadership.borrow();
         (leadership.is_self, leadership.leader.is_some())
     };
-    let cut_off = || Status::unavailable("this coordinator has lost contact with the others: watch again");
-    if leads {
-        let confirmed = tokio::time::timeout(CONFIRM_EVERY, node.replica.read_index()).await;
-        return confirmed.map_err(|_| cut_off())?.map_err(|_| cut_off());
+    let partitioned = || Status::unavailable("this coordinator has lost contact with the others: watch again");
+    if is_leader {
+        let confirmed = tokio::time::timeout(CONFIRM_INTERVAL, node.replica.read_index()).await;
+        return confirmed.map_err(|_| partitioned())?.map_err(|_| partitioned());
     }
-    if known { Ok(()) } else { Err(cut_off()) }
+    if has_leader { Ok(()) } else { Err(partitioned()) }
 }

@@ -1,4 +1,4 @@
-//! `ApplyManifest`, `SetArmed`, `RemoveService`, `RetireAgent` and `ReplaceAgent`.
+//! `ApplyManifest`, `SetEnabled`, `RemoveService`, `RetireAgent` and `ReplaceAgent`.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use mesh_core::lease::LEASE_MAX;
 use mesh_core::manifest::Manifest;
 use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
 use mesh_core::planner::validation::{self, SOURCE_BYTES_MAX};
-use mesh_core::state::{Command, Fleet, Reply};
+use mesh_core::state::{ClusterState, Command, Reply};
 use mesh_proto::v1;
 use tonic::Status;
 
-use super::{approvals, naming};
+use super::{approvals, writer_check};
 use crate::node::Node;
 use crate::refusal;
 
@@ -50,29 +50,29 @@ pub async fn apply_manifest(
     }
 }
 
-pub async fn set_armed(
+pub async fn set_enabled(
     node: &Node,
     caller: &Identity,
-    request: v1::SetArmedRequest,
-) -> Result<v1::SetArmedResponse, Status> {
+    request: v1::SetEnabledRequest,
+) -> Result<v1::SetEnabledResponse, Status> {
     let service = ServiceId::new(request.service).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let writer = request.writer.map(RegionId::new).transpose();
     let writer = writer.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let by = caller.to_string();
     let command = match writer {
-        Some(writer) if request.armed && naming::is_asked(node, &service, &writer) => {
-            if request.despite_problems {
+        Some(writer) if request.enabled && writer_check::is_required(node, &service, &writer) => {
+            if request.force {
                 let approvals = approvals::check_all(node, request.approvals, &writer_subject(&service, &writer))?;
                 Command::AcceptWriter { service, writer, approvals, by }
             } else {
-                naming::check_named(node, &service, &writer).await?;
-                Command::SetArmed { service, armed: true, writer: Some(writer), by }
+                writer_check::verify_writer(node, &service, &writer).await?;
+                Command::SetEnabled { service, enabled: true, writer: Some(writer), by }
             }
         }
-        writer => Command::SetArmed { service, armed: request.armed, writer, by },
+        writer => Command::SetEnabled { service, enabled: request.enabled, writer, by },
     };
     refusal::commit(node, command).await?;
-    Ok(v1::SetArmedResponse {})
+    Ok(v1::SetEnabledResponse {})
 }
 
 pub async fn remove_service(
@@ -110,20 +110,20 @@ pub async fn replace_agent(
 
 /// Checks that the agent has been silent long enough for all its leases and promises to have ended.
 fn check_is_gone(node: &Node, agent: &AgentId) -> Result<(), Status> {
-    let is_known = |fleet: &Fleet| fleet.agents.contains_key(agent) || fleet.retired.contains_key(agent);
-    if !node.replica.with_fleet(is_known) {
+    let is_known = |cluster: &ClusterState| cluster.agents.contains_key(agent) || cluster.retired.contains_key(agent);
+    if !node.replica.with_cluster(is_known) {
         return Err(Status::not_found(format!("no agent {agent}: see `meshctl status`")));
     }
-    let heard = node.sessions.heard_of(std::iter::once(agent)).into_iter().flatten().next();
-    let silent = heard.map(|heard| heard.elapsed());
-    let led = node.judgements.led_since().map_or(Duration::ZERO, |since| node.now().since(since));
-    if silent.unwrap_or(led) < RETIRE_SILENCE {
-        let seen = silent.map_or_else(
+    let last_seen = node.sessions.last_seen_times(std::iter::once(agent)).into_iter().flatten().next();
+    let silence = last_seen.map(|last_seen| last_seen.elapsed());
+    let leader_for = node.evaluations.leader_since().map_or(Duration::ZERO, |since| node.now().since(since));
+    if silence.unwrap_or(leader_for) < RETIRE_SILENCE {
+        let reason = silence.map_or_else(
             || "this leader has led for too short a time to know whether it is gone".to_owned(),
-            |silent| format!("it was heard {} s ago", silent.as_secs()),
+            |silence| format!("it was heard {} s ago", silence.as_secs()),
         );
         return Err(Status::failed_precondition(format!(
-            "agent {agent} may still have a lease: {seen}. Stop it, and ask again {} s later",
+            "agent {agent} may still have a lease: {reason}. Stop it, and ask again {} s later",
             RETIRE_SILENCE.as_secs()
         )));
     }

@@ -7,19 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::health::held::{Age, Held};
+use mesh_core::health::latest_signal::{LatestSignal, SignalAge};
 use mesh_core::health::signal::{Reading, Signal};
-use mesh_core::health::{Doubt, SelfReport, Sight};
-use mesh_core::lease::Mono;
+use mesh_core::health::{Degradation, Observation, SelfReport};
+use mesh_core::lease::MonotonicTime;
 use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub mod ripening;
-mod shown;
+pub mod pending_quorum;
+mod sample;
 
-use ripening::Ripening;
+use pending_quorum::PendingQuorum;
 
 /// Maximum number of signals kept for one agent: 64 services with 8 subjects.
 pub const SIGNALS_PER_AGENT_MAX: usize = 512;
@@ -28,16 +28,16 @@ pub const SIGNALS_MAX: usize = 131_072;
 /// Longest reason and subject that is kept; the rest is cut off.
 pub const TEXT_MAX: usize = 256;
 /// When the table is full, signals not repeated for this long are dropped. Lags from an hour ago are still needed.
-const KEEP: Duration = Duration::from_secs(2 * 3600);
+const RETENTION: Duration = Duration::from_secs(2 * 3600);
 /// Minimum time between two sweeps for old signals, because each sweep reads all signals.
-const CLEAR_EVERY: Duration = Duration::from_secs(10);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Recorded {
-    News,
+enum RecordResult {
+    Changed,
     /// Healthy, as before. Judging once a second is enough, however many observers report this.
-    Again,
-    NoRoom,
+    Unchanged,
+    Full,
 }
 
 pub struct Signals {
@@ -45,7 +45,7 @@ pub struct Signals {
     state: Mutex<State>,
     changes: watch::Sender<u64>,
     /// Counts the reports that may complete a quorum.
-    pub ripening: Ripening,
+    pub pending_quorum: PendingQuorum,
 }
 
 type Subjects = BTreeMap<RegionId, BTreeMap<String, Subject>>;
@@ -54,41 +54,41 @@ type Subjects = BTreeMap<RegionId, BTreeMap<String, Subject>>;
 struct State {
     /// Grouped in the order of judging: all observers' signals for one subject are together.
     services: BTreeMap<ServiceId, Subjects>,
-    by_observer: BTreeMap<AgentId, Observed>,
+    by_observer: BTreeMap<AgentId, ObserverState>,
     total: usize,
     changed: BTreeSet<ServiceId>,
-    cleared: Option<Mono>,
+    last_sweep: Option<MonotonicTime>,
 }
 
 struct Subject {
-    place: Arc<Place>,
-    by_observer: BTreeMap<AgentId, Held>,
+    key: Arc<SubjectKey>,
+    by_observer: BTreeMap<AgentId, LatestSignal>,
 }
 
 /// The key under which the signals of one subject are stored.
-struct Place {
+struct SubjectKey {
     service: ServiceId,
     region: RegionId,
     subject: String,
 }
 
 #[derive(Default)]
-struct Observed {
+struct ObserverState {
     /// The subjects that this observer has reported on.
-    places: Vec<Arc<Place>>,
+    keys: Vec<Arc<SubjectKey>>,
     report: Option<SelfReport>,
 }
 
 impl Default for Signals {
     fn default() -> Self {
-        let (state, changes, ripening) = Default::default();
-        Self { origin: Instant::now(), state, changes, ripening }
+        let (state, changes, pending_quorum) = Default::default();
+        Self { origin: Instant::now(), state, changes, pending_quorum }
     }
 }
 
 impl Signals {
     /// Records a signal. Signals must be recorded in the order in which the observer sent them.
-    pub fn record(&self, mut signal: Signal, age: Age, now: Instant) {
+    pub fn record(&self, mut signal: Signal, age: SignalAge, now: Instant) {
         shorten(&mut signal.subject);
         if let Reading::Failing { reason, .. } | Reading::Drift { reason, .. } | Reading::Unknown { reason } =
             &mut signal.reading
@@ -96,9 +96,9 @@ impl Signals {
             shorten(reason);
         }
         let service = signal.service.clone();
-        self.ripening.note(&signal, age);
+        self.pending_quorum.record(&signal, age);
         let mut state = self.lock();
-        if state.record(signal, age, now.saturating_duration_since(self.origin)) != Recorded::News {
+        if state.record(signal, age, now.saturating_duration_since(self.origin)) != RecordResult::Changed {
             return;
         }
         if !state.changed.contains(&service) {
@@ -109,19 +109,22 @@ impl Signals {
     }
 
     /// Stores an observer's report about itself. It is valid until the next report.
-    pub fn note_self(&self, observer: &AgentId, report: SelfReport) {
+    pub fn record_self_report(&self, observer: &AgentId, report: SelfReport) {
         let mut state = self.lock();
         match state.by_observer.get_mut(observer) {
-            Some(of) => of.report = Some(report),
+            Some(entry) => entry.report = Some(report),
             None => state.by_observer.entry(observer.clone()).or_default().report = Some(report),
         }
     }
 
     /// The observers that doubt their own observations, each with its reason.
-    pub fn doubts(&self) -> BTreeMap<AgentId, Doubt> {
+    pub fn degraded_observers(&self) -> BTreeMap<AgentId, Degradation> {
         let state = self.lock();
-        let doubts = state.by_observer.iter().map(|(agent, of)| (agent, of.report.and_then(|report| report.doubt())));
-        doubts.filter_map(|(agent, doubt)| Some((agent.clone(), doubt?))).collect()
+        let degraded_observers = state
+            .by_observer
+            .iter()
+            .map(|(agent, entry)| (agent, entry.report.and_then(|report| report.degradation())));
+        degraded_observers.filter_map(|(agent, degradation)| Some((agent.clone(), degradation?))).collect()
     }
 
     /// Changes with every signal that may change a verdict at once.
@@ -135,16 +138,23 @@ impl Signals {
     }
 
     /// All sights of a service, earlier lags too. `at` is the mesh's time of `now`.
-    pub fn sights_of(&self, service: &ServiceId, at: Timestamp, now: Instant) -> Vec<Sight> {
+    pub fn observations(&self, service: &ServiceId, at: Timestamp, now: Instant) -> Vec<Observation> {
         let now = now.saturating_duration_since(self.origin);
         let state = self.lock();
         let subjects = state.services.get(service).into_iter().flat_map(BTreeMap::values).flat_map(BTreeMap::values);
-        subjects.flat_map(|subject| subject.by_observer.values()).flat_map(|held| held.sights(at, now)).collect()
+        subjects
+            .flat_map(|subject| subject.by_observer.values())
+            .flat_map(|latest| latest.observations(at, now))
+            .collect()
     }
 
     pub fn all(&self) -> Vec<Signal> {
         let state = self.lock();
-        state.subjects().flat_map(|it| it.by_observer.values()).map(|held| held.signal().clone()).collect()
+        state
+            .subjects()
+            .flat_map(|subject| subject.by_observer.values())
+            .map(|latest| latest.signal().clone())
+            .collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -157,72 +167,76 @@ impl State {
         self.services.values().flat_map(BTreeMap::values).flat_map(BTreeMap::values)
     }
 
-    fn at(&mut self, place: &Place) -> Option<&mut Subject> {
-        self.services.get_mut(&place.service)?.get_mut(&place.region)?.get_mut(&place.subject)
+    fn subject_mut(&mut self, key: &SubjectKey) -> Option<&mut Subject> {
+        self.services.get_mut(&key.service)?.get_mut(&key.region)?.get_mut(&key.subject)
     }
 
-    fn record(&mut self, signal: Signal, age: Age, now: Mono) -> Recorded {
-        let of = self.services.get_mut(&signal.service).and_then(|of| of.get_mut(&signal.region));
-        let of = of.and_then(|of| of.get_mut(&signal.subject));
-        if let Some(known) = of.and_then(|of| of.by_observer.get_mut(&signal.observer)) {
-            return if known.renew(Arc::new(signal), age, now) { Recorded::News } else { Recorded::Again };
+    fn record(&mut self, signal: Signal, age: SignalAge, now: MonotonicTime) -> RecordResult {
+        let entry = self.services.get_mut(&signal.service).and_then(|entry| entry.get_mut(&signal.region));
+        let entry = entry.and_then(|entry| entry.get_mut(&signal.subject));
+        if let Some(latest) = entry.and_then(|entry| entry.by_observer.get_mut(&signal.observer)) {
+            return if latest.update(Arc::new(signal), age, now) {
+                RecordResult::Changed
+            } else {
+                RecordResult::Unchanged
+            };
         }
         if self.total >= SIGNALS_MAX {
-            self.clear(now);
+            self.sweep(now);
         }
-        let count = self.by_observer.get(&signal.observer).map_or(0, |of| of.places.len());
+        let count = self.by_observer.get(&signal.observer).map_or(0, |entry| entry.keys.len());
         if count > 0 && (count >= SIGNALS_PER_AGENT_MAX || self.total >= SIGNALS_MAX) {
             self.drop_oldest(&signal.observer);
         }
         if self.total >= SIGNALS_MAX {
-            return Recorded::NoRoom;
+            return RecordResult::Full;
         }
-        let of = self.services.entry(signal.service.clone()).or_default().entry(signal.region.clone()).or_default();
-        let subject = of.entry(signal.subject.clone()).or_insert_with(|| Subject::for_signal(&signal));
-        self.by_observer.entry(signal.observer.clone()).or_default().places.push(Arc::clone(&subject.place));
-        subject.by_observer.insert(signal.observer.clone(), Held::new(Arc::new(signal), age, now));
+        let entry = self.services.entry(signal.service.clone()).or_default().entry(signal.region.clone()).or_default();
+        let subject = entry.entry(signal.subject.clone()).or_insert_with(|| Subject::for_signal(&signal));
+        self.by_observer.entry(signal.observer.clone()).or_default().keys.push(Arc::clone(&subject.key));
+        subject.by_observer.insert(signal.observer.clone(), LatestSignal::new(Arc::new(signal), age, now));
         self.total += 1;
-        Recorded::News
+        RecordResult::Changed
     }
 
     fn drop_oldest(&mut self, observer: &AgentId) {
-        let Some(of) = self.by_observer.get(observer) else { return };
-        let heard = |place: &Place| {
-            let subject = self.services.get(&place.service)?.get(&place.region)?.get(&place.subject)?;
-            subject.by_observer.get(observer).map(Held::heard)
+        let Some(entry) = self.by_observer.get(observer) else { return };
+        let last_seen = |key: &SubjectKey| {
+            let subject = self.services.get(&key.service)?.get(&key.region)?.get(&key.subject)?;
+            subject.by_observer.get(observer).map(LatestSignal::received_at)
         };
-        let oldest = (0..).zip(&of.places).min_by_key(|(_, place)| heard(place)).map(|(nth, _)| nth);
-        let Some(nth) = oldest else { return };
-        let Some(place) = self.by_observer.get_mut(observer).map(|of| of.places.swap_remove(nth)) else { return };
-        if let Some(subject) = self.at(&place) {
+        let oldest = (0..).zip(&entry.keys).min_by_key(|(_, key)| last_seen(key)).map(|(index, _)| index);
+        let Some(index) = oldest else { return };
+        let Some(key) = self.by_observer.get_mut(observer).map(|entry| entry.keys.swap_remove(index)) else { return };
+        if let Some(subject) = self.subject_mut(&key) {
             subject.by_observer.remove(observer);
         }
         self.total -= 1;
-        self.forget_empty(&place);
+        self.remove_empty(&key);
     }
 
     /// Removes empty entries, so that an agent that keeps inventing subjects does not leak memory.
-    fn forget_empty(&mut self, place: &Place) {
-        let Some(regions) = self.services.get_mut(&place.service) else { return };
-        let Some(subjects) = regions.get_mut(&place.region) else { return };
-        if subjects.get(&place.subject).is_some_and(|subject| subject.by_observer.is_empty()) {
-            subjects.remove(&place.subject);
+    fn remove_empty(&mut self, key: &SubjectKey) {
+        let Some(regions) = self.services.get_mut(&key.service) else { return };
+        let Some(subjects) = regions.get_mut(&key.region) else { return };
+        if subjects.get(&key.subject).is_some_and(|subject| subject.by_observer.is_empty()) {
+            subjects.remove(&key.subject);
         }
         if subjects.is_empty() {
-            regions.remove(&place.region);
+            regions.remove(&key.region);
         }
         if regions.is_empty() {
-            self.services.remove(&place.service);
+            self.services.remove(&key.service);
         }
     }
 
-    fn clear(&mut self, now: Mono) {
-        if self.cleared.is_some_and(|cleared| now.saturating_sub(cleared) < CLEAR_EVERY) {
+    fn sweep(&mut self, now: MonotonicTime) {
+        if self.last_sweep.is_some_and(|last_sweep| now.saturating_sub(last_sweep) < SWEEP_INTERVAL) {
             return;
         }
-        self.cleared = Some(now);
+        self.last_sweep = Some(now);
         for subject in self.services.values_mut().flat_map(BTreeMap::values_mut).flat_map(BTreeMap::values_mut) {
-            subject.by_observer.retain(|_, held| now.saturating_sub(held.heard()) < KEEP);
+            subject.by_observer.retain(|_, latest| now.saturating_sub(latest.received_at()) < RETENTION);
         }
         self.services.retain(|_, regions| {
             regions.retain(|_, subjects| {
@@ -231,22 +245,24 @@ impl State {
             });
             !regions.is_empty()
         });
-        self.by_observer.values_mut().for_each(|of| of.places.clear());
+        self.by_observer.values_mut().for_each(|entry| entry.keys.clear());
         self.total = 0;
         let subjects = self.services.values().flat_map(BTreeMap::values).flat_map(BTreeMap::values);
-        for (subject, observer) in subjects.flat_map(|it| it.by_observer.keys().map(move |observer| (it, observer))) {
-            self.by_observer.entry(observer.clone()).or_default().places.push(Arc::clone(&subject.place));
+        for (subject, observer) in
+            subjects.flat_map(|stored| stored.by_observer.keys().map(move |observer| (stored, observer)))
+        {
+            self.by_observer.entry(observer.clone()).or_default().keys.push(Arc::clone(&subject.key));
             self.total += 1;
         }
-        self.by_observer.retain(|_, of| !of.places.is_empty());
+        self.by_observer.retain(|_, entry| !entry.keys.is_empty());
     }
 }
 
 impl Subject {
     fn for_signal(signal: &Signal) -> Self {
         let (service, region) = (signal.service.clone(), signal.region.clone());
-        let place = Place { service, region, subject: signal.subject.clone() };
-        Self { place: Arc::new(place), by_observer: BTreeMap::new() }
+        let key = SubjectKey { service, region, subject: signal.subject.clone() };
+        Self { key: Arc::new(key), by_observer: BTreeMap::new() }
     }
 }
 

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::auth::denied::Holder;
+use mesh_core::auth::denied::Principal;
 use mesh_core::model::ids::{AgentId, Generation, IntentSeq, KeyId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
-use mesh_core::state::{Entity, Erased, Fleet, Freeze, Removed, Service};
+use mesh_core::state::{ClusterState, Entity, ErasedHistory, Freeze, RemovedWatermarks, Service};
 use mesh_proto::v1;
 use prost::Message;
 
@@ -32,31 +32,33 @@ pub fn key(entity: &Entity) -> String {
 }
 
 /// The entity's encoding; `None` if the entity does not exist.
-pub fn encode(fleet: &Fleet, entity: &Entity) -> Option<Vec<u8>> {
+pub fn encode(cluster: &ClusterState, entity: &Entity) -> Option<Vec<u8>> {
     match entity {
-        Entity::Mesh => Some(mesh(fleet).encode_to_vec()),
-        Entity::Service(id) => fleet.services.get(id).map(|service| v1::ServiceEntity::from(service).encode_to_vec()),
-        Entity::Run(id) => fleet.runs.get(id).map(|run| v1::Run::from(run).encode_to_vec()),
-        Entity::Agent(id) => agent(fleet, id).map(|agent| agent.encode_to_vec()),
-        Entity::Key(id) => fleet.keys.get(id).map(|key| v1::KeyEntity::from(key).encode_to_vec()),
-        Entity::Denied(holder) => fleet.denied.get(holder).map(|denial| v1::DenialEntity::from(denial).encode_to_vec()),
-        Entity::AwsEvent(id) => fleet.events.get(id).map(|event| v1::AwsEventEntity::from(event).encode_to_vec()),
+        Entity::Mesh => Some(mesh(cluster).encode_to_vec()),
+        Entity::Service(id) => cluster.services.get(id).map(|service| v1::ServiceEntity::from(service).encode_to_vec()),
+        Entity::Run(id) => cluster.runs.get(id).map(|run| v1::Run::from(run).encode_to_vec()),
+        Entity::Agent(id) => agent(cluster, id).map(|agent| agent.encode_to_vec()),
+        Entity::Key(id) => cluster.keys.get(id).map(|key| v1::KeyEntity::from(key).encode_to_vec()),
+        Entity::Denied(holder) => {
+            cluster.denied.get(holder).map(|denial| v1::DenialEntity::from(denial).encode_to_vec())
+        }
+        Entity::AwsEvent(id) => cluster.events.get(id).map(|event| v1::AwsEventEntity::from(event).encode_to_vec()),
     }
 }
 
 /// The part of an entity that replicas compare: its encoding `value` without the wording.
-pub fn facts<'v>(fleet: &Fleet, entity: &Entity, value: &'v [u8]) -> Cow<'v, [u8]> {
+pub fn hashed_bytes<'v>(cluster: &ClusterState, entity: &Entity, value: &'v [u8]) -> Cow<'v, [u8]> {
     match entity {
-        Entity::Run(id) => match fleet.runs.get(id) {
-            Some(run) => Cow::Owned(v1::Run::from(&run.facts()).encode_to_vec()),
+        Entity::Run(id) => match cluster.runs.get(id) {
+            Some(run) => Cow::Owned(v1::Run::from(&run.canonical()).encode_to_vec()),
             None => Cow::Borrowed(value),
         },
-        Entity::Service(id) => match fleet
+        Entity::Service(id) => match cluster
             .services
             .get(id)
-            .filter(|service| !(service.episodes.is_empty() && service.left_behind.is_empty()))
+            .filter(|service| !(service.alerts.is_empty() && service.lost_writes.is_empty()))
         {
-            Some(service) => Cow::Owned(v1::ServiceEntity::from(&service.facts()).encode_to_vec()),
+            Some(service) => Cow::Owned(v1::ServiceEntity::from(&service.canonical()).encode_to_vec()),
             None => Cow::Borrowed(value),
         },
         Entity::Mesh | Entity::Agent(_) | Entity::Key(_) | Entity::Denied(_) | Entity::AwsEvent(_) => {
@@ -65,41 +67,41 @@ pub fn facts<'v>(fleet: &Fleet, entity: &Entity, value: &'v [u8]) -> Cow<'v, [u8
     }
 }
 
-fn agent(fleet: &Fleet, id: &AgentId) -> Option<v1::AgentEntity> {
-    let retired = || fleet.retired.get(id).map(|agent| v1::AgentEntity { retired: true, ..agent.into() });
-    fleet.agents.get(id).map(Into::into).or_else(retired)
+fn agent(cluster: &ClusterState, id: &AgentId) -> Option<v1::AgentEntity> {
+    let retired = || cluster.retired.get(id).map(|agent| v1::AgentEntity { retired: true, ..agent.into() });
+    cluster.agents.get(id).map(Into::into).or_else(retired)
 }
 
-fn mesh(fleet: &Fleet) -> v1::MeshEntity {
-    let freeze = fleet.freeze.as_ref().map(Into::into);
-    let Removed { version, generation, intent } = fleet.removed;
+fn mesh(cluster: &ClusterState) -> v1::MeshEntity {
+    let freeze = cluster.freeze.as_ref().map(Into::into);
+    let RemovedWatermarks { version, generation, intent } = cluster.removed;
     let removed = v1::Removed { version, generation: generation.0, intent: intent.0 };
-    let removed = (fleet.removed != Removed::default()).then_some(removed);
+    let removed = (cluster.removed != RemovedWatermarks::default()).then_some(removed);
     let coordinator = |(id, names): (&u64, &BTreeSet<String>)| v1::CoordinatorEntity {
         id: *id,
         names: names.iter().cloned().collect(),
     };
-    let coordinators = fleet.coordinators.iter().map(coordinator).collect();
-    let (mesh, now, level) = (fleet.mesh.clone(), fleet.now.as_millis(), fleet.level);
-    let erased_records = fleet.erased.records.iter().copied().collect();
-    let erased_runs = fleet.erased.runs.iter().map(ToString::to_string).collect();
-    let spent = (!fleet.spent.approvals.is_empty()).then(|| (&fleet.spent).into());
-    v1::MeshEntity { mesh, now, freeze, removed, level, coordinators, erased_records, erased_runs, spent }
+    let coordinators = cluster.coordinators.iter().map(coordinator).collect();
+    let (mesh, now, cluster_version) = (cluster.mesh.clone(), cluster.now.as_millis(), cluster.cluster_version);
+    let erased_records = cluster.erased.records.iter().copied().collect();
+    let erased_runs = cluster.erased.runs.iter().map(ToString::to_string).collect();
+    let spent = (!cluster.spent.approvals.is_empty()).then(|| (&cluster.spent).into());
+    v1::MeshEntity { mesh, now, freeze, removed, cluster_version, coordinators, erased_records, erased_runs, spent }
 }
 
 /// All existing entities, in the order of a snapshot.
-pub fn all(fleet: &Fleet) -> impl Iterator<Item = Entity> {
-    let services = fleet.services.keys().cloned().map(Entity::Service);
-    let runs = fleet.runs.keys().cloned().map(Entity::Run);
-    let agents = fleet.agents.keys().chain(fleet.retired.keys()).cloned().map(Entity::Agent);
-    let keys = fleet.keys.keys().cloned().map(Entity::Key);
-    let denied = fleet.denied.keys().cloned().map(Entity::Denied);
-    let events = fleet.events.keys().cloned().map(Entity::AwsEvent);
+pub fn all(cluster: &ClusterState) -> impl Iterator<Item = Entity> {
+    let services = cluster.services.keys().cloned().map(Entity::Service);
+    let runs = cluster.runs.keys().cloned().map(Entity::Run);
+    let agents = cluster.agents.keys().chain(cluster.retired.keys()).cloned().map(Entity::Agent);
+    let keys = cluster.keys.keys().cloned().map(Entity::Key);
+    let denied = cluster.denied.keys().cloned().map(Entity::Denied);
+    let events = cluster.events.keys().cloned().map(Entity::AwsEvent);
     std::iter::once(Entity::Mesh).chain(services).chain(runs).chain(agents).chain(keys).chain(denied).chain(events)
 }
 
 /// Puts an entity, read by its key, into `fleet`.
-pub fn insert(fleet: &mut Fleet, key: &str, bytes: &[u8]) -> Result<(), EntityError> {
+pub fn insert(cluster: &mut ClusterState, key: &str, bytes: &[u8]) -> Result<(), EntityError> {
     let refuse = |reason: &dyn std::fmt::Display| EntityError { key: key.to_owned(), reason: reason.to_string() };
     let undecodable = |error: prost::DecodeError| refuse(&error);
     let record = match key.split_once('/') {
@@ -127,7 +129,7 @@ pub fn insert(fleet: &mut Fleet, key: &str, bytes: &[u8]) -> Result<(), EntityEr
         }
         _ => return Err(refuse(&"no such kind")),
     };
-    let inserted = insert_record(fleet, record)?;
+    let inserted = insert_record(cluster, record)?;
     if self::key(&inserted) != key {
         return Err(refuse(&"it names another entity"));
     }
@@ -137,59 +139,61 @@ pub fn insert(fleet: &mut Fleet, key: &str, bytes: &[u8]) -> Result<(), EntityEr
 pub use v1::snapshot_record::Record;
 
 /// The entity as a snapshot's record.
-pub fn record(fleet: &Fleet, entity: &Entity) -> Option<Record> {
+pub fn record(cluster: &ClusterState, entity: &Entity) -> Option<Record> {
     Some(match entity {
-        Entity::Mesh => Record::Mesh(mesh(fleet)),
+        Entity::Mesh => Record::Mesh(mesh(cluster)),
         Entity::Service(id) => {
-            let service = Some(fleet.services.get(id)?.into());
+            let service = Some(cluster.services.get(id)?.into());
             Record::Service(v1::NamedService { name: id.to_string(), service })
         }
-        Entity::Run(id) => Record::Run(fleet.runs.get(id)?.into()),
-        Entity::Agent(id) => Record::Agent(v1::NamedAgent { name: id.to_string(), agent: Some(agent(fleet, id)?) }),
-        Entity::Key(id) => Record::Key(v1::NamedKey { name: id.to_string(), key: Some(fleet.keys.get(id)?.into()) }),
+        Entity::Run(id) => Record::Run(cluster.runs.get(id)?.into()),
+        Entity::Agent(id) => Record::Agent(v1::NamedAgent { name: id.to_string(), agent: Some(agent(cluster, id)?) }),
+        Entity::Key(id) => Record::Key(v1::NamedKey { name: id.to_string(), key: Some(cluster.keys.get(id)?.into()) }),
         Entity::Denied(holder) => {
-            let denial = Some(fleet.denied.get(holder)?.into());
+            let denial = Some(cluster.denied.get(holder)?.into());
             Record::Denied(v1::NamedDenial { name: holder.to_string(), denial })
         }
         Entity::AwsEvent(id) => {
-            let event = Some(fleet.events.get(id)?.into());
+            let event = Some(cluster.events.get(id)?.into());
             Record::AwsEvent(v1::NamedAwsEvent { name: id.clone(), event })
         }
     })
 }
 
 /// Puts a snapshot's record into `fleet`.
-pub fn insert_record(fleet: &mut Fleet, record: Record) -> Result<Entity, EntityError> {
+pub fn insert_record(cluster: &mut ClusterState, record: Record) -> Result<Entity, EntityError> {
     match record {
         Record::Mesh(entity) => {
-            fleet.mesh = entity.mesh;
-            fleet.now = Timestamp::from_millis(entity.now);
-            fleet.level = entity.level;
-            fleet.freeze =
+            cluster.mesh = entity.mesh;
+            cluster.now = Timestamp::from_millis(entity.now);
+            cluster.cluster_version = entity.cluster_version;
+            cluster.freeze =
                 entity.freeze.map(Freeze::try_from).transpose().map_err(|error| refusal("mesh", "")(&error))?;
             let v1::Removed { version, generation, intent } = entity.removed.unwrap_or_default();
-            fleet.removed = Removed { version, generation: Generation(generation), intent: IntentSeq(intent) };
+            cluster.removed =
+                RemovedWatermarks { version, generation: Generation(generation), intent: IntentSeq(intent) };
             let coordinators = entity.coordinators.into_iter();
-            fleet.coordinators =
-                coordinators.map(|one| (one.id, one.names.into_iter().collect())).collect::<BTreeMap<_, _>>();
+            cluster.coordinators = coordinators
+                .map(|coordinator| (coordinator.id, coordinator.names.into_iter().collect()))
+                .collect::<BTreeMap<_, _>>();
             let runs = entity.erased_runs.into_iter().map(RunId::new).collect::<Result<_, _>>();
             let runs = runs.map_err(|error| refusal("mesh", "")(&error))?;
-            fleet.erased = Erased { records: entity.erased_records.into_iter().collect(), runs };
-            fleet.spent = entity.spent.unwrap_or_default().try_into().map_err(|error| refusal("mesh", "")(&error))?;
+            cluster.erased = ErasedHistory { records: entity.erased_records.into_iter().collect(), runs };
+            cluster.spent = entity.spent.unwrap_or_default().try_into().map_err(|error| refusal("mesh", "")(&error))?;
             Ok(Entity::Mesh)
         }
         Record::Service(named) => {
             let refuse = refusal("service", &named.name);
             let id = ServiceId::new(named.name.as_str()).map_err(|error| refuse(&error))?;
             let entity = named.service.ok_or_else(|| refuse(&"empty"))?;
-            fleet.services.insert(id.clone(), Service::try_from(entity).map_err(|error| refuse(&error))?);
+            cluster.services.insert(id.clone(), Service::try_from(entity).map_err(|error| refuse(&error))?);
             Ok(Entity::Service(id))
         }
         Record::Run(entity) => {
             let refuse = refusal("run", &entity.id);
             let run = mesh_core::state::run::Run::try_from(entity).map_err(|error| refuse(&error))?;
             let id: RunId = run.id.clone();
-            fleet.runs.insert(id.clone(), run);
+            cluster.runs.insert(id.clone(), run);
             Ok(Entity::Run(id))
         }
         Record::Agent(named) => {
@@ -197,8 +201,8 @@ pub fn insert_record(fleet: &mut Fleet, record: Record) -> Result<Entity, Entity
             let id = AgentId::new(named.name.as_str()).map_err(|error| refuse(&error))?;
             let entity = named.agent.ok_or_else(|| refuse(&"empty"))?;
             let (own, other) = match entity.retired {
-                true => (&mut fleet.retired, &mut fleet.agents),
-                false => (&mut fleet.agents, &mut fleet.retired),
+                true => (&mut cluster.retired, &mut cluster.agents),
+                false => (&mut cluster.agents, &mut cluster.retired),
             };
             other.remove(&id);
             own.insert(id.clone(), entity.try_into().map_err(|error| refuse(&error))?);
@@ -208,20 +212,20 @@ pub fn insert_record(fleet: &mut Fleet, record: Record) -> Result<Entity, Entity
             let refuse = refusal("key", &named.name);
             let id = KeyId::new(named.name.as_str()).map_err(|error| refuse(&error))?;
             let entity = named.key.ok_or_else(|| refuse(&"empty"))?;
-            fleet.keys.insert(id.clone(), entity.try_into().map_err(|error| refuse(&error))?);
+            cluster.keys.insert(id.clone(), entity.try_into().map_err(|error| refuse(&error))?);
             Ok(Entity::Key(id))
         }
         Record::Denied(named) => {
             let refuse = refusal("denied", &named.name);
-            let holder: Holder = named.name.parse().map_err(|error| refuse(&error))?;
+            let holder: Principal = named.name.parse().map_err(|error| refuse(&error))?;
             let entity = named.denial.ok_or_else(|| refuse(&"empty"))?;
-            fleet.denied.insert(holder.clone(), entity.try_into().map_err(|error| refuse(&error))?);
+            cluster.denied.insert(holder.clone(), entity.try_into().map_err(|error| refuse(&error))?);
             Ok(Entity::Denied(holder))
         }
         Record::AwsEvent(named) => {
             let refuse = refusal("aws-event", &named.name);
             let entity = named.event.ok_or_else(|| refuse(&"empty"))?;
-            fleet.events.insert(named.name.clone(), entity.try_into().map_err(|error| refuse(&error))?);
+            cluster.events.insert(named.name.clone(), entity.try_into().map_err(|error| refuse(&error))?);
             Ok(Entity::AwsEvent(named.name))
         }
         Record::Audit(record) => Err(refusal("audit", &record.index.to_string())(&"is not an entity")),

@@ -1,4 +1,4 @@
-//! Content that two people agreed to erase from the history ([`Erased`] in the state).
+//! Content that two people agreed to erase from the history ([`ErasedHistory`] in the state).
 //!
 //! Erased content is no longer returned by reads, and is left out of every new snapshot, segment and backup. Existing
 //! files keep it until this coordinator restarts and rewrites them.
@@ -9,21 +9,21 @@ use std::io;
 use std::path::Path;
 
 use mesh_core::model::ids::RunId;
-use mesh_core::state::Erased;
-use mesh_proto::audit::remove_content;
+use mesh_core::state::ErasedHistory;
+use mesh_proto::audit::erase_content;
 
 use super::StoreError;
-use super::fatal::Fatal;
-use super::history::{Entry, History};
+use super::fatal::FatalHandler;
+use super::history::{History, HistoryEntry};
 use super::identity;
-use super::recover::{self, Recovered};
+use super::recover::{self, RecoveredState};
 use super::snapshot::Snapshots;
 use super::wal::{Wal, WalState};
 
-impl Entry {
-    pub fn without(mut self, erased: &Erased) -> Self {
+impl HistoryEntry {
+    pub fn redacted(mut self, erased: &ErasedHistory) -> Self {
         if erased.records.contains(&self.audit.index) {
-            remove_content(&mut self.audit);
+            erase_content(&mut self.audit);
         }
         self.retired.retain(|run| !is_erased(&erased.runs, &run.id));
         self
@@ -41,21 +41,25 @@ pub fn scrub(
     wal: &Wal,
     snapshots: &Snapshots,
     history: &History,
-    recovered: Recovered,
-    fatal: &Fatal,
-) -> Result<Recovered, StoreError> {
-    let erased = &recovered.machine.fleet.erased;
-    let mark = format!("{}\n", erased.records.len());
-    if erased.records.is_empty() || fs::read_to_string(history.scrubbed()).is_ok_and(|found| found == mark) {
+    recovered: RecoveredState,
+    fatal: &FatalHandler,
+) -> Result<RecoveredState, StoreError> {
+    let erased = &recovered.machine.cluster.erased;
+    let marker = format!("{}\n", erased.records.len());
+    if erased.records.is_empty()
+        || fs::read_to_string(history.scrub_marker_path()).is_ok_and(|contents| contents == marker)
+    {
         return Ok(recovered);
     }
     tracing::info!(records = erased.records.len(), "erased content was removed from this disk");
     let summary = &recovered.machine.summary;
     let base = history.base_of(&summary.audit);
-    let unsealed =
-        recovered.applied.history(recover::after(base)).map(|entry| entry.map(|entry| entry.without(erased)));
+    let unsealed = recovered
+        .applied
+        .history(recover::first_index_after(base))
+        .map(|entry| entry.map(|entry| entry.redacted(erased)));
     let written =
-        history.scrub(erased).and_then(|()| snapshots.write(&recovered.machine.fleet, summary, base, unsealed));
+        history.scrub(erased).and_then(|()| snapshots.write(&recovered.machine.cluster, summary, base, unsealed));
     let snapshot = match written {
         Ok(snapshot) => snapshot,
         Err(error) => {
@@ -65,7 +69,7 @@ pub fn scrub(
     };
     snapshots.keep_only(&snapshot.path).map_err(|source| StoreError::io("clear", &snapshot.path, source))?;
     if let Some(applied) = summary.applied.filter(|applied| wal.state().last >= Some(*applied)) {
-        wal.forget(applied)?;
+        wal.erase_up_to(applied)?;
     }
     drop(recovered);
     let (machine, applied) = recover::rebuild(state, Some(&snapshot), fatal)?;
@@ -74,12 +78,12 @@ pub fn scrub(
     }
     let WalState { last, purged, .. } = wal.state();
     if last == purged {
-        identity::write_file(&history.scrubbed(), mark.as_bytes())?;
+        identity::write_file(&history.scrub_marker_path(), marker.as_bytes())?;
     } else {
         // The last entries are not known to be committed, so the file that holds them must stay.
         tracing::warn!("erased content may still be in the log, beside its last entries; the next start tries again");
     }
-    Ok(Recovered { machine, applied, snapshot: Some(snapshot) })
+    Ok(RecoveredState { machine, applied, snapshot: Some(snapshot) })
 }
 
 /// Removes damaged files that were set aside for inspection, because they may hold erased content.

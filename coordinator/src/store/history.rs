@@ -1,9 +1,9 @@
 //! The history that has left the state: sealed segments, `history/<number>.seg`.
 //!
 //! The audit chain and the ended runs grow for ever; the state, its snapshots and the time to start must not. So the
-//! chain is cut into segments by its content ([`Cut`]), never by when a node takes a snapshot: the same records make
+//! chain is cut into segments by its content ([`SegmentLimits`]), never by when a node takes a snapshot: the same records make
 //! the same files on every coordinator. A snapshot holds only what follows the last segment, and says where that is
-//! ([`Point`]). A node that lacks a segment, or finds one damaged, fetches it from another coordinator: each segment's
+//! ([`ChainPoint`]). A node that lacks a segment, or finds one damaged, fetches it from another coordinator: each segment's
 //! end is the beginning of the next, up to a point that is recorded in the state.
 //!
 //! At start only the headers are read. A segment is verified as a whole each time it is read, and once in the
@@ -19,7 +19,7 @@ use mesh_proto::{ChainHead, v1};
 
 use super::StoreError;
 use super::snapshot::sync_dir;
-pub use point::Point;
+pub use point::ChainPoint;
 use segment::Segment;
 
 mod point;
@@ -29,17 +29,17 @@ pub mod segment;
 /// The limits of a segment, which ends with the command that reaches one of them. They are part of the format: all
 /// coordinators must cut at the same records, even if their versions word texts and timelines differently.
 #[derive(Clone, Copy, Debug)]
-pub struct Cut {
+pub struct SegmentLimits {
     pub records: u64,
     pub command_bytes: u64,
 }
 
 /// About a hundred runs of a runbook's size; read and verified in well under a second.
-pub const CUT: Cut = Cut { records: 4_096, command_bytes: 16 * 1024 * 1024 };
+pub const SEGMENT_LIMITS: SegmentLimits = SegmentLimits { records: 4_096, command_bytes: 16 * 1024 * 1024 };
 
 /// An audit record, and the runs that its command retired.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Entry {
+pub struct HistoryEntry {
     pub audit: v1::AuditRecord,
     pub retired: Vec<v1::Run>,
 }
@@ -47,101 +47,101 @@ pub struct Entry {
 #[derive(Debug)]
 pub struct History {
     dir: PathBuf,
-    cut: Cut,
+    segment_limits: SegmentLimits,
     slots: RwLock<Vec<Slot>>,
     /// Caches the segment that was read last, because an export reads one page at a time.
-    read: Mutex<Option<Arc<Segment>>>,
+    cache: Mutex<Option<Arc<Segment>>>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Slot {
-    before: Option<Point>,
-    after: Option<Point>,
+    before: Option<ChainPoint>,
+    after: Option<ChainPoint>,
     /// Why the segment cannot be read; `None` if it is good.
-    trouble: Option<String>,
+    problem: Option<String>,
 }
 
 impl History {
-    /// Reads the headers. Segments that are missing or do not fit their neighbours are listed by [`History::troubled`].
-    pub fn open(dir: &Path, cut: Cut) -> Result<Self, StoreError> {
+    /// Reads the headers. Segments that are missing or do not fit their neighbours are listed by [`History::unavailable_segments`].
+    pub fn open(dir: &Path, segment_limits: SegmentLimits) -> Result<Self, StoreError> {
         let failed = |source| StoreError::io("open the history in", dir, source);
         let numbers = list(dir).map_err(failed)?;
         let count = numbers.last().map_or(0, |last| last + 1);
         let mut slots = Vec::new();
         for number in 0..count {
             let slot = match numbers.binary_search(&number) {
-                Err(_) => Slot { trouble: Some("missing".to_owned()), ..Slot::default() },
+                Err(_) => Slot { problem: Some("missing".to_owned()), ..Slot::default() },
                 Ok(_) => slot(&path(dir, number), number, slots.last())?,
             };
             slots.push(slot);
         }
-        Ok(Self { dir: dir.to_owned(), cut, slots: RwLock::new(slots), read: Mutex::default() })
+        Ok(Self { dir: dir.to_owned(), segment_limits, slots: RwLock::new(slots), cache: Mutex::default() })
     }
 
     /// Records that the state refers to `point`, so all segments up to it exist, though perhaps only on other nodes.
-    pub fn expect(&self, point: Point) {
+    pub fn expect_up_to(&self, point: ChainPoint) {
         let Some(last) = point.segments.checked_sub(1) else { return };
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
-        let (last, count) = (at(last), at(point.segments));
+        let (last, count) = (slot_index(last), slot_index(point.segments));
         if slots.len() < count {
-            slots.resize(count, Slot { trouble: Some("missing".to_owned()), ..Slot::default() });
+            slots.resize(count, Slot { problem: Some("missing".to_owned()), ..Slot::default() });
         }
         if let Some(slot) = slots.get_mut(last) {
             if slot.after.is_some_and(|after| after != point) {
-                slot.trouble = Some("it does not end where the state says".to_owned());
+                slot.problem = Some("it does not end where the state says".to_owned());
             }
             slot.after = Some(point);
         }
         if let Some(next) = slots.get_mut(count) {
             if next.before.is_some_and(|before| before != point) {
-                next.trouble = Some("it does not begin where the state says".to_owned());
+                next.problem = Some("it does not begin where the state says".to_owned());
             }
             next.before = Some(point);
         }
     }
 
     /// Sets aside the segments after `point`.
-    pub fn forget_after(&self, point: Point) -> Result<(), StoreError> {
+    pub fn quarantine_after(&self, point: ChainPoint) -> Result<(), StoreError> {
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
-        while slots.len() > at(point.segments) {
+        while slots.len() > slot_index(point.segments) {
             slots.pop();
-            set_aside(&path(&self.dir, slots.len() as u64))?;
+            quarantine(&path(&self.dir, slots.len() as u64))?;
         }
-        self.read.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner).take();
         Ok(())
     }
 
     /// Sets aside trailing segments whose end point is unknown. Their records are sealed again from the last known
     /// point.
-    pub fn forget_unknown_end(&self) -> Result<(), StoreError> {
+    pub fn quarantine_unverified_tail(&self) -> Result<(), StoreError> {
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
         while slots.last().is_some_and(|slot| slot.after.is_none()) {
             slots.pop();
             let path = path(&self.dir, slots.len() as u64);
             tracing::warn!(path = %path.display(), "a segment of the history is damaged and set aside; it will be rebuilt");
-            set_aside(&path)?;
+            quarantine(&path)?;
         }
         Ok(())
     }
 
     /// Where the last segment ends.
-    pub fn sealed(&self) -> Point {
+    pub fn sealed(&self) -> ChainPoint {
         let slots = self.slots.read().unwrap_or_else(PoisonError::into_inner);
         slots.iter().rev().find_map(|slot| slot.after).unwrap_or_default()
     }
 
     /// The last known end of a segment that is not beyond `head`.
-    pub fn base_of(&self, head: &ChainHead) -> Point {
+    pub fn base_of(&self, head: &ChainHead) -> ChainPoint {
         let slots = self.slots.read().unwrap_or_else(PoisonError::into_inner);
         let points = slots.iter().rev().filter_map(|slot| slot.after);
         points.into_iter().find(|point| point.records <= head.records).unwrap_or_default()
     }
 
     /// Segments that are missing or damaged, with the reason.
-    pub fn troubled(&self) -> Vec<(u64, String)> {
+    pub fn unavailable_segments(&self) -> Vec<(u64, String)> {
         let slots = self.slots.read().unwrap_or_else(PoisonError::into_inner);
         let numbered = slots.iter().zip(0..);
-        numbered.filter_map(|(slot, number)| Some((number, slot.trouble.clone()?))).collect()
+        numbered.filter_map(|(slot, number)| Some((number, slot.problem.clone()?))).collect()
     }
 
     pub fn count(&self) -> u64 {
@@ -162,14 +162,14 @@ impl History {
     }
 
     /// Writes every whole segment that `entries` holds; they follow [`History::sealed`]. Durable when it returns.
-    pub fn seal(&self, entries: impl Iterator<Item = Result<Entry, StoreError>>) -> Result<(), StoreError> {
+    pub fn seal(&self, entries: impl Iterator<Item = Result<HistoryEntry, StoreError>>) -> Result<(), StoreError> {
         let mut before = self.sealed();
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for entry in entries {
             let entry = entry?;
             bytes += command_bytes(&entry);
             batch.push(entry);
-            if self.cut.is_full(batch.len(), bytes) {
+            if self.segment_limits.is_full(batch.len(), bytes) {
                 before = self.write(before, &batch)?;
                 (batch, bytes) = (Vec::new(), 0);
             }
@@ -177,57 +177,57 @@ impl History {
         Ok(())
     }
 
-    fn write(&self, before: Point, batch: &[Entry]) -> Result<Point, StoreError> {
+    fn write(&self, before: ChainPoint, batch: &[HistoryEntry]) -> Result<ChainPoint, StoreError> {
         let path = path(&self.dir, before.segments);
         let part = path.with_extension("part");
         let after = segment::write(&part, before, batch)?;
-        self.put(&part, &path)?;
-        let slot = Slot { before: Some(before), after: Some(after), trouble: None };
+        self.rename_durably(&part, &path)?;
+        let slot = Slot { before: Some(before), after: Some(after), problem: None };
         self.slots.write().unwrap_or_else(PoisonError::into_inner).push(slot);
         tracing::info!(number = before.segments, records = batch.len(), up_to = after.index, "history sealed");
         Ok(after)
     }
 
     /// Installs a segment from another coordinator, if it is exactly the segment with that number.
-    pub fn fill(&self, number: u64, part: &Path) -> Result<(), StoreError> {
+    pub fn install_segment(&self, number: u64, part: &Path) -> Result<(), StoreError> {
         let segment = Segment::read(part)?;
-        let wrong = |reason: &str| StoreError::SnapshotCorrupt { path: part.to_owned(), reason: reason.to_owned() };
+        let corrupt = |reason: &str| StoreError::SnapshotCorrupt { path: part.to_owned(), reason: reason.to_owned() };
         {
             let slots = self.slots.read().unwrap_or_else(PoisonError::into_inner);
-            let slot = slots.get(at(number)).ok_or_else(|| wrong("no such segment is known"))?;
+            let slot = slots.get(slot_index(number)).ok_or_else(|| corrupt("no such segment is known"))?;
             let previous = match number.checked_sub(1) {
-                None => Some(Point::default()),
-                Some(previous) => slots.get(at(previous)).and_then(|slot| slot.after),
+                None => Some(ChainPoint::default()),
+                Some(previous) => slots.get(slot_index(previous)).and_then(|slot| slot.after),
             };
-            let next = slots.get(at(number) + 1).and_then(|slot| slot.before);
+            let next = slots.get(slot_index(number) + 1).and_then(|slot| slot.before);
             // A segment's final hash covers everything before it, so if the end point is known, it alone identifies the
             // segment.
-            let joins = match (slot.after.or(next), previous.or(slot.before)) {
+            let is_contiguous = match (slot.after.or(next), previous.or(slot.before)) {
                 (Some(ends), _) => ends == segment.after,
                 (None, Some(begins)) => begins == segment.before,
-                (None, None) => return Err(wrong("this node has no record that could verify it")),
+                (None, None) => return Err(corrupt("this node has no record that could verify it")),
             };
-            if !joins || (number == 0 && segment.before != Point::default()) {
-                return Err(wrong("it does not fit the segments before and after it"));
+            if !is_contiguous || (number == 0 && segment.before != ChainPoint::default()) {
+                return Err(corrupt("it does not fit the segments before and after it"));
             }
         }
         // The sender may still have erased content, so the next start must scrub again.
-        let _ = fs::remove_file(self.scrubbed());
-        self.put(part, &path(&self.dir, number))?;
+        let _ = fs::remove_file(self.scrub_marker_path());
+        self.rename_durably(part, &path(&self.dir, number))?;
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
-        if let Some(previous) = number.checked_sub(1).and_then(|previous| slots.get_mut(at(previous)))
+        if let Some(previous) = number.checked_sub(1).and_then(|previous| slots.get_mut(slot_index(previous)))
             && previous.after != Some(segment.before)
         {
-            let trouble = previous.trouble.take().or(Some("it does not end where the next one begins".to_owned()));
-            *previous = Slot { before: None, after: Some(segment.before), trouble };
+            let problem = previous.problem.take().or(Some("it does not end where the next one begins".to_owned()));
+            *previous = Slot { before: None, after: Some(segment.before), problem };
         }
-        if let Some(slot) = slots.get_mut(at(number)) {
-            *slot = Slot { before: Some(segment.before), after: Some(segment.after), trouble: None };
+        if let Some(slot) = slots.get_mut(slot_index(number)) {
+            *slot = Slot { before: Some(segment.before), after: Some(segment.after), problem: None };
         }
         Ok(())
     }
 
-    fn put(&self, part: &Path, path: &Path) -> Result<(), StoreError> {
+    fn rename_durably(&self, part: &Path, path: &Path) -> Result<(), StoreError> {
         let failed = |source| StoreError::io("finish a segment of the history in", &self.dir, source);
         fs::rename(part, path).map_err(failed)?;
         sync_dir(&self.dir).map_err(failed)
@@ -236,16 +236,16 @@ impl History {
     /// Reads and verifies a whole segment. A damaged one is remembered as such.
     pub fn segment(&self, number: u64) -> Result<Arc<Segment>, StoreError> {
         let path = path(&self.dir, number);
-        let known = {
+        let expected = {
             let slots = self.slots.read().unwrap_or_else(PoisonError::into_inner);
-            slots.get(at(number)).cloned().unwrap_or_default()
+            slots.get(slot_index(number)).cloned().unwrap_or_default()
         };
-        if let Some(reason) = known.trouble {
+        if let Some(reason) = expected.problem {
             return Err(StoreError::HistoryDamaged { path, reason });
         }
         let reason = match Segment::read(&path) {
-            Ok(found) if Some(found.before) == known.before && Some(found.after) == known.after => {
-                return Ok(Arc::new(found));
+            Ok(segment) if Some(segment.before) == expected.before && Some(segment.after) == expected.after => {
+                return Ok(Arc::new(segment));
             }
             Ok(_) => "it is not the segment that was found at startup".to_owned(),
             Err(StoreError::SnapshotCorrupt { reason, .. }) => reason,
@@ -256,8 +256,8 @@ impl History {
             "a segment of the history is damaged; it is not served, and will be fetched from another coordinator"
         );
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
-        if let Some(slot) = slots.get_mut(at(number)) {
-            slot.trouble = Some(reason.clone());
+        if let Some(slot) = slots.get_mut(slot_index(number)) {
+            slot.problem = Some(reason.clone());
         }
         Err(StoreError::HistoryDamaged { path, reason })
     }
@@ -267,11 +267,11 @@ impl History {
         let mut records = Vec::new();
         for number in self.numbers_from(from) {
             let segment = self.cached(number)?;
-            let wanted = segment.entries.iter().map(|entry| &entry.audit).filter(|record| record.index >= from);
-            records.extend(wanted.take(limit.saturating_sub(records.len())).cloned());
-            let to_its_end = records.last().is_some_and(|last| last.index == segment.after.index);
-            if to_its_end {
-                self.read.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let matching = segment.entries.iter().map(|entry| &entry.audit).filter(|record| record.index >= from);
+            records.extend(matching.take(limit.saturating_sub(records.len())).cloned());
+            let is_exhausted = records.last().is_some_and(|last| last.index == segment.after.index);
+            if is_exhausted {
+                self.cache.lock().unwrap_or_else(PoisonError::into_inner).take();
             }
             if records.len() >= limit {
                 break;
@@ -281,12 +281,12 @@ impl History {
     }
 
     fn cached(&self, number: u64) -> Result<Arc<Segment>, StoreError> {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        match read.as_ref() {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        match cache.as_ref() {
             Some(segment) if segment.before.segments == number => Ok(Arc::clone(segment)),
             _ => {
                 let segment = self.segment(number)?;
-                read.replace(Arc::clone(&segment));
+                cache.replace(Arc::clone(&segment));
                 Ok(segment)
             }
         }
@@ -303,29 +303,29 @@ impl History {
 
     /// The runs in sealed segments, most recently retired first.
     pub fn retired(&self, service: Option<&ServiceId>, limit: usize) -> Result<Vec<v1::RunSummary>, StoreError> {
-        let mut found = Vec::new();
+        let mut runs = Vec::new();
         for number in (0..self.count()).rev() {
-            if found.len() >= limit {
+            if runs.len() >= limit {
                 break;
             }
             let path = path(&self.dir, number);
             // A segment that cannot be read hides its runs from the list; asking for one of them says why.
             let Ok(header) = segment::header(&path) else { continue };
-            let wanted = |run: &v1::RunSummary| service.is_none_or(|service| run.service == service.as_str());
-            found.extend(header.retired.into_iter().rev().filter(wanted));
+            let matches_filter = |run: &v1::RunSummary| service.is_none_or(|service| run.service == service.as_str());
+            runs.extend(header.retired.into_iter().rev().filter(matches_filter));
         }
-        found.truncate(limit);
-        Ok(found)
+        runs.truncate(limit);
+        Ok(runs)
     }
 
     pub fn find_run(&self, id: &RunId) -> Result<Option<v1::Run>, StoreError> {
         for number in (0..self.count()).rev() {
-            let held = match segment::header(&path(&self.dir, number)) {
+            let may_contain = match segment::header(&path(&self.dir, number)) {
                 Ok(header) => header.retired.iter().any(|run| run.run == id.as_str()),
                 // A segment with an unreadable header may hold the run.
                 Err(_) => true,
             };
-            if held {
+            if may_contain {
                 let segment = self.segment(number)?;
                 let mut runs = segment.entries.iter().flat_map(|entry| &entry.retired);
                 if let Some(run) = runs.find(|run| run.id == id.as_str()) {
@@ -340,21 +340,21 @@ impl History {
 fn slot(path: &Path, number: u64, previous: Option<&Slot>) -> Result<Slot, StoreError> {
     let damaged = |reason: String| {
         tracing::error!(path = %path.display(), reason, "a segment of the history is damaged; it is not served");
-        Slot { trouble: Some(reason), ..Slot::default() }
+        Slot { problem: Some(reason), ..Slot::default() }
     };
     let points = segment::header(path).and_then(|header| segment::points(path, &header));
     let (before, after) = match points {
         Ok(points) => points,
         Err(StoreError::SnapshotCorrupt { reason, .. }) => return Ok(damaged(reason)),
-        Err(error @ StoreError::OtherFormat { .. }) => return Err(error),
+        Err(error @ StoreError::UnsupportedFormat { .. }) => return Err(error),
         Err(error) => return Ok(damaged(error.to_string())),
     };
-    let follows = match previous {
-        None => before == Point::default(),
+    let is_contiguous = match previous {
+        None => before == ChainPoint::default(),
         Some(previous) => previous.after.is_none_or(|after| after == before),
     };
-    Ok(match follows && before.segments == number {
-        true => Slot { before: Some(before), after: Some(after), trouble: None },
+    Ok(match is_contiguous && before.segments == number {
+        true => Slot { before: Some(before), after: Some(after), problem: None },
         false => damaged("it does not follow the segment before it".to_owned()),
     })
 }
@@ -376,7 +376,7 @@ fn list(dir: &Path) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-fn set_aside(path: &Path) -> Result<(), StoreError> {
+fn quarantine(path: &Path) -> Result<(), StoreError> {
     match fs::rename(path, path.with_extension("damaged")) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("set aside", path, error)),
         _ => Ok(()),
@@ -387,16 +387,16 @@ fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:010}.seg"))
 }
 
-impl Cut {
+impl SegmentLimits {
     pub fn is_full(&self, records: usize, command_bytes: u64) -> bool {
         records as u64 >= self.records || command_bytes >= self.command_bytes
     }
 }
 
-pub fn command_bytes(entry: &Entry) -> u64 {
+pub fn command_bytes(entry: &HistoryEntry) -> u64 {
     mesh_proto::audit::command_bytes(&entry.audit)
 }
 
-fn at(number: u64) -> usize {
+fn slot_index(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }

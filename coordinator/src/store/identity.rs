@@ -34,8 +34,8 @@ impl TryFrom<&[u8]> for GroupId {
     type Error = StoreError;
 
     fn try_from(bytes: &[u8]) -> Result<Self, StoreError> {
-        let wrong = |_| StoreError::Identity(format!("the identity of a group has {GROUP_BYTES} bytes"));
-        bytes.try_into().map(Self).map_err(wrong)
+        let invalid = |_| StoreError::Identity(format!("the identity of a group has {GROUP_BYTES} bytes"));
+        bytes.try_into().map(Self).map_err(invalid)
     }
 }
 
@@ -49,9 +49,9 @@ impl FromStr for GroupId {
     type Err = StoreError;
 
     fn from_str(text: &str) -> Result<Self, StoreError> {
-        let wrong = || StoreError::Identity(format!("{text:?} is not the identity of a group"));
-        let bytes = hex::decode(text).map_err(|_| wrong())?;
-        Self::try_from(bytes.as_slice()).map_err(|_| wrong())
+        let invalid = || StoreError::Identity(format!("{text:?} is not the identity of a group"));
+        let bytes = hex::decode(text).map_err(|_| invalid())?;
+        Self::try_from(bytes.as_slice()).map_err(|_| invalid())
     }
 }
 

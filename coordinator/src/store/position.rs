@@ -20,7 +20,7 @@ pub struct Ballot {
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0} is absent")]
-pub struct Absent(pub &'static str);
+pub struct MissingField(pub &'static str);
 
 impl From<LogPosition> for v1::RaftLogId {
     fn from(position: LogPosition) -> Self {
@@ -30,10 +30,10 @@ impl From<LogPosition> for v1::RaftLogId {
 }
 
 impl TryFrom<v1::RaftLogId> for LogPosition {
-    type Error = Absent;
+    type Error = MissingField;
 
-    fn try_from(id: v1::RaftLogId) -> Result<Self, Absent> {
-        let leader = id.leader_id.ok_or(Absent("RaftLogId.leader_id"))?;
+    fn try_from(id: v1::RaftLogId) -> Result<Self, MissingField> {
+        let leader = id.leader_id.ok_or(MissingField("RaftLogId.leader_id"))?;
         Ok(Self { term: leader.term, node: leader.node, index: id.index })
     }
 }
@@ -46,15 +46,15 @@ impl From<Ballot> for v1::RaftVote {
 }
 
 impl TryFrom<v1::RaftVote> for Ballot {
-    type Error = Absent;
+    type Error = MissingField;
 
-    fn try_from(vote: v1::RaftVote) -> Result<Self, Absent> {
-        let leader = vote.leader_id.ok_or(Absent("RaftVote.leader_id"))?;
+    fn try_from(vote: v1::RaftVote) -> Result<Self, MissingField> {
+        let leader = vote.leader_id.ok_or(MissingField("RaftVote.leader_id"))?;
         Ok(Self { term: leader.term, node: leader.node, committed: vote.committed })
     }
 }
 
 /// The position of an entry that was read from disk or received over the network.
-pub fn of_entry(entry: &v1::RaftEntry) -> Result<LogPosition, Absent> {
-    entry.log_id.ok_or(Absent("RaftEntry.log_id"))?.try_into()
+pub fn of_entry(entry: &v1::RaftEntry) -> Result<LogPosition, MissingField> {
+    entry.log_id.ok_or(MissingField("RaftEntry.log_id"))?.try_into()
 }

@@ -11,10 +11,10 @@ use mesh_proto::v1::raft_entry::Payload;
 use mesh_proto::{sha256, v1};
 
 use super::StoreError;
-use super::applied::{Applied, HISTORY_BATCH};
-use super::fatal::Fatal;
-use super::history::{History, Point};
-use super::machine::{FORMAT, Machine};
+use super::applied::{AppliedStore, HISTORY_BATCH};
+use super::fatal::FatalHandler;
+use super::history::{ChainPoint, History};
+use super::machine::{AppliedState, FORMAT};
 use super::position::{self, LogPosition};
 use super::snapshot::{self, SnapshotFile, Snapshots};
 use super::wal::Wal;
@@ -23,9 +23,9 @@ use super::wal::Wal;
 const COMPARE_BATCH: u64 = 256;
 const COMPARE_BYTES: usize = 4 * 1024 * 1024;
 
-pub struct Recovered {
-    pub machine: Machine,
-    pub applied: Applied,
+pub struct RecoveredState {
+    pub machine: AppliedState,
+    pub applied: AppliedStore,
     pub snapshot: Option<SnapshotFile>,
 }
 
@@ -34,28 +34,28 @@ pub fn recover(
     wal: &Wal,
     snapshots: &Snapshots,
     history: &History,
-    fatal: &Fatal,
-) -> Result<Recovered, StoreError> {
+    fatal: &FatalHandler,
+) -> Result<RecoveredState, StoreError> {
     let snapshot = snapshots.newest()?;
-    history.expect(snapshot.as_ref().map_or(Point::default(), |snapshot| snapshot.base));
-    let opened = dir.exists().then(|| Applied::open(dir, fatal.clone()));
+    history.expect_up_to(snapshot.as_ref().map_or(ChainPoint::default(), |snapshot| snapshot.base));
+    let opened = dir.exists().then(|| AppliedStore::open(dir, fatal.clone()));
     // The log has no format version. Without a snapshot, a rebuild would misread the commands of another format.
     if let Some(Ok(applied)) = &opened
-        && let Some(found) = applied.format().filter(|found| *found != FORMAT)
+        && let Some(state) = applied.format().filter(|state| *state != FORMAT)
     {
-        return Err(StoreError::OtherFormat { path: dir.to_owned(), found, known: FORMAT });
+        return Err(StoreError::UnsupportedFormat { path: dir.to_owned(), found: state, supported: FORMAT });
     }
-    let kept = match opened.map_or(Ok(None), |applied| stored(applied?, wal, snapshot.as_ref(), history)) {
-        Ok(found) => found,
+    let stored_state = match opened.map_or(Ok(None), |applied| load_stored(applied?, wal, snapshot.as_ref(), history)) {
+        Ok(state) => state,
         Err(reason) => {
             tracing::info!(reason, "the stored state is not used; it is built from the snapshot and the log");
             None
         }
     };
-    let (machine, applied) = match kept {
-        Some(kept) => kept,
+    let (machine, applied) = match stored_state {
+        Some(stored_state) => stored_state,
         None => {
-            history.forget_unknown_end()?;
+            history.quarantine_unverified_tail()?;
             rebuild(dir, snapshot.as_ref(), fatal)?
         }
     };
@@ -64,11 +64,11 @@ pub fn recover(
         return Err(StoreError::StateLost { dir: dir.to_owned(), applied: machine.summary.applied, purged });
     }
     let snapshot = cover_purged(&machine, &applied, snapshots, history, snapshot, purged)?;
-    Ok(Recovered { machine, applied, snapshot })
+    Ok(RecoveredState { machine, applied, snapshot })
 }
 
 /// Loads a received or local snapshot into the store: first the history, then the entities.
-pub fn restore(applied: &Applied, path: &Path) -> Result<Machine, StoreError> {
+pub fn restore(applied: &AppliedStore, path: &Path) -> Result<AppliedState, StoreError> {
     let mut batch = Vec::new();
     let (machine, base) = snapshot::load(path, |entry| {
         batch.push(entry);
@@ -83,14 +83,14 @@ pub fn restore(applied: &Applied, path: &Path) -> Result<Machine, StoreError> {
 }
 
 /// Loads the stored state; the error says why it cannot be used. Returns `None` if no state is stored.
-fn stored(
-    applied: Applied,
+fn load_stored(
+    applied: AppliedStore,
     wal: &Wal,
     snapshot: Option<&SnapshotFile>,
     history: &History,
-) -> Result<Option<(Machine, Applied)>, String> {
-    history.expect(applied.base()?);
-    history.forget_unknown_end().map_err(|error| error.to_string())?;
+) -> Result<Option<(AppliedState, AppliedStore)>, String> {
+    history.expect_up_to(applied.base()?);
+    history.quarantine_unverified_tail().map_err(|error| error.to_string())?;
     let Some(machine) = applied.load(history.sealed())? else {
         return Ok(None);
     };
@@ -110,14 +110,14 @@ fn stored(
 
 /// Checks that every command in the log up to `at` matches the audit record at its index.
 fn compare(
-    applied: &Applied,
+    applied: &AppliedStore,
     wal: &Wal,
-    sealed: Point,
+    sealed: ChainPoint,
     purged: Option<LogPosition>,
     at: LogPosition,
 ) -> Result<(), String> {
     // Sealed records were compared before they were sealed.
-    let mut next = purged.map_or(0, |purged| purged.index + 1).max(after(sealed));
+    let mut next = purged.map_or(0, |purged| purged.index + 1).max(first_index_after(sealed));
     let mut audit = applied.audit(next);
     while next <= at.index {
         let to = at.index.saturating_add(1).min(next.saturating_add(COMPARE_BATCH));
@@ -126,33 +126,37 @@ fn compare(
             return Err(format!("the log has no entry {next}"));
         }
         for entry in entries {
-            let place = position::of_entry(&entry).map_err(|error| error.to_string())?;
-            if place.index == at.index && place != at {
-                return Err(format!("it ends at {at:?}, where the log has {place:?}"));
+            let position = position::of_entry(&entry).map_err(|error| error.to_string())?;
+            if position.index == at.index && position != at {
+                return Err(format!("it ends at {at:?}, where the log has {position:?}"));
             }
-            next = place.index + 1;
+            next = position.index + 1;
             let Some(Payload::Command(command)) = entry.payload else { continue };
             let record = audit.next().transpose().map_err(|error| error.to_string())?;
             let is_same = |record: v1::AuditRecord| {
-                record.index == place.index && record.command_hash == sha256(&command).0.as_slice()
+                record.index == position.index && record.command_hash == sha256(&command).0.as_slice()
             };
             if !record.is_some_and(is_same) {
-                return Err(format!("another command than the log's was applied at {}", place.index));
+                return Err(format!("another command than the log's was applied at {}", position.index));
             }
         }
     }
     Ok(())
 }
 
-pub fn rebuild(dir: &Path, snapshot: Option<&SnapshotFile>, fatal: &Fatal) -> Result<(Machine, Applied), StoreError> {
+pub fn rebuild(
+    dir: &Path,
+    snapshot: Option<&SnapshotFile>,
+    fatal: &FatalHandler,
+) -> Result<(AppliedState, AppliedStore), StoreError> {
     if dir.exists() {
         fs::remove_dir_all(dir).map_err(|source| StoreError::io("remove", dir, source))?;
     }
-    let applied = Applied::open(dir, fatal.clone())
+    let applied = AppliedStore::open(dir, fatal.clone())
         .map_err(|reason| StoreError::Failed(format!("open {}: {reason}", dir.display())))?;
     let machine = match snapshot {
         Some(snapshot) => restore(&applied, &snapshot.path)?,
-        None => Machine::default(),
+        None => AppliedState::default(),
     };
     Ok((machine, applied))
 }
@@ -160,8 +164,8 @@ pub fn rebuild(dir: &Path, snapshot: Option<&SnapshotFile>, fatal: &Fatal) -> Re
 /// Ensures that a snapshot file covers everything purged from the log. If that snapshot was damaged and the stored
 /// state is good, writes a new one before anything else happens.
 fn cover_purged(
-    machine: &Machine,
-    applied: &Applied,
+    machine: &AppliedState,
+    applied: &AppliedStore,
     snapshots: &Snapshots,
     history: &History,
     snapshot: Option<SnapshotFile>,
@@ -172,11 +176,13 @@ fn cover_purged(
     }
     tracing::warn!(?purged, "no intact snapshot holds what was purged from the log; one is written");
     let base = history.base_of(&machine.summary.audit);
-    let unsealed = applied.history(after(base)).map(|entry| entry.map(|entry| entry.without(&machine.fleet.erased)));
-    snapshots.write(&machine.fleet, &machine.summary, base, unsealed).map(Some)
+    let unsealed = applied
+        .history(first_index_after(base))
+        .map(|entry| entry.map(|entry| entry.redacted(&machine.cluster.erased)));
+    snapshots.write(&machine.cluster, &machine.summary, base, unsealed).map(Some)
 }
 
 /// The first index that the history after `base` can have.
-pub fn after(base: Point) -> u64 {
+pub fn first_index_after(base: ChainPoint) -> u64 {
     if base.records == 0 { 0 } else { base.index.saturating_add(1) }
 }

@@ -10,7 +10,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use mesh_core::state::{Fleet, level};
+use mesh_core::state::{ClusterState, cluster_version};
 use mesh_proto::v1;
 use mesh_proto::v1::snapshot_record::Record;
 use prost::Message;
@@ -18,9 +18,9 @@ use sha2::{Digest, Sha256};
 
 use super::StoreError;
 use super::entities;
-use super::history::{Entry, Point};
-use super::machine::{self, Machine, Summary};
-pub use read::{Reader, read_first};
+use super::history::{ChainPoint, HistoryEntry};
+use super::machine::{self, AppliedState, StateSummary};
+pub use read::{SnapshotReader, read_first};
 
 mod read;
 
@@ -41,14 +41,14 @@ pub struct Snapshots {
 #[derive(Clone, Debug)]
 pub struct SnapshotFile {
     pub path: PathBuf,
-    pub summary: Summary,
+    pub summary: StateSummary,
     /// Where the history in the file begins.
-    pub base: Point,
+    pub base: ChainPoint,
 }
 
 /// A file with a temporary name that nothing reads. It is removed if it is dropped before it gets its final name.
 #[derive(Debug)]
-pub struct Part {
+pub struct PartialFile {
     path: PathBuf,
     file: Option<File>,
     bytes: u64,
@@ -71,31 +71,31 @@ impl Snapshots {
     /// Writes the state and the history from `base` on, and keeps the newest files.
     pub fn write(
         &self,
-        fleet: &Fleet,
-        summary: &Summary,
-        base: Point,
-        history: impl Iterator<Item = Result<Entry, StoreError>>,
+        cluster: &ClusterState,
+        summary: &StateSummary,
+        base: ChainPoint,
+        history: impl Iterator<Item = Result<HistoryEntry, StoreError>>,
     ) -> Result<SnapshotFile, StoreError> {
         let header = machine::header(summary, base, 0);
-        let part = self.write_part(fleet, summary, header, base, history)?;
-        self.place(part, summary, base)
+        let part = self.write_part(cluster, summary, header, base, history)?;
+        self.finalize(part, summary, base)
     }
 
     /// Like [`Snapshots::write`], but the file keeps its temporary name. Sets the number of records in the header.
     pub fn write_part(
         &self,
-        fleet: &Fleet,
-        summary: &Summary,
+        cluster: &ClusterState,
+        summary: &StateSummary,
         mut header: v1::SnapshotHeader,
-        base: Point,
-        history: impl Iterator<Item = Result<Entry, StoreError>>,
-    ) -> Result<Part, StoreError> {
+        base: ChainPoint,
+        history: impl Iterator<Item = Result<HistoryEntry, StoreError>>,
+    ) -> Result<PartialFile, StoreError> {
         let mut part = self.begin().map_err(|source| StoreError::io("begin a snapshot in", &self.dir, source))?;
         let file = part.file.take().ok_or_else(|| StoreError::Failed("a snapshot was begun without a file".into()))?;
-        let mut writer = Writer::new(file);
+        let mut writer = SnapshotWriter::new(file);
         let failed = |source| StoreError::io("write a snapshot in", &self.dir, source);
         let entities: Vec<Record> =
-            entities::all(fleet).filter_map(|entity| entities::record(fleet, &entity)).collect();
+            entities::all(cluster).filter_map(|entity| entities::record(cluster, &entity)).collect();
         // Runs that left the state are not counted: they belong to the audit record before them.
         header.records = summary.audit.records.saturating_sub(base.records) + entities.len() as u64;
         writer.message(&header).map_err(failed)?;
@@ -108,7 +108,7 @@ impl Snapshots {
             if entry.audit.index > summary.audit.index {
                 break;
             }
-            head = head.follow(&entry.audit).map_err(|error| StoreError::Failed(error.to_string()))?;
+            head = head.advance(&entry.audit).map_err(|error| StoreError::Failed(error.to_string()))?;
             writer.entry(&entry).map_err(failed)?;
         }
         if head != summary.audit {
@@ -119,18 +119,23 @@ impl Snapshots {
     }
 
     /// A new file to receive a snapshot into.
-    pub fn begin(&self) -> io::Result<Part> {
+    pub fn begin(&self) -> io::Result<PartialFile> {
         let number = self.parts.fetch_add(1, Ordering::Relaxed);
         let path = self.dir.join(format!("{number}.part"));
         let file = File::options().write(true).create(true).truncate(true).open(&path)?;
-        Ok(Part { path, file: Some(file), bytes: 0 })
+        Ok(PartialFile { path, file: Some(file), bytes: 0 })
     }
 
     /// Durably renames a finished file to its final name, and removes the oldest snapshots.
-    pub fn place(&self, mut part: Part, summary: &Summary, base: Point) -> Result<SnapshotFile, StoreError> {
+    pub fn finalize(
+        &self,
+        mut part: PartialFile,
+        summary: &StateSummary,
+        base: ChainPoint,
+    ) -> Result<SnapshotFile, StoreError> {
         let failed = |source| StoreError::io("finish a snapshot in", &self.dir, source);
         part.sync().map_err(failed)?;
-        let path = self.dir.join(format!("{:020}.snap", summary.applied.map_or(0, |place| place.index)));
+        let path = self.dir.join(format!("{:020}.snap", summary.applied.map_or(0, |position| position.index)));
         fs::rename(&part.path, &path).map_err(failed)?;
         sync_dir(&self.dir).map_err(failed)?;
         for old in self.files().map_err(failed)?.iter().skip(self.kept) {
@@ -158,8 +163,8 @@ impl Snapshots {
                 Ok((summary, base)) => return Ok(Some(SnapshotFile { path, summary, base })),
                 Err(StoreError::SnapshotCorrupt { reason, .. }) => {
                     tracing::warn!(path = %path.display(), reason, "a snapshot is damaged and set aside");
-                    let aside = path.with_extension("damaged");
-                    fs::rename(&path, &aside).map_err(|source| StoreError::io("set aside", &path, source))?;
+                    let quarantine_path = path.with_extension("damaged");
+                    fs::rename(&path, &quarantine_path).map_err(|source| StoreError::io("set aside", &path, source))?;
                 }
                 Err(error) => return Err(error),
             }
@@ -181,7 +186,7 @@ impl Snapshots {
     }
 }
 
-impl Part {
+impl PartialFile {
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -200,7 +205,7 @@ impl Part {
     }
 }
 
-impl Drop for Part {
+impl Drop for PartialFile {
     /// Removes the temporary file. After `place` it no longer exists.
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.path);
@@ -208,7 +213,7 @@ impl Drop for Part {
 }
 
 /// Reads the whole file and verifies its checksum, its records and its part of the audit chain.
-pub fn inspect(path: &Path) -> Result<(Summary, Point), StoreError> {
+pub fn inspect(path: &Path) -> Result<(StateSummary, ChainPoint), StoreError> {
     load(path, |_| Ok(())).map(|(machine, base)| (machine.summary, base))
 }
 
@@ -218,54 +223,58 @@ pub fn inspect(path: &Path) -> Result<(Summary, Point), StoreError> {
 /// The checksum is verified before anything is read out of the file.
 pub fn load(
     path: &Path,
-    mut history: impl FnMut(Entry) -> Result<(), StoreError>,
-) -> Result<(Machine, Point), StoreError> {
+    mut history: impl FnMut(HistoryEntry) -> Result<(), StoreError>,
+) -> Result<(AppliedState, ChainPoint), StoreError> {
     let corrupt = |reason: String| StoreError::SnapshotCorrupt { path: path.to_owned(), reason };
-    let mut reader = Reader::open(path)?;
+    let mut reader = SnapshotReader::open(path)?;
     let header: v1::SnapshotHeader = reader.message()?;
     if header.format != machine::FORMAT {
-        return Err(StoreError::OtherFormat { path: path.to_owned(), found: header.format, known: machine::FORMAT });
+        return Err(StoreError::UnsupportedFormat {
+            path: path.to_owned(),
+            found: header.format,
+            supported: machine::FORMAT,
+        });
     }
     let mut summary = machine::summary(&header).map_err(corrupt)?;
     let base = machine::base(&header).map_err(corrupt)?;
-    let (mut fleet, mut head, mut last) = (Fleet::default(), base.head(), None::<Entry>);
-    let mut counted = 0;
+    let (mut cluster, mut head, mut last) = (ClusterState::default(), base.head(), None::<HistoryEntry>);
+    let mut count = 0;
     while reader.has_more()? {
         let message: v1::SnapshotRecord = reader.message()?;
-        counted += 1;
+        count += 1;
         #[expect(
             clippy::wildcard_enum_match_arm,
             reason = "every other record is an entity, which `insert_record` matches by name"
         )]
         match message.record.ok_or_else(|| corrupt("a record is of a kind unknown here".to_owned()))? {
             Record::Audit(record) => {
-                head = head.follow(&record).map_err(|error| corrupt(error.to_string()))?;
-                if let Some(entry) = last.replace(Entry { audit: record, retired: Vec::new() }) {
+                head = head.advance(&record).map_err(|error| corrupt(error.to_string()))?;
+                if let Some(entry) = last.replace(HistoryEntry { audit: record, retired: Vec::new() }) {
                     history(entry)?;
                 }
             }
             Record::Retired(retired) => match last.as_mut().filter(|entry| entry.audit.index == retired.index) {
                 Some(entry) => {
                     entry.retired.push(retired.run.ok_or_else(|| corrupt("a retired run is empty".to_owned()))?);
-                    counted -= 1;
+                    count -= 1;
                 }
                 None => return Err(corrupt(format!("a run retired at {} is at the wrong position", retired.index))),
             },
             entity => {
-                entities::insert_record(&mut fleet, entity).map_err(|error| corrupt(error.to_string()))?;
+                entities::insert_record(&mut cluster, entity).map_err(|error| corrupt(error.to_string()))?;
                 // The entity with the level comes first. Check it now, because later records may be of kinds that this
                 // version does not know.
-                level::check(fleet.level).map_err(StoreError::Unreadable)?;
+                cluster_version::check(cluster.cluster_version).map_err(StoreError::Unreadable)?;
             }
         }
     }
-    let ends_there = last.as_ref().is_none_or(|entry| entry.audit.state_hash == summary.state_hash.0);
-    if head.hash != summary.audit.hash || !ends_there || counted != header.records {
+    let hash_matches = last.as_ref().is_none_or(|entry| entry.audit.state_hash == summary.state_hash.0);
+    if head.hash != summary.audit.hash || !hash_matches || count != header.records {
         return Err(corrupt(format!("its audit ends at record {}, not where its header says", head.index)));
     }
     last.map_or(Ok(()), history)?;
     summary.audit = head;
-    Ok((Machine::restore(fleet, summary), base))
+    Ok((AppliedState::restore(cluster, summary), base))
 }
 
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
@@ -273,12 +282,12 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
 }
 
 /// Length-delimited messages, and at the end their checksum.
-pub struct Writer {
+pub struct SnapshotWriter {
     out: BufWriter<File>,
     hash: Sha256,
 }
 
-impl Writer {
+impl SnapshotWriter {
     pub fn new(file: File) -> Self {
         Self { out: BufWriter::new(file), hash: Sha256::new() }
     }
@@ -289,7 +298,7 @@ impl Writer {
         self.out.write_all(&bytes)
     }
 
-    pub fn entry(&mut self, entry: &Entry) -> io::Result<()> {
+    pub fn entry(&mut self, entry: &HistoryEntry) -> io::Result<()> {
         self.message(&v1::SnapshotRecord { record: Some(Record::Audit(entry.audit.clone())) })?;
         for run in &entry.retired {
             let retired = v1::RetiredRun { index: entry.audit.index, run: Some(run.clone()) };

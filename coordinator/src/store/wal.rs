@@ -8,7 +8,7 @@
 //! After a crash the kernel may still hold what was written and never synced. It would be read back as if it were on
 //! disk, acted upon, and lost in a power cut later; so everything is synced once before it is read.
 //!
-//! A simulation supplies its own [`Disk`], which decides when a sync happens. Then raft-log's thread is the only one
+//! A simulation supplies its own [`SyncScheduler`], which decides when a sync happens. Then raft-log's thread is the only one
 //! needed, and the caller waits for it.
 
 use std::fs::{self, File};
@@ -26,16 +26,16 @@ use raft_log::{Callback, ChunkId, RaftLog, Types};
 use rustix::fs::FallocateFlags;
 
 use super::StoreError;
-use super::fatal::Fatal;
+use super::fatal::FatalHandler;
 use super::position::{self, Ballot, LogPosition};
 use codec::{EntryBytes, NoUserData};
-use group::{Group, Turn};
-use reach::{Noting, Reach, Reached, Reaching};
+use group_commit::{GroupCommit, SyncDecision};
+use watermark::{PendingWatermark, PersistMode, Watermark, WatermarkFile};
 
 mod codec;
-mod group;
-pub mod reach;
+mod group_commit;
 mod torn;
+pub mod watermark;
 
 /// A chunk is read into memory as a whole when the log opens, and removed as a whole once it is purged.
 const CHUNK_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -47,39 +47,39 @@ const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const CACHE_ENTRIES_MAX: usize = 20_000;
 
 /// The open chunk is looked up once in this many writes, to reserve its blocks.
-const WRITES_PER_LOOK: u64 = 64;
+const WRITES_PER_PREALLOCATION_CHECK: u64 = 64;
 
 /// Called after fdatasync, and not at all when that failed.
-pub type Synced = Box<dyn FnOnce() + Send>;
+pub type SyncCallback = Box<dyn FnOnce() + Send>;
 
 /// Decides when what was written to the log is synced.
-pub trait Disk: Send + Sync {
+pub trait SyncScheduler: Send + Sync {
     /// Called when the log has been opened and all its content is synced.
-    fn opened(&self);
+    fn on_open(&self);
 
     /// Called after a write to the log. Calling `sync` syncs the log and notifies the writers.
-    fn written(&self, sync: Box<dyn FnOnce() + Send>);
+    fn on_write(&self, sync: Box<dyn FnOnce() + Send>);
 }
 
 pub struct Wal {
     shared: Arc<Shared>,
     /// Syncs what was written while another sync was under way.
-    follower: Option<JoinHandle<()>>,
+    sync_thread: Option<JoinHandle<()>>,
 }
 
 struct Shared {
     log: Mutex<RaftLog<MeshLog>>,
-    group: Arc<Group>,
-    reserved: Mutex<Reserved>,
+    group: Arc<GroupCommit>,
+    preallocation: Mutex<Preallocation>,
     /// Dropped after the log, so that it records the log's last writes.
-    reached: Reached,
+    watermark_file: WatermarkFile,
     /// Replaces the threads that sync, in simulations.
-    disk: Option<Arc<dyn Disk>>,
-    fatal: Fatal,
+    disk: Option<Arc<dyn SyncScheduler>>,
+    fatal: FatalHandler,
 }
 
 #[derive(Default)]
-struct Reserved {
+struct Preallocation {
     writes: u64,
     chunk: Option<ChunkId>,
 }
@@ -101,7 +101,7 @@ impl Types for MeshLog {
     type LogId = LogPosition;
     type LogPayload = EntryBytes;
     type Vote = Ballot;
-    type Callback = Flushed;
+    type Callback = FlushCallback;
     type UserData = NoUserData;
 
     fn log_index(position: &LogPosition) -> u64 {
@@ -114,31 +114,31 @@ impl Types for MeshLog {
 }
 
 /// One sync, and the callbacks of all writes that it covers.
-struct Flushed {
-    synced: Vec<Synced>,
-    group: Arc<Group>,
-    reaching: Reaching,
-    fatal: Fatal,
+struct FlushCallback {
+    synced: Vec<SyncCallback>,
+    group: Arc<GroupCommit>,
+    pending_watermark: PendingWatermark,
+    fatal: FatalHandler,
 }
 
-impl Callback for Flushed {
+impl Callback for FlushCallback {
     fn send(mut self, result: io::Result<()>) {
         let synced = std::mem::take(&mut self.synced);
         match result {
             Ok(()) => {
-                self.group.ended();
-                self.reaching.synced();
+                self.group.finish_sync();
+                self.pending_watermark.mark_synced();
                 synced.into_iter().for_each(|synced| synced());
             }
-            Err(error) => self.fatal.call(&format!("write the log: {error}")),
+            Err(error) => self.fatal.storage(&format!("write the log: {error}")),
         }
     }
 }
 
-impl Drop for Flushed {
+impl Drop for FlushCallback {
     fn drop(&mut self) {
         if !self.synced.is_empty() {
-            self.fatal.call("write the log: the writer stopped before it got there");
+            self.fatal.storage("write the log: the writer stopped before it got there");
         }
     }
 }
@@ -148,7 +148,7 @@ impl Wal {
     ///
     /// An incomplete write at the end, which was never acknowledged, is cut off. Any other damage is an error, and so
     /// is a log that ends before the position that it is known to have reached.
-    pub fn open(dir: &Path, must_exist: bool, fatal: Fatal) -> Result<Self, StoreError> {
+    pub fn open(dir: &Path, must_exist: bool, fatal: FatalHandler) -> Result<Self, StoreError> {
         Self::open_on(dir, must_exist, fatal, None)
     }
 
@@ -156,46 +156,48 @@ impl Wal {
     pub fn open_on(
         dir: &Path,
         must_exist: bool,
-        fatal: Fatal,
-        disk: Option<Arc<dyn Disk>>,
+        fatal: FatalHandler,
+        disk: Option<Arc<dyn SyncScheduler>>,
     ) -> Result<Self, StoreError> {
         let chunks = sync_all(dir).map_err(|source| StoreError::io("sync the log in", dir, source))?;
         if must_exist && chunks == 0 {
             return Err(StoreError::LogLost { dir: dir.to_owned() });
         }
         let corrupt = |reason: String| StoreError::log_corrupt(dir, &reason);
-        let failed = |error: io::Error| match is_damage(&error) {
+        let failed = |error: io::Error| match is_corruption(&error) {
             true => corrupt(error.to_string()),
             false => StoreError::io("open the log in", dir, error),
         };
         let open = || RaftLog::<MeshLog>::open(Arc::new(config(dir)));
         let log = match open() {
-            Err(error) if is_damage(&error) && torn::cut(dir).map_err(failed)? => open(),
+            Err(error) if is_corruption(&error) && torn::truncate(dir).map_err(failed)? => open(),
             opened => opened,
         };
         let log = log.map_err(failed)?;
         check(&log).map_err(corrupt)?;
-        let reach_file = reach::path(dir);
-        let noting = if disk.is_some() { Noting::AtOnce } else { Noting::Later };
-        let (reached, reach) =
-            Reached::open_noting(&reach_file, fatal.clone(), noting).map_err(|error| match is_damage(&error) {
-                true => corrupt(format!("{}: {error}", reach_file.display())),
-                false => StoreError::io("open", &reach_file, error),
-            })?;
-        reaches(&log, &reach).map_err(corrupt)?;
-        let (group, reserved) = (Arc::default(), Mutex::default());
-        let shared = Arc::new(Shared { log: Mutex::new(log), group, reserved, reached, disk, fatal });
-        let follower = match shared.disk {
+        let watermark_path = watermark::path(dir);
+        let mode = if disk.is_some() { PersistMode::Inline } else { PersistMode::Background };
+        let (watermark_file, watermark) = WatermarkFile::open_with_mode(&watermark_path, fatal.clone(), mode).map_err(
+            |error| match is_corruption(&error) {
+                true => corrupt(format!("{}: {error}", watermark_path.display())),
+                false => StoreError::io("open", &watermark_path, error),
+            },
+        )?;
+        check_watermark(&log, &watermark).map_err(corrupt)?;
+        let (group, preallocation) = (Arc::default(), Mutex::default());
+        let shared = Arc::new(Shared { log: Mutex::new(log), group, preallocation, watermark_file, disk, fatal });
+        let sync_thread = match shared.disk {
             Some(_) => None,
-            None => {
-                Some(follower(&shared).map_err(|source| StoreError::io("start a thread for the log in", dir, source))?)
-            }
+            None => Some(
+                spawn_sync_thread(&shared)
+                    .map_err(|source| StoreError::io("start a thread for the log in", dir, source))?,
+            ),
         };
-        shared.reserve(true);
-        let wal = Self { shared, follower };
+        shared.preallocate(true);
+        let wal = Self { shared, sync_thread };
         wal.sync_now()?;
         if let Some(disk) = &wal.shared.disk {
-            disk.opened();
+            disk.on_open();
         }
         Ok(wal)
     }
@@ -228,7 +230,7 @@ impl Wal {
         Ok(entries)
     }
 
-    pub fn append(&self, entries: Vec<v1::RaftEntry>, synced: Synced) -> Result<(), StoreError> {
+    pub fn append(&self, entries: Vec<v1::RaftEntry>, synced: SyncCallback) -> Result<(), StoreError> {
         let mut encoded = Vec::with_capacity(entries.len());
         for entry in entries {
             let position =
@@ -238,45 +240,45 @@ impl Wal {
         self.write("append to the log", synced, |log| log.append(encoded).map(drop))
     }
 
-    pub fn save_vote(&self, vote: Ballot, synced: Synced) -> Result<(), StoreError> {
+    pub fn save_vote(&self, vote: Ballot, synced: SyncCallback) -> Result<(), StoreError> {
         self.write("save a vote", synced, |log| log.save_vote(vote).map(drop))
     }
 
     /// Drops every entry after `keep`, or all.
-    pub fn truncate_after(&self, keep: Option<LogPosition>, synced: Synced) -> Result<(), StoreError> {
+    pub fn truncate_after(&self, keep: Option<LogPosition>, synced: SyncCallback) -> Result<(), StoreError> {
         let from = keep.map_or(0, |keep| keep.index + 1);
         self.write("truncate the log", synced, |log| {
             let state = log.log_state();
             if state.last().is_none_or(|last| last.index < from) {
                 return Ok(());
             }
-            self.shared.reached.lower(Reach { vote: state.vote().copied(), last: keep })?;
+            self.shared.watermark_file.lower(Watermark { vote: state.vote().copied(), last: keep })?;
             log.truncate(from).map(drop)
         })
     }
 
     /// Drops every entry up to `upto`, which may lie beyond the last.
-    pub fn purge(&self, upto: LogPosition, synced: Synced) -> Result<(), StoreError> {
+    pub fn purge(&self, upto: LogPosition, synced: SyncCallback) -> Result<(), StoreError> {
         self.write("purge the log", synced, |log| log.purge(upto).map(drop))
     }
 
     /// Removes every entry up to `upto` from the disk immediately. Only a closed chunk can be removed, so the open
     /// chunk is filled with empty records.
-    pub fn forget(&self, upto: LogPosition) -> Result<(), StoreError> {
+    pub fn erase_up_to(&self, upto: LogPosition) -> Result<(), StoreError> {
         let failed = |error: &dyn std::fmt::Display| self.shared.fatal.fail("take entries off the disk", error);
         let mut log = self.shared.lock()?;
         log.purge(upto).map_err(|error| failed(&error))?;
         for _ in 0..CHUNK_RECORDS_MAX {
             log.save_user_data(None).map_err(|error| failed(&error))?;
         }
-        self.shared.sync_within(&mut log)?;
+        self.shared.sync_blocking(&mut log)?;
         log.wait_worker_idle().map_err(|error| failed(&error))
     }
 
     /// Records the commit position, so that a restart can apply up to it at once. The record reaches the disk with the
     /// next write. That is soon enough: without it, the entries are applied when a leader reports them as committed
     /// again.
-    pub fn note_committed(&self, committed: LogPosition) -> Result<(), StoreError> {
+    pub fn record_committed(&self, committed: LogPosition) -> Result<(), StoreError> {
         let mut log = self.shared.lock()?;
         let state = log.log_state();
         if Some(&committed) <= state.committed() || Some(&committed) > state.last() {
@@ -288,29 +290,29 @@ impl Wal {
     fn write(
         &self,
         attempted: &str,
-        synced: Synced,
+        synced: SyncCallback,
         write: impl FnOnce(&mut RaftLog<MeshLog>) -> io::Result<()>,
     ) -> Result<(), StoreError> {
         let shared = &self.shared;
         let mut log = shared.lock()?;
         let written = write(&mut log).and_then(|()| match shared.group.join(synced) {
-            Turn::Sync(synced) => match &shared.disk {
+            SyncDecision::Sync(synced) => match &shared.disk {
                 None => shared.sync(&mut log, synced),
                 Some(disk) => {
-                    shared.sync_by(disk, synced);
+                    shared.schedule_sync(disk, synced);
                     Ok(())
                 }
             },
-            Turn::Wait => Ok(()),
+            SyncDecision::Wait => Ok(()),
         });
         drop(log);
         written.map_err(|error| shared.fatal.fail(attempted, error))?;
-        shared.reserve(false);
+        shared.preallocate(false);
         Ok(())
     }
 
     fn sync_now(&self) -> Result<(), StoreError> {
-        let synced = self.shared.lock().and_then(|mut log| self.shared.sync_within(&mut log));
+        let synced = self.shared.lock().and_then(|mut log| self.shared.sync_blocking(&mut log));
         synced.map_err(|error| self.shared.fatal.fail("sync the log", error))
     }
 }
@@ -319,9 +321,9 @@ impl Drop for Wal {
     /// Syncs what was written and notifies the writers.
     fn drop(&mut self) {
         self.shared.group.close();
-        if let Some(follower) = self.follower.take() {
+        if let Some(sync_thread) = self.sync_thread.take() {
             // A panic of that thread has already ended the process, or belongs to a failing test.
-            let _ = follower.join();
+            let _ = sync_thread.join();
         }
     }
 }
@@ -332,26 +334,27 @@ impl Shared {
     }
 
     /// Requests a sync of everything written so far.
-    fn sync(&self, log: &mut RaftLog<MeshLog>, synced: Vec<Synced>) -> io::Result<()> {
-        let reaching = self.reached.reaching(reach_of(log));
-        let flushed = Flushed { synced, group: Arc::clone(&self.group), reaching, fatal: self.fatal.clone() };
+    fn sync(&self, log: &mut RaftLog<MeshLog>, synced: Vec<SyncCallback>) -> io::Result<()> {
+        let pending_watermark = self.watermark_file.pending(watermark_of(log));
+        let flushed =
+            FlushCallback { synced, group: Arc::clone(&self.group), pending_watermark, fatal: self.fatal.clone() };
         log.flush(true, Some(flushed))
     }
 
     /// Syncs everything written so far, and waits until that is done.
-    fn sync_within(&self, log: &mut RaftLog<MeshLog>) -> Result<(), StoreError> {
+    fn sync_blocking(&self, log: &mut RaftLog<MeshLog>) -> Result<(), StoreError> {
         let (on_synced, until_synced) = std::sync::mpsc::channel::<()>();
-        let synced: Synced = Box::new(move || on_synced.send(()).unwrap_or_default());
+        let synced: SyncCallback = Box::new(move || on_synced.send(()).unwrap_or_default());
         let failed = |error: &dyn std::fmt::Display| StoreError::Failed(error.to_string());
         self.sync(log, vec![synced]).map_err(|error| failed(&error))?;
         until_synced.recv().map_err(|error| failed(&error))
     }
 
     /// Lets `disk` decide when to sync. Writes made before that sync ends are covered by the next one.
-    fn sync_by(self: &Arc<Self>, disk: &Arc<dyn Disk>, synced: Vec<Synced>) {
-        let (shared, again) = (Arc::clone(self), Arc::clone(disk));
-        disk.written(Box::new(move || {
-            let ended = shared.lock().and_then(|mut log| shared.sync_within(&mut log));
+    fn schedule_sync(self: &Arc<Self>, disk: &Arc<dyn SyncScheduler>, synced: Vec<SyncCallback>) {
+        let (shared, scheduler) = (Arc::clone(self), Arc::clone(disk));
+        disk.on_write(Box::new(move || {
+            let ended = shared.lock().and_then(|mut log| shared.sync_blocking(&mut log));
             if let Err(error) = ended {
                 shared.fatal.fail("sync the log", error);
                 return;
@@ -359,14 +362,14 @@ impl Shared {
             synced.into_iter().for_each(|synced| synced());
             let waiting = shared.group.take();
             if !waiting.is_empty() {
-                shared.sync_by(&again, waiting);
+                shared.schedule_sync(&scheduler, waiting);
             }
         }));
     }
 
     /// Requests a sync whenever writers are waiting. They wrote under the log's lock, so a sync requested under the
     /// same lock covers their writes.
-    fn follow(&self) {
+    fn run_sync_loop(&self) {
         while self.group.wait() {
             let Ok(mut log) = self.lock() else { return };
             let synced = self.group.take();
@@ -382,18 +385,18 @@ impl Shared {
 
     /// Reserves blocks for the open chunk, beyond its end, so that an fdatasync seldom waits for the file system to
     /// find some and journal them. Without them writes are slower and no less safe.
-    fn reserve(&self, now: bool) {
-        let mut reserved = self.reserved.lock().unwrap_or_else(PoisonError::into_inner);
-        reserved.writes += 1;
-        if !now && !reserved.writes.is_multiple_of(WRITES_PER_LOOK) {
+    fn preallocate(&self, force: bool) {
+        let mut preallocation = self.preallocation.lock().unwrap_or_else(PoisonError::into_inner);
+        preallocation.writes += 1;
+        if !force && !preallocation.writes.is_multiple_of(WRITES_PER_PREALLOCATION_CHECK) {
             return;
         }
         let Ok(log) = self.log.lock() else { return };
         let open = log.stat().open_chunk.chunk_id;
         let path = log.config().wal.chunk_path(open);
         drop(log);
-        if reserved.chunk != Some(open) {
-            reserved.chunk = Some(open);
+        if preallocation.chunk != Some(open) {
+            preallocation.chunk = Some(open);
             if let Err(error) = allocate(Path::new(&path)) {
                 tracing::info!(path, %error, "no blocks are reserved for the log");
             }
@@ -401,9 +404,9 @@ impl Shared {
     }
 }
 
-fn follower(shared: &Arc<Shared>) -> io::Result<JoinHandle<()>> {
-    let following = Arc::clone(shared);
-    std::thread::Builder::new().name("log-sync".to_owned()).spawn(move || following.follow())
+fn spawn_sync_thread(shared: &Arc<Shared>) -> io::Result<JoinHandle<()>> {
+    let thread_shared = Arc::clone(shared);
+    std::thread::Builder::new().name("log-sync".to_owned()).spawn(move || thread_shared.run_sync_loop())
 }
 
 fn allocate(chunk: &Path) -> io::Result<()> {
@@ -412,7 +415,7 @@ fn allocate(chunk: &Path) -> io::Result<()> {
 }
 
 /// Whether the error means damaged data, rather than a lock held by another process or a failing disk.
-fn is_damage(error: &io::Error) -> bool {
+fn is_corruption(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, Other, UnexpectedEof};
     matches!(error.kind(), InvalidData | UnexpectedEof | Other)
 }
@@ -448,16 +451,16 @@ fn sync_all(dir: &Path) -> io::Result<usize> {
     Ok(chunks)
 }
 
-fn reach_of(log: &RaftLog<MeshLog>) -> Reach {
+fn watermark_of(log: &RaftLog<MeshLog>) -> Watermark {
     let state = log.log_state();
-    Reach { vote: state.vote().copied(), last: state.last().copied() }
+    Watermark { vote: state.vote().copied(), last: state.last().copied() }
 }
 
 /// Checks that the log still holds everything that is known to have been synced.
-fn reaches(log: &RaftLog<MeshLog>, reach: &Reach) -> Result<(), String> {
-    let found = reach_of(log);
-    match found.last < reach.last || found.vote < reach.vote {
-        true => Err(format!("it was cut short: it ends at {found:?} and had reached {reach:?}")),
+fn check_watermark(log: &RaftLog<MeshLog>, watermark: &Watermark) -> Result<(), String> {
+    let actual = watermark_of(log);
+    match actual.last < watermark.last || actual.vote < watermark.vote {
+        true => Err(format!("it was cut short: it ends at {actual:?} and had reached {watermark:?}")),
         false => Ok(()),
     }
 }
@@ -467,14 +470,14 @@ fn check(log: &RaftLog<MeshLog>) -> Result<(), String> {
     let state = log.log_state();
     let mut last = state.purged().copied();
     for item in log.read(0, u64::MAX) {
-        let (place, payload) = item.map_err(|error| error.to_string())?;
-        let entry = v1::RaftEntry::decode(payload.0).map_err(|error| format!("entry {}: {error}", place.index))?;
-        let written = position::of_entry(&entry).map_err(|error| format!("entry {}: {error}", place.index))?;
+        let (position, payload) = item.map_err(|error| error.to_string())?;
+        let entry = v1::RaftEntry::decode(payload.0).map_err(|error| format!("entry {}: {error}", position.index))?;
+        let written = position::of_entry(&entry).map_err(|error| format!("entry {}: {error}", position.index))?;
         let next = last.map_or(0, |last| last.index + 1);
-        if written != place || place.index != next || Some(place) < last {
-            return Err(format!("expected entry {next}, found {written:?} as {place:?}"));
+        if written != position || position.index != next || Some(position) < last {
+            return Err(format!("expected entry {next}, found {written:?} as {position:?}"));
         }
-        last = Some(place);
+        last = Some(position);
     }
     match last == state.last().copied() {
         true => Ok(()),

@@ -7,216 +7,246 @@ use axum::extract::{Extension, Form, FromRef, FromRequestParts, Path, Query, Sta
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
-use mesh_core::controller::evaluation::JudgementRecord;
+use mesh_core::controller::evaluation::EvaluationRecord;
 use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_core::state::Service;
-use mesh_view::page::act::Rights;
-use mesh_view::page::{self, Frame, Markup, Tab};
-use mesh_view::{notifications, present, text};
+use mesh_view::page::actions::Permissions;
+use mesh_view::page::{self, Markup, PageContext, Tab};
+use mesh_view::{decode_required, notifications, text};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tonic::Status;
 
-use super::read::{Reader, Seen};
-use super::{Viewer, Visitor, api};
+use super::read::{StatusReader, StatusSnapshot};
+use super::{ClientIdentity, Viewer, api};
 use crate::node::Node;
-use crate::operator::reads::{no_service, run_id, service_id};
+use crate::operator::reads::{run_id, service_id, service_not_found};
 use crate::sign_in;
 
 /// Maximum number of active runs on the first page; each needs its own read.
-const GOING_MAX: usize = 4;
-const RUNS_SHORT: u32 = 6;
-const RUNS_LONG: u32 = 100;
+const ACTIVE_RUNS_MAX: usize = 4;
+const RECENT_RUNS_MAX: u32 = 6;
+const LISTED_RUNS_MAX: u32 = 100;
 /// Indexes that one page of the audit covers.
 const AUDIT_SPAN: u64 = 100;
 
 /// The header with which the script requests only `<main>`.
-const PART: HeaderName = HeaderName::from_static("mesh-part");
+const PARTIAL_HEADER: HeaderName = HeaderName::from_static("mesh-part");
 /// The time of what is shown, as the page's footer has it.
-const NOW: HeaderName = HeaderName::from_static("mesh-now");
+const NOW_HEADER: HeaderName = HeaderName::from_static("mesh-now");
 
-type Page = Result<Response, Refused>;
+type PageResult = Result<Response, PageError>;
 
-pub struct Refused(pub String, pub Status);
+pub struct PageError(pub String, pub Status);
 
-impl IntoResponse for Refused {
+impl IntoResponse for PageError {
     fn into_response(self) -> Response {
         (api::http_status(&self.1), Html(page::sign_in::failed(&self.0, self.1.message()))).into_response()
     }
 }
 
 /// One request for a page.
-pub struct Asked {
-    reader: Arc<Reader>,
+pub struct PageRequest {
+    reader: Arc<StatusReader>,
     viewer: Viewer,
     headers: HeaderMap,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Asked
+impl<S: Send + Sync> FromRequestParts<S> for PageRequest
 where
-    Arc<Reader>: FromRef<S>,
+    Arc<StatusReader>: FromRef<S>,
 {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Response> {
-        let reader = <Arc<Reader>>::from_ref(state);
+        let reader = <Arc<StatusReader>>::from_ref(state);
         let viewer = parts.extensions.get::<Viewer>().cloned();
         let viewer = viewer.ok_or_else(|| StatusCode::UNAUTHORIZED.into_response())?;
         Ok(Self { reader, viewer, headers: parts.headers.clone() })
     }
 }
 
-impl Asked {
-    fn refused(&self) -> impl Fn(Status) -> Refused {
+impl PageRequest {
+    fn page_error(&self) -> impl Fn(Status) -> PageError {
         let mesh = self.reader.node().mesh.clone();
-        move |status| Refused(mesh.clone(), status)
+        move |status| PageError(mesh.clone(), status)
     }
 
     /// Without a quorum nobody can act.
-    fn rights(&self, seen: &Seen) -> Rights {
-        Rights(seen.is_confirmed().then_some(self.viewer.0.role))
+    fn permissions(&self, snapshot: &StatusSnapshot) -> Permissions {
+        Permissions(snapshot.is_confirmed().then_some(self.viewer.0.role))
     }
 
     /// Returns the whole page. The script gets only `<main>`, or no content if its copy is current.
-    fn answer(&self, seen: &Seen, title: &str, tab: Tab, body: &Markup) -> Response {
-        let (node, now) = (self.reader.node(), seen.view.now);
-        let around = Frame {
+    fn respond(&self, snapshot: &StatusSnapshot, title: &str, tab: Tab, body: &Markup) -> Response {
+        let (node, now) = (self.reader.node(), snapshot.view.now);
+        let frame = PageContext {
             mesh: node.mesh.clone(),
             viewer: text::person(&self.viewer.0.to_string()),
             answered_by: format!("coordinator {} in {}", node.id, node.region),
             now,
-            known: seen.known.clone(),
-            rights: self.rights(seen),
+            freshness: snapshot.freshness.clone(),
+            permissions: self.permissions(snapshot),
         };
-        let main = page::content(&around, body);
-        if !self.headers.contains_key(PART) {
-            return Html(page::whole(&around, title, tab, &main)).into_response();
+        let main = page::content(&frame, body);
+        if !self.headers.contains_key(PARTIAL_HEADER) {
+            return Html(page::render(&frame, title, tab, &main)).into_response();
         }
-        let mark = format!("\"{}\"", hex::encode(Sha256::digest(main.as_bytes())));
-        let is_known = self.headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == mark.as_bytes());
-        let headers = [(header::ETAG, mark), (NOW, page::clock(now, now))];
-        if is_known {
+        let etag = format!("\"{}\"", hex::encode(Sha256::digest(main.as_bytes())));
+        let is_cached =
+            self.headers.get(header::IF_NONE_MATCH).is_some_and(|cached| cached.as_bytes() == etag.as_bytes());
+        let headers = [(header::ETAG, etag), (NOW_HEADER, page::format_time(now, now))];
+        if is_cached {
             (StatusCode::NOT_MODIFIED, headers).into_response()
         } else {
             (headers, Html(main)).into_response()
         }
     }
 
-    async fn going(&self, seen: &Seen, services: &[&Service]) -> Result<Vec<mesh_view::run::RunView>, Status> {
+    async fn active_runs(
+        &self,
+        snapshot: &StatusSnapshot,
+        services: &[&Service],
+    ) -> Result<Vec<mesh_view::run::RunView>, Status> {
         let runs = services.iter().flat_map(|service| service.current_run.iter().chain(&service.procedure));
-        let runs: Vec<&RunId> = runs.take(GOING_MAX).collect();
-        let mut going = Vec::new();
+        let runs: Vec<&RunId> = runs.take(ACTIVE_RUNS_MAX).collect();
+        let mut active_runs = Vec::new();
         for run in runs {
             match self.reader.run(seen, run).await {
-                Ok((run, _)) => going.push(run),
+                Ok((run, _)) => active_runs.push(run),
                 // It has ended and left the state since the status was read.
                 Err(status) if status.code() == tonic::Code::NotFound => {}
                 Err(status) => return Err(status),
             }
         }
-        Ok(going)
+        Ok(active_runs)
     }
 }
 
-pub async fn overview(asked: Asked) -> Page {
-    let refused = asked.refused();
-    let seen = asked.reader.status().await.map_err(&refused)?;
-    let services: Vec<&Service> = seen.view.services.values().collect();
-    let beside = page::overview::Activity {
-        going: asked.going(&seen, &services).await.map_err(&refused)?,
-        runs: asked.reader.runs(&seen, None, RUNS_SHORT).await.map_err(&refused)?,
-        rights: asked.rights(&seen),
+pub async fn overview(request: PageRequest) -> PageResult {
+    let page_error = asked.page_error();
+    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let services: Vec<&Service> = snapshot.view.services.values().collect();
+    let activity = page::overview::Activity {
+        active_runs: asked.active_runs(&snapshot, &services).await.map_err(&page_error)?,
+        runs: asked.reader.runs(&snapshot, None, RECENT_RUNS_MAX).await.map_err(&page_error)?,
+        permissions: asked.permissions(&snapshot),
     };
-    Ok(asked.answer(&seen, "Now", Tab::Now, &page::overview::overview(&seen.view, &seen.known, &beside)))
+    Ok(asked.respond(
+        &snapshot,
+        "Now",
+        Tab::Overview,
+        &page::overview::overview(&snapshot.view, &snapshot.freshness, &activity),
+    ))
 }
 
-pub async fn service(asked: Asked, Path(service): Path<String>) -> Page {
-    let refused = asked.refused();
-    let id: ServiceId = service_id(&service).map_err(&refused)?;
-    let seen = asked.reader.status().await.map_err(&refused)?;
-    let service = seen.view.services.get(&id).ok_or_else(|| refused(no_service(&id)))?;
-    let judged = asked.reader.why_not(&seen, &id, "").await.map_err(&refused)?;
-    // Without the judgement the page still shows the data from the status.
-    let judged: Option<JudgementRecord> = judged.and_then(|judged| present(judged.judgement, "judgement").ok());
-    let going = asked.going(&seen, &[service]).await.map_err(&refused)?;
-    let runs = asked.reader.runs(&seen, Some(&id), RUNS_SHORT).await.map_err(&refused)?;
-    let body = page::service::service(&seen.view, &id, service, judged.as_ref(), &going, &runs, asked.rights(&seen));
-    Ok(asked.answer(&seen, id.as_str(), Tab::Now, &body))
+pub async fn service(request: PageRequest, Path(service): Path<String>) -> PageResult {
+    let page_error = asked.page_error();
+    let id: ServiceId = service_id(&service).map_err(&page_error)?;
+    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let service = snapshot.view.services.get(&id).ok_or_else(|| page_error(service_not_found(&id)))?;
+    let evaluation = asked.reader.why_not(&snapshot, &id, "").await.map_err(&page_error)?;
+    // Without the evaluation the page still shows the data from the status.
+    let evaluation: Option<EvaluationRecord> =
+        evaluation.and_then(|evaluation| decode_required(evaluation.evaluation, "evaluation").ok());
+    let active_runs = asked.active_runs(&snapshot, &[service]).await.map_err(&page_error)?;
+    let runs = asked.reader.runs(&snapshot, Some(&id), RECENT_RUNS_MAX).await.map_err(&page_error)?;
+    let body = page::service::service(
+        &snapshot.view,
+        &id,
+        service,
+        evaluation.as_ref(),
+        &active_runs,
+        &runs,
+        asked.permissions(&snapshot),
+    );
+    Ok(asked.respond(&snapshot, id.as_str(), Tab::Overview, &body))
 }
 
-pub async fn runs(asked: Asked) -> Page {
-    let refused = asked.refused();
-    let seen = asked.reader.status().await.map_err(&refused)?;
-    let runs = asked.reader.runs(&seen, None, RUNS_LONG).await.map_err(&refused)?;
-    Ok(asked.answer(&seen, "Runs", Tab::Runs, &page::lists::runs(&runs, seen.view.now)))
+pub async fn runs(request: PageRequest) -> PageResult {
+    let page_error = asked.page_error();
+    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let runs = asked.reader.runs(&snapshot, None, LISTED_RUNS_MAX).await.map_err(&page_error)?;
+    Ok(asked.respond(&snapshot, "Runs", Tab::Runs, &page::lists::runs(&runs, snapshot.view.now)))
 }
 
-pub async fn run(asked: Asked, Path(run): Path<String>) -> Page {
-    let refused = asked.refused();
-    let id = run_id(&run).map_err(&refused)?;
-    let seen = asked.reader.status().await.map_err(&refused)?;
-    let (run, _) = asked.reader.run(&seen, &id).await.map_err(&refused)?;
-    Ok(asked.answer(&seen, id.as_str(), Tab::Runs, &page::run::page(&run, seen.view.now, asked.rights(&seen))))
+pub async fn run(request: PageRequest, Path(run): Path<String>) -> PageResult {
+    let page_error = asked.page_error();
+    let id = run_id(&run).map_err(&page_error)?;
+    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let (run, _) = asked.reader.run(&snapshot, &id).await.map_err(&page_error)?;
+    Ok(asked.respond(
+        &snapshot,
+        id.as_str(),
+        Tab::Runs,
+        &page::run::page(&run, snapshot.view.now, asked.permissions(&snapshot)),
+    ))
 }
 
-pub async fn notices(asked: Asked) -> Page {
-    let refused = asked.refused();
-    let seen = asked.reader.status().await.map_err(&refused)?;
-    let lines = notifications::all(&seen.view, &|_| true);
-    Ok(asked.answer(&seen, "Notices", Tab::Notices, &page::lists::notices(&lines, seen.view.now)))
+pub async fn notifications(request: PageRequest) -> PageResult {
+    let page_error = asked.page_error();
+    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let lines = notifications::all(&snapshot.view, &|_| true);
+    Ok(asked.respond(
+        &snapshot,
+        "Notifications",
+        Tab::Notifications,
+        &page::lists::notifications(&lines, snapshot.view.now),
+    ))
 }
 
 #[derive(Deserialize)]
-pub struct Before {
+pub struct AuditPageQuery {
     before: Option<u64>,
 }
 
-pub async fn audit(asked: Asked, Query(Before { before }): Query<Before>) -> Page {
-    let refused = asked.refused();
-    let seen = asked.reader.status().await.map_err(&refused)?;
-    let before = before.unwrap_or_else(|| seen.view.applied_index.saturating_add(1));
+pub async fn audit(request: PageRequest, Query(AuditPageQuery { before }): Query<AuditPageQuery>) -> PageResult {
+    let page_error = asked.page_error();
+    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let before = before.unwrap_or_else(|| snapshot.view.applied_index.saturating_add(1));
     let from = before.saturating_sub(AUDIT_SPAN);
     let span = usize::try_from(before - from).unwrap_or_default();
-    let mut records = asked.reader.audit(&seen, from, span).await.map_err(&refused)?;
+    let mut records = asked.reader.audit(&snapshot, from, span).await.map_err(&page_error)?;
     records.retain(|record| record.index < before);
     records.reverse();
     let older = (from > 1).then_some(from);
-    Ok(asked.answer(&seen, "Audit", Tab::Audit, &page::lists::audit(&records, older, seen.view.now)))
+    Ok(asked.respond(&snapshot, "Audit", Tab::Audit, &page::lists::audit(&records, older, snapshot.view.now)))
 }
 
-pub async fn missing(asked: Asked) -> Response {
-    asked.refused()(Status::not_found("There is no such page.")).into_response()
+pub async fn not_found(request: PageRequest) -> Response {
+    asked.page_error()(Status::not_found("There is no such page.")).into_response()
 }
 
 /// The response for a visitor who is not admitted: a page, or JSON for the API.
 pub fn refuse(node: &Node, path: &str, status: StatusCode, reason: &str) -> Response {
     if path.starts_with("/api/") {
-        return api::refusal(status, reason);
+        return api::error_response(status, reason);
     }
     (status, Html(page::sign_in::signed_out(&node.mesh, reason))).into_response()
 }
 
-const USED_UP: &str = "This link was used already, or is older than 5 minutes.";
+const LINK_EXPIRED: &str = "This link was used already, or is older than 5 minutes.";
 
-pub async fn ask_to_enter(State(reader): State<Arc<Reader>>, Path(token): Path<String>) -> Response {
+pub async fn sign_in_form(State(reader): State<Arc<StatusReader>>, Path(token): Path<String>) -> Response {
     let node = reader.node();
-    match node.sign_ins.invited(&token) {
-        Some(invited) => {
-            Html(page::sign_in::enter(&node.mesh, &invited.person.name, invited.role, &token)).into_response()
+    match node.sign_ins.peek_link(&token) {
+        Some(principal) => {
+            Html(page::sign_in::sign_in_page(&node.mesh, &principal.person.name, principal.role, &token))
+                .into_response()
         }
-        None => refuse(node, "/", StatusCode::UNAUTHORIZED, USED_UP),
+        None => refuse(node, "/", StatusCode::UNAUTHORIZED, LINK_EXPIRED),
     }
 }
 
 #[derive(Deserialize)]
-pub struct Token {
+pub struct SignInForm {
     token: String,
 }
 
-pub async fn enter(
-    State(reader): State<Arc<Reader>>,
-    Extension(Visitor(certified)): Extension<Visitor>,
-    Form(Token { token }): Form<Token>,
+pub async fn redeem_link(
+    State(reader): State<Arc<StatusReader>>,
+    Extension(ClientIdentity(certified)): Extension<ClientIdentity>,
+    Form(SignInForm { token }): Form<SignInForm>,
 ) -> Response {
     let node = reader.node();
     // The certificate decides every later request, so the link's owner would act under another name.
@@ -225,19 +255,19 @@ pub async fn enter(
             format!("This browser is signed in with the certificate of {person}. Open the link in another one.");
         return refuse(node, "/", StatusCode::CONFLICT, &reason);
     }
-    match node.sign_ins.enter(&token) {
-        Some(Ok(secret)) => to_start(&sign_in::cookie(node.id, &secret, sign_in::SESSION_FOR)),
-        Some(Err(status)) => Refused(node.mesh.clone(), status).into_response(),
-        None => refuse(node, "/", StatusCode::UNAUTHORIZED, USED_UP),
+    match node.sign_ins.redeem_link(&token) {
+        Some(Ok(secret)) => redirect_to_overview(&sign_in::cookie(node.id, &secret, sign_in::SESSION_TTL)),
+        Some(Err(status)) => PageError(node.mesh.clone(), status).into_response(),
+        None => refuse(node, "/", StatusCode::UNAUTHORIZED, LINK_EXPIRED),
     }
 }
 
-pub async fn leave(State(reader): State<Arc<Reader>>, headers: HeaderMap) -> Response {
+pub async fn sign_out(State(reader): State<Arc<StatusReader>>, headers: HeaderMap) -> Response {
     let node = reader.node();
-    node.sign_ins.leave(&sign_in::cookies(&headers, node.id));
-    to_start(&sign_in::cookie(node.id, "", Duration::ZERO))
+    node.sign_ins.sign_out(&sign_in::cookies(&headers, node.id));
+    redirect_to_overview(&sign_in::cookie(node.id, "", Duration::ZERO))
 }
 
-fn to_start(cookie: &str) -> Response {
+fn redirect_to_overview(cookie: &str) -> Response {
     (StatusCode::SEE_OTHER, [(header::LOCATION, "/"), (header::SET_COOKIE, cookie)]).into_response()
 }

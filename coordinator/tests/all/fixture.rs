@@ -1,26 +1,26 @@
-//! A service like the runbook's: one database, one record, one check of the result, one notice.
+//! A service like the runbook's: one database, one record, one check of the result, one notification.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mesh_core::kinds::ResourceSpec;
 use mesh_core::kinds::rds::{Rds, RdsInstance};
-use mesh_core::manifest::steps::{Does, OnFailure, Procedure, ProcedureStep, Side, Task};
+use mesh_core::manifest::steps::{OnFailure, Procedure, ProcedureAction, ProcedureStep, Task, TaskRegion};
 use mesh_core::manifest::{
-    Channel, Manifest, Notice, Objectives, Policy, RecordData, RecordKind, RecordSet, RegionRole, Resource, Routing,
-    Severity, Steer, TrafficRecord, Verification, WriterMode,
+    Channel, Manifest, Notification, Objectives, Policy, RecordData, RecordKind, RecordSet, RegionRole, Resource,
+    Routing, RoutingPolicy, Severity, TrafficRecord, Verification, WriterMode,
 };
 use mesh_core::model::ids::{IntentSeq, RegionId, RunId, ServiceId};
 use mesh_core::plan::{Direction, Plan};
-use mesh_core::planner::{Evidence, plan_failover, plan_procedure};
-use mesh_core::state::run::{Cause, Outcome, OutcomeResult};
-use mesh_core::state::{Command, Fleet};
+use mesh_core::planner::{LossEvidence, plan_failover, plan_procedure};
+use mesh_core::state::run::{Outcome, OutcomeResult, RunCause};
+use mesh_core::state::{ClusterState, Command};
 use mesh_proto::v1;
 
 pub const EAST: &str = "us-east-1";
 pub const WEST: &str = "us-west-2";
 /// Where a failover's first step is carried out.
-pub const FIRST: &str = WEST;
+pub const FIRST_STEP_REGION: &str = WEST;
 
 pub fn region(name: &str) -> RegionId {
     RegionId::new(name).expect("a valid name")
@@ -30,19 +30,19 @@ pub fn run(name: &str) -> RunId {
     RunId::new(name).expect("a valid name")
 }
 
-pub fn maip() -> Manifest {
+pub fn shop() -> Manifest {
     let both = |f: &dyn Fn(&str) -> String| BTreeMap::from([(region(EAST), f(EAST)), (region(WEST), f(WEST))]);
     let instance = |name: &str| RdsInstance {
         instance: name.to_owned(),
         security_groups: BTreeSet::from(["sg-open".to_owned()]),
-        closed_security_group: "sg-closed".to_owned(),
+        fence_security_group: "sg-closed".to_owned(),
         placement: Default::default(),
     };
     let alias = |name: &str| {
         vec![RecordSet {
             kind: RecordKind::A,
             set_identifier: None,
-            routing: Routing::Simple,
+            routing: RoutingPolicy::Simple,
             health_check_id: None,
             data: RecordData::Alias {
                 zone_id: "Z35SXDOTRQ7X7K".to_owned(),
@@ -52,13 +52,17 @@ pub fn maip() -> Manifest {
         }]
     };
     Manifest {
-        service: ServiceId::new("maip").expect("a valid name"),
+        service: ServiceId::new("shop").expect("a valid name"),
         description: String::new(),
         writer: WriterMode::Single,
         regions: BTreeMap::from([(region(EAST), RegionRole::Primary), (region(WEST), RegionRole::Standby)]),
         standbys: BTreeMap::new(),
         depends_on: BTreeSet::new(),
-        objectives: Objectives { rto: Duration::from_secs(900), rpo: Duration::from_secs(30), protected_again: None },
+        objectives: Objectives {
+            rto: Duration::from_secs(900),
+            rpo: Duration::from_secs(30),
+            max_time_without_standby: None,
+        },
         checks: Vec::new(),
         resources: vec![Resource {
             name: "database".to_owned(),
@@ -70,21 +74,21 @@ pub fn maip() -> Manifest {
         traffic: vec![TrafficRecord {
             name: "api".to_owned(),
             zone_id: "ZMAIP".to_owned(),
-            record: "api.maip.example.com".to_owned(),
+            record: "api.shop.example.com".to_owned(),
             active: BTreeMap::from([(region(EAST), alias("east")), (region(WEST), alias("west"))]),
             variants: BTreeMap::new(),
-            steer: Steer::default(),
+            routing: Routing::default(),
             health_endpoints: BTreeMap::new(),
-            follows_writer: false,
+            tracks_writer: false,
         }],
         verify: vec![Verification {
             name: "api".to_owned(),
-            url: "http://api.maip.example.com/actuator/health".to_owned(),
+            url: "http://api.shop.example.com/actuator/health".to_owned(),
             expect_status: 200,
             body_contains: None,
             consecutive: 3,
         }],
-        notices: vec![Notice {
+        notifications: vec![Notification {
             name: "oncall".to_owned(),
             severity: Severity::Info,
             repeat: None,
@@ -105,26 +109,26 @@ pub fn maip() -> Manifest {
     }
 }
 
-pub fn apply_maip() -> Command {
+pub fn apply_shop() -> Command {
     Command::ApplyManifest {
-        manifest: Box::new(maip()),
-        source: "maip".to_owned(),
+        manifest: Box::new(shop()),
+        source: "shop".to_owned(),
         by: "test".to_owned(),
         expected_version: 0,
     }
 }
 
-pub fn arm_maip() -> Command {
-    Command::SetArmed { service: maip().service, armed: true, writer: None, by: "test".to_owned() }
+pub fn enable_shop() -> Command {
+    Command::SetEnabled { service: shop().service, enabled: true, writer: None, by: "test".to_owned() }
 }
 
-pub fn failover(fleet: &Fleet) -> Plan {
-    let service = fleet.services.get(&maip().service).expect("it was applied");
-    plan_failover(service, &region(WEST), &Evidence::default()).expect("a plan")
+pub fn failover(cluster: &ClusterState) -> Plan {
+    let service = cluster.services.get(&shop().service).expect("it was applied");
+    plan_failover(service, &region(WEST), &LossEvidence::default()).expect("a plan")
 }
 
-pub fn start_failover(fleet: &Fleet) -> Command {
-    start(failover(fleet))
+pub fn start_failover(cluster: &ClusterState) -> Command {
+    start(failover(cluster))
 }
 
 fn start(plan: Plan) -> Command {
@@ -133,7 +137,7 @@ fn start(plan: Plan) -> Command {
         plan: Box::new(plan),
         plan_hash,
         by: "test".to_owned(),
-        cause: Cause::Asked,
+        cause: RunCause::Manual,
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
@@ -141,10 +145,10 @@ fn start(plan: Plan) -> Command {
     }
 }
 
-/// A procedure of one command, which an agent of [`FIRST`] runs for up to an hour.
+/// A procedure of one command, which an agent of [`FIRST_STEP_REGION`] runs for up to an hour.
 pub fn apply_copying() -> Command {
     let task = Task {
-        region: Side::Region(region(FIRST)),
+        region: TaskRegion::Region(region(FIRST_STEP_REGION)),
         run: Some("aws s3 sync s3://a s3://b".to_owned()),
         check: None,
         expect: None,
@@ -152,20 +156,20 @@ pub fn apply_copying() -> Command {
         repeatable: true,
         save: None,
         timeout: Duration::from_secs(3600),
-        on_failure: OnFailure::Hold,
+        on_failure: OnFailure::Block,
     };
-    let steps = vec![ProcedureStep { name: "copy".to_owned(), does: Does::Task(task) }];
+    let steps = vec![ProcedureStep { name: "copy".to_owned(), action: ProcedureAction::Task(task) }];
     let procedure = Procedure { name: "copying".to_owned(), description: String::new(), steps };
     Command::ApplyManifest {
-        manifest: Box::new(Manifest { procedures: vec![procedure], ..maip() }),
+        manifest: Box::new(Manifest { procedures: vec![procedure], ..shop() }),
         source: "copying".to_owned(),
         by: "test".to_owned(),
         expected_version: 1,
     }
 }
 
-pub fn start_copying(fleet: &Fleet) -> Command {
-    let service = fleet.services.get(&maip().service).expect("it was applied");
+pub fn start_copying(cluster: &ClusterState) -> Command {
+    let service = cluster.services.get(&shop().service).expect("it was applied");
     start(plan_procedure(service, "copying").expect("a plan"))
 }
 
@@ -181,8 +185,8 @@ pub fn done() -> v1::Outcome {
 }
 
 /// What a leader commits of an offer's end.
-pub fn close(job: &v1::Job, outcome: v1::Outcome) -> Command {
-    Command::CloseIntent {
+pub fn finish_intent(job: &v1::Job, outcome: v1::Outcome) -> Command {
+    Command::FinishIntent {
         run: run(&job.run),
         step: job.step.parse().expect("a name"),
         direction: Direction::Forward,
@@ -203,13 +207,13 @@ pub fn report(job: &v1::Job) -> v1::OutcomeReport {
     }
 }
 
-/// A service like `maip`, with databases of its own.
-pub fn maip_named(name: &str) -> Manifest {
-    let mut manifest = maip();
+/// A service like `shop`, with databases of its own.
+pub fn shop_named(name: &str) -> Manifest {
+    let mut manifest = shop();
     manifest.service = name.parse().expect("a name");
     for resource in &mut manifest.resources {
         let ResourceSpec::Rds(Rds { instances, .. }) = &mut resource.kind else { continue };
-        instances.values_mut().for_each(|one| one.instance = format!("{name}-{}", one.instance));
+        instances.values_mut().for_each(|database| database.instance = format!("{name}-{}", database.instance));
     }
     manifest
 }

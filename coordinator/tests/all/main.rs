@@ -4,10 +4,10 @@
 
 mod certificates;
 mod fixture;
+mod installation;
 mod raft_cluster;
 mod raft_store;
 mod releases;
 mod scale;
 mod server_process;
 mod server_rules;
-mod site;

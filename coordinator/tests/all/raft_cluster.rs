@@ -3,10 +3,10 @@
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "helpers of tests fail by panicking")]
 
 mod agreement;
+mod bootstrap;
 mod clocks;
 mod cluster;
 mod ending;
-mod founding;
 mod history;
 mod link;
 mod load;

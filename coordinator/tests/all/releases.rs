@@ -17,9 +17,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use mesh_coordinator::store::fatal::Fatal;
-use mesh_coordinator::store::history::Cut;
-use mesh_coordinator::store::machine::{self, Changes, Machine};
+use mesh_coordinator::store::fatal::FatalHandler;
+use mesh_coordinator::store::history::SegmentLimits;
+use mesh_coordinator::store::machine::{self, AppliedState, Changes};
 use mesh_coordinator::store::snapshot::{self, Snapshots};
 use mesh_coordinator::store::wal::Wal;
 use mesh_coordinator::store::{Store, StoreOptions};
@@ -28,14 +28,15 @@ use mesh_proto::v1::raft_entry::Payload;
 use tempfile::TempDir;
 
 /// A line for each command: its index, its kind, and the beginning of the hashes after it.
-const MARKS: &str = "marks";
+const CHECKSUMS_FILE: &str = "marks";
 const HASH_DIGITS: usize = 16;
 /// Small segments, so that a short log has some. Recordings are read with the same.
-const OPTIONS: StoreOptions = StoreOptions { snapshots_kept: 2, cut: Cut { records: 25, command_bytes: 1 << 20 } };
+const OPTIONS: StoreOptions =
+    StoreOptions { snapshots_kept: 2, segment_limits: SegmentLimits { records: 25, command_bytes: 1 << 20 } };
 
 struct Disk {
     dir: TempDir,
-    marks: String,
+    checksums: String,
 }
 
 impl Disk {
@@ -43,12 +44,12 @@ impl Disk {
     fn copy_of(recorded: &Path) -> Self {
         let dir = TempDir::new().expect("a directory");
         copy(recorded, dir.path());
-        let marks = fs::read_to_string(recorded.join(MARKS)).expect("the marks of the recording");
-        Self { dir, marks }
+        let checksums = fs::read_to_string(recorded.join(CHECKSUMS_FILE)).expect("the marks of the recording");
+        Self { dir, checksums }
     }
 
     fn open(&self) -> (Arc<Wal>, Arc<Store>) {
-        let fatal = Fatal::new(|reason| panic!("{reason}"));
+        let fatal = FatalHandler::new(|reason| panic!("{reason}"));
         let wal = Arc::new(Wal::open(&self.dir.path().join("log"), true, fatal.clone()).expect("its log opens"));
         let store = Store::open(self.dir.path(), &wal, OPTIONS, fatal).expect("its state opens");
         (wal, store)
@@ -86,7 +87,7 @@ fn releases() -> Vec<PathBuf> {
     releases
 }
 
-fn mark(record: &v1::AuditRecord) -> String {
+fn checksum_line(record: &v1::AuditRecord) -> String {
     let hash = |bytes: &[u8]| {
         let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         digits[..HASH_DIGITS].to_owned()
@@ -94,10 +95,10 @@ fn mark(record: &v1::AuditRecord) -> String {
     format!("{} {} {} {}", record.index, record.kind, hash(&record.state_hash), hash(&record.hash))
 }
 
-fn assert_log_is_applied_alike(disk: &Disk) {
+fn assert_log_applies_identically(disk: &Disk) {
     let (wal, _store) = disk.open();
-    let mut expected = disk.marks.lines();
-    let mut machine = Machine::default();
+    let mut expected = disk.checksums.lines();
+    let mut machine = AppliedState::default();
     for entry in wal.read(0, u64::MAX, usize::MAX).expect("its log is whole") {
         if let Some(Payload::Command(bytes)) = &entry.payload {
             let (at, command) = machine::decode_command(bytes).expect("a command of the release is known");
@@ -108,10 +109,10 @@ fn assert_log_is_applied_alike(disk: &Disk) {
         machine.apply(entry, &mut changes).expect("it can be applied");
         for record in &changes.audit {
             assert_eq!(
-                Some(mark(record).as_str()),
+                Some(checksum_line(record).as_str()),
                 expected.next(),
                 "this command leads to another state than in the release: new behaviour needs a level \
-                 (crates/core/src/state/level.rs)"
+                 (crates/core/src/state/cluster_version.rs)"
             );
         }
     }
@@ -123,13 +124,16 @@ fn assert_disk_opens(disk: &Disk) {
     let from = store.summary().applied.expect("it begins with the snapshot").index + 1;
     store.apply(wal.read(from, u64::MAX, usize::MAX).expect("its log is whole")).expect("they can be applied");
     let audit = store.audit(0, usize::MAX).expect("the whole history is readable");
-    assert_eq!(audit.iter().map(mark).collect::<Vec<_>>(), disk.marks.lines().collect::<Vec<_>>());
+    assert_eq!(audit.iter().map(checksum_line).collect::<Vec<_>>(), disk.checksums.lines().collect::<Vec<_>>());
     mesh_proto::verify_chain(audit).expect("the chain holds");
-    assert!(store.history().count() > 0 && store.history().troubled().is_empty(), "sealed history is readable");
+    assert!(
+        store.history().count() > 0 && store.history().unavailable_segments().is_empty(),
+        "sealed history is readable"
+    );
 }
 
 /// A coordinator of the release gets its snapshots from whoever leads.
-fn assert_snapshot_is_written_alike(disk: &Disk) {
+fn assert_snapshot_is_identical(disk: &Disk) {
     let (path, mut history) = (disk.snapshot(), Vec::new());
     let (machine, base) = snapshot::load(&path, |entry| {
         history.push(Ok(entry));
@@ -138,18 +142,18 @@ fn assert_snapshot_is_written_alike(disk: &Disk) {
     .expect("its snapshot is readable");
     let dir = TempDir::new().expect("a directory");
     let snapshots = Snapshots::open(dir.path(), OPTIONS.snapshots_kept).expect("a directory");
-    let again = snapshots.write(&machine.fleet, &machine.summary, base, history.into_iter()).expect("written");
+    let again = snapshots.write(&machine.cluster, &machine.summary, base, history.into_iter()).expect("written");
     let (recorded, again) = (fs::read(&path).expect("read"), fs::read(again.path).expect("read"));
     assert!(
         recorded == again,
         "the release cannot read a snapshot as it is written now: a new format or field needs a level \
-         (crates/core/src/state/level.rs)"
+         (crates/core/src/state/cluster_version.rs)"
     );
 }
 
 #[test]
 fn the_log_of_each_release_leads_to_the_same_state() {
-    releases().iter().for_each(|release| assert_log_is_applied_alike(&Disk::copy_of(release)));
+    releases().iter().for_each(|release| assert_log_applies_identically(&Disk::copy_of(release)));
 }
 
 #[test]
@@ -159,7 +163,7 @@ fn the_disk_of_each_release_opens() {
 
 #[test]
 fn the_last_release_reads_the_snapshots_of_this_version() {
-    assert_snapshot_is_written_alike(&Disk::copy_of(releases().last().expect("at least one")));
+    assert_snapshot_is_identical(&Disk::copy_of(releases().last().expect("at least one")));
 }
 
 /// With `MESH_RELEASE=VERSION` the recording is kept.
@@ -168,12 +172,12 @@ fn a_recording_has_every_kind_of_command_and_is_read_as_it_was_written() {
     let dir = TempDir::new().expect("a directory");
     recording::record(dir.path());
     let disk = Disk::copy_of(dir.path());
-    let recorded: BTreeSet<&str> = disk.marks.lines().filter_map(|line| line.split(' ').nth(1)).collect();
-    let known = values::commands().len();
-    assert!(recorded.len() >= known, "{} of {known} kinds: {recorded:?}", recorded.len());
-    assert_log_is_applied_alike(&disk);
+    let recorded: BTreeSet<&str> = disk.checksums.lines().filter_map(|line| line.split(' ').nth(1)).collect();
+    let kind_count = values::commands().len();
+    assert!(recorded.len() >= kind_count, "{} of {kind_count} kinds: {recorded:?}", recorded.len());
+    assert_log_applies_identically(&disk);
     assert_disk_opens(&disk);
-    assert_snapshot_is_written_alike(&disk);
+    assert_snapshot_is_identical(&disk);
     if let Ok(version) = std::env::var("MESH_RELEASE") {
         let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(version);
         if kept.exists() {

@@ -10,24 +10,24 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use mesh_coordinator::store::fatal::Fatal;
+use mesh_coordinator::store::fatal::FatalHandler;
 use mesh_coordinator::store::identity::{self, DiskIdentity, GroupId};
 use mesh_coordinator::store::position::{Ballot, LogPosition};
 use mesh_coordinator::store::wal::Wal;
 use mesh_coordinator::store::{Store, StoreOptions, machine};
-use mesh_core::controller::engine::{self, AgentPresence, View};
+use mesh_core::controller::engine::{self, AgentPresence, LeaderView};
 use mesh_core::model::ids::{AgentId, ServiceId};
 use mesh_core::model::time::Timestamp;
-use mesh_core::planner::{Evidence, plan_failover};
-use mesh_core::state::run::{Cause, Outcome, OutcomeResult};
-use mesh_core::state::{Command, Fleet};
+use mesh_core::planner::{LossEvidence, plan_failover};
+use mesh_core::state::run::{Outcome, OutcomeResult, RunCause};
+use mesh_core::state::{ClusterState, Command};
 use mesh_proto::v1;
 use mesh_proto::v1::operator_client::OperatorClient;
 use mesh_proto::v1::raft_entry::Payload;
 use serde_json::json;
 
 use crate::fixture::{self, EAST, WEST, region};
-use crate::site::{Process, Site};
+use crate::installation::{Installation, Process};
 
 const SNAPSHOT_EVERY: u64 = 5_000;
 const BATCH: usize = 64;
@@ -38,7 +38,7 @@ struct Disk {
     store: Arc<Store>,
     next: u64,
     /// Applied to plan the next command, ahead of the store.
-    fleet: Fleet,
+    cluster: ClusterState,
     waiting: Vec<v1::RaftEntry>,
     snapshot_at: u64,
     now: u64,
@@ -49,7 +49,7 @@ struct Disk {
 impl Disk {
     fn new(dir: &Path, address: &str) -> Self {
         std::fs::create_dir_all(dir).expect("made");
-        let fatal = Fatal::new(|reason| panic!("{reason}"));
+        let fatal = FatalHandler::new(|reason| panic!("{reason}"));
         let wal = Arc::new(Wal::open(&dir.join("log"), false, fatal.clone()).expect("an empty log opens"));
         identity::write(dir, &DiskIdentity { mesh: "demo".to_owned(), node: 1 }, GroupId::random()).expect("written");
         let store = Store::open(dir, &wal, StoreOptions::default(), fatal).expect("an empty store opens");
@@ -58,7 +58,7 @@ impl Disk {
             wal,
             store,
             next: 0,
-            fleet: Fleet::default(),
+            cluster: ClusterState::default(),
             waiting: Vec::new(),
             snapshot_at: SNAPSHOT_EVERY,
             now: 1_700_000_000_000,
@@ -71,27 +71,27 @@ impl Disk {
             nodes: [(1, v1::RaftNode { address: address.to_owned(), region: EAST.to_owned() })].into(),
         }));
         disk.commit(&Command::NameMesh { mesh: "demo".to_owned() });
-        for (name, place) in [("east-a", EAST), ("west-a", WEST)] {
-            disk.commit(&Command::RegisterAgent { agent: agent(name), region: region(place) });
+        for (name, region_name) in [("east-a", EAST), ("west-a", WEST)] {
+            disk.commit(&Command::RegisterAgent { agent: agent(name), region: region(region_name) });
         }
         disk
     }
 
-    fn place(&self, index: u64) -> LogPosition {
+    fn position(&self, index: u64) -> LogPosition {
         LogPosition { term: 1, node: 1, index }
     }
 
     fn commit(&mut self, command: &Command) {
         self.now += 50;
         let at = Timestamp::from_millis(self.now);
-        let reply = self.fleet.apply(at, command).reply;
+        let reply = self.cluster.apply(at, command).reply;
         assert!(!matches!(reply, mesh_core::state::Reply::Refused(_)), "{command:?}: {reply:?}");
         self.push(Payload::Command(machine::encode_command(at, command)));
     }
 
     fn push(&mut self, payload: Payload) {
-        let place = self.place(self.next);
-        self.waiting.push(v1::RaftEntry { log_id: Some(place.into()), payload: Some(payload) });
+        let position = self.position(self.next);
+        self.waiting.push(v1::RaftEntry { log_id: Some(position.into()), payload: Some(payload) });
         self.next += 1;
         if self.waiting.len() >= BATCH {
             self.flush();
@@ -106,22 +106,22 @@ impl Disk {
         durable(|synced| self.wal.append(entries.clone(), synced));
         self.store.apply(entries).expect("applied");
         let last = self.next - 1;
-        self.wal.note_committed(self.place(last)).expect("noted");
+        self.wal.record_committed(self.position(last)).expect("noted");
         if last >= self.snapshot_at {
             self.snapshot_at = last + SNAPSHOT_EVERY;
             let started = Instant::now();
-            let file = self.store.build_snapshot(&self.store.view()).expect("a snapshot");
+            let file = self.store.build_snapshot(&self.store.capture()).expect("a snapshot");
             self.slowest_snapshot = self.slowest_snapshot.max(started.elapsed());
             self.largest_snapshot = self.largest_snapshot.max(std::fs::metadata(file.path).expect("there").len());
             if let Some(upto) = last.checked_sub(2 * SNAPSHOT_EVERY) {
-                durable(|synced| self.wal.purge(self.place(upto), synced));
+                durable(|synced| self.wal.purge(self.position(upto), synced));
             }
         }
     }
 
     fn services(&mut self, count: usize) {
         for number in 0..count {
-            let manifest = fixture::maip_named(&format!("service-{number:03}"));
+            let manifest = fixture::shop_named(&format!("service-{number:03}"));
             let id = manifest.service.clone();
             let source = "# as long as a manifest with comments is\n".repeat(60);
             self.commit(&Command::ApplyManifest {
@@ -130,18 +130,18 @@ impl Disk {
                 by: "spiffe://demo/region/us-east-1/admin/ann".to_owned(),
                 expected_version: 0,
             });
-            self.commit(&Command::SetArmed { service: id, armed: true, writer: None, by: "ann".to_owned() });
+            self.commit(&Command::SetEnabled { service: id, enabled: true, writer: None, by: "ann".to_owned() });
         }
     }
 
     /// One failover of `service` to the other region, from start to done, as the engine gives the commands.
     fn run(&mut self, service: &ServiceId) {
-        let state = &self.fleet.services[service];
+        let state = &self.cluster.services[service];
         let to = if state.active == region(EAST) { WEST } else { EAST };
-        let plan = plan_failover(state, &region(to), &Evidence::default()).expect("a plan");
+        let plan = plan_failover(state, &region(to), &LossEvidence::default()).expect("a plan");
         let plan_hash = mesh_proto::plan_hash(&plan);
         let by = "spiffe://demo/region/us-east-1/operator/ann".to_owned();
-        let (cause, safety, approvals) = (Cause::Asked, Vec::new(), Vec::new());
+        let (cause, safety, approvals) = (RunCause::Manual, Vec::new(), Vec::new());
         self.commit(&Command::StartRun {
             plan: Box::new(plan),
             plan_hash,
@@ -152,23 +152,23 @@ impl Disk {
             approvals,
             parent: None,
         });
-        let id = self.fleet.services[service].current_run.clone().expect("it runs");
+        let id = self.cluster.services[service].current_run.clone().expect("it runs");
         for _ in 0..1_000 {
-            if self.fleet.services[service].current_run.is_none() {
+            if self.cluster.services[service].current_run.is_none() {
                 return;
             }
-            for command in engine::next(&self.fleet, &view(&self.fleet)) {
+            for command in engine::next(&self.cluster, &view(&self.cluster)) {
                 self.commit(&command);
             }
-            let open: Vec<_> = self.fleet.runs[&id]
+            let open: Vec<_> = self.cluster.runs[&id]
                 .open_intents()
                 .map(|(step, direction, intent)| (step.id.clone(), direction, intent.seq))
                 .collect();
             for (step, direction, seq) in open {
-                self.commit(&Command::CloseIntent { run: id.clone(), step, direction, seq, outcome: outcome() });
+                self.commit(&Command::FinishIntent { run: id.clone(), step, direction, seq, outcome: outcome() });
             }
         }
-        panic!("{id} never ended: {:?}", self.fleet.runs[&id].state);
+        panic!("{id} never ended: {:?}", self.cluster.runs[&id].state);
     }
 
     fn sizes(&self, name: &str) -> Vec<u64> {
@@ -182,35 +182,35 @@ impl Disk {
 }
 
 fn durable(
-    write: impl FnOnce(mesh_coordinator::store::wal::Synced) -> Result<(), mesh_coordinator::store::StoreError>,
+    write: impl FnOnce(mesh_coordinator::store::wal::SyncCallback) -> Result<(), mesh_coordinator::store::StoreError>,
 ) {
-    let (tell, told) = mpsc::channel::<()>();
-    write(Box::new(move || tell.send(()).unwrap_or_default())).expect("the write is accepted");
-    told.recv().expect("the write is acknowledged");
+    let (sender, receiver) = mpsc::channel::<()>();
+    write(Box::new(move || sender.send(()).unwrap_or_default())).expect("the write is accepted");
+    receiver.recv().expect("the write is acknowledged");
 }
 
 fn agent(name: &str) -> AgentId {
     AgentId::new(name).expect("a name")
 }
 
-fn view(fleet: &Fleet) -> View {
-    let present = |(id, record): (&AgentId, &mesh_core::state::AgentRecord)| {
-        (id.clone(), AgentPresence { region: record.region.clone(), last_heard: fleet.now, load: 0 })
+fn view(cluster: &ClusterState) -> LeaderView {
+    let presence = |(id, record): (&AgentId, &mesh_core::state::AgentRecord)| {
+        (id.clone(), AgentPresence { region: record.region.clone(), last_seen: cluster.now, load: 0 })
     };
-    let agents: BTreeMap<_, _> = fleet.agents.iter().map(present).collect();
-    View {
-        now: fleet.now,
+    let agents: BTreeMap<_, _> = cluster.agents.iter().map(presence).collect();
+    LeaderView {
+        now: cluster.now,
         agents,
-        agent_silence: Duration::from_secs(6),
-        led_since: Timestamp::default(),
-        active: BTreeMap::new(),
+        agent_timeout: Duration::from_secs(6),
+        leader_since: Timestamp::default(),
+        active_health: BTreeMap::new(),
         health: BTreeMap::new(),
     }
 }
 
 fn outcome() -> Outcome {
     let document = json!({
-        "status": "available", "arn": "arn:aws:rds:us-west-2:123456789012:db:maip-prod-postgres-replica",
+        "status": "available", "arn": "arn:aws:rds:us-west-2:123456789012:db:shop-prod-postgres-replica",
         "security_groups": ["sg-0a1b2c3d4e5f60718"], "source": null, "backup_retention_days": 7,
     });
     Outcome {
@@ -224,7 +224,7 @@ fn outcome() -> Outcome {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Measured {
+struct Measurement {
     runs: usize,
     audit_records: u64,
     snapshot_bytes: u64,
@@ -241,20 +241,20 @@ struct Measured {
 }
 
 /// Starts the binary on a copy of the disk, and asks it.
-async fn measure(disk: &Disk, site: &Site, config: &Path, runs: usize) -> Measured {
+async fn measure(disk: &Disk, installation: &Installation, config: &Path, runs: usize) -> Measurement {
     let data = site.path("data");
-    disk.store.settle();
+    disk.store.flush();
     copy(&disk.dir, &data);
     let opened = {
-        let fatal = Fatal::new(|reason| panic!("{reason}"));
+        let fatal = FatalHandler::new(|reason| panic!("{reason}"));
         let started = Instant::now();
         let wal = Wal::open(&data.join("log"), true, fatal.clone()).expect("it opens");
         let store = Store::open(&data, &wal, StoreOptions::default(), fatal).expect("it opens");
-        let took = started.elapsed();
+        let elapsed = started.elapsed();
         // sled is written back when it likes: what the copy lacks of it is in the log.
         assert_eq!(wal.state().last, disk.wal.state().last, "nothing is missing");
         assert!(store.summary().applied >= wal.state().purged, "and nothing is beyond the log");
-        took
+        elapsed
     };
     let started = Instant::now();
     let process = Process::start(config, &[]);
@@ -264,16 +264,16 @@ async fn measure(disk: &Disk, site: &Site, config: &Path, runs: usize) -> Measur
     });
     let status = status.await.expect("answered").into_inner();
     let start = started.elapsed();
-    assert_eq!(status.services.len(), disk.fleet.services.len());
+    assert_eq!(status.services.len(), disk.cluster.services.len());
     assert!(status.applied_index >= disk.next - 1, "everything was applied before it answered");
     // The very first run, long out of the state.
-    let asked = Instant::now();
+    let requested_at = Instant::now();
     let report = client.call(|channel| async move {
         OperatorClient::new(channel).get_run(v1::GetRunRequest { run: "service-000-g1".to_owned() }).await
     });
     let report = report.await.expect("an old run is still there").into_inner().run.expect("a run");
     assert!(report.ended_at.is_some() && !report.timeline.is_empty(), "it is whole");
-    let report_took = asked.elapsed();
+    let report_took = requested_at.elapsed();
     let listed = client.call(|channel| async move {
         let mut client = OperatorClient::new(channel);
         client.list_runs(v1::ListRunsRequest { service: String::new(), limit: 1000 }).await
@@ -284,11 +284,11 @@ async fn measure(disk: &Disk, site: &Site, config: &Path, runs: usize) -> Measur
     let rss = std::fs::read_to_string(format!("/proc/{}/status", process.child.id())).expect("it runs");
     let rss = rss.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a line");
     process.terminate();
-    let (ended, said) = process.end();
-    assert!(ended.success(), "{said}");
+    let (ended, stderr) = process.end();
+    assert!(ended.success(), "{stderr}");
     std::fs::remove_dir_all(&data).expect("removed");
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).expect("short");
-    Measured {
+    Measurement {
         runs,
         audit_records: disk.store.summary().audit.records,
         snapshot_bytes: disk.largest_snapshot,
@@ -327,9 +327,9 @@ fn number(name: &str, default: usize) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn start_up_snapshots_and_memory_do_not_grow_with_the_history() {
     let (services, runs) = (number("SCALE_SERVICES", 4), number("SCALE_RUNS", 400));
-    let site = Site::new();
-    let config = site.config("1");
-    let mut disk = Disk::new(&site.path("made"), &site.address);
+    let installation = Installation::new();
+    let config = installation.config("1");
+    let mut disk = Disk::new(&installation.path("made"), &installation.address);
     disk.services(services);
     // From here on every service has as many ended runs in the state as it keeps, or more than it ever will.
     let first = (services * (mesh_core::apply::ENDED_RUNS_KEPT + 1)).max(runs / 10);
@@ -339,11 +339,11 @@ async fn start_up_snapshots_and_memory_do_not_grow_with_the_history() {
         disk.run(&service);
         if run + 1 == first || run + 1 == runs {
             disk.flush();
-            measured.push(measure(&disk, &site, &config, run + 1).await);
+            measured.push(measure(&disk, &installation, &config, run + 1).await);
         }
     }
     let (early, late) = (measured[0], measured[measured.len() - 1]);
-    for (what, unit, value, peer) in [
+    for (metric, unit, value, peer) in [
         ("start_up", "ms", late.start_ms, early.start_ms),
         ("open_state", "ms", late.open_ms, early.open_ms),
         ("oldest_report", "ms", late.report_ms, early.report_ms),
@@ -357,7 +357,7 @@ async fn start_up_snapshots_and_memory_do_not_grow_with_the_history() {
         println!(
             "{}",
             json!({
-                "bench": format!("scale_{what}"), "value": value, "unit": unit,
+                "bench": format!("scale_{metric}"), "value": value, "unit": unit,
                 "peer": format!("the same mesh after {} runs", early.runs), "peer_value": peer,
                 "ratio": (peer > 0).then(|| (value as f64 / peer as f64 * 100.0).round() / 100.0),
                 "services": services, "runs": late.runs, "audit_records": late.audit_records,

@@ -4,43 +4,43 @@
 
 use std::net::TcpListener;
 
-use mesh_core::auth::Role;
+use mesh_core::auth::AccessRole;
 use mesh_proto::v1;
 use mesh_proto::v1::operator_client::OperatorClient;
 
-use crate::site::{Process, Site};
+use crate::installation::{Installation, Process};
 
 #[test]
-fn a_bad_configuration_is_refused_by_its_place_before_a_port_is_bound() {
-    let site = Site::new();
-    let bound = TcpListener::bind(&site.address).expect("free");
-    let (status, said) = Process::start(&site.config("0"), &[]).end();
-    assert_eq!(status.code(), Some(78), "{said}");
-    assert!(said.contains("coordinator.toml:2:1: must be at least 1"), "{said}");
-    site.issue(Role::Coordinator, "us-west-2", "c1");
-    let (status, said) = Process::start(&site.config("1"), &[]).end();
-    assert_eq!(status.code(), Some(78), "{said}");
-    assert!(said.contains("us-west-2"), "{said}");
+fn a_bad_configuration_is_refused_with_its_location_before_a_port_is_bound() {
+    let installation = Installation::new();
+    let bound = TcpListener::bind(&installation.address).expect("free");
+    let (status, stderr) = Process::start(&installation.config("0"), &[]).end();
+    assert_eq!(status.code(), Some(78), "{stderr}");
+    assert!(stderr.contains("coordinator.toml:2:1: must be at least 1"), "{stderr}");
+    installation.issue(AccessRole::Coordinator, "us-west-2", "c1");
+    let (status, stderr) = Process::start(&installation.config("1"), &[]).end();
+    assert_eq!(status.code(), Some(78), "{stderr}");
+    assert!(stderr.contains("us-west-2"), "{stderr}");
     drop(bound);
 }
 
 #[test]
 fn a_good_configuration_is_checked_without_being_run() {
-    let site = Site::new();
-    let (status, said) = Process::start(&site.config("1"), &["--check-config"]).end();
-    assert!(status.success(), "{said}");
-    assert!(!site.path("data").exists(), "nothing is created by a check");
+    let installation = Installation::new();
+    let (status, stderr) = Process::start(&installation.config("1"), &["--check-config"]).end();
+    assert!(status.success(), "{stderr}");
+    assert!(!installation.path("data").exists(), "nothing is created by a check");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_coordinator_serves_keeps_what_it_acknowledged_and_drains() {
-    let site = Site::new();
-    let config = site.config("1");
+    let installation = Installation::new();
+    let config = installation.config("1");
     let process = Process::start(&config, &[]);
-    let client = site.client();
-    let founded =
-        client.call(|channel| async move { OperatorClient::new(channel).found_mesh(v1::FoundMeshRequest {}).await });
-    founded.await.expect("a mesh of one coordinator");
+    let client = installation.client();
+    let result =
+        client.call(|channel| async move { OperatorClient::new(channel).bootstrap(v1::BootstrapRequest {}).await });
+    result.await.expect("a mesh of one coordinator");
     let enroll = v1::EnrollKeyRequest {
         key: "k1".to_owned(),
         owner: "ann".to_owned(),
@@ -53,10 +53,10 @@ async fn one_coordinator_serves_keeps_what_it_acknowledged_and_drains() {
     });
     enrolled.await.expect("enrolled");
     process.terminate();
-    let (status, said) = process.end();
-    assert!(status.success(), "{said}");
+    let (status, stderr) = process.end();
+    assert!(status.success(), "{stderr}");
     let process = Process::start(&config, &[]);
-    let client = site.client();
+    let client = installation.client();
     let status = client.call(|channel| async move {
         OperatorClient::new(channel).get_status(v1::GetStatusRequest { stale: false }).await
     });
@@ -67,6 +67,6 @@ async fn one_coordinator_serves_keeps_what_it_acknowledged_and_drains() {
     let keys = keys.await.expect("answered").into_inner().keys;
     assert_eq!(keys.iter().map(|key| key.name.as_str()).collect::<Vec<_>>(), ["k1"]);
     process.terminate();
-    let (status, said) = process.end();
-    assert!(status.success(), "{said}");
+    let (status, stderr) = process.end();
+    assert!(status.success(), "{stderr}");
 }

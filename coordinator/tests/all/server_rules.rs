@@ -3,13 +3,13 @@
 
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "helpers of tests fail by panicking")]
 
-mod crowd;
-mod driving;
+mod approvals;
+mod driver;
+mod evaluation;
 mod fake;
-mod judging;
-mod operating;
-mod passing_on;
-mod protecting;
+mod forwarding;
+mod harness;
+mod many_agents;
+mod operator_api;
+mod readiness;
 mod sessions;
-mod two_people;
-mod world;

@@ -1,6 +1,6 @@
 //! Calls to AWS with the user's own credentials and AWS's standard settings.
 //!
-//! The SDK sends each request once, and [`Aws::tried`] retries it. The SDK's own retries do not report whether an
+//! The SDK sends each request once, and [`Aws::call_with_retries`] retries it. The SDK's own retries do not report whether an
 //! earlier attempt may have taken effect, and its retry quota would end a long copy after a burst of throttling.
 
 mod attempt;
@@ -30,28 +30,28 @@ use mesh_core::model::ids::RegionId;
 use rand::Rng as _;
 use tokio::time::sleep;
 
-pub(crate) use attempt::Observer;
+pub(crate) use attempt::AttemptInterceptor;
 pub use error::CallError;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between regions and under load a response takes a second or two.
-const RESPONSE_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// With the pauses below that is five minutes: long enough for a broken network, short enough for a person who waits
 /// for the error.
 const ATTEMPTS_MAX: u32 = 18;
-const IMPATIENT_ATTEMPTS_MAX: u32 = 5;
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const INTERACTIVE_ATTEMPTS_MAX: u32 = 5;
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// A request that got no answer, or whose sender was killed, arrives within this time or never.
-pub(crate) const SETTLED_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const IN_FLIGHT_LIFETIME: Duration = Duration::from_secs(2);
 /// Credentials are refreshed up to this long before they expire: the local clock may be behind.
 const CREDENTIALS_MARGIN: Duration = Duration::from_secs(300);
 
-/// The client of an SDK for one region. Make every client with this: [`Aws::tried`] relies on the [`Observer`].
+/// The client of an SDK for one region. Make every client with this: [`Aws::call_with_retries`] relies on the [`AttemptInterceptor`].
 macro_rules! client {
     ($sdk:ident, $aws:expr, $region:expr $(, $setting:ident($value:expr))*) => {{
         let config = $sdk::config::Builder::from($aws.config()).region(aws_config::Region::new($region.to_string()));
-        $sdk::Client::from_conf(config.interceptor($crate::aws::Observer)$(.$setting($value))*.build())
+        $sdk::Client::from_conf(config.interceptor($crate::aws::AttemptInterceptor)$(.$setting($value))*.build())
     }};
 }
 pub(crate) use client;
@@ -64,10 +64,10 @@ pub(crate) struct Aws {
 }
 
 /// How a call ended, after all its attempts.
-pub(crate) struct Tried<T> {
+pub(crate) struct CallOutcome<T> {
     pub result: Result<T, CallError>,
     /// An attempt before the last one may have taken effect.
-    pub is_doubtful: bool,
+    pub may_have_applied: bool,
     /// The service's own time in the last response, in whole seconds.
     pub date_ms: Option<u64>,
 }
@@ -77,7 +77,7 @@ impl Aws {
     pub async fn load(region: &RegionId) -> Result<Self, CallError> {
         // Without CA certificates the SDK fails every handshake, or panics if it has debug assertions.
         if rustls_native_certs::load_native_certs().certs.is_empty() {
-            return Err(CallError::NoAuthorities);
+            return Err(CallError::NoCaCertificates);
         }
         let loader = aws_config::defaults(BehaviorVersion::latest()).region(Region::new(region.to_string()));
         Ok(Self::new(loader.load().await))
@@ -85,11 +85,11 @@ impl Aws {
 
     /// The credential providers in `config` keep the SDK's own retries and timeouts.
     fn new(config: SdkConfig) -> Self {
-        let credentials = IdentityCache::lazy().buffer_time(CREDENTIALS_MARGIN).load_timeout(RESPONSE_WITHIN);
+        let credentials = IdentityCache::lazy().buffer_time(CREDENTIALS_MARGIN).load_timeout(RESPONSE_TIMEOUT);
         let config = config
             .into_builder()
             .retry_config(RetryConfig::disabled())
-            .timeout_config(TimeoutConfig::builder().connect_timeout(CONNECT_WITHIN).build())
+            .timeout_config(TimeoutConfig::builder().connect_timeout(CONNECT_TIMEOUT).build())
             .identity_cache(credentials.build())
             // S3 sends only a space now and then while it copies a large object.
             .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
@@ -99,11 +99,11 @@ impl Aws {
     }
 
     /// For somebody who waits for the answer.
-    pub fn impatient(&self) -> Self {
-        Self { attempts_max: IMPATIENT_ATTEMPTS_MAX, ..self.clone() }
+    pub fn interactive(&self) -> Self {
+        Self { attempts_max: INTERACTIVE_ATTEMPTS_MAX, ..self.clone() }
     }
 
-    pub fn with(&self, credentials: Credentials) -> Self {
+    pub fn with_credentials(&self, credentials: Credentials) -> Self {
         let config = self.config.to_builder().credentials_provider(SharedCredentialsProvider::new(credentials));
         Self { config: config.build(), attempts_max: self.attempts_max }
     }
@@ -112,50 +112,55 @@ impl Aws {
         &self.config
     }
 
-    /// [`Self::tried`] with the usual timeout.
+    /// [`Self::call_with_retries`] with the usual timeout.
     pub async fn call<T, E, F>(&self, action: &'static str, send: impl Fn() -> F) -> Result<T, CallError>
     where
         F: Future<Output = Result<T, SdkError<E, HttpResponse>>>,
         E: ProvideErrorMetadata + Error + 'static,
     {
-        self.tried(action, RESPONSE_WITHIN, send).await.result
+        self.call_with_retries(action, RESPONSE_TIMEOUT, send).await.result
     }
 
     /// Retries transient errors with growing pauses, so `send` must read, or write on a condition. `action` is the
     /// permission that it needs, as IAM names it, and `within` the timeout of each attempt.
     ///
     /// No attempt takes effect after this returns: a late insert would restore an item that was deleted meanwhile.
-    pub async fn tried<T, E, F>(&self, action: &'static str, within: Duration, send: impl Fn() -> F) -> Tried<T>
+    pub async fn call_with_retries<T, E, F>(
+        &self,
+        action: &'static str,
+        time_limit: Duration,
+        send: impl Fn() -> F,
+    ) -> CallOutcome<T>
     where
         F: Future<Output = Result<T, SdkError<E, HttpResponse>>>,
         E: ProvideErrorMetadata + Error + 'static,
     {
-        let (mut is_doubtful, mut attempts, mut unanswered) = (false, 0, None::<Instant>);
+        let (mut may_have_applied, mut attempts, mut unanswered) = (false, 0, None::<Instant>);
         let (result, date_ms) = loop {
             attempts += 1;
             // The futures of the SDK have many kilobytes.
             let error = match attempt::run(action, within, Box::pin(send())).await {
-                (Err(error), _) if error.may_pass() && attempts < self.attempts_max => error,
+                (Err(error), _) if error.is_retryable() && attempts < self.attempts_max => error,
                 last => break last,
             };
-            is_doubtful |= error.may_have_happened();
+            may_have_applied |= error.may_have_applied();
             if matches!(error, CallError::Unanswered { .. }) {
                 unanswered = Some(Instant::now());
             }
-            sleep(pause(attempts)).await;
+            sleep(backoff(attempts)).await;
         };
         if let Some(since) = unanswered {
-            sleep(SETTLED_AFTER.saturating_sub(since.elapsed())).await;
+            sleep(IN_FLIGHT_LIFETIME.saturating_sub(since.elapsed())).await;
         }
-        Tried { result, is_doubtful, date_ms }
+        CallOutcome { result, may_have_applied, date_ms }
     }
 }
 
 /// Each pause doubles, and is randomly shortened by up to half, so that requests that failed together do not retry
 /// together.
-pub(crate) fn pause(attempt: u32) -> Duration {
-    let whole = PAUSE_MIN.saturating_mul(1 << attempt.min(16)).min(PAUSE_MAX);
-    whole.mul_f64(rand::rng().random_range(0.5..1.0))
+pub(crate) fn backoff(attempt: u32) -> Duration {
+    let ceiling = BACKOFF_MIN.saturating_mul(1 << attempt.min(16)).min(BACKOFF_MAX);
+    ceiling.mul_f64(rand::rng().random_range(0.5..1.0))
 }
 
 /// `None` for a time before 1970.

@@ -1,10 +1,10 @@
 //! One bucket of S3, copied pass by pass: each lists both sides and brings what has changed, until a pass finds the target in
 //! sync.
 
-mod bring;
 mod deletions;
-mod notes;
+mod index;
 mod pass;
+mod transfer;
 pub mod verify;
 
 use std::collections::BTreeMap;
@@ -17,26 +17,26 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use wildmatch::WildMatch;
 
-use crate::aws::s3::{Bucket, Keeping, Upload};
-use crate::aws::{Aws, SETTLED_AFTER};
-use crate::clock::Clock;
+use crate::aws::s3::{Bucket, TargetEncryption, Upload};
+use crate::aws::{Aws, IN_FLIGHT_LIFETIME};
+use crate::clock::AwsClock;
 use crate::error::CopyError;
-use crate::home::{self, Entered, Home};
-use crate::plan::object::{Begun, Conflict};
-use crate::report::{Progress, Report};
+use crate::plan::object::{Conflict, PendingAction};
+use crate::progress::{Progress, ProgressTracker};
+use crate::state_dir::{self, LockResult, StateDir};
 
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 /// Passes in a row that find objects changed while they were copied.
 const PASSES_MAX: u32 = 5;
 /// Keys that are named in the result.
-const NAMED_MAX: usize = 100;
+const LISTED_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct BucketOptions {
     pub source: String,
     pub target: String,
     /// Any region; each knows where the buckets are.
-    pub asked: RegionId,
+    pub lookup_region: RegionId,
     pub prefix: String,
     /// Keys that are left alone.
     pub exclude: Vec<String>,
@@ -54,24 +54,24 @@ pub struct Options {
     pub allow_deletions: bool,
     /// Continues until it is stopped, with this pause between two passes.
     pub follow: Option<Duration>,
-    pub home: PathBuf,
+    pub state_dir: PathBuf,
 }
 
 /// What a copy has done, and what it has left.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Outcome {
+pub struct BucketOutcome {
     #[serde(flatten)]
     pub progress: Progress,
     /// Objects of the target that somebody else wrote: the first hundred.
-    pub conflicts: Vec<Left>,
+    pub conflicts: Vec<SkippedObject>,
     /// Objects that S3 does not copy, as archived ones.
-    pub failed: Vec<Left>,
+    pub failed: Vec<SkippedObject>,
     /// They changed while they were copied, again and again.
-    pub unsettled: u64,
+    pub still_changing: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Left {
+pub struct SkippedObject {
     pub key: String,
     pub reason: String,
 }
@@ -87,12 +87,12 @@ struct State {
     #[serde(default)]
     first_ms: Option<u64>,
     /// The pass that is under way.
-    pass: Option<Under>,
+    pass: Option<PassState>,
     /// Everything that was written before this time is in the target, except objects that S3 cannot copy.
     through_ms: Option<u64>,
     /// The objects that S3 cannot copy, as of the last complete pass.
     #[serde(default)]
-    failed: Vec<Left>,
+    failed: Vec<SkippedObject>,
     /// Objects in the source, as the last whole pass found them.
     objects: u64,
     /// The most objects that a whole pass has found, since a person last allowed deletions.
@@ -108,76 +108,80 @@ struct State {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Under {
-    began_ms: u64,
+struct PassState {
+    started_ms: u64,
     /// Everything up to this key is done and noted.
     after: String,
     /// The valid length of the new list.
     list_bytes: u64,
     /// The later keys that may be in progress, since this time.
-    begun: BTreeMap<String, Begun>,
-    begun_ms: u64,
+    pending: BTreeMap<String, PendingAction>,
+    pending_since_ms: u64,
     objects: u64,
     /// Objects that changed while they were copied: the next pass brings them.
-    later: u64,
+    deferred: u64,
 }
 
-struct Run<'a> {
-    options: &'a Options,
-    report: &'a Report,
-    home: Home,
+struct Copier<'a> {
+    options: &'a BucketOptions,
+    tracker: &'a ProgressTracker,
+    state_dir: StateDir,
     source: Bucket,
     target: Bucket,
-    keeping: Keeping,
-    clock: Clock,
+    encryption: TargetEncryption,
+    clock: AwsClock,
     state: Mutex<State>,
     /// Objects in the source, counted ahead of the first pass.
-    about: Mutex<Option<u64>>,
-    outcome: Mutex<Outcome>,
+    estimated_total: Mutex<Option<u64>>,
+    outcome: Mutex<BucketOutcome>,
 }
 
 /// Copies until the target has everything that was written before this call, or continues if it is to follow the
 /// source.
-pub async fn copy(options: &Options, report: &Report) -> Result<Outcome, CopyError> {
-    let aws = Aws::load(&options.asked).await?;
-    let (source, now_ms) = Bucket::find(&aws, &options.source, &options.asked).await?;
-    let clock = Clock::new(now_ms);
-    let (target, _) = Bucket::find(&aws, &options.target, &options.asked).await?;
+pub async fn copy(options: &BucketOptions, tracker: &ProgressTracker) -> Result<BucketOutcome, CopyError> {
+    let aws = Aws::load(&options.lookup_region).await?;
+    let (source, now_ms) = Bucket::find(&aws, &options.source, &options.lookup_region).await?;
+    let clock = AwsClock::new(now_ms);
+    let (target, _) = Bucket::find(&aws, &options.target, &options.lookup_region).await?;
     if source.name == target.name {
         return Err(CopyError::refused("source and target are the same bucket"));
     }
-    let notes = || match home::load::<State>(&options.home)? {
+    let load_progress = || match state_dir::load::<State>(&options.state_dir)? {
         Some(state) => state.check(options).map(|()| Some(state.progress(None))),
         None => Ok(None),
     };
     let follow = options.follow.is_some();
-    let home = match home::enter(&options.home, follow, clock.latest_ms(), report, notes).await? {
-        Entered::Home(home) => home,
-        Entered::InSync(progress) => {
-            let failed = home::load::<State>(&options.home)?.map(|state| state.failed).unwrap_or_default();
-            return Ok(Outcome { progress, failed, ..Outcome::default() });
+    let state_dir = match state_dir::lock_or_wait(&options.state_dir, follow, clock.latest_ms(), report, load_progress)
+        .await?
+    {
+        LockResult::Locked(state_dir) => state_dir,
+        LockResult::InSync(progress) => {
+            let failed = state_dir::load::<State>(&options.state_dir)?.map(|state| state.failed).unwrap_or_default();
+            return Ok(BucketOutcome { progress, failed, ..BucketOutcome::default() });
         }
     };
-    let mut state = match home::load::<State>(&options.home)? {
-        None if options.only_changes && !options.may_begin => return Err(CopyError::progress_lost(&options.home)),
+    let mut state = match state_dir::load::<State>(&options.state_dir)? {
+        None if options.only_changes && !options.may_begin => return Err(CopyError::progress_lost(&options.state_dir)),
         saved => saved.unwrap_or_else(|| State::new(options)),
     };
     state.check(options)?;
     if state.is_running {
-        sleep(SETTLED_AFTER).await;
+        sleep(IN_FLIGHT_LIFETIME).await;
     }
     if let Some(pass) = &mut state.pass {
         // The pass of a killed run has begun before this call, also if it was within the same second.
-        pass.began_ms = pass.began_ms.min(clock.at_start_ms.saturating_sub(1));
+        pass.started_ms = pass.started_ms.min(clock.at_start_ms.saturating_sub(1));
     }
     state.is_running = true;
-    home.save(&state)?;
-    let keeping = Keeping { kms_key: options.kms_key.clone() };
-    let (state, about, outcome) = (Mutex::new(state), Mutex::default(), Mutex::default());
-    Run { options, report, home, source, target, keeping, clock, state, about, outcome }.go().await
+    state_dir.save(&state)?;
+    let encryption = TargetEncryption { kms_key: options.kms_key.clone() };
+    let (state, estimated_total, outcome) = (Mutex::new(state), Mutex::default(), Mutex::default());
+    Copier { options, tracker: report, state_dir, source, target, encryption, clock, state, estimated_total, outcome }
+        .execute()
+        .await
 }
 
-impl Options {
+impl BucketOptions {
     /// `*` matches any characters, also `/`, and `?` matches one, as with `aws s3 sync --exclude`.
     fn excludes(&self, key: &str) -> bool {
         self.exclude.iter().any(|pattern| WildMatch::new(pattern).matches(key))
@@ -185,9 +189,9 @@ impl Options {
 }
 
 impl State {
-    fn new(options: &Options) -> Self {
+    fn new(options: &BucketOptions) -> Self {
         Self {
-            format: FORMAT,
+            format: FORMAT_VERSION,
             source: options.source.clone(),
             target: options.target.clone(),
             prefix: options.prefix.clone(),
@@ -206,9 +210,9 @@ impl State {
     }
 
     /// With another prefix, what is outside it would look deleted.
-    fn check(&self, options: &Options) -> Result<(), CopyError> {
-        let Options { source, target, prefix, .. } = options;
-        if self.format == FORMAT && self.source == *source && self.target == *target && self.prefix == *prefix {
+    fn check(&self, options: &BucketOptions) -> Result<(), CopyError> {
+        let BucketOptions { source, target, prefix, .. } = options;
+        if self.format == FORMAT_VERSION && self.source == *source && self.target == *target && self.prefix == *prefix {
             return Ok(());
         }
         let reason = format!(
@@ -218,11 +222,14 @@ impl State {
         Err(CopyError::refused(reason).hint("choose another directory with --state"))
     }
 
-    fn progress(&self, about: Option<u64>) -> Progress {
-        let seen = self.pass.as_ref().map_or(self.objects, |pass| pass.objects);
+    fn progress(&self, estimated_total: Option<u64>) -> Progress {
+        let processed = self.pass.as_ref().map_or(self.objects, |pass| pass.objects);
         Progress {
-            seen,
-            about: Some(self.objects).filter(|objects| *objects > 0).or(about).map(|about| about.max(seen)),
+            processed,
+            estimated_total: Some(self.objects)
+                .filter(|objects| *objects > 0)
+                .or(estimated_total)
+                .map(|estimated_total| estimated_total.max(processed)),
             copied: self.copied,
             changed: self.changed,
             deleted: self.deleted,
@@ -232,46 +239,46 @@ impl State {
     }
 }
 
-impl Run<'_> {
-    async fn go(&self) -> Result<Outcome, CopyError> {
+impl Copier<'_> {
+    async fn execute(&self) -> Result<BucketOutcome, CopyError> {
         let uploads = self.state().uploads.clone();
         for upload in &uploads {
             self.target.abort(upload).await?;
         }
         self.state().uploads.clear();
         tokio::select! {
-            ended = self.passes() => ended?,
-            failed = self.count_ahead() => failed?,
+            result = self.run_passes() => result?,
+            failed = self.estimate_total() => failed?,
         }
         self.state().is_running = false;
         self.save()?;
         let mut outcome = lock(&self.outcome).clone();
-        outcome.progress = self.report.progress();
+        outcome.progress = self.tracker.progress();
         Ok(outcome)
     }
 
-    async fn passes(&self) -> Result<(), CopyError> {
+    async fn run_passes(&self) -> Result<(), CopyError> {
         // What is written during the first pass is wanted, too.
         let is_first = self.state().through_ms.is_none();
-        let mut goal_ms = self.clock.at_start_ms;
-        let mut unsettled = 0;
+        let mut sync_target_ms = self.clock.at_start_ms;
+        let mut still_changing = 0;
         for pass in 0u64.. {
-            *lock(&self.outcome) = Outcome::default();
-            let ended = self.pass().await?;
+            *lock(&self.outcome) = BucketOutcome::default();
+            let result = self.pass().await?;
             if pass == 0 && is_first {
-                goal_ms = self.clock.now_ms();
+                sync_target_ms = self.clock.now_ms();
             }
             let has_conflicts = !lock(&self.outcome).conflicts.is_empty();
             if let Some(pause) = self.options.follow.filter(|_| !has_conflicts) {
                 sleep(pause).await;
                 continue;
             }
-            if has_conflicts || (ended.began_ms >= goal_ms && ended.later == 0) {
+            if has_conflicts || (result.started_ms >= sync_target_ms && result.deferred == 0) {
                 break;
             }
-            unsettled += u32::from(ended.began_ms >= goal_ms);
-            if unsettled >= PASSES_MAX {
-                lock(&self.outcome).unsettled = ended.later;
+            still_changing += u32::from(result.started_ms >= sync_target_ms);
+            if still_changing >= PASSES_MAX {
+                lock(&self.outcome).still_changing = result.deferred;
                 break;
             }
         }
@@ -279,7 +286,7 @@ impl Run<'_> {
     }
 
     /// Counts the objects, for the first pass only. Returns only on an error.
-    async fn count_ahead(&self) -> Result<(), CopyError> {
+    async fn estimate_total(&self) -> Result<(), CopyError> {
         let (mut after, mut is_last) = (String::new(), self.state().objects > 0);
         let mut objects = 0;
         while !is_last {
@@ -289,7 +296,7 @@ impl Run<'_> {
             after = page.into_iter().next_back().map_or(after, |(key, _)| key);
         }
         if objects > 0 {
-            *lock(&self.about) = Some(objects);
+            *lock(&self.estimated_total) = Some(objects);
         }
         std::future::pending().await
     }
@@ -305,13 +312,13 @@ impl Run<'_> {
             Conflict::Changed => "somebody else has changed it in the target",
             Conflict::Deleted => "somebody else has deleted it in the target",
         };
-        note(&mut lock(&self.outcome).conflicts, key, reason);
+        record_skipped(&mut lock(&self.outcome).conflicts, key, reason);
     }
 
     fn save(&self) -> Result<(), CopyError> {
         let state = self.state().clone();
-        self.report.set(state.progress(*lock(&self.about)));
-        self.home.save(&state)
+        self.tracker.set(state.progress(*lock(&self.estimated_total)));
+        self.state_dir.save(&state)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -319,9 +326,9 @@ impl Run<'_> {
     }
 }
 
-fn note(list: &mut Vec<Left>, key: &str, reason: &str) {
-    if list.len() < NAMED_MAX {
-        list.push(Left { key: key.to_owned(), reason: reason.to_owned() });
+fn record_skipped(list: &mut Vec<SkippedObject>, key: &str, reason: &str) {
+    if list.len() < LISTED_MAX {
+        list.push(SkippedObject { key: key.to_owned(), reason: reason.to_owned() });
     }
 }
 

@@ -8,17 +8,17 @@ use rustix::time::{ClockId, clock_gettime};
 const SECOND_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct AwsClock {
     /// The time of that answer.
     pub at_start_ms: u64,
     started: Duration,
 }
 
-impl Clock {
+impl AwsClock {
     /// `now_ms` was in an answer that has just come.
     pub fn new(now_ms: Option<u64>) -> Self {
-        let own = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() * SECOND_MS;
-        Self { at_start_ms: now_ms.unwrap_or_else(own), started: since_boot() }
+        let local = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() * SECOND_MS;
+        Self { at_start_ms: now_ms.unwrap_or_else(local), started: since_boot() }
     }
 
     /// A lower bound of AWS's time.

@@ -11,8 +11,8 @@ pub enum CopyError {
     /// The state of one of the two sides forbids it.
     #[error("{reason}")]
     Refused { reason: String, hint: Option<String> },
-    #[error("cannot {attempted} {}: {source}", .path.display())]
-    File { attempted: &'static str, path: PathBuf, source: io::Error },
+    #[error("cannot {operation} {}: {source}", .path.display())]
+    File { operation: &'static str, path: PathBuf, source: io::Error },
 }
 
 impl CopyError {
@@ -28,10 +28,10 @@ impl CopyError {
     }
 
     /// A copy of changes alone cannot tell from when they are missing.
-    pub(crate) fn progress_lost(home: &Path) -> Self {
+    pub(crate) fn progress_lost(state_dir: &Path) -> Self {
         let reason = format!(
             "this copy has no saved progress in {}, so it would miss every change that was made before now",
-            home.display()
+            state_dir.display()
         );
         Self::refused(reason).hint(
             "run it where it was begun, or bring that directory here. Only if both sides are equal now \
@@ -40,16 +40,16 @@ impl CopyError {
         )
     }
 
-    pub(crate) fn emptied(source: &str, gone: u64, remaining: u64) -> Self {
+    pub(crate) fn emptied(source: &str, deleted: u64, remaining: u64) -> Self {
         let reason = format!(
-            "{source} has shrunk by {gone}, and only {remaining} are left: the copy has stopped before it deletes more in \
+            "{source} has shrunk by {deleted}, and only {remaining} are left: the copy has stopped before it deletes more in \
              the target, which may be the only copy"
         );
         Self::refused(reason).hint("if these deletions are wanted in the target too, add --allow-deletions")
     }
 
-    pub(crate) fn file(attempted: &'static str, path: &Path) -> impl Fn(io::Error) -> Self {
+    pub(crate) fn file(operation: &'static str, path: &Path) -> impl Fn(io::Error) -> Self {
         let path = path.to_owned();
-        move |source| Self::File { attempted, path: path.clone(), source }
+        move |source| Self::File { operation, path: path.clone(), source }
     }
 }

@@ -16,11 +16,11 @@ use crate::plan::item::{Attribute, Binary, Item};
 
 const SESSION: &str = "meshctl-check";
 const PROBE: &str = "mesh-check";
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// S3 replicates most objects within 15 minutes (User Guide, "S3 Replication Time Control"). Younger ones may be on their way.
 const REPLICATED_WITHIN_MS: u64 = 15 * 60 * 1000;
 /// Keys that are named.
-const NAMED_MAX: usize = 5;
+const LISTED_MAX: usize = 5;
 
 /// One AWS account, as somebody sees it.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ pub struct Table(dynamodb::Table);
 
 /// The four settings that keep a bucket from the public.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Blocked {
+pub struct PublicAccessBlock {
     pub public_acls: bool,
     pub ignores_acls: bool,
     pub public_policy: bool,
@@ -47,7 +47,7 @@ pub struct Blocked {
 
 /// A rule by which S3 replicates objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rule {
+pub struct BucketReplicationRule {
     /// The name of the other bucket.
     pub target: String,
     /// Only keys that begin with this.
@@ -56,20 +56,20 @@ pub struct Rule {
 
 /// What became of a test object in the other bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Arrival {
-    After(Duration),
+pub enum ReplicationResult {
+    Replicated(Duration),
     /// S3 says so; none: no rule is for this object.
     Failed(Option<String>),
     /// It was still on its way.
-    Late(Duration),
+    TimedOut(Duration),
 }
 
 /// Objects that the other bucket should have had for a while.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Missing {
-    pub looked_at: usize,
+pub struct MissingObjects {
+    pub checked: usize,
     /// Whether all objects were checked.
-    pub is_whole: bool,
+    pub is_complete: bool,
     pub missing: usize,
     /// The first few of them.
     pub keys: Vec<String>,
@@ -77,7 +77,7 @@ pub struct Missing {
 
 /// What a table is like.
 #[derive(Clone, Debug)]
-pub struct Described {
+pub struct TableSummary {
     pub status: String,
     pub is_on_demand: bool,
     /// The key attributes with their types.
@@ -87,7 +87,7 @@ pub struct Described {
 impl Account {
     /// With credentials from the standard chain: environment, profile, container, instance. Calls for no region go to `region`.
     pub async fn load(region: &RegionId) -> Result<Self, CallError> {
-        Ok(Self { aws: Aws::load(region).await?.impatient(), region: region.clone() })
+        Ok(Self { aws: Aws::load(region).await?.interactive(), region: region.clone() })
     }
 
     /// Acts as this role. `mfa`: a device, and the code that it shows now.
@@ -97,14 +97,14 @@ impl Account {
         let request = self.sts().assume_role().role_arn(role).role_session_name(SESSION);
         let request = request.set_serial_number(device).set_token_code(code);
         let output = self.aws.call(action, || request.clone().send()).await?;
-        let given = output.credentials.ok_or_else(|| CallError::incomplete(action, "Credentials"))?;
-        let (id, secret, token) = (given.access_key_id, given.secret_access_key, given.session_token);
+        let assumed = output.credentials.ok_or_else(|| CallError::incomplete(action, "Credentials"))?;
+        let (id, secret, token) = (assumed.access_key_id, assumed.secret_access_key, assumed.session_token);
         let credentials = Credentials::new(id, secret, Some(token), None, "an assumed role");
-        Ok(Self { aws: self.aws.with(credentials), region: self.region.clone() })
+        Ok(Self { aws: self.aws.with_credentials(credentials), region: self.region.clone() })
     }
 
     /// The number of the account.
-    pub async fn number(&self) -> Result<String, CallError> {
+    pub async fn id(&self) -> Result<String, CallError> {
         let action = "sts:GetCallerIdentity";
         let request = self.sts().get_caller_identity();
         let output = self.aws.call(action, || request.clone().send()).await?;
@@ -140,17 +140,17 @@ impl Bucket {
         self.bucket.region()
     }
 
-    pub async fn has_versions(&self) -> Result<bool, CallError> {
+    pub async fn has_versioning(&self) -> Result<bool, CallError> {
         Ok(self.bucket.versioning().await?.status == Some(BucketVersioningStatus::Enabled))
     }
 
-    pub async fn blocked(&self) -> Result<Blocked, CallError> {
-        let Some(found) = self.bucket.public_access_block().await? else { return Ok(Blocked::default()) };
-        Ok(Blocked {
-            public_acls: found.block_public_acls == Some(true),
-            ignores_acls: found.ignore_public_acls == Some(true),
-            public_policy: found.block_public_policy == Some(true),
-            restricts: found.restrict_public_buckets == Some(true),
+    pub async fn public_access_settings(&self) -> Result<PublicAccessBlock, CallError> {
+        let Some(block) = self.bucket.public_access_block().await? else { return Ok(PublicAccessBlock::default()) };
+        Ok(PublicAccessBlock {
+            public_acls: block.block_public_acls == Some(true),
+            ignores_acls: block.ignore_public_acls == Some(true),
+            public_policy: block.block_public_policy == Some(true),
+            restricts: block.restrict_public_buckets == Some(true),
         })
     }
 
@@ -160,7 +160,7 @@ impl Bucket {
     }
 
     /// Those that are enabled.
-    pub async fn replication(&self) -> Result<Vec<Rule>, CallError> {
+    pub async fn replication(&self) -> Result<Vec<BucketReplicationRule>, CallError> {
         let rules = self.bucket.replication().await?;
         Ok(rules.iter().filter(|rule| rule.status == ReplicationRuleStatus::Enabled).filter_map(rule).collect())
     }
@@ -169,64 +169,69 @@ impl Bucket {
     pub async fn probe(
         &self,
         replica: Option<&Self>,
-        within: Duration,
-    ) -> Result<(Option<Arrival>, Vec<String>), CallError> {
+        time_limit: Duration,
+    ) -> Result<(Option<ReplicationResult>, Vec<String>), CallError> {
         let key = format!("{PROBE}-{:016x}", rand::rng().random::<u64>());
         let version = self.bucket.put(&key, PROBE).await?;
-        let seen = self.seen(&key, replica, within).await;
-        let mut left = Vec::new();
-        for at in std::iter::once(self).chain(replica) {
-            if let Err(error) = at.bucket.remove(&key, version.as_deref()).await {
-                left.push(format!("s3://{}/{key} is left: {error}", at.bucket.name));
+        let result = self.wait_for_replication(&key, replica, within).await;
+        let mut leftovers = Vec::new();
+        for location in std::iter::once(self).chain(replica) {
+            if let Err(error) = location.bucket.remove(&key, version.as_deref()).await {
+                leftovers.push(format!("s3://{}/{key} is left: {error}", location.bucket.name));
             }
         }
-        Ok((seen?, left))
+        Ok((result?, leftovers))
     }
 
-    async fn seen(&self, key: &str, replica: Option<&Self>, within: Duration) -> Result<Option<Arrival>, CallError> {
-        let begun = Instant::now();
+    async fn wait_for_replication(
+        &self,
+        key: &str,
+        replica: Option<&Self>,
+        time_limit: Duration,
+    ) -> Result<Option<ReplicationResult>, CallError> {
+        let started_at = Instant::now();
         loop {
             let missing = || CallError::Unreadable {
                 action: "s3:GetObject",
                 reason: "the object that was written is not there".to_owned(),
             };
-            let found = self.bucket.head(key).await?.ok_or_else(missing)?;
+            let head = self.bucket.head(key).await?.ok_or_else(missing)?;
             let Some(replica) = replica else { return Ok(None) };
-            let is_there = replica.bucket.head(key).await?.is_some();
-            match found.replication_status().map(|status| status.as_str()) {
-                Some("COMPLETED" | "COMPLETE") if is_there => {
-                    return Ok(Some(Arrival::After(begun.elapsed())));
+            let exists = replica.bucket.head(key).await?.is_some();
+            match head.replication_status().map(|status| status.as_str()) {
+                Some("COMPLETED" | "COMPLETE") if exists => {
+                    return Ok(Some(ReplicationResult::Replicated(started_at.elapsed())));
                 }
                 Some("PENDING" | "COMPLETED" | "COMPLETE") => {}
-                other => return Ok(Some(Arrival::Failed(other.map(str::to_owned)))),
+                other => return Ok(Some(ReplicationResult::Failed(other.map(str::to_owned)))),
             }
-            if begun.elapsed() >= within {
-                return Ok(Some(Arrival::Late(within)));
+            if started_at.elapsed() >= within {
+                return Ok(Some(ReplicationResult::TimedOut(within)));
             }
-            sleep(LOOK_EVERY.min(within)).await;
+            sleep(POLL_INTERVAL.min(within)).await;
         }
     }
 
     /// Which of the objects with this prefix does the replica lack? Checks about the given number of objects.
-    pub async fn missing_in(&self, replica: &Self, prefix: &str, most: usize) -> Result<Missing, CallError> {
-        let (mut after, mut found) = (String::new(), Missing::default());
+    pub async fn missing_in(&self, replica: &Self, prefix: &str, limit: usize) -> Result<MissingObjects, CallError> {
+        let (mut after, mut result) = (String::new(), MissingObjects::default());
         loop {
             let (page, is_last) = self.bucket.list(prefix, &after).await?;
-            let there = replica.keys(prefix, &after, page.last().map(|(key, _)| key.as_str())).await?;
-            found.looked_at += page.len();
-            let settled = |modified_ms: u64| self.now_ms.is_none_or(|now| modified_ms + REPLICATED_WITHIN_MS <= now);
+            let replica_keys = replica.keys(prefix, &after, page.last().map(|(key, _)| key.as_str())).await?;
+            result.checked += page.len();
+            let is_due = |modified_ms: u64| self.now_ms.is_none_or(|now| modified_ms + REPLICATED_WITHIN_MS <= now);
             after = page.last().map(|(key, _)| key.clone()).unwrap_or_default();
             for (key, object) in page {
-                if settled(object.modified_ms) && !there.contains(&key) {
-                    found.missing += 1;
-                    if found.keys.len() < NAMED_MAX {
-                        found.keys.push(key);
+                if is_due(object.modified_ms) && !replica_keys.contains(&key) {
+                    result.missing += 1;
+                    if result.keys.len() < LISTED_MAX {
+                        result.keys.push(key);
                     }
                 }
             }
-            if is_last || found.looked_at >= most {
-                found.is_whole = is_last;
-                return Ok(found);
+            if is_last || result.checked >= most {
+                result.is_complete = is_last;
+                return Ok(result);
             }
         }
     }
@@ -248,25 +253,25 @@ impl Bucket {
     }
 }
 
-fn rule(rule: &ReplicationRule) -> Option<Rule> {
+fn rule(rule: &ReplicationRule) -> Option<BucketReplicationRule> {
     let target = rule.destination()?.bucket();
     let filtered = rule.filter().and_then(|filter| filter.and().and_then(|and| and.prefix()).or(filter.prefix()));
     #[allow(deprecated, reason = "older rules have their prefix there")]
     let prefix = filtered.or(rule.prefix());
     let target = target.rsplit(':').next().unwrap_or(target).to_owned();
-    Some(Rule { target, prefix: prefix.unwrap_or_default().to_owned() })
+    Some(BucketReplicationRule { target, prefix: prefix.unwrap_or_default().to_owned() })
 }
 
 impl Table {
-    pub async fn describe(&self) -> Result<Described, CallError> {
-        let (found, _) = self.0.describe().await?;
-        let typed = |name: String| found.attribute_type(&name).map(|kind| (name, kind.to_owned()));
-        let key = found.key_names().into_iter().filter_map(typed).collect();
-        Ok(Described { status: found.status().to_owned(), is_on_demand: found.is_on_demand(), key })
+    pub async fn describe(&self) -> Result<TableSummary, CallError> {
+        let (description, _) = self.0.describe().await?;
+        let typed = |name: String| description.attribute_type(&name).map(|kind| (name, kind.to_owned()));
+        let key = description.key_names().into_iter().filter_map(typed).collect();
+        Ok(TableSummary { status: description.status().to_owned(), is_on_demand: description.is_on_demand(), key })
     }
 
     /// Writes, reads and deletes an item. Also returns what could not be deleted.
-    pub async fn probe(&self, described: &Described) -> Result<Option<String>, CallError> {
+    pub async fn probe(&self, description: &TableSummary) -> Result<Option<String>, CallError> {
         let random = rand::rng().random::<u64>();
         let value = |kind: &str| match kind {
             "N" => Attribute::N(random.to_string()),
@@ -275,15 +280,15 @@ impl Table {
         };
         let key = Item(described.key.iter().map(|(name, kind)| (name.clone(), value(kind))).collect());
         self.0.put(&key, None).await?;
-        let found = self.0.get(&key).await;
-        let left =
+        let item = self.0.get(&key).await;
+        let leftovers =
             self.0.delete(&key, None).await.err().map(|error| format!("the item {key} could not be deleted: {error}"));
         let missing = || CallError::Unreadable {
             action: "dynamodb:GetItem",
             reason: "the item that was written is not there".to_owned(),
         };
-        found?.ok_or_else(missing)?;
-        Ok(left)
+        item?.ok_or_else(missing)?;
+        Ok(leftovers)
     }
 }
 
@@ -302,7 +307,7 @@ mod tests {
         };
         let filter = ReplicationRuleFilter::builder().and(ReplicationRuleAndOperator::builder().prefix("a/").build());
         let rules = [to("data-failover").filter(filter.build()), to("x")].map(|rule| rule.build().expect("complete"));
-        let rules: Vec<Rule> = rules.iter().filter_map(rule).collect();
+        let rules: Vec<BucketReplicationRule> = rules.iter().filter_map(rule).collect();
         let read: Vec<_> = rules.iter().map(|rule| (rule.target.as_str(), rule.prefix.as_str())).collect();
         assert_eq!(read, [("data-failover", "a/"), ("x", "")]);
     }

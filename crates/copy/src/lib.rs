@@ -9,14 +9,14 @@ mod aws;
 pub mod bucket;
 mod clock;
 mod error;
-mod home;
 pub mod inspect;
-mod pacer;
 pub mod plan;
-mod report;
+mod progress;
+mod rate_limiter;
 pub mod secrets;
+mod state_dir;
 pub mod table;
 
 pub use aws::CallError;
 pub use error::CopyError;
-pub use report::{Progress, Report};
+pub use progress::{Progress, ProgressTracker};

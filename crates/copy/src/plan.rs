@@ -4,18 +4,18 @@
 //! The stream's records bring changes, each written only if the target still holds what the source held before. So nothing
 //! that another writer has put into the target is overwritten, in whichever order the two ways meet.
 
+pub mod budget;
 pub mod change;
 pub mod condition;
-pub mod deletions;
-pub mod doubts;
-pub mod flight;
-pub mod item;
 #[cfg(test)]
-mod kills;
+mod crash_tests;
+pub mod deletions;
+pub mod in_flight;
+pub mod item;
 pub mod merge;
 pub mod object;
-pub mod pace;
 pub mod ranges;
 pub mod settings;
 pub mod shards;
-pub mod speed;
+pub mod suspects;
+pub mod throughput;

@@ -18,12 +18,12 @@ use crate::aws::secrets::{Secret, Secrets};
 use crate::error::CopyError;
 
 /// Secrets Manager makes fifty secrets a second at most.
-const COPIERS: usize = 8;
+const CONCURRENCY: usize = 8;
 const REPLICA_POLL: Duration = Duration::from_millis(500);
 const REPLICA_POLLS_MAX: usize = 240;
 
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct SecretsOptions {
     pub from: RegionId,
     pub to: RegionId,
     /// Of the names.
@@ -39,7 +39,7 @@ pub struct Options {
 /// What became of a secret, or how it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Fate {
+pub enum SecretStatus {
     Created,
     Updated,
     /// AWS keeps it in step with its source.
@@ -57,16 +57,16 @@ pub enum Fate {
     /// It was deleted in the source, and its copy now waits for its deletion too.
     Removed,
     /// It was deleted in the source, and its copy is still there.
-    Surplus,
+    Extraneous,
     /// It was deleted in the source, and its copy stays: somebody has changed it.
     Changed,
     /// The source has lost most of its secrets, as after its clean-up. The copy stays: it may be the only one.
     Orphaned,
 }
 
-impl Fate {
+impl SecretStatus {
     /// Does the target have what it should have?
-    pub fn is_good(self) -> bool {
+    pub fn is_in_sync(self) -> bool {
         match self {
             Self::Created
             | Self::Updated
@@ -75,56 +75,60 @@ impl Fate {
             | Self::Empty
             | Self::Managed
             | Self::Removed => true,
-            Self::Differs | Self::Missing | Self::Deleted | Self::Surplus | Self::Changed | Self::Orphaned => false,
+            Self::Differs | Self::Missing | Self::Deleted | Self::Extraneous | Self::Changed | Self::Orphaned => false,
         }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Outcome {
+pub struct SecretOutcome {
     pub name: String,
-    pub fate: Fate,
+    pub status: SecretStatus,
 }
 
-struct Run<'a> {
-    options: &'a Options,
+struct Copier<'a> {
+    options: &'a SecretsOptions,
     source: Secrets,
     target: Secrets,
 }
 
 /// Every secret of the source that fits, by name, then the copies of deleted ones. What was copied before is not opened again.
-pub async fn copy(options: &Options) -> Result<Vec<Outcome>, CopyError> {
-    let run = Run::new(options).await?;
-    let mut outcomes = run.each(async |secret| run.bring(secret).await).await?;
-    for Outcome { name, mut fate } in run.left_over(&outcomes).await? {
-        if fate == Fate::Surplus {
+pub async fn copy(options: &SecretsOptions) -> Result<Vec<SecretOutcome>, CopyError> {
+    let run = Copier::new(options).await?;
+    let mut outcomes = run.for_each_secret(async |secret| run.copy_secret(secret).await).await?;
+    for SecretOutcome { name, mut status } in run.find_leftovers(&outcomes).await? {
+        if status == SecretStatus::Extraneous {
             run.target.delete(&name).await?;
-            fate = Fate::Removed;
+            status = SecretStatus::Removed;
         }
-        outcomes.push(Outcome { name, fate });
+        outcomes.push(SecretOutcome { name, status });
     }
     Ok(outcomes)
 }
 
 /// The same without a change.
-pub async fn verify(options: &Options) -> Result<Vec<Outcome>, CopyError> {
-    let run = Run::new(options).await?;
-    let mut outcomes = run.each(async |secret| run.look(secret).await.map(|(fate, _)| fate)).await?;
-    outcomes.extend(run.left_over(&outcomes).await?);
+pub async fn verify(options: &SecretsOptions) -> Result<Vec<SecretOutcome>, CopyError> {
+    let run = Copier::new(options).await?;
+    let mut outcomes = run.for_each_secret(async |secret| run.compare(secret).await.map(|(status, _)| status)).await?;
+    outcomes.extend(run.find_leftovers(&outcomes).await?);
     Ok(outcomes)
 }
 
 /// Keeps the copies if more of them would go than the source has left. A secret that survived the source's clean-up must not
 /// cause the deletion of all others in the region that serves.
-fn spare_after_clean_up(left: &mut [Outcome], in_source: &[Outcome]) {
-    let remaining = in_source.iter().filter(|one| !matches!(one.fate, Fate::Managed | Fate::Empty)).count();
-    if left.iter().filter(|one| one.fate == Fate::Surplus).count() > remaining {
-        left.iter_mut().filter(|one| one.fate == Fate::Surplus).for_each(|one| one.fate = Fate::Orphaned);
+fn prevent_mass_deletion(leftovers: &mut [SecretOutcome], in_source: &[SecretOutcome]) {
+    let remaining =
+        in_source.iter().filter(|entry| !matches!(entry.status, SecretStatus::Managed | SecretStatus::Empty)).count();
+    if leftovers.iter().filter(|entry| entry.status == SecretStatus::Extraneous).count() > remaining {
+        leftovers
+            .iter_mut()
+            .filter(|entry| entry.status == SecretStatus::Extraneous)
+            .for_each(|entry| entry.status = SecretStatus::Orphaned);
     }
 }
 
-impl<'a> Run<'a> {
-    async fn new(options: &'a Options) -> Result<Self, CopyError> {
+impl<'a> Copier<'a> {
+    async fn new(options: &'a SecretsOptions) -> Result<Self, CopyError> {
         if options.from == options.to {
             return Err(CopyError::refused("source and target are the same region"));
         }
@@ -134,109 +138,127 @@ impl<'a> Run<'a> {
         Ok(Self { options, source: Secrets::new(&aws, &options.from), target: Secrets::new(&aws, &options.to) })
     }
 
-    async fn each(&self, work: impl AsyncFn(&Secret) -> Result<Fate, CopyError>) -> Result<Vec<Outcome>, CopyError> {
+    async fn for_each_secret(
+        &self,
+        work: impl AsyncFn(&Secret) -> Result<SecretStatus, CopyError>,
+    ) -> Result<Vec<SecretOutcome>, CopyError> {
         let (secrets, work) = (self.source.list(&self.options.prefix).await?, &work);
-        let fates = stream::iter(&secrets).map(|secret| async move {
+        let statuses = stream::iter(&secrets).map(|secret| async move {
             match work(secret).await {
                 // It was deleted since the listing.
-                Err(CopyError::Call(error)) if self.source.is_gone(&secret.name, &error).await? => Ok(None),
-                fate => fate.map(|fate| Some(Outcome { name: secret.name.clone(), fate })),
+                Err(CopyError::Call(error)) if self.source.is_deleted(&secret.name, &error).await? => Ok(None),
+                status => status.map(|status| Some(SecretOutcome { name: secret.name.clone(), status })),
             }
         });
-        let outcomes: Vec<Option<Outcome>> = fates.buffered(COPIERS).try_collect().await?;
+        let outcomes: Vec<Option<SecretOutcome>> = statuses.buffered(CONCURRENCY).try_collect().await?;
         Ok(outcomes.into_iter().flatten().collect())
     }
 
     /// The copies of secrets that the source no longer has. `in_source` is sorted by name.
-    async fn left_over(&self, in_source: &[Outcome]) -> Result<Vec<Outcome>, CopyError> {
-        let Options { from, to, prefix, .. } = self.options;
+    async fn find_leftovers(&self, in_source: &[SecretOutcome]) -> Result<Vec<SecretOutcome>, CopyError> {
+        let SecretsOptions { from, to, prefix, .. } = self.options;
         let is_copy =
             |secret: &Secret| secret.is_copy_from(from) && !secret.is_replica_in(to) && secret.deleted_date.is_none();
-        let mut left = Vec::new();
+        let mut leftovers = Vec::new();
         for Secret { name, .. } in self.target.list(prefix).await?.into_iter().filter(is_copy) {
             // A listing can be five minutes old (ListSecrets), so both sides are asked about the secret itself.
-            if in_source.binary_search_by(|one| one.name.cmp(&name)).is_ok() || !self.source.lacks(&name).await? {
+            if in_source.binary_search_by(|entry| entry.name.cmp(&name)).is_ok()
+                || !self.source.is_missing(&name).await?
+            {
                 continue;
             }
-            let Some(there) = self.target.describe(&name).await?.filter(is_copy) else { continue };
-            let fate = if there.is_as_copied_from(from) { Fate::Surplus } else { Fate::Changed };
-            left.push(Outcome { name, fate });
+            let Some(target_secret) = self.target.describe(&name).await?.filter(is_copy) else { continue };
+            let status = if target_secret.is_unmodified_copy_from(from) {
+                SecretStatus::Extraneous
+            } else {
+                SecretStatus::Changed
+            };
+            leftovers.push(SecretOutcome { name, status });
         }
-        spare_after_clean_up(&mut left, in_source);
-        Ok(left)
+        prevent_mass_deletion(&mut leftovers, in_source);
+        Ok(leftovers)
     }
 
     /// How the secret is now, and whether the copy may write to it.
-    async fn look(&self, secret: &Secret) -> Result<(Fate, bool), CopyError> {
+    async fn compare(&self, secret: &Secret) -> Result<(SecretStatus, bool), CopyError> {
         if secret.owning_service.is_some() {
-            return Ok((Fate::Managed, false));
+            return Ok((SecretStatus::Managed, false));
         }
-        let Some(current) = secret.current() else { return Ok((Fate::Empty, false)) };
-        let Some(there) = self.target.describe(&secret.name).await? else { return Ok((Fate::Missing, true)) };
-        if there.deleted_date.is_some() {
-            return Ok((Fate::Deleted, false));
+        let Some(current) = secret.current() else { return Ok((SecretStatus::Empty, false)) };
+        let Some(target_secret) = self.target.describe(&secret.name).await? else {
+            return Ok((SecretStatus::Missing, true));
+        };
+        if target_secret.deleted_date.is_some() {
+            return Ok((SecretStatus::Deleted, false));
         }
-        if there.is_replica_in(self.target.region()) {
-            return Ok((Fate::Replica, false));
+        if target_secret.is_replica_in(self.target.region()) {
+            return Ok((SecretStatus::Replica, false));
         }
         let from = &self.options.from;
-        if there.current() == Some(current) {
+        if target_secret.current() == Some(current) {
             // A killed copy may have written the value and not yet the tag.
-            return Ok((Fate::Equal, there.is_copy_from(from) && !there.is_as_copied_from(from)));
+            return Ok((
+                SecretStatus::Equal,
+                target_secret.is_copy_from(from) && !target_secret.is_unmodified_copy_from(from),
+            ));
         }
-        let Some(held) = there.current() else { return Ok((Fate::Differs, true)) };
-        let (one, other) = tokio::try_join!(self.source.open(&secret.name), self.target.open(&secret.name))?;
-        if one.has_value_of(&other) {
-            return Ok((Fate::Equal, false));
+        let Some(existing) = target_secret.current() else { return Ok((SecretStatus::Differs, true)) };
+        let (source_value, target_value) =
+            tokio::try_join!(self.source.current_value(&secret.name), self.target.current_value(&secret.name))?;
+        if source_value.has_value_of(&target_value) {
+            return Ok((SecretStatus::Equal, false));
         }
         // A version that the source had before was copied from there.
-        let is_older = secret.version_ids_to_stages.contains_key(held) || there.is_as_copied_from(from);
-        let may_replace = self.options.replace || is_older || self.source.has_version(&secret.name, held).await?;
-        Ok((Fate::Differs, may_replace))
+        let is_older =
+            secret.version_ids_to_stages.contains_key(existing) || target_secret.is_unmodified_copy_from(from);
+        let may_replace = self.options.replace || is_older || self.source.has_version(&secret.name, existing).await?;
+        Ok((SecretStatus::Differs, may_replace))
     }
 
-    async fn bring(&self, secret: &Secret) -> Result<Fate, CopyError> {
+    async fn copy_secret(&self, secret: &Secret) -> Result<SecretStatus, CopyError> {
         let name = &secret.name;
-        let (fate, is_open) = self.look(secret).await?;
-        if !is_open {
-            return Ok(fate);
+        let (status, may_write) = self.compare(secret).await?;
+        if !may_write {
+            return Ok(status);
         }
         let (from, key) = (&self.options.from, self.options.kms_key.as_deref());
-        if let Some(version) = secret.current().filter(|_| fate == Fate::Equal) {
-            self.target.mark(name, from, version).await?;
-            return Ok(fate);
+        if let Some(version) = secret.current().filter(|_| status == SecretStatus::Equal) {
+            self.target.set_marker(name, from, version).await?;
+            return Ok(status);
         }
-        if fate != Fate::Missing {
-            let value = self.source.open(name).await?;
+        if status != SecretStatus::Missing {
+            let value = self.source.current_value(name).await?;
             let version = &value.version;
             self.target.put(name, &value).await?;
-            let there = self.target.describe(name).await?;
-            if let Some(other) = there.as_ref().and_then(Secret::current).filter(|current| *current != version) {
-                self.target.promote(name, version, other).await?;
+            let target_secret = self.target.describe(name).await?;
+            if let Some(previous) =
+                target_secret.as_ref().and_then(Secret::current).filter(|current| *current != version)
+            {
+                self.target.promote(name, version, previous).await?;
             }
-            if there.is_some_and(|there| there.is_copy_from(from)) {
-                self.target.mark(name, from, version).await?;
+            if target_secret.is_some_and(|target_secret| target_secret.is_copy_from(from)) {
+                self.target.set_marker(name, from, version).await?;
             }
-            return Ok(Fate::Updated);
+            return Ok(SecretStatus::Updated);
         }
         if !self.options.replicate {
-            self.target.create((from, secret), &self.source.open(name).await?, key).await?;
-            return Ok(Fate::Created);
+            self.target.create((from, secret), &self.source.current_value(name).await?, key).await?;
+            return Ok(SecretStatus::Created);
         }
         self.source.replicate(name, &self.options.to, key).await?;
-        self.replicated(name).await
+        self.wait_for_replica(name).await
     }
 
-    async fn replicated(&self, name: &str) -> Result<Fate, CopyError> {
+    async fn wait_for_replica(&self, name: &str) -> Result<SecretStatus, CopyError> {
         for _ in 0..REPLICA_POLLS_MAX {
             let replicas =
                 self.source.describe(name).await?.map(|secret| secret.replication_status).unwrap_or_default();
             let replica = replicas.iter().find(|replica| replica.region() == Some(self.options.to.as_str()));
             match replica.and_then(|replica| Some((replica.status()?, replica.status_message().unwrap_or_default()))) {
-                Some((StatusType::InSync, _)) => return Ok(Fate::Replica),
-                Some((StatusType::Failed, why)) => {
+                Some((StatusType::InSync, _)) => return Ok(SecretStatus::Replica),
+                Some((StatusType::Failed, reason)) => {
                     return Err(CopyError::refused(format!(
-                        "AWS could not replicate {name} to {}: {why}",
+                        "AWS could not replicate {name} to {}: {reason}",
                         self.options.to
                     )));
                 }
@@ -252,17 +274,17 @@ impl<'a> Run<'a> {
 mod tests {
     use super::*;
 
-    fn spared(surplus: usize, in_source: &[Fate]) -> bool {
-        let outcome = |fate| Outcome { name: "shop".to_owned(), fate };
-        let mut left = vec![outcome(Fate::Surplus); surplus];
-        spare_after_clean_up(&mut left, &in_source.iter().copied().map(outcome).collect::<Vec<_>>());
-        left.iter().all(|one| one.fate == Fate::Orphaned)
+    fn are_retained(extraneous: usize, in_source: &[SecretStatus]) -> bool {
+        let outcome = |status| SecretOutcome { name: "shop".to_owned(), status };
+        let mut leftovers = vec![outcome(SecretStatus::Extraneous); extraneous];
+        prevent_mass_deletion(&mut leftovers, &in_source.iter().copied().map(outcome).collect::<Vec<_>>());
+        leftovers.iter().all(|entry| entry.status == SecretStatus::Orphaned)
     }
 
     #[test]
-    fn a_secret_that_survives_the_clean_up_does_not_cause_the_deletion_of_the_others() {
-        assert!(spared(5, &[Fate::Equal]));
-        assert!(spared(1, &[Fate::Managed, Fate::Empty]));
-        assert!(!spared(1, &[Fate::Equal]));
+    fn a_secret_that_survives_the_cleanup_does_not_cause_the_deletion_of_the_others() {
+        assert!(are_retained(5, &[SecretStatus::Equal]));
+        assert!(are_retained(1, &[SecretStatus::Managed, SecretStatus::Empty]));
+        assert!(!are_retained(1, &[SecretStatus::Equal]));
     }
 }

@@ -5,4 +5,4 @@ pub mod execute;
 pub mod executor;
 pub mod gate;
 pub mod journal;
-pub mod seek;
+pub mod leader_discovery;

@@ -16,7 +16,7 @@ pub mod denied;
 /// Roles in certificates. People: viewer, operator, approver, admin. Programs: agent, coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Role {
+pub enum AccessRole {
     Viewer,
     Operator,
     Approver,
@@ -25,7 +25,7 @@ pub enum Role {
     Coordinator,
 }
 
-impl Role {
+impl AccessRole {
     pub const ALL: [Self; 6] =
         [Self::Viewer, Self::Operator, Self::Approver, Self::Admin, Self::Agent, Self::Coordinator];
 
@@ -41,19 +41,19 @@ impl Role {
     }
 }
 
-impl fmt::Display for Role {
+impl fmt::Display for AccessRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
 }
 
-impl FromStr for Role {
+impl FromStr for AccessRole {
     type Err = NameError;
 
-    fn from_str(given: &str) -> Result<Self, NameError> {
-        Self::ALL.into_iter().find(|role| role.as_str() == given).ok_or_else(|| NameError {
-            what: "role",
-            given: given.chars().take(crate::model::ids::NAME_LEN_MAX).collect(),
+    fn from_str(input: &str) -> Result<Self, NameError> {
+        Self::ALL.into_iter().find(|role| role.as_str() == input).ok_or_else(|| NameError {
+            kind: "role",
+            input: input.chars().take(crate::model::ids::NAME_LEN_MAX).collect(),
             rule: "must be viewer, operator, approver, admin, agent or coordinator",
         })
     }
@@ -64,7 +64,7 @@ impl FromStr for Role {
 pub struct Identity {
     pub mesh: String,
     pub region: RegionId,
-    pub role: Role,
+    pub role: AccessRole,
     pub name: String,
 }
 
@@ -77,17 +77,17 @@ impl fmt::Display for Identity {
 impl FromStr for Identity {
     type Err = NameError;
 
-    fn from_str(given: &str) -> Result<Self, NameError> {
+    fn from_str(input: &str) -> Result<Self, NameError> {
         let refuse = || NameError {
-            what: "identity",
-            given: given.chars().take(256).collect(),
+            kind: "identity",
+            input: input.chars().take(256).collect(),
             rule: "must be spiffe://MESH/region/REGION/ROLE/NAME",
         };
-        let path = given.strip_prefix("spiffe://").ok_or_else(refuse)?;
+        let path = input.strip_prefix("spiffe://").ok_or_else(refuse)?;
         let mut parts = path.split('/');
         let mut next = || parts.next().filter(|part| !part.is_empty()).ok_or_else(refuse);
-        let (mesh, word, region, role, name) = (next()?, next()?, next()?, next()?, next()?);
-        if word != "region" || parts.next().is_some() {
+        let (mesh, keyword, region, role, name) = (next()?, next()?, next()?, next()?, next()?);
+        if keyword != "region" || parts.next().is_some() {
             return Err(refuse());
         }
         // Mesh and name obey the rules of every other name.
@@ -101,14 +101,14 @@ const AGENT_SESSION: &str = "/mesh.v1.AgentSession/Open";
 
 /// Every RPC of the mesh, as `/mesh.v1.SERVICE/METHOD`, and the roles that may call it. A coordinator passes on
 /// people's requests and agents' sessions with the rights of the original caller. Its own certificate grants none of
-/// these calls, and it may act for others in nothing else ([`may_pass_on`]). Health and reflection are open to every
+/// these calls, and it may act for others in nothing else ([`may_forward`]). Health and reflection are open to every
 /// certificate of the mesh.
-pub const TABLE: &[(&str, &[Role])] = {
-    use Role::{Admin, Agent, Approver, Coordinator, Operator, Viewer};
-    const READ: &[Role] = &[Viewer, Operator, Approver, Admin];
-    const OPERATE: &[Role] = &[Operator, Admin];
-    const APPROVE: &[Role] = &[Approver, Admin];
-    const ADMINISTER: &[Role] = &[Admin];
+pub const PERMISSIONS: &[(&str, &[AccessRole])] = {
+    use AccessRole::{Admin, Agent, Approver, Coordinator, Operator, Viewer};
+    const READ: &[AccessRole] = &[Viewer, Operator, Approver, Admin];
+    const OPERATE: &[AccessRole] = &[Operator, Admin];
+    const APPROVE: &[AccessRole] = &[Approver, Admin];
+    const ADMINISTER: &[AccessRole] = &[Admin];
     &[
         ("/mesh.v1.Operator/GetStatus", READ),
         ("/mesh.v1.Operator/GetService", READ),
@@ -141,8 +141,8 @@ pub const TABLE: &[(&str, &[Role])] = {
         ("/mesh.v1.Operator/Freeze", OPERATE),
         ("/mesh.v1.Operator/Unfreeze", OPERATE),
         ("/mesh.v1.Operator/Acknowledge", OPERATE),
-        ("/mesh.v1.Operator/TestNotices", OPERATE),
-        ("/mesh.v1.Operator/AcknowledgeNotices", OPERATE),
+        ("/mesh.v1.Operator/TestNotifications", OPERATE),
+        ("/mesh.v1.Operator/AcknowledgeNotifications", OPERATE),
         ("/mesh.v1.Operator/Reconcile", OPERATE),
         ("/mesh.v1.Operator/MakeWebLink", READ),
         (AGENT_SESSION, &[Agent]),
@@ -161,27 +161,29 @@ pub const TABLE: &[(&str, &[Role])] = {
         ("/mesh.v1.Raft/Standing", &[Coordinator]),
         ("/mesh.v1.Raft/Segment", &[Coordinator]),
         ("/mesh.v1.Raft/State", &[Coordinator]),
-        ("/grpc.health.v1.Health/Check", &Role::ALL),
-        ("/grpc.health.v1.Health/Watch", &Role::ALL),
-        ("/grpc.health.v1.Health/List", &Role::ALL),
-        ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", &Role::ALL),
+        ("/grpc.health.v1.Health/Check", &AccessRole::ALL),
+        ("/grpc.health.v1.Health/Watch", &AccessRole::ALL),
+        ("/grpc.health.v1.Health/List", &AccessRole::ALL),
+        ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", &AccessRole::ALL),
     ]
 };
 
 /// May `role` call `path`? An RPC that the table does not list is refused to everyone.
-pub fn is_allowed(role: Role, path: &str) -> bool {
-    TABLE.iter().any(|(listed, roles)| *listed == path && roles.contains(&role))
+pub fn is_allowed(role: AccessRole, path: &str) -> bool {
+    PERMISSIONS.iter().any(|(listed, roles)| *listed == path && roles.contains(&role))
 }
 
 /// Whether a coordinator may call `path` on behalf of `role`. Only people's requests and an agent's session qualify;
 /// promises, certificate renewals and calls between coordinators do not.
-pub fn may_pass_on(role: Role, path: &str) -> bool {
-    let passed_on = match role {
-        Role::Viewer | Role::Operator | Role::Approver | Role::Admin => path.starts_with("/mesh.v1.Operator/"),
-        Role::Agent => path == AGENT_SESSION,
-        Role::Coordinator => false,
+pub fn may_forward(role: AccessRole, path: &str) -> bool {
+    let is_forwardable = match role {
+        AccessRole::Viewer | AccessRole::Operator | AccessRole::Approver | AccessRole::Admin => {
+            path.starts_with("/mesh.v1.Operator/")
+        }
+        AccessRole::Agent => path == AGENT_SESSION,
+        AccessRole::Coordinator => false,
     };
-    passed_on && is_allowed(role, path)
+    is_forwardable && is_allowed(role, path)
 }
 
 /// Once this many owners have enrolled keys, a further enrolment or a change of membership needs two of them.
@@ -199,7 +201,7 @@ pub const APPROVALS_TO_PROCEED: usize = 1;
 
 /// The decisions about a run that people sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Signed {
+pub enum ApprovalKind {
     Loss,
     Proceed,
     Skip,
@@ -207,17 +209,17 @@ pub enum Signed {
     Discard,
 }
 
-impl Signed {
+impl ApprovalKind {
     /// `None` if the subject is not about a run.
     pub fn from_subject(subject: &str) -> Option<Self> {
-        let (word, _) = subject.split_once(' ')?;
+        let (keyword, _) = subject.split_once(' ')?;
         [Self::Loss, Self::Proceed, Self::Skip, Self::Step, Self::Discard]
             .into_iter()
-            .find(|signed| signed.word() == word)
+            .find(|kind| kind.keyword() == keyword)
     }
 
     /// The first word of the subject.
-    pub const fn word(self) -> &'static str {
+    pub const fn keyword(self) -> &'static str {
         match self {
             Self::Loss => "accept-loss",
             Self::Proceed => "proceed",
@@ -231,12 +233,12 @@ impl Signed {
 /// What two people sign to accept that a run's old region is not proven closed and may lose its last writes. It holds
 /// for a loss up to this one.
 pub fn loss_subject(run: &RunId, plan_hash: &Hash32, loss: &PredictedLoss) -> String {
-    format!("{} {run} {plan_hash} {}", Signed::Loss.word(), loss.bound())
+    format!("{} {run} {plan_hash} {}", ApprovalKind::Loss.keyword(), loss.bound())
 }
 
 /// What is signed to let a run of mode `fence` take its first one-way step. It holds for a loss up to this one.
 pub fn proceed_subject(run: &RunId, plan_hash: &Hash32, loss: &PredictedLoss) -> String {
-    format!("{} {run} {plan_hash} {}", Signed::Proceed.word(), loss.bound())
+    format!("{} {run} {plan_hash} {}", ApprovalKind::Proceed.keyword(), loss.bound())
 }
 
 /// What two people sign to start exactly this plan although the safety rule of this name does not hold.
@@ -246,17 +248,17 @@ pub fn override_subject(rule: &str, service: &ServiceId, plan_hash: &Hash32) -> 
 
 /// What two people sign to let a held run continue without one of its steps.
 pub fn skip_subject(run: &RunId, step: &StepId, plan_hash: &Hash32) -> String {
-    format!("{} {run} {step} {plan_hash}", Signed::Skip.word())
+    format!("{} {run} {step} {plan_hash}", ApprovalKind::Skip.keyword())
 }
 
 /// What two people sign to give up the writes that only `region` has had since the failover at `since`.
 pub fn discard_subject(run: &RunId, plan_hash: &Hash32, region: &RegionId, since: Timestamp) -> String {
-    format!("{} {run} {plan_hash} {region} {}", Signed::Discard.word(), since.as_millis())
+    format!("{} {run} {plan_hash} {region} {}", ApprovalKind::Discard.keyword(), since.as_millis())
 }
 
 /// What a person signs to let a procedure continue past a step that asks for an approval.
 pub fn step_subject(run: &RunId, step: &StepId, plan_hash: &Hash32) -> String {
-    format!("{} {run} {step} {plan_hash}", Signed::Step.word())
+    format!("{} {run} {step} {plan_hash}", ApprovalKind::Step.keyword())
 }
 
 pub fn enroll_subject(key: &KeyId, owner: &str, public_key_hex: &str) -> String {
@@ -308,7 +310,7 @@ mod tests {
 
     #[test]
     fn an_unlisted_rpc_is_refused_to_everyone() {
-        assert!(Role::ALL.iter().all(|role| !is_allowed(*role, "/mesh.v1.Operator/Unheard")));
+        assert!(AccessRole::ALL.iter().all(|role| !is_allowed(*role, "/mesh.v1.Operator/Unheard")));
     }
 
     #[test]
@@ -321,7 +323,7 @@ mod tests {
 
     #[test]
     fn a_viewer_changes_nothing() {
-        for (path, roles) in TABLE {
+        for (path, roles) in PERMISSIONS {
             let changes = [
                 "Apply",
                 "Start",
@@ -337,30 +339,30 @@ mod tests {
                 "reeze",
                 "Acknowledge",
                 "Reconcile",
-                "TestNotices",
+                "TestNotifications",
             ];
-            if changes.iter().any(|word| path.contains(word)) {
-                assert!(!roles.contains(&Role::Viewer), "{path} must be closed to viewers");
+            if changes.iter().any(|keyword| path.contains(keyword)) {
+                assert!(!roles.contains(&AccessRole::Viewer), "{path} must be closed to viewers");
             }
         }
     }
 
     #[test]
-    fn a_program_asks_nothing_of_what_people_ask() {
-        for (path, roles) in TABLE.iter().filter(|(path, _)| path.starts_with("/mesh.v1.Operator/")) {
-            let program = roles.iter().find(|role| matches!(role, Role::Agent | Role::Coordinator));
+    fn agents_and_coordinators_cannot_call_operator_rpcs() {
+        for (path, roles) in PERMISSIONS.iter().filter(|(path, _)| path.starts_with("/mesh.v1.Operator/")) {
+            let program = roles.iter().find(|role| matches!(role, AccessRole::Agent | AccessRole::Coordinator));
             assert_eq!(program, None, "{path} is for people");
         }
     }
 
     #[test]
-    fn a_coordinator_passes_on_what_people_ask_and_agents_sessions_and_nothing_else() {
-        for (path, roles) in TABLE {
-            for role in Role::ALL {
-                let is_person = !matches!(role, Role::Agent | Role::Coordinator);
-                let of_person = is_person && path.starts_with("/mesh.v1.Operator/") && roles.contains(&role);
-                let of_agent = role == Role::Agent && *path == "/mesh.v1.AgentSession/Open";
-                assert_eq!(may_pass_on(role, path), of_person || of_agent, "{path} for {role}");
+    fn a_coordinator_forwards_only_operator_requests_and_agent_sessions() {
+        for (path, roles) in PERMISSIONS {
+            for role in AccessRole::ALL {
+                let is_person = !matches!(role, AccessRole::Agent | AccessRole::Coordinator);
+                let is_user_request = is_person && path.starts_with("/mesh.v1.Operator/") && roles.contains(&role);
+                let is_agent_session = role == AccessRole::Agent && *path == "/mesh.v1.AgentSession/Open";
+                assert_eq!(may_forward(role, path), is_user_request || is_agent_session, "{path} for {role}");
             }
         }
     }

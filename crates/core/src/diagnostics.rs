@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use self::shares::Measure;
-use crate::kinds::Keys;
+use self::shares::MeasureParams;
+use crate::kinds::FieldMap;
 use crate::manifest::{Manifest, RecordSet};
 use crate::model::ids::RegionId;
 
 pub mod alike;
-pub mod profile;
+mod listing;
+pub mod preset;
 pub mod shares;
-mod sight;
 
-pub use sight::{Known, Sight};
+pub use listing::{Existence, ResourceListing};
 
 /// Bounds of one answer. What is beyond them is left out, and a finding says so.
 pub const DATABASES_MAX: usize = 256;
@@ -26,37 +26,37 @@ pub const DEPLOYMENTS_MAX: usize = 64;
 pub const TAGS_MAX: usize = 50;
 pub const TOPICS_MAX: usize = 256;
 /// The most resources of one kind that declares its own keys.
-pub const THINGS_MAX: usize = 256;
+pub const RESOURCES_MAX: usize = 256;
 pub const ZONES_MAX: usize = 512;
 /// The most names of one zone.
 pub const NAMES_MAX: usize = 256;
 pub const SETS_MAX: usize = 16;
-pub const FINDINGS_MAX: usize = 256;
+pub const DIAGNOSTICS_MAX: usize = 256;
 /// One text of a finding.
-pub const FINDING_TEXT_MAX: usize = 1024;
+pub const DIAGNOSTIC_TEXT_MAX: usize = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Question {
+pub enum DiagnosticRequest {
     /// Lists the resources in the agent's region. With `names`, also those of Route 53, which is the same for all
     /// regions. Hosted zones named like `service` are read first; if it is empty, in any order.
-    Discover { names: bool, service: String },
+    Discover { include_dns: bool, service: String },
     /// Could this service fail over as the world is now?
-    Examine(Box<Examination>),
+    Diagnose(Box<DiagnoseParams>),
     /// Which part of its requests does each destination get?
-    Measure(Box<Measure>),
+    Measure(Box<MeasureParams>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Examination {
+pub struct DiagnoseParams {
     pub manifest: Manifest,
     /// The region that serves.
     pub active: RegionId,
-    pub depth: Depth,
+    pub scope: DiagnosticScope,
     /// Judge the traffic records, too: one agent does so for all.
-    pub names: bool,
+    pub include_dns: bool,
     /// A new service that is only observed has no fencing tokens yet.
-    pub armed: bool,
+    pub enabled: bool,
     /// Connect to the hosts, read the secrets and examine the commands that the manifest names. Set only for an applied
     /// manifest, or for the draft of a person who may apply it.
     pub probe: bool,
@@ -64,7 +64,7 @@ pub struct Examination {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Depth {
+pub enum DiagnosticScope {
     /// The agent itself: its credentials, its clock.
     Agent,
     /// That, and the service's resources in the agent's region.
@@ -73,27 +73,27 @@ pub enum Depth {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
+pub enum DiagnosticResponse {
     Inventory(Box<Inventory>),
-    Findings(Vec<Finding>),
+    Diagnostics(Vec<Diagnostic>),
 }
 
 /// One line of `meshctl doctor`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Finding {
-    pub level: Level,
-    /// What it is about: `us-west-2 rds maip-prod-postgres-replica`.
+pub struct Diagnostic {
+    pub level: DiagnosticLevel,
+    /// What it is about: `us-west-2 rds shop-prod-postgres-replica`.
     pub subject: String,
     pub text: String,
     /// The command or advice that fixes the problem; empty if there is nothing to do.
-    pub mend: String,
+    pub remediation: String,
     /// A DNS name leads clients to a region that is not the active one.
     pub is_dns_drift: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Level {
+pub enum DiagnosticLevel {
     Ok,
     /// A failover would work, but less well than it could.
     Warning,
@@ -103,7 +103,7 @@ pub enum Level {
     Unknown,
 }
 
-impl Level {
+impl DiagnosticLevel {
     pub const ALL: [Self; 4] = [Self::Ok, Self::Warning, Self::Problem, Self::Unknown];
 
     pub const fn as_str(self) -> &'static str {
@@ -116,7 +116,7 @@ impl Level {
     }
 
     /// Whether the finding is an obstacle. `Unknown` is one, since a check that saw nothing proves nothing.
-    pub const fn stands_in_the_way(self) -> bool {
+    pub const fn is_blocking(self) -> bool {
         match self {
             Self::Ok | Self::Warning => false,
             Self::Problem | Self::Unknown => true,
@@ -124,46 +124,52 @@ impl Level {
     }
 }
 
-impl Finding {
+impl Diagnostic {
     pub fn ok(subject: impl Into<String>, text: impl Into<String>) -> Self {
-        Self { level: Level::Ok, subject: subject.into(), text: text.into(), mend: String::new(), is_dns_drift: false }
-    }
-
-    pub fn warning(subject: impl Into<String>, text: impl Into<String>, mend: impl Into<String>) -> Self {
         Self {
-            level: Level::Warning,
+            level: DiagnosticLevel::Ok,
             subject: subject.into(),
             text: text.into(),
-            mend: mend.into(),
+            remediation: String::new(),
             is_dns_drift: false,
         }
     }
 
-    pub fn problem(subject: impl Into<String>, text: impl Into<String>, mend: impl Into<String>) -> Self {
+    pub fn warning(subject: impl Into<String>, text: impl Into<String>, remediation: impl Into<String>) -> Self {
         Self {
-            level: Level::Problem,
+            level: DiagnosticLevel::Warning,
             subject: subject.into(),
             text: text.into(),
-            mend: mend.into(),
+            remediation: remediation.into(),
             is_dns_drift: false,
         }
     }
 
-    pub fn unknown(subject: impl Into<String>, text: impl Into<String>, mend: impl Into<String>) -> Self {
+    pub fn problem(subject: impl Into<String>, text: impl Into<String>, remediation: impl Into<String>) -> Self {
         Self {
-            level: Level::Unknown,
+            level: DiagnosticLevel::Problem,
             subject: subject.into(),
             text: text.into(),
-            mend: mend.into(),
+            remediation: remediation.into(),
+            is_dns_drift: false,
+        }
+    }
+
+    pub fn unknown(subject: impl Into<String>, text: impl Into<String>, remediation: impl Into<String>) -> Self {
+        Self {
+            level: DiagnosticLevel::Unknown,
+            subject: subject.into(),
+            text: text.into(),
+            remediation: remediation.into(),
             is_dns_drift: false,
         }
     }
 
     /// The problem that a name leads clients to `other`, which is not the active region.
-    pub fn astray(subject: impl Into<String>, service: &str, other: &RegionId, active: &RegionId) -> Self {
+    pub fn dns_drift(subject: impl Into<String>, service: &str, other: &RegionId, active: &RegionId) -> Self {
         let text = format!("points at what the manifest says for {other}, and {active} is the active region");
-        let mend = format!("point it at {active} again: meshctl traffic repair {service}");
-        Self { is_dns_drift: true, ..Self::problem(subject, text, mend) }
+        let remediation = format!("point it at {active} again: meshctl traffic repair {service}");
+        Self { is_dns_drift: true, ..Self::problem(subject, text, remediation) }
     }
 }
 
@@ -171,33 +177,33 @@ impl Finding {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
     pub account: String,
-    pub databases: Sight<Vec<Database>>,
-    pub clusters: Sight<Vec<Cluster>>,
+    pub databases: ResourceListing<Vec<DiscoveredDatabase>>,
+    pub clusters: ResourceListing<Vec<DiscoveredCluster>>,
     /// ARNs of SNS topics.
-    pub topics: Sight<Vec<String>>,
-    pub zones: Sight<Vec<Zone>>,
+    pub topics: ResourceListing<Vec<String>>,
+    pub zones: ResourceListing<Vec<Zone>>,
     /// The resources of [`crate::kinds`], by kind. A kind that is missing was not searched for.
-    pub declared: BTreeMap<String, Sight<Vec<Thing>>>,
+    pub resources: BTreeMap<String, ResourceListing<Vec<DiscoveredResource>>>,
     /// Other resources that could not be checked.
-    pub gaps: Vec<Finding>,
+    pub gaps: Vec<Diagnostic>,
 }
 
 impl Inventory {
     /// Everything that could not be checked, or exceeded a limit.
-    pub fn all_gaps(&self) -> Vec<&Finding> {
-        let Self { account: _, databases, clusters, topics, zones, declared, gaps } = self;
+    pub fn all_gaps(&self) -> Vec<&Diagnostic> {
+        let Self { account: _, databases, clusters, topics, zones, resources, gaps } = self;
         let lists = [databases.gap(), clusters.gap(), topics.gap()];
-        let of_clusters =
-            clusters.seen().iter().flat_map(|cluster| [cluster.node_groups.gap(), cluster.namespaces.gap()]);
-        let of_zones = zones.seen().iter().map(|zone| zone.names.gap());
-        let of_kinds = declared.values().map(Sight::gap);
-        let all = lists.into_iter().chain([zones.gap()]).chain(of_clusters).chain(of_zones).chain(of_kinds);
+        let cluster_gaps =
+            clusters.items().iter().flat_map(|cluster| [cluster.node_groups.gap(), cluster.namespaces.gap()]);
+        let zone_gaps = zones.items().iter().map(|zone| zone.names.gap());
+        let resource_gaps = resources.values().map(ResourceListing::gap);
+        let all = lists.into_iter().chain([zones.gap()]).chain(cluster_gaps).chain(zone_gaps).chain(resource_gaps);
         all.flatten().chain(gaps).collect()
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Database {
+pub struct DiscoveredDatabase {
     pub instance: String,
     pub arn: String,
     pub engine: String,
@@ -214,12 +220,12 @@ pub struct Database {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cluster {
+pub struct DiscoveredCluster {
     pub name: String,
     pub status: String,
-    pub node_groups: Sight<Vec<NodeGroup>>,
+    pub node_groups: ResourceListing<Vec<NodeGroup>>,
     /// Deployments with their replicas, by namespace.
-    pub namespaces: Sight<BTreeMap<String, BTreeMap<String, u32>>>,
+    pub namespaces: ResourceListing<BTreeMap<String, BTreeMap<String, u32>>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -233,11 +239,11 @@ pub struct NodeGroup {
 
 /// A resource of one of [`crate::kinds`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Thing {
+pub struct DiscoveredResource {
     /// Compared with the service's, and with those of the other region.
     pub name: String,
     /// As a manifest would have them, for the regions that this one knows of.
-    pub keys: Keys,
+    pub keys: FieldMap,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -247,7 +253,7 @@ pub struct Zone {
     /// Without the final dot.
     pub name: String,
     pub private: bool,
-    pub names: Sight<Vec<ZoneName>>,
+    pub names: ResourceListing<Vec<ZoneName>>,
 }
 
 /// The record sets of one name that carry an address.
@@ -257,5 +263,5 @@ pub struct ZoneName {
     pub record: String,
     pub sets: Vec<RecordSet>,
     /// Record sets that a manifest cannot express, and why.
-    pub foreign: Vec<String>,
+    pub unsupported: Vec<String>,
 }

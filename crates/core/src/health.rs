@@ -18,59 +18,59 @@ use crate::health::signal::Signal;
 use crate::model::ids::{AgentId, RegionId, ServiceId};
 use crate::model::time::Timestamp;
 use crate::state::Service;
-use crate::state::readiness::Looks;
+use crate::state::readiness::ReadinessChecks;
 
-use tally::Words;
+use tally::Detail;
 
 mod checks;
-pub mod doubt;
-pub mod held;
+pub mod degradation;
 pub mod hysteresis;
 mod impact;
+pub mod latest_signal;
 pub mod loss;
 mod missing;
 mod region;
-pub mod roll;
 pub mod signal;
+pub mod sorted_cursor;
 mod tally;
 #[cfg(test)]
 mod tests;
 mod votes;
 
-pub use crate::state::health::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
-pub use checks::{decisive, failure_reported_within, fresh_for};
-pub use doubt::{Doubt, Isolation, SelfReport};
+pub use crate::state::health::{FailurePattern, HealthStatus, ObservedResult, ObserverReport, Quorum, RegionHealth};
+pub use checks::{decisive_checks, failure_reported_within, fresh_for};
+pub use degradation::{Degradation, Isolation, SelfReport};
 pub use impact::{Impact, impact};
-pub use votes::wanted_for;
-pub(crate) use votes::{Standing, Vote};
+pub use votes::required_failure_duration;
+pub(crate) use votes::{Eligibility, Vote};
 
 /// Regions that must agree, whatever the number of observers: one region's uplink is no evidence.
 pub const REGIONS_NEEDED: usize = 2;
 /// An observer reports every second. After this much silence, it has no vote.
-pub const SILENCE_MAX: Duration = Duration::from_secs(6);
+pub const OBSERVER_TIMEOUT: Duration = Duration::from_secs(6);
 /// For this long, a new leader assumes that every registered observer may still report the region as healthy. An agent
-/// notices the loss of its leader after 3 s and needs up to 2 s to find the next.
-pub const SETTLE: Duration = Duration::from_secs(6);
+/// notifications the loss of its leader after 3 s and needs up to 2 s to find the next.
+pub const LEADER_WARMUP: Duration = Duration::from_secs(6);
 /// The most views of one region that are kept for display. The vote counts all views.
-pub const VIEWS_MAX: usize = 64;
+pub const OBSERVER_REPORTS_MAX: usize = 64;
 
 /// All that one leader knows at `now`, in its own clock.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
     pub now: Timestamp,
-    pub led_since: Timestamp,
+    pub leader_since: Timestamp,
     pub observers: Observers,
-    pub sights: Sights,
+    pub observations: Observations,
     /// The results of the latest standby checks, by service.
-    pub looks: BTreeMap<ServiceId, Looks>,
+    pub readiness_checks: BTreeMap<ServiceId, ReadinessChecks>,
 }
 
 /// Every registered agent. Copies share it: it is the same for all services.
 #[derive(Clone, Debug, Default)]
-pub struct Observers(Arc<Registered>);
+pub struct Observers(Arc<ObserverRegistry>);
 
 #[derive(Debug, Default)]
-struct Registered {
+struct ObserverRegistry {
     observers: BTreeMap<AgentId, Observer>,
     /// The number of observers in each region.
     by_region: BTreeMap<RegionId, usize>,
@@ -82,7 +82,7 @@ impl From<BTreeMap<AgentId, Observer>> for Observers {
         for observer in observers.values() {
             *by_region.entry(observer.region.clone()).or_default() += 1;
         }
-        Self(Arc::new(Registered { observers, by_region }))
+        Self(Arc::new(ObserverRegistry { observers, by_region }))
     }
 }
 
@@ -98,86 +98,96 @@ impl Deref for Observers {
 pub struct Observer {
     pub region: RegionId,
     /// `None` if this leader has never heard from the observer.
-    pub heard_at: Option<Timestamp>,
-    pub doubt: Option<Doubt>,
+    pub last_seen_at: Option<Timestamp>,
+    pub degradation: Option<Degradation>,
 }
 
 /// One observer's view of one subject, dated by the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sight {
+pub struct Observation {
     pub signal: Arc<Signal>,
     /// The time of the last answer that counts: its arrival minus the age that the observer reported.
     pub observed_at: Timestamp,
     /// The first of the current consecutive failures. `None` if the check is not failing, or its last answer was a
     /// pass.
     pub failing_since: Option<Timestamp>,
-    pub heard_at: Timestamp,
+    pub received_at: Timestamp,
     /// How often the check recently went from passing to failing, as counted by the observer.
-    pub alternations: u32,
+    pub flaps: u32,
 }
 
 /// Sights in the order of service, region, subject and observer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sights(Vec<Sight>);
+pub struct Observations(Vec<Observation>);
 
-impl From<Vec<Sight>> for Sights {
-    fn from(mut sights: Vec<Sight>) -> Self {
-        sights.sort_by(|a, b| place(a).cmp(&place(b)));
-        Self(sights)
+impl From<Vec<Observation>> for Observations {
+    fn from(mut observations: Vec<Observation>) -> Self {
+        observations.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
+        Self(observations)
     }
 }
 
-impl Deref for Sights {
-    type Target = [Sight];
+impl Deref for Observations {
+    type Target = [Observation];
 
-    fn deref(&self) -> &[Sight] {
+    fn deref(&self) -> &[Observation] {
         &self.0
     }
 }
 
-fn place(sight: &Sight) -> (&ServiceId, &RegionId, &str, &AgentId) {
-    (&sight.signal.service, &sight.signal.region, &sight.signal.subject, &sight.signal.observer)
+fn sort_key(observation: &Observation) -> (&ServiceId, &RegionId, &str, &AgentId) {
+    (&observation.signal.service, &observation.signal.region, &observation.signal.subject, &observation.signal.observer)
 }
 
 impl Evidence {
     pub fn new(
         now: Timestamp,
-        led_since: Timestamp,
+        leader_since: Timestamp,
         observers: impl Into<Observers>,
-        sights: impl Into<Sights>,
+        observations: impl Into<Observations>,
     ) -> Self {
-        Self { now, led_since, observers: observers.into(), sights: sights.into(), looks: BTreeMap::new() }
+        Self {
+            now,
+            leader_since,
+            observers: observers.into(),
+            observations: observations.into(),
+            readiness_checks: BTreeMap::new(),
+        }
     }
 
-    pub fn of_service(&self, service: &ServiceId) -> &[Sight] {
-        let start = self.sights.partition_point(|sight| sight.signal.service < *service);
-        let end = self.sights.partition_point(|sight| sight.signal.service <= *service);
-        self.sights.get(start..end).unwrap_or_default()
+    pub fn for_service(&self, service: &ServiceId) -> &[Observation] {
+        let start = self.observations.partition_point(|observation| observation.signal.service < *service);
+        let end = self.observations.partition_point(|observation| observation.signal.service <= *service);
+        self.observations.get(start..end).unwrap_or_default()
     }
 }
 
 /// A verdict on every region of the service's manifest.
-pub fn assess(service: &Service, evidence: &Evidence) -> BTreeMap<RegionId, RegionVerdict> {
-    let mut verdicts: BTreeMap<RegionId, RegionVerdict> = service
+pub fn assess(service: &Service, evidence: &Evidence) -> BTreeMap<RegionId, RegionHealth> {
+    let mut region_health: BTreeMap<RegionId, RegionHealth> = service
         .manifest
         .regions
         .keys()
-        .map(|region| (region.clone(), region::assess_region(service, region, evidence, Words::All)))
+        .map(|region| (region.clone(), region::assess_region(service, region, evidence, Detail::Full)))
         .collect();
-    region::doubt_ourselves(&mut verdicts, service, evidence);
-    verdicts
+    region::suppress_majority_outage(&mut region_health, service, evidence);
+    region_health
 }
 
 /// Whether the service's checks changed so recently that observers may not have reported on them yet.
-pub fn is_new(service: &Service, now: Timestamp) -> bool {
+pub fn has_new_checks(service: &Service, now: Timestamp) -> bool {
     let mut checks = service.manifest.checks.iter();
-    checks.any(|check| now.since(service.checks_since) < checks::next_within(check))
+    checks.any(|check| now.since(service.checks_since) < checks::next_result_within(check))
 }
 
 /// The verdict and pattern of one region, as in [`assess`] but without text. Needs only evidence about that region.
 /// Returns `None` if the region looks dead: the verdict then depends on the other regions, since most regions do not
 /// fail at once.
-pub fn glance(service: &Service, region: &RegionId, evidence: &Evidence) -> Option<(Verdict, Pattern)> {
-    let verdict = region::assess_region(service, region, evidence, Words::None);
-    (!region::looks_dead(&verdict)).then_some((verdict.verdict, verdict.pattern))
+pub fn assess_status(
+    service: &Service,
+    region: &RegionId,
+    evidence: &Evidence,
+) -> Option<(HealthStatus, FailurePattern)> {
+    let health = region::assess_region(service, region, evidence, Detail::None);
+    (!region::has_failing_quorum(&health)).then_some((health.health, health.pattern))
 }

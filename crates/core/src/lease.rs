@@ -7,7 +7,7 @@
 //! ```
 //! The holder of a right counts the greatest advance of its clocks, from the earliest possible start. The side that
 //! waits for the right to end counts the least advance, from the latest possible start, and adds [`DRIFT_PERCENT`] and
-//! a margin. Nothing here reads a clock. [`Holder`] is an agent's side and [`crate::controller::leases`] the leader's;
+//! a margin. Nothing here reads a clock. [`LeaseHolder`] is an agent's side and [`crate::controller::leases`] the leader's;
 //! `tests/models` drives exactly this code.
 
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ use crate::model::time::{Timestamp, duration_millis};
 
 pub mod holder;
 
-pub use holder::{Holder, NoRight, Record, Refused, Standing, StandingKind};
+pub use holder::{ActiveLease, LeaseError, LeaseHolder, LeaseRecord, LeaseSource, PromiseRefusal};
 
 /// How much faster or slower than another one a clock may run. This is well above the rate at which the kernel slews a
 /// clock (500 ppm, adjtimex(2)), and more than a quartz drifts.
@@ -31,27 +31,27 @@ pub const LEASE_MAX: Duration = Duration::from_secs(60);
 /// Covers pauses that stop every clock of a machine at once (`pause_max`), which the agent cannot detect, and drift
 /// beyond [`DRIFT_PERCENT`].
 pub const MARGIN_DEFAULT: Duration = Duration::from_secs(2);
-/// The most ask lists of one service that a region may still use. Beyond that, the oldest are merged: [`MergedAsks`].
-pub const ASK_LISTS_MAX: usize = 16;
+/// The most ask lists of one service that a region may still use. Beyond that, the oldest are merged: [`MergedLeasePeers`].
+pub const PEER_LISTS_MAX: usize = 16;
 /// Agents on one ask list: all of them are asked for each promise.
-pub const ASK_MEMBERS_MAX: usize = 64;
+pub const LEASE_PEERS_MAX: usize = 64;
 /// The most agents that are kept for the merged ask lists.
 const MERGED_MEMBERS_MAX: usize = 256;
 /// The most agents that a proof lists by name.
 pub(crate) const PROOF_AGENTS_MAX: usize = 256;
 /// The most agents on one ask list from a region that the service does not use. They only give promises. Two let a
 /// region keep writing while the service's other regions are lost; each additional one would also have to answer.
-pub const ASK_WITNESSES_MAX: usize = 2;
+pub const WITNESS_PEERS_MAX: usize = 2;
 
 /// One reading of CLOCK_BOOTTIME, CLOCK_MONOTONIC and CLOCK_REALTIME.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Stamp {
+pub struct ClockReading {
     pub boottime: Duration,
     pub monotonic: Duration,
     pub realtime: Duration,
 }
 
-impl Stamp {
+impl ClockReading {
     /// The greatest time that any of the clocks has advanced since `earlier`. The holder of a right uses this.
     pub fn since(self, earlier: Self) -> Duration {
         let boottime = self.boottime.saturating_sub(earlier.boottime);
@@ -61,46 +61,46 @@ impl Stamp {
 
     /// The time that has certainly passed since `earlier`, used when waiting for another's right to end. Only the
     /// monotonic clock counts: it stops while the machine is suspended, and the wall clock proves nothing.
-    pub fn certainly_since(self, earlier: Self) -> Duration {
+    pub fn min_elapsed_since(self, earlier: Self) -> Duration {
         self.monotonic.saturating_sub(earlier.monotonic)
     }
 }
 
-impl Stamp {
+impl ClockReading {
     pub fn unix(self) -> Timestamp {
         Timestamp::from_millis(duration_millis(self.realtime))
     }
 }
 
 /// Extends `duration` so that it has passed on any clock that drifts within [`DRIFT_PERCENT`].
-pub fn stretched(duration: Duration) -> Duration {
+pub fn plus_drift(duration: Duration) -> Duration {
     duration.saturating_add(duration.saturating_mul(DRIFT_PERCENT) / 100)
 }
 
 /// The time that has certainly passed when another clock, drifting within [`DRIFT_PERCENT`], has advanced by
 /// `duration`.
-pub fn shrunk(duration: Duration) -> Duration {
+pub fn minus_drift(duration: Duration) -> Duration {
     duration.saturating_sub(duration.saturating_mul(DRIFT_PERCENT) / 100)
 }
 
 /// The length of a lease and of the promises that extend it, and the margin that is added when waiting for their end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Terms {
+pub struct LeaseTerms {
     pub length: Duration,
     pub margin: Duration,
 }
 
-impl Terms {
+impl LeaseTerms {
     /// The time from granting a lease until it has certainly ended.
-    pub fn waited_out(self) -> Duration {
-        stretched(self.length).saturating_add(self.margin)
+    pub fn expiry_wait(self) -> Duration {
+        plus_drift(self.length).saturating_add(self.margin)
     }
 }
 
 /// The agents that must all promise for a holder to get a hold. The list is committed. Agents of the asker's own region
 /// are not asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct AskList {
+pub struct LeasePeers {
     /// From 1, one higher with every change.
     pub version: u64,
     pub members: BTreeSet<AgentId>,
@@ -108,7 +108,7 @@ pub struct AskList {
 
 /// Old ask lists that were merged to make room for newer ones. A region may still use each of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct MergedAsks {
+pub struct MergedLeasePeers {
     /// Higher than the versions of the merged lists, and not used by any list.
     pub version: u64,
     /// The agents that are on any of the merged lists.
@@ -117,31 +117,33 @@ pub struct MergedAsks {
     pub common: BTreeSet<AgentId>,
     /// Any single agent of the mesh may have made up such a list, with a lease of any length. Set after a restore, when
     /// the earlier lists are unknown, or if there were too many agents to keep. Both sets are then empty.
-    pub anybody: bool,
+    pub peers_unknown: bool,
 }
 
-impl MergedAsks {
+impl MergedLeasePeers {
     /// Merges one more list into `merged`. The result has the given `version`.
-    pub fn with(merged: Option<Self>, members: BTreeSet<AgentId>, version: u64) -> Self {
-        let Some(older) = merged else { return Self { version, common: members.clone(), members, anybody: false } };
+    pub fn merge(merged: Option<Self>, members: BTreeSet<AgentId>, version: u64) -> Self {
+        let Some(older) = merged else {
+            return Self { version, common: members.clone(), members, peers_unknown: false };
+        };
         let all: BTreeSet<AgentId> = older.members.union(&members).cloned().collect();
-        if older.anybody || all.len() > MERGED_MEMBERS_MAX {
-            return Self::of_anybody(version);
+        if older.peers_unknown || all.len() > MERGED_MEMBERS_MAX {
+            return Self::unknown(version);
         }
         let common = older.common.intersection(&members).cloned().collect();
-        Self { version, members: all, common, anybody: false }
+        Self { version, members: all, common, peers_unknown: false }
     }
 
-    pub fn of_anybody(version: u64) -> Self {
-        Self { version, anybody: true, ..Self::default() }
+    pub fn unknown(version: u64) -> Self {
+        Self { version, peers_unknown: true, ..Self::default() }
     }
 }
 
 /// What the leader reports to one agent about one service, after ReadIndex.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct News {
+pub struct LeaseUpdate {
     /// The highest generation that was granted or is wanted: nothing older may write any more.
-    pub floor: Generation,
+    pub min_generation: Generation,
     pub lease: Option<Lease>,
 }
 
@@ -151,34 +153,34 @@ pub struct Lease {
     pub generation: Generation,
     pub length: Duration,
     /// The agents to ask when no leader answers: the ask list without the agents of the holder's region.
-    pub asks: AskList,
+    pub peers: LeasePeers,
 }
 
 /// An agent's standing report, on disk before it is sent. With `floor` at a wanted generation it is the acknowledgement
 /// of the revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Ack {
-    pub floor: Generation,
+pub struct LeaseAck {
+    pub min_generation: Generation,
     /// How long its promises to holders of generations below `floor` still run, by its own clock.
-    pub promise_left: Duration,
+    pub promise_remaining: Duration,
     /// How long ago the agent's last promise expired, by its own clock; [`Duration::MAX`] if it never gave one.
-    pub free_for: Duration,
+    pub promise_expired_for: Duration,
     /// The generation at which the agent may write, or has a call in flight that enables writes.
     pub writes: Option<Generation>,
     /// Newest ask list that it knows; 0 without one.
-    pub asks: u64,
+    pub peers_version: u64,
 }
 
-impl Ack {
+impl LeaseAck {
     /// The newest generation that the agent knows, or acts on.
     pub fn newest(&self) -> Generation {
-        self.writes.unwrap_or_default().max(self.floor)
+        self.writes.unwrap_or_default().max(self.min_generation)
     }
 }
 
 /// A request for a promise to accept nothing newer than `generation` for `length`, counted from when it is given.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Ask {
+pub struct PromiseRequest {
     pub generation: Generation,
     pub length: Duration,
     /// The asker's number for this round: answers to another one do not count.
@@ -188,24 +190,24 @@ pub struct Ask {
 /// Why a region counts as closed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "proof")]
-pub enum Proof {
+pub enum FenceProof {
     /// These agents, all those of the region that could write, have durably given up their right, and the fence was
     /// seen.
     Fenced { agents: BTreeSet<AgentId> },
     /// The region's leases have ended, the agents in `promises` no longer extend them, and the dead-man fence has had
     /// time to react.
-    LeaseEnded { waited: Duration, promises: BTreeSet<AgentId> },
+    LeaseExpired { waited: Duration, promises: BTreeSet<AgentId> },
     /// The manifest says `unfenced: accepted`.
     Accepted,
 }
 
-impl std::fmt::Display for Proof {
+impl std::fmt::Display for FenceProof {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let names = |agents: &BTreeSet<AgentId>| agents.iter().map(AgentId::as_str).collect::<Vec<_>>().join(", ");
         match self {
             Self::Fenced { agents } if agents.is_empty() => f.write_str("its fence was seen"),
             Self::Fenced { agents } => write!(f, "{} gave up its lease and its fence was seen", names(agents)),
-            Self::LeaseEnded { waited, promises } => {
+            Self::LeaseExpired { waited, promises } => {
                 write!(f, "its lease ended {:.1} s after the last renewal", waited.as_secs_f64())?;
                 if promises.is_empty() { Ok(()) } else { write!(f, ", and {} no longer extend it", names(promises)) }
             }
@@ -215,7 +217,7 @@ impl std::fmt::Display for Proof {
 }
 
 /// The leader's monotonic clock: the time since a fixed moment before its election.
-pub type Mono = Duration;
+pub type MonotonicTime = Duration;
 
 #[cfg(test)]
 mod tests;

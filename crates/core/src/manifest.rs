@@ -16,8 +16,8 @@ use self::clients::Clients;
 use self::drills::DrillPolicy;
 use self::rollouts::RolloutSpec;
 use crate::kinds::api_gateway::ApiGateway;
-use crate::kinds::writer::{DatabaseProperties, Found};
-use crate::kinds::{Context, KEYS, ResourceSpec};
+use crate::kinds::writer::{DatabaseProperties, WriterResult};
+use crate::kinds::{KEYS, ResourceSpec, ServiceContext};
 use crate::model::ids::{Name, RegionId, ServiceId};
 
 pub mod clients;
@@ -25,24 +25,24 @@ pub mod drills;
 mod fence;
 pub mod infrastructure;
 pub mod migration;
-mod notice;
+mod notification;
 mod risks;
 pub mod safety;
 pub mod steps;
 pub mod window;
 
 pub use fence::{Fence, Fencing};
-pub use notice::{Channel, Notice, Outlet, Payload, Severity};
+pub use notification::{Channel, Notification, Payload, Receiver, Severity};
 pub use safety::{Predicate, PredicateError, RuleScope, SafetyRule};
 pub use window::Window;
 mod probe;
 pub mod rollouts;
 
 pub use probe::{
-    Alarm, Check, Decimal, DecimalError, DnsRecord, Metric, Missing, PostgresqlRole, Probe, Threshold, Vantage,
+    Alarm, Check, Decimal, DecimalError, DnsRecord, Metric, MissingData, PostgresqlRole, Probe, Threshold, Vantage,
 };
 
-pub use crate::kinds::dns::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord, Variant};
+pub use crate::kinds::dns::{RecordData, RecordKind, RecordSet, Routing, RoutingPolicy, TrafficRecord, Variant};
 pub use crate::kinds::{Percent, RegionRole, Risk, WriterMode, problems};
 
 /// One service. `service` is its identity; a later `apply` with the same name is its next version.
@@ -61,7 +61,7 @@ pub struct Manifest {
     pub resources: Vec<Resource>,
     pub traffic: Vec<TrafficRecord>,
     pub verify: Vec<Verification>,
-    pub notices: Vec<Notice>,
+    pub notifications: Vec<Notification>,
     pub policy: Policy,
     /// How a region that may not write is kept from it; empty: by the steps of a run only.
     pub fence: Fencing,
@@ -77,7 +77,7 @@ pub struct Manifest {
     /// Who uses the service, and when they count as moved.
     pub clients: Clients,
     pub drills: Option<DrillPolicy>,
-    /// How the service moves to another region for good.
+    /// How the service moves to another region permanently.
     pub migration: Option<migration::Migration>,
     /// What `meshctl tools check` compares with AWS.
     pub infrastructure: Option<infrastructure::Infrastructure>,
@@ -118,7 +118,7 @@ pub struct Objectives {
     /// Longest acceptable loss of accepted writes, as replication lag. A plan shows an expected loss that is above it.
     pub rpo: Duration,
     /// Longest time without a standby that could take over; beyond it people are notified again.
-    pub protected_again: Option<Duration>,
+    pub max_time_without_standby: Option<Duration>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -159,7 +159,7 @@ pub struct Policy {
     /// For how long a quorum must have seen the active region fail before it counts as down, 1s to 1h.
     pub sustained: Duration,
     /// Time after an automatic failover in which no other one starts, 1m to 30d. `meshctl service reset-cooldown` ends it.
-    pub cool_down: Duration,
+    pub cooldown: Duration,
     /// When automatic failovers may start, in UTC: like mon-fri 08:00-18:00 or daily 22:00-02:00. Default: always.
     pub windows: Vec<Window>,
     /// block: an expected loss above objectives.rpo, or one that was never measured, blocks an automatic promotion.
@@ -181,11 +181,11 @@ pub struct Policy {
     pub traffic_timeout: Duration,
     /// Time limit for a verification.
     pub verify_timeout: Duration,
-    /// Time limit for a notice.
-    pub notice_timeout: Duration,
+    /// Time limit for a notification.
+    pub notification_timeout: Duration,
     /// Who makes the region that the service has left its standby again. manual: a person, with `meshctl service reprotect`.
     /// automatic: the mesh, once that region is back and closed.
-    pub protect: ProtectPolicy,
+    pub reprotect: ReprotectPolicy,
     /// Highest TTL of the service's names from a day before a scheduled switchover until an hour after it, 1s to 5m.
     #[schemars(extend("x-type" = "seconds"))]
     pub ttl_before_move: Option<Duration>,
@@ -194,7 +194,7 @@ pub struct Policy {
 /// Who turns the region that the service has left into a standby again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum ProtectPolicy {
+pub enum ReprotectPolicy {
     /// A person, with `meshctl service reprotect`.
     #[default]
     Manual,
@@ -202,7 +202,7 @@ pub enum ProtectPolicy {
     Automatic,
 }
 
-impl ProtectPolicy {
+impl ReprotectPolicy {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Manual => "manual",
@@ -257,7 +257,7 @@ impl LossPolicy {
 /// Longer than a restart or a short loss of packets, shorter than a person takes to wake up.
 pub const SUSTAINED_DEFAULT: Duration = Duration::from_secs(30);
 /// Long enough that a person has looked before a second automatic move.
-pub const COOL_DOWN_DEFAULT: Duration = Duration::from_secs(3600);
+pub const COOLDOWN_DEFAULT: Duration = Duration::from_secs(3600);
 
 impl Policy {
     /// RDS promotion takes 5 to 10 minutes (AWS, "Promoting a read replica"), so its bound is 30. An idle PostgreSQL
@@ -266,7 +266,7 @@ impl Policy {
     pub const DEFAULT: Self = Self {
         automatic: AutomaticMode::Off,
         sustained: SUSTAINED_DEFAULT,
-        cool_down: COOL_DOWN_DEFAULT,
+        cooldown: COOLDOWN_DEFAULT,
         windows: Vec::new(),
         loss: LossPolicy::Block,
         quorum: None,
@@ -277,8 +277,8 @@ impl Policy {
         gate_timeout: Duration::from_secs(300),
         traffic_timeout: Duration::from_secs(300),
         verify_timeout: Duration::from_secs(300),
-        notice_timeout: Duration::from_secs(120),
-        protect: ProtectPolicy::Manual,
+        notification_timeout: Duration::from_secs(120),
+        reprotect: ReprotectPolicy::Manual,
         ttl_before_move: None,
     };
 }
@@ -297,7 +297,7 @@ impl Manifest {
 
     /// Names that can lead to several regions at once.
     pub fn shared_names(&self) -> impl Iterator<Item = &TrafficRecord> {
-        self.traffic.iter().filter(|record| !record.follows_writer)
+        self.traffic.iter().filter(|record| !record.tracks_writer)
     }
 
     /// The region's rank as a target. The lowest is tried first.
@@ -306,14 +306,15 @@ impl Manifest {
     }
 
     /// Are these two regions likely to be lost together?
-    pub fn share_fate(&self, one: &RegionId, other: &RegionId) -> bool {
-        let names = |of: &RegionId, with| self.standbys.get(of).is_some_and(|it| it.shares_fate_with.contains(with));
-        names(one, other) || names(other, one)
+    pub fn share_fate(&self, first: &RegionId, other: &RegionId) -> bool {
+        let declares =
+            |region: &RegionId, with| self.standbys.get(region).is_some_and(|it| it.shares_fate_with.contains(with));
+        declares(first, other) || declares(other, first)
     }
 
     /// What a kind may read of it.
-    pub fn context(&self) -> Context<'_> {
-        Context {
+    pub fn context(&self) -> ServiceContext<'_> {
+        ServiceContext {
             service: &self.service,
             regions: &self.regions,
             writer: self.writer,
@@ -326,13 +327,16 @@ impl Manifest {
     }
 
     /// The resources, each with its name in the manifest.
-    pub fn declared(&self) -> impl Iterator<Item = (&str, &ResourceSpec)> {
+    pub fn resource_specs(&self) -> impl Iterator<Item = (&str, &ResourceSpec)> {
         self.resources.iter().map(|resource| (resource.name.as_str(), &resource.kind))
     }
 
     /// The resources of one kind, such as `resources_of(Eks::of)`.
-    pub fn resources_of<K: 'static>(&self, of: fn(&ResourceSpec) -> Option<&K>) -> impl Iterator<Item = (&str, &K)> {
-        self.declared().filter_map(move |(name, resource)| Some((name, of(resource)?)))
+    pub fn resources_of<K: 'static>(
+        &self,
+        downcast: fn(&ResourceSpec) -> Option<&K>,
+    ) -> impl Iterator<Item = (&str, &K)> {
+        self.resource_specs().filter_map(move |(name, resource)| Some((name, downcast(resource)?)))
     }
 
     /// The properties of each database that the mesh fences and promotes step by step.
@@ -354,12 +358,16 @@ impl Manifest {
     }
 
     /// The databases of a move, in the order of their steps.
-    pub(crate) fn writers<'m>(&'m self, from: &'m RegionId, to: &'m RegionId) -> impl Iterator<Item = Found<'m>> {
+    pub(crate) fn writers<'m>(
+        &'m self,
+        from: &'m RegionId,
+        to: &'m RegionId,
+    ) -> impl Iterator<Item = WriterResult<'m>> {
         self.by_kind().filter_map(|(name, resource)| resource.writer(name, from, to))
     }
 
     fn by_kind(&self) -> impl Iterator<Item = (&str, &ResourceSpec)> {
-        KEYS.iter().flat_map(|key| self.declared().filter(|(_, resource)| resource.key() == *key))
+        KEYS.iter().flat_map(|key| self.resource_specs().filter(|(_, resource)| resource.key() == *key))
     }
 }
 

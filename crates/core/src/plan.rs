@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::steps::{OnFailure, Question};
-use crate::manifest::{Outlet, RecordSet};
+use crate::manifest::steps::{ApprovalPrompt, OnFailure};
+use crate::manifest::{Receiver, RecordSet};
 use crate::model::ids::{Generation, RegionId, ServiceId, StepId};
-use crate::model::text::words;
+use crate::model::text::format_duration;
 use crate::model::time::{Timestamp, duration_millis};
 use crate::plan::shift::Shares;
 use crate::plan::workflow::Workflow;
@@ -22,21 +22,21 @@ pub mod shift;
 pub mod workflow;
 
 pub use crate::kinds::{CALL_LIFETIME, ResourceStep};
-pub use crate::model::role::Role;
-pub use role::{KINDS, System};
+pub use crate::model::role::StepRole;
+pub use role::{STEP_KINDS, TargetSystem};
 
 /// The most steps in a plan. This bounds the log entry that carries it.
 pub const STEPS_MAX: usize = 64;
 /// The id of the step that waits for the TTL after a switchover. The commands that drain the old region wait for it.
 pub const BEFORE_DRAIN: &str = "before-drain";
 /// The ids of the steps that copy the last writes of a fenced region begin with this.
-pub const LAST_COPY: &str = "last";
+pub const FINAL_COPY: &str = "last";
 
-/// How long a program may keep running after its agent was last heard. The agent stops it [`PROGRAM_ALONE`] after it
+/// How long a program may keep running after its agent was last heard. The agent stops it [`PROGRAM_LEADERLESS_TIMEOUT`] after it
 /// last heard a leader; the remainder allows for clock drift and for the leader's own wait.
 pub const PROGRAM_LIFETIME: Duration = Duration::from_secs(60);
 /// How long a program may run without a leader: longer than any election or a rolling restart of all coordinators.
-pub const PROGRAM_ALONE: Duration = Duration::from_secs(45);
+pub const PROGRAM_LEADERLESS_TIMEOUT: Duration = Duration::from_secs(45);
 /// The procedure name of a migration's plan.
 pub const MIGRATION: &str = "migration";
 /// A plan may state a loss that is smaller than the present one by this much. CloudWatch reports the lag of a replica once a
@@ -82,7 +82,7 @@ pub enum PlanKind {
     /// Makes the former primaries of a region replicas again.
     Rejoin,
     /// Makes a formerly active region a standby again: each of its databases becomes a replica of the active region's.
-    Protect,
+    Reprotect,
     /// Closes `from`, which lost its write authority without proof that it accepts no more writes (invariant
     /// FenceOnReturn). The mesh begins it; no client can.
     Fence,
@@ -99,7 +99,7 @@ impl fmt::Display for PlanKind {
             Self::TrafficRepair => "traffic-repair",
             Self::Shift => "shift",
             Self::Rejoin => "rejoin",
-            Self::Protect => "protect",
+            Self::Reprotect => "protect",
             Self::Fence => "fence",
             Self::Procedure => "procedure",
         })
@@ -115,7 +115,7 @@ impl PlanKind {
             | Self::TrafficRepair
             | Self::Shift
             | Self::Rejoin
-            | Self::Protect
+            | Self::Reprotect
             | Self::Fence
             | Self::Procedure => false,
         }
@@ -154,14 +154,14 @@ pub struct Step {
     pub after: BTreeSet<StepId>,
     /// Bound on the whole step, all attempts included.
     pub timeout: Duration,
-    pub retry: Retry,
+    pub retry: RetryPolicy,
     pub reversibility: Reversibility,
     /// The action that undoes the step, if it is reversible.
     pub undo: Option<Action>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Retry {
+pub struct RetryPolicy {
     pub attempts_max: u32,
     pub backoff_min: Duration,
     pub backoff_max: Duration,
@@ -211,18 +211,18 @@ pub enum Action {
         possible_repeat: bool,
     },
     /// Waits until the requests to the load balancers of `from` have dropped by `percent`.
-    ClientsLeave { from: RegionId, balancers: BTreeSet<String>, percent: u32 },
+    AwaitClientDrain { from: RegionId, balancers: BTreeSet<String>, percent: u32 },
     /// Waits until the resolvers of the step's region answer each name with one of these record sets, for each of their types.
-    ResolversAnswer { names: BTreeMap<String, Vec<RecordSet>> },
+    AwaitDnsPropagation { names: BTreeMap<String, Vec<RecordSet>> },
     /// Runs a user-defined command, or waits until its check passes.
     RunProgram { program: Program },
     /// Committed by the coordinators once `lasting` has passed since the preceding steps ended. The checks in `gates`
     /// must pass for the step's region meanwhile; a failure holds the run.
-    Wait { lasting: Duration, gates: Vec<String> },
+    Wait { duration: Duration, gates: Vec<String> },
     /// Waits until people approve that the run continues.
-    Approve { question: Question },
+    Approve { question: ApprovalPrompt },
     /// Another run of the service, which the coordinators start and follow. The step is done when that run is.
-    OtherRun {
+    ChildRun {
         kind: PlanKind,
         to: RegionId,
         /// Empty unless the run is a shift.
@@ -230,9 +230,9 @@ pub enum Action {
         shares: Shares,
     },
     /// The leader has agents run the preflight checks of a failover to the step's region.
-    Rehearse,
+    Preflight,
     /// One request to a webhook, or one e-mail. Never part of a plan: it is sent independently of runs.
-    Notify { outlet: Outlet, alert: Alert },
+    Notify { receiver: Receiver, alert: AlertPayload },
     /// A step that a kind defines for its resource. In JSON it has the `type` of that step.
     #[serde(untagged)]
     Resource(ResourceStep),
@@ -258,18 +258,18 @@ pub struct Program {
     /// Running the program twice, even concurrently, does no harm.
     pub repeatable: bool,
     /// Its output is kept for later steps.
-    pub saves: bool,
+    pub saves_output: bool,
     /// The program is an undo: it is done when the check no longer passes.
-    pub undoes: bool,
+    pub is_undo: bool,
     /// The steps whose outputs the templates refer to, keyed by the name used in the templates.
     pub inputs: BTreeMap<String, StepId>,
     pub on_failure: OnFailure,
     /// How the program is repeated. `None` if it runs once.
-    pub again: Option<Again>,
+    pub repeat: Option<Repeat>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Again {
+pub struct Repeat {
     /// The interval, counted from the end of the previous execution.
     pub every: Duration,
     /// The repetition stops when this step ends.
@@ -278,7 +278,7 @@ pub struct Again {
 
 /// The text of a notification, and the key by which its receiver distinguishes it from others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Alert {
+pub struct AlertPayload {
     pub service: ServiceId,
     /// Short enough for a lock screen.
     pub subject: String,
@@ -287,23 +287,23 @@ pub struct Alert {
     /// The same for the alert and for its end.
     pub key: String,
     /// The trouble is over: the alert with this key is closed.
-    pub closes: bool,
+    pub resolves: bool,
     /// A person has to act now.
     pub pages: bool,
 }
 
 impl Step {
     /// How the step is repeated until another step is done, if it repeats.
-    pub fn again(&self) -> Option<&Again> {
+    pub fn repeat(&self) -> Option<&Repeat> {
         let Action::RunProgram { program } = &self.action else { return None };
-        program.again.as_ref()
+        program.repeat.as_ref()
     }
 }
 
 impl Action {
     /// A step that is a run of its own, other than a shift.
-    pub fn other_run(kind: PlanKind, to: &RegionId) -> Self {
-        Self::OtherRun { kind, to: to.clone(), shares: Shares::default() }
+    pub fn child_run(kind: PlanKind, to: &RegionId) -> Self {
+        Self::ChildRun { kind, to: to.clone(), shares: Shares::default() }
     }
 
     /// Stable name of the action's type, as used in logs, JSON and the audit.
@@ -314,34 +314,34 @@ impl Action {
             Self::HookUnfence { .. } => "hook-unfence",
             Self::HttpVerify { .. } => "http-verify",
             Self::SnsNotify { .. } => "sns-notify",
-            Self::ClientsLeave { .. } => "clients-leave",
-            Self::ResolversAnswer { .. } => "resolvers",
+            Self::AwaitClientDrain { .. } => "clients-leave",
+            Self::AwaitDnsPropagation { .. } => "resolvers",
             Self::RunProgram { .. } => "run-program",
             Self::Wait { .. } => "wait",
             Self::Approve { .. } => "approve",
-            Self::OtherRun { .. } => "other-run",
-            Self::Rehearse => "rehearse",
+            Self::ChildRun { .. } => "other-run",
+            Self::Preflight => "rehearse",
             Self::Resource(step) => step.name(),
             Self::Notify { .. } => "notify",
         }
     }
 
-    /// The resource that it acts on, as outstanding calls name it: `rds/us-east-1/maip-prod-postgres`.
+    /// The resource that it acts on, as outstanding calls name it: `rds/us-east-1/shop-prod-postgres`.
     pub fn resource(&self, region: &RegionId) -> String {
         match self {
             Self::Grant => "grant".to_owned(),
-            Self::ClientsLeave { from, .. } => format!("clients/{from}"),
-            Self::ResolversAnswer { .. } => format!("resolvers/{region}"),
+            Self::AwaitClientDrain { from, .. } => format!("clients/{from}"),
+            Self::AwaitDnsPropagation { .. } => format!("resolvers/{region}"),
             Self::HookFence { hook } | Self::HookUnfence { hook } => format!("hook/{region}/{hook}"),
             Self::HttpVerify { url, .. } => url.clone(),
             Self::SnsNotify { topic_arn, .. } => topic_arn.clone(),
             Self::RunProgram { program } => format!("program/{region}/{}", program.name),
             Self::Wait { .. } => "wait".to_owned(),
             Self::Approve { .. } => "approve".to_owned(),
-            Self::Rehearse => "rehearse".to_owned(),
-            Self::OtherRun { kind, to, .. } => format!("{kind}/{to}"),
+            Self::Preflight => "rehearse".to_owned(),
+            Self::ChildRun { kind, to, .. } => format!("{kind}/{to}"),
             Self::Resource(step) => step.resource(region),
-            Self::Notify { outlet, .. } => format!("{}/{}", outlet.name(), outlet.secret()),
+            Self::Notify { receiver, .. } => format!("{}/{}", receiver.name(), receiver.secret()),
         }
     }
 
@@ -352,10 +352,10 @@ impl Action {
             Self::HookFence { .. } | Self::HookUnfence { .. } => "the agent's configuration has a hook of this name",
             Self::HttpVerify { .. } => "none",
             Self::SnsNotify { .. } => "the topic exists",
-            Self::ClientsLeave { .. } | Self::ResolversAnswer { .. } => "none",
+            Self::AwaitClientDrain { .. } | Self::AwaitDnsPropagation { .. } => "none",
             Self::RunProgram { .. } => "the agent's configuration allows this command",
-            Self::Wait { .. } | Self::Approve { .. } | Self::Rehearse => "none",
-            Self::OtherRun { .. } => "no other run changes the service",
+            Self::Wait { .. } | Self::Approve { .. } | Self::Preflight => "none",
+            Self::ChildRun { .. } => "no other run changes the service",
             Self::Resource(step) => step.precondition(),
             Self::Notify { .. } => "the agent has the channel's secret",
         }
@@ -369,16 +369,16 @@ impl Action {
             Self::HookUnfence { .. } => "the hook's check ends with exit code 1: open",
             Self::HttpVerify { .. } => "the answers themselves",
             Self::SnsNotify { .. } => "the message id (SNS has no read-back)",
-            Self::ClientsLeave { .. } => "the requests that CloudWatch has of the old load balancers",
-            Self::ResolversAnswer { .. } => "the answers of the region's resolvers",
+            Self::AwaitClientDrain { .. } => "the requests that CloudWatch has of the old load balancers",
+            Self::AwaitDnsPropagation { .. } => "the answers of the region's resolvers",
             Self::RunProgram { program } if program.check.is_empty() => "the command ends with exit code 0",
-            Self::RunProgram { program: Program { undoes: true, .. } } => "the check no longer passes",
+            Self::RunProgram { program: Program { is_undo: true, .. } } => "the check no longer passes",
             Self::RunProgram { program: Program { expect: Some(_), .. } } => "the check prints what is expected",
             Self::RunProgram { .. } => "the check ends with exit code 0",
             Self::Wait { .. } => "the mesh's time, and the checks that must pass",
             Self::Approve { .. } => "the approvals of enrolled keys",
-            Self::OtherRun { .. } => "that run is done",
-            Self::Rehearse => "the results of the preflight checks",
+            Self::ChildRun { .. } => "that run is done",
+            Self::Preflight => "the results of the preflight checks",
             Self::Resource(step) => step.read_back(),
             Self::Notify { .. } => "the receiver's answer",
         }
@@ -388,18 +388,18 @@ impl Action {
 impl Plan {
     /// Whether the step watches or drains clients. The service counts as moved before such a step ends, and the step
     /// never holds a run.
-    pub fn follows_move(&self, step: &Step) -> bool {
-        step.action.role() == Role::Clients || self.drains(step)
+    pub fn is_post_move(&self, step: &Step) -> bool {
+        step.action.role() == StepRole::Drain || self.is_drain(step)
     }
 
     /// Whether the step is a command with `after: switchover`, or the wait before such commands.
-    pub fn drains(&self, step: &Step) -> bool {
+    pub fn is_drain(&self, step: &Step) -> bool {
         let is_wait = |id: &StepId| id.as_str() == BEFORE_DRAIN;
         self.kind == PlanKind::Switchover && (is_wait(&step.id) || step.after.iter().any(is_wait))
     }
 
     /// The kind of plan as text, such as `failover` or `procedure migrate`.
-    pub fn what(&self) -> String {
+    pub fn label(&self) -> String {
         self.procedure.as_ref().map_or_else(|| self.kind.to_string(), |name| format!("{} {name}", self.kind))
     }
 
@@ -418,7 +418,7 @@ impl Plan {
 
     /// The shares that an abort of this rollout restores.
     pub fn rollback_shares(&self) -> Option<&Shares> {
-        let Action::OtherRun { kind: PlanKind::Shift, shares, .. } = self.steps.first()?.undo.as_ref()? else {
+        let Action::ChildRun { kind: PlanKind::Shift, shares, .. } = self.steps.first()?.undo.as_ref()? else {
             return None;
         };
         Some(shares)
@@ -440,16 +440,16 @@ impl Plan {
         }
         if let Some(workflow) = &self.workflow {
             let is_procedure = self.kind == PlanKind::Procedure && self.procedure.as_deref() == Some(workflow.name());
-            if !is_procedure || self.steps.iter().any(|step| step.action.role() != Role::Pause) {
+            if !is_procedure || self.steps.iter().any(|step| step.action.role() != StepRole::Pause) {
                 return Err("a workflow is a procedure that only waits and starts other runs".to_owned());
             }
         }
-        let mut seen: BTreeMap<&StepId, &Step> = BTreeMap::new();
+        let mut earlier: BTreeMap<&StepId, &Step> = BTreeMap::new();
         for step in &self.steps {
-            if let Some(missing) = step.after.iter().find(|id| !seen.contains_key(id)) {
+            if let Some(missing) = step.after.iter().find(|id| !earlier.contains_key(id)) {
                 return Err(format!("step {} waits for {missing}, which does not stand before it", step.id));
             }
-            if seen.insert(&step.id, step).is_some() {
+            if earlier.insert(&step.id, step).is_some() {
                 return Err(format!("step {} is in the plan twice", step.id));
             }
             if (step.reversibility == Reversibility::Reversible) != step.undo.is_some() {
@@ -471,7 +471,7 @@ impl PredictedLoss {
     }
 
     /// The target is known to have every write up to this moment.
-    pub fn through(&self) -> Option<Timestamp> {
+    pub fn replicated_through(&self) -> Option<Timestamp> {
         match self {
             Self::Lag { lag, measured_at, .. } if *measured_at > Timestamp::default() => Some(measured_at.minus(*lag)),
             Self::Nothing | Self::Lag { .. } | Self::Unknown => None,
@@ -479,7 +479,7 @@ impl PredictedLoss {
     }
 
     /// The time up to which the loss is counted: when the outage was first seen, or when the plan was made.
-    pub fn counted_to(&self) -> Option<Timestamp> {
+    pub fn counted_until(&self) -> Option<Timestamp> {
         match self {
             Self::Lag { age, measured_at, .. } if *measured_at > Timestamp::default() => Some(measured_at.plus(*age)),
             Self::Nothing | Self::Lag { .. } | Self::Unknown => None,
@@ -491,19 +491,19 @@ impl PredictedLoss {
         match (self.total(), other.total()) {
             (_, None) => false,
             (None, Some(_)) => true,
-            (Some(mine), Some(others)) => mine > others,
+            (Some(total), Some(other_total)) => total > other_total,
         }
     }
 
     /// Whether this loss exceeds the one that a plan states by more than the tolerance. The plan is then refused.
-    pub fn outgrows(&self, stated: &Self) -> bool {
+    pub fn exceeds_tolerance(&self, stated: &Self) -> bool {
         match (self.total(), stated.total()) {
             (Some(now), Some(stated)) if stated > Duration::ZERO => now > stated.saturating_add(PLAN_TOLERANCE),
             (Some(_) | None, _) => self.exceeds(stated),
         }
     }
 
-    pub fn within(&self, objective: Duration) -> bool {
+    pub fn is_within(&self, objective: Duration) -> bool {
         self.total().is_some_and(|total| total <= objective)
     }
 
@@ -540,15 +540,15 @@ impl PredictedLoss {
     }
 
     /// The loss as text for people.
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
             Self::Nothing => "nothing: no lagging replica is promoted".to_owned(),
             Self::Lag { lag, age, observer, signal, .. } => format!(
                 "the writes of up to {} (lag {}{}, measured {} earlier by {observer})",
-                words(lag.saturating_add(*age)),
-                words(*lag),
+                format_duration(lag.saturating_add(*age)),
+                format_duration(*lag),
                 if signal.is_empty() { String::new() } else { format!(" by {signal}") },
-                words(*age)
+                format_duration(*age)
             ),
             Self::Unknown => "unknown: replication lag was never measured while both regions were up".to_owned(),
         }

@@ -3,58 +3,58 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use self::closing::closing_plan;
-pub use self::closing::fence_steps;
+use self::fence::deferred_fence_plan;
+pub use self::fence::fence_steps;
 use crate::health;
 use crate::health::loss::{self, LagSample, Onset};
-use crate::kinds::{Draft, FenceUse, dns};
+use crate::kinds::{FencePurpose, StepDraft, dns};
 use crate::manifest::{Manifest, Severity, WriterMode};
 use crate::model::ids::{RegionId, ServiceId, StepId};
 use crate::plan::shift::Shares;
-use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, Step};
-use crate::policy::progress::fence::needs_a_proof;
+use crate::plan::{Action, Plan, PlanKind, PredictedLoss, RetryPolicy, Reversibility, Step};
+use crate::policy::progress::fence::needs_lease_expiry_proof;
 use crate::state::Service;
 use crate::state::run::run_id;
 
 mod clients;
-pub(crate) mod closing;
 mod copies;
 mod custom;
+pub(crate) mod fence;
 mod hooks;
 mod kinds;
 mod migration;
-mod names;
-mod protect;
+mod reprotect;
 mod shift;
 mod switchover;
+mod traffic;
 pub mod validation;
 mod workflows;
 mod writers;
 
-pub use custom::{custom_steps, in_words, misplaced, plan_procedure};
-pub use migration::{plan_migration, unplannable};
-pub use names::{plan_traffic_repair, plan_traffic_setup};
-pub use protect::{plan_protect, plan_rejoin};
+pub use custom::{custom_steps, find_misplaced_step, format_duration, plan_procedure};
+pub use migration::{migration_error, plan_migration};
+pub use reprotect::{plan_rejoin, plan_reprotect};
 pub use shift::plan_shift;
-pub use switchover::{LAG_MAX, advice, plan_switchover, reopens_within};
+pub use switchover::{LAG_MAX, advice, plan_switchover, rollback_timeout};
+pub use traffic::{plan_traffic_repair, plan_traffic_setup};
 pub use workflows::plan_workflow;
-use writers::Moved;
+use writers::PromotionSteps;
 
 /// Recent measurements, for the predicted loss.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Evidence {
+pub struct LossEvidence {
     /// The start of the outage, or the current time if there is none.
     pub onset: Onset,
     pub lag: Vec<LagSample>,
 }
 
-impl Evidence {
+impl LossEvidence {
     /// The evidence about one service, as one leader knows it.
-    pub fn of(service: &Service, known: &health::Evidence) -> Self {
-        let verdicts = health::assess(service, known);
-        let active = verdicts.get(&service.active);
-        let onset = active.map_or(Onset::now(known.now), |active| loss::onset(service, active, known.now));
-        Self { onset, lag: loss::samples(service, known, onset) }
+    pub fn from_health(service: &Service, evidence: &health::Evidence) -> Self {
+        let region_health = health::assess(service, evidence);
+        let active = region_health.get(&service.active);
+        let onset = active.map_or(Onset::now(evidence.now), |active| loss::onset(service, active, evidence.now));
+        Self { onset, lag: loss::samples(service, evidence, onset) }
     }
 }
 
@@ -68,7 +68,7 @@ pub enum PlanError {
     #[error("{service} has no traffic record and no database: there is nothing to move")]
     NothingToMove { service: ServiceId },
     #[error("{service} has no database that needs a replica: there is nothing to protect")]
-    NothingToProtect { service: ServiceId },
+    NothingToReprotect { service: ServiceId },
     #[error("{service} has no procedure {name}: its procedures: {known}")]
     NoProcedure { service: ServiceId, name: String, known: String },
     #[error("the manifest of {service} has no `migration`: docs/migrate.md has an example")]
@@ -76,38 +76,38 @@ pub enum PlanError {
     #[error("{service} has no traffic record: there is nothing to set up")]
     NoTraffic { service: ServiceId },
     #[error("the services {services} depend on each other in a circle: remove one `depends-on`")]
-    Circle { services: String },
+    DependencyCycle { services: String },
     #[error("the plan cannot be made: {reason}")]
-    Unfit { reason: String },
+    Invalid { reason: String },
 }
 
 /// Retries of mutating calls. The pauses grow beyond a second, because AWS limits some APIs to five requests a second
 /// for each account.
-const RETRY: Retry =
-    Retry { attempts_max: 8, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(15) };
-/// A notice is retried a few times, not for an hour.
-const RETRY_NOTICE: Retry =
-    Retry { attempts_max: 5, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(10) };
+const RETRY: RetryPolicy =
+    RetryPolicy { attempts_max: 8, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(15) };
+/// A notification is retried a few times, not for an hour.
+const RETRY_NOTIFICATION: RetryPolicy =
+    RetryPolicy { attempts_max: 5, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(10) };
 /// The grant is a single commit, which takes far less time.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The forced move of one service to `to`.
-pub fn plan_failover(service: &Service, to: &RegionId, evidence: &Evidence) -> Result<Plan, PlanError> {
-    plan_failover_of_part(service, to, evidence, &service.manifest)
+pub fn plan_failover(service: &Service, to: &RegionId, evidence: &LossEvidence) -> Result<Plan, PlanError> {
+    plan_partial_failover(service, to, evidence, &service.manifest)
 }
 
 /// The same for a service whose manifest is only a part of `whole`.
-pub(crate) fn plan_failover_of_part(
+pub(crate) fn plan_partial_failover(
     service: &Service,
     to: &RegionId,
-    evidence: &Evidence,
-    whole: &Manifest,
+    evidence: &LossEvidence,
+    full_manifest: &Manifest,
 ) -> Result<Plan, PlanError> {
-    let service = &*service.published();
-    let steps = moving(service, to)?.fail_over()?;
+    let service = &*service.with_effective_ttls();
+    let steps = move_builder(service, to)?.fail_over()?;
     let manifest = &service.manifest;
-    let mut warnings = warnings(manifest, &service.active, to, !whole.traffic.is_empty());
-    warnings.extend(shift::overridden(service));
+    let mut warnings = warnings(manifest, &service.active, to, !full_manifest.traffic.is_empty());
+    warnings.extend(shift::override_warning(service));
     warnings.extend(other_standbys(manifest, &service.active, to));
     warnings.extend(copies::warning(manifest, &service.active, to));
     finish(
@@ -121,7 +121,7 @@ pub(crate) fn plan_failover_of_part(
 }
 
 /// A builder for a move to `to`, or the reason why the service cannot move there.
-fn moving<'s>(service: &'s Service, to: &'s RegionId) -> Result<Builder<'s>, PlanError> {
+fn move_builder<'s>(service: &'s Service, to: &'s RegionId) -> Result<Builder<'s>, PlanError> {
     let manifest = &service.manifest;
     let from = &service.active;
     if !manifest.regions.contains_key(to) {
@@ -143,47 +143,47 @@ fn moving<'s>(service: &'s Service, to: &'s RegionId) -> Result<Builder<'s>, Pla
 }
 
 /// The steps of a failover that follow from the manifest, without user-defined steps.
-fn built_in(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Result<Vec<Step>, PlanError> {
+fn built_in_steps(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Result<Vec<Step>, PlanError> {
     Builder { manifest, from, to, target_is_new: true, steps: Vec::new() }.fail_over()
 }
 
 /// The steps that close `region` after a person has named another region as the writer. Its state is unknown, so a
 /// replica is left unchanged. `None` if no step can close it.
-pub fn plan_closing(service: &Service, region: &RegionId) -> Option<Plan> {
+pub fn plan_fence(service: &Service, region: &RegionId) -> Option<Plan> {
     let manifest = &service.manifest;
     // A resource with one writer for all regions, such as Aurora, is handed over to the named region.
     let is_other = |other: &&RegionId| *other != region && manifest.regions.contains_key(*other);
-    let elsewhere = [&service.active].into_iter().chain(manifest.regions.keys()).find(is_other)?;
-    let moved = Plan {
+    let target = [&service.active].into_iter().chain(manifest.regions.keys()).find(is_other)?;
+    let failover = Plan {
         service: manifest.service.clone(),
         kind: PlanKind::Failover,
         from: region.clone(),
-        to: elsewhere.clone(),
+        to: target.clone(),
         manifest_version: service.version,
         generation: service.generation,
-        steps: built_in(manifest, region, elsewhere).ok()?,
+        steps: built_in_steps(manifest, region, target).ok()?,
         warnings: Vec::new(),
         loss: PredictedLoss::Nothing,
         shares: Shares::default(),
         procedure: None,
         workflow: None,
     };
-    let mut plan = closing_plan(&moved);
+    let mut plan = deferred_fence_plan(&failover);
     plan.steps.retain(|step| step.action.snapshot().is_none());
-    plan.steps.iter_mut().for_each(|step| step.action.adapt_fence(FenceUse::Standby));
-    (!needs_a_proof(&plan)).then_some(plan)
+    plan.steps.iter_mut().for_each(|step| step.action.adapt_fence(FencePurpose::Standby));
+    (!needs_lease_expiry_proof(&plan)).then_some(plan)
 }
 
 /// Whether the planner would make the same plan now. Loss and warnings are only informative and may differ.
-pub fn is_genuine(service: &Service, plan: &Plan) -> Result<bool, PlanError> {
-    let made = match plan.kind {
-        PlanKind::Failover => plan_failover(service, &plan.to, &Evidence::default())?,
+pub fn is_reproducible(service: &Service, plan: &Plan) -> Result<bool, PlanError> {
+    let expected = match plan.kind {
+        PlanKind::Failover => plan_failover(service, &plan.to, &LossEvidence::default())?,
         PlanKind::Switchover => plan_switchover(service, &plan.to)?,
         PlanKind::TrafficSetup => plan_traffic_setup(service)?,
         PlanKind::TrafficRepair => plan_traffic_repair(service)?,
         PlanKind::Shift => plan_shift(service, &plan.shares)?,
         PlanKind::Rejoin => plan_rejoin(service, &plan.to)?,
-        PlanKind::Protect => plan_protect(service, Some(&plan.to))?,
+        PlanKind::Reprotect => plan_reprotect(service, Some(&plan.to))?,
         PlanKind::Procedure if plan.is_migration() => plan_migration(service, &plan.to)?,
         PlanKind::Procedure => match &plan.workflow {
             Some(workflow) => plan_workflow(service, workflow, Some(&plan.to))?,
@@ -191,28 +191,31 @@ pub fn is_genuine(service: &Service, plan: &Plan) -> Result<bool, PlanError> {
         },
         PlanKind::Fence => return Ok(false),
     };
-    Ok(made.steps == plan.steps && made.from == plan.from && made.to == plan.to && made.shares == plan.shares)
+    Ok(expected.steps == plan.steps
+        && expected.from == plan.from
+        && expected.to == plan.to
+        && expected.shares == plan.shares)
 }
 
 /// Sorts services into waves, each later than all services that it depends on. Dependencies outside `services` are
 /// ignored. A wave has at most `wave_max` services.
 pub fn waves(services: &[&Service], wave_max: usize) -> Result<Vec<Vec<ServiceId>>, PlanError> {
-    let mut left: BTreeMap<&ServiceId, &BTreeSet<ServiceId>> =
+    let mut remaining: BTreeMap<&ServiceId, &BTreeSet<ServiceId>> =
         services.iter().map(|service| (&service.manifest.service, &service.manifest.depends_on)).collect();
     let mut waves = Vec::new();
-    while !left.is_empty() {
-        let ready: Vec<ServiceId> = left
+    while !remaining.is_empty() {
+        let ready: Vec<ServiceId> = remaining
             .iter()
-            .filter(|(_, needs)| !needs.iter().any(|need| left.contains_key(need)))
+            .filter(|(_, needs)| !needs.iter().any(|need| remaining.contains_key(need)))
             .map(|(id, _)| (*id).clone())
             .take(wave_max.max(1))
             .collect();
         if ready.is_empty() {
-            let circle: Vec<&str> = left.keys().map(|id| id.as_str()).collect();
-            return Err(PlanError::Circle { services: circle.join(", ") });
+            let cycle: Vec<&str> = remaining.keys().map(|id| id.as_str()).collect();
+            return Err(PlanError::DependencyCycle { services: cycle.join(", ") });
         }
         for id in &ready {
-            left.remove(id);
+            remaining.remove(id);
         }
         waves.push(ready);
     }
@@ -231,28 +234,28 @@ struct Builder<'a> {
 
 impl Builder<'_> {
     fn fail_over(mut self) -> Result<Vec<Step>, PlanError> {
-        let looks = self.look()?;
-        let Moved { writable, rest } = self.move_writer(&looks)?;
-        self.move_writer_names(if writable.is_empty() { &looks } else { &writable })?;
-        let mut ready = self.make_room(&looks)?;
+        let preflight = self.preflight()?;
+        let PromotionSteps { writable, followups } = self.move_writer(&preflight)?;
+        self.move_writer_names(if writable.is_empty() { &preflight } else { &writable })?;
+        let mut ready = self.prepare_target(&preflight)?;
         ready.extend(writable);
-        ready.extend(self.open_everywhere(&ready)?);
-        self.serve(&ready, rest)?;
+        ready.extend(self.move_single_region_resources(&ready)?);
+        self.route_and_verify(&ready, followups)?;
         Ok(self.steps)
     }
 
     /// The checks before any change. They ensure that nothing is fenced for a target that cannot serve, and commit the
     /// previous state before it is changed.
-    fn look(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
-        let mut looks = self.look_at_writers()?;
-        looks.extend(self.look_at_resources()?);
+    fn preflight(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
+        let mut preflight = self.preflight_writers()?;
+        preflight.extend(self.preflight_resources()?);
         if self.has_grant() {
             let (manifest, to) = (self.manifest, self.to);
             let checks = manifest.throttles().filter_map(|throttle| throttle.preflight(to));
-            looks.extend(self.place_all(checks, to, &BTreeSet::new(), manifest.policy.gate_timeout)?);
+            preflight.extend(self.add_steps(checks, to, &BTreeSet::new(), manifest.policy.gate_timeout)?);
         }
-        looks.extend(self.look_at_names()?);
-        Ok(looks)
+        preflight.extend(self.preflight_dns()?);
+        Ok(preflight)
     }
 
     /// Whether a move fences the old region and grants write authority to the target.
@@ -262,54 +265,54 @@ impl Builder<'_> {
     }
 
     /// Fence the old region, grant, promote, admit.
-    fn move_writer(&mut self, looks: &BTreeSet<StepId>) -> Result<Moved, PlanError> {
+    fn move_writer(&mut self, preflight: &BTreeSet<StepId>) -> Result<PromotionSteps, PlanError> {
         if !self.has_grant() {
-            return Ok(Moved::default());
+            return Ok(PromotionSteps::default());
         }
         let leased = self.manifest.fence.is_leased();
-        let mut closed = self.close_writers(looks)?;
+        let mut fenced = self.fence_writers(preflight)?;
         let hooks: Vec<String> = self.manifest.fence.hooks().map(str::to_owned).collect();
         for hook in hooks.iter().filter(|_| leased) {
-            closed.insert(self.close_by_hook(hook, looks)?);
+            fenced.insert(self.fence_by_hook(hook, preflight)?);
         }
-        closed.extend(self.close_declared(looks)?);
+        fenced.extend(self.fence_resources(preflight)?);
         let (manifest, policy) = (self.manifest, &self.manifest.policy);
         let throttles = manifest.throttles().filter_map(|throttle| throttle.stop_requests(self.from));
-        let mut stopped = self.place_all(throttles, self.from, looks, policy.fence_timeout)?;
-        stopped.extend(self.stop_declared(looks)?);
+        let mut stopped = self.add_steps(throttles, self.from, preflight, policy.fence_timeout)?;
+        stopped.extend(self.stop_resources(preflight)?);
         // If no step closes the region, the grant waits for the checks as well, not only for the throttle.
-        if closed.is_empty() {
-            closed.clone_from(looks);
+        if fenced.is_empty() {
+            fenced.clone_from(preflight);
         }
-        closed.extend(stopped);
+        fenced.extend(stopped);
         let grant = self.push(
-            StepId::new("grant").map_err(unfit)?,
+            StepId::new("grant").map_err(invalid)?,
             format!("give {} write authority", self.to),
             self.to.clone(),
             Action::Grant,
-            closed,
+            fenced,
             self.grant_timeout(),
             RETRY,
             None,
         );
-        let Moved { mut writable, rest } = self.promote_writers(&grant)?;
-        writable.extend(self.promote_declared(&grant)?);
-        let mut written = writable.clone();
-        written.insert(grant.clone());
+        let PromotionSteps { mut writable, followups } = self.promote_writers(&grant)?;
+        writable.extend(self.promote_resources(&grant)?);
+        let mut promoted = writable.clone();
+        promoted.insert(grant.clone());
         for hook in hooks.iter().filter(|_| leased) {
-            writable.insert(self.open_by_hook(hook, &written)?);
+            writable.insert(self.unfence_by_hook(hook, &promoted)?);
         }
-        writable.extend(self.place_all(
+        writable.extend(self.add_steps(
             manifest.throttles().filter_map(|throttle| throttle.admit_requests(self.to)),
             self.to,
-            &written,
+            &promoted,
             policy.promote_timeout,
         )?);
-        writable.extend(self.open_declared(&written)?);
+        writable.extend(self.unfence_resources(&promoted)?);
         if writable.is_empty() {
             writable.insert(grant);
         }
-        Ok(Moved { writable, rest })
+        Ok(PromotionSteps { writable, followups })
     }
 
     /// The grant's timeout. With leases, the grant waits for the proof that the old region is closed: up to two leases
@@ -319,26 +322,26 @@ impl Builder<'_> {
         if !fencing.is_leased() {
             return GRANT_TIMEOUT;
         }
-        GRANT_TIMEOUT + fencing.terms().waited_out() * 2 + fencing.dead_man().unwrap_or_default() * 2
+        GRANT_TIMEOUT + fencing.terms().expiry_wait() * 2 + fencing.dead_man_reaction().unwrap_or_default() * 2
     }
 
-    /// Traffic, then the proof that clients are served, then the notice.
-    fn serve(&mut self, ready: &BTreeSet<StepId>, rest: BTreeSet<StepId>) -> Result<(), PlanError> {
+    /// Traffic, then the proof that clients are served, then the notification.
+    fn route_and_verify(&mut self, ready: &BTreeSet<StepId>, followups: BTreeSet<StepId>) -> Result<(), PlanError> {
         let mut served = self.move_traffic(ready)?;
         // Shared names wait until the region is ready. Without shared names, the verifications wait for that
         // themselves.
         if self.manifest.shared_names().next().is_none() {
             served.extend(ready.iter().cloned());
         }
-        self.see_served(&served, rest)
+        self.verify_and_notify(&served, followups)
     }
 
-    /// `served`: after these steps clients can be in the new region. The notice waits for `rest`, too.
-    fn see_served(&mut self, served: &BTreeSet<StepId>, rest: BTreeSet<StepId>) -> Result<(), PlanError> {
-        self.watch_clients(served)?;
-        let mut before_notice = self.verify(served)?;
-        before_notice.extend(rest);
-        self.notify(&before_notice)
+    /// `served`: after these steps clients can be in the new region. The notification waits for `rest`, too.
+    fn verify_and_notify(&mut self, served: &BTreeSet<StepId>, followups: BTreeSet<StepId>) -> Result<(), PlanError> {
+        self.await_client_drain(served)?;
+        let mut before_notification = self.verify(served)?;
+        before_notification.extend(followups);
+        self.notify(&before_notification)
     }
 
     fn verify(&mut self, after: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
@@ -351,43 +354,45 @@ impl Builder<'_> {
                 body_contains: verification.body_contains.as_deref().map(fill),
                 consecutive: verification.consecutive,
             };
-            let draft = Draft::new(format!("see {} answer from {}", fill(&verification.url), self.to), action);
+            let draft = StepDraft::new(format!("see {} answer from {}", fill(&verification.url), self.to), action);
             let timeout = self.manifest.policy.verify_timeout;
-            verified.insert(self.place(&verification.name, draft, self.to, after.clone(), timeout)?);
+            verified.insert(self.add_step(&verification.name, draft, self.to, after.clone(), timeout)?);
         }
         Ok(verified)
     }
 
     fn notify(&mut self, after: &BTreeSet<StepId>) -> Result<(), PlanError> {
-        for notice in &self.manifest.notices {
+        for notification in &self.manifest.notifications {
             // Other channels are notified outside of the run.
-            let Some(topics) = notice.topics().filter(|_| notice.severity == Severity::Info) else { continue };
-            let topic_arn = topics.get(self.to).cloned().ok_or_else(|| PlanError::Unfit {
-                reason: format!("notice {} has no topic in {}", notice.name, self.to),
+            let Some(topics) = notification.topics().filter(|_| notification.severity == Severity::Info) else {
+                continue;
+            };
+            let topic_arn = topics.get(self.to).cloned().ok_or_else(|| PlanError::Invalid {
+                reason: format!("notification {} has no topic in {}", notification.name, self.to),
             })?;
             let service = &self.manifest.service;
             let action = Action::SnsNotify {
                 topic_arn,
                 subject: format!("{service} now runs in {}", self.to),
-                message: format!("{service} was moved from {} to {}. {}", self.from, self.to, self.moved_now()),
+                message: format!("{service} was moved from {} to {}. {}", self.from, self.to, self.move_summary()),
                 possible_repeat: false,
             };
             self.push(
-                step_id(action.name(), &notice.name)?,
-                format!("tell {}", notice.name),
+                step_id(action.name(), &notification.name)?,
+                format!("tell {}", notification.name),
                 self.to.clone(),
                 action,
                 after.clone(),
-                self.manifest.policy.notice_timeout,
-                RETRY_NOTICE,
+                self.manifest.policy.notification_timeout,
+                RETRY_NOTIFICATION,
                 None,
             );
         }
         Ok(())
     }
 
-    /// The text of the notice. It claims that traffic has moved only if the service has DNS names.
-    fn moved_now(&self) -> String {
+    /// The text of the notification. It claims that traffic has moved only if the service has DNS names.
+    fn move_summary(&self) -> String {
         let writes = self.manifest.writer == WriterMode::Single;
         match (writes, self.manifest.traffic.is_empty()) {
             (true, false) => format!("Its database and its traffic are in {} now.", self.to),
@@ -398,10 +403,10 @@ impl Builder<'_> {
     }
 
     /// Adds the step of a kind. `name` is that of its resource in the manifest.
-    fn place(
+    fn add_step(
         &mut self,
         name: &str,
-        draft: Draft<impl Into<Action>>,
+        draft: StepDraft<impl Into<Action>>,
         region: &RegionId,
         after: BTreeSet<StepId>,
         timeout: Duration,
@@ -412,14 +417,14 @@ impl Builder<'_> {
     }
 
     /// Adds steps that run in parallel.
-    fn place_all<'n>(
+    fn add_steps<'n>(
         &mut self,
-        drafts: impl IntoIterator<Item = (&'n str, Draft)>,
+        drafts: impl IntoIterator<Item = (&'n str, StepDraft)>,
         region: &RegionId,
         after: &BTreeSet<StepId>,
         timeout: Duration,
     ) -> Result<BTreeSet<StepId>, PlanError> {
-        drafts.into_iter().map(|(name, draft)| self.place(name, draft, region, after.clone(), timeout)).collect()
+        drafts.into_iter().map(|(name, draft)| self.add_step(name, draft, region, after.clone(), timeout)).collect()
     }
 
     #[expect(clippy::too_many_arguments, reason = "one argument for each column of a step")]
@@ -431,7 +436,7 @@ impl Builder<'_> {
         action: Action,
         after: BTreeSet<StepId>,
         timeout: Duration,
-        retry: Retry,
+        retry: RetryPolicy,
         undo: Option<Action>,
     ) -> StepId {
         let reversibility = match &undo {
@@ -454,7 +459,7 @@ fn finish(
 ) -> Result<Plan, PlanError> {
     if kind.moves() {
         custom::insert(&service.manifest, &service.active, to, &mut steps)?;
-        name_report(service, &mut steps)?;
+        append_report_command(service, &mut steps)?;
     }
     if kind == PlanKind::Switchover {
         custom::append_drains(&service.manifest, &service.active, to, &mut steps)?;
@@ -474,13 +479,13 @@ fn finish(
         procedure: None,
         workflow: None,
     };
-    plan.check().map_err(unfit)?;
+    plan.check().map_err(invalid)?;
     Ok(plan)
 }
 
-/// Adds the command that shows the report to the last notice of a move.
-fn name_report(service: &Service, steps: &mut [Step]) -> Result<(), PlanError> {
-    let run = run_id(&service.manifest.service, service.generation.next()).map_err(unfit)?;
+/// Adds the command that shows the report to the last notification of a move.
+fn append_report_command(service: &Service, steps: &mut [Step]) -> Result<(), PlanError> {
+    let run = run_id(&service.manifest.service, service.generation.next()).map_err(invalid)?;
     for step in steps {
         if let Action::SnsNotify { message, .. } = &mut step.action {
             message.push_str(&format!("\nWhat was done, and what was lost:\n  meshctl run show {run}"));
@@ -522,9 +527,9 @@ fn warnings(manifest: &Manifest, from: &RegionId, to: &RegionId, has_traffic: bo
 
 /// `<action>-<name of the resource>`.
 fn step_id(action: &str, name: &str) -> Result<StepId, PlanError> {
-    StepId::new(format!("{action}-{name}")).map_err(unfit)
+    StepId::new(format!("{action}-{name}")).map_err(invalid)
 }
 
-fn unfit(reason: impl ToString) -> PlanError {
-    PlanError::Unfit { reason: reason.to_string() }
+fn invalid(reason: impl ToString) -> PlanError {
+    PlanError::Invalid { reason: reason.to_string() }
 }

@@ -11,32 +11,32 @@ use serde::{Deserialize, Serialize};
 use self::drill::Drill;
 use self::rollout::Rollout;
 use self::spent::SpentApprovals;
-use crate::auth::denied::{Denied, Holder};
-use crate::lease::{AskList, MergedAsks, Proof};
+use crate::auth::denied::{DenyList, Principal};
+use crate::lease::{FenceProof, LeasePeers, MergedLeasePeers};
 use crate::manifest::{Manifest, promotes};
 use crate::model::ids::{AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId};
 use crate::model::time::Timestamp;
 use crate::plan::shift::Shares;
 use crate::plan::{Direction, Plan, PredictedLoss};
-pub use crate::state::alert::Episodes;
-use crate::state::alert::{DriftPhase, Kind, Telling};
-use crate::state::audit::AuditNote;
-use crate::state::aws_event::{Ask, AwsFacts, Events, SentBy};
+pub use crate::state::alert::Alerts;
+use crate::state::alert::{AlertKind, DeliveryState, DriftPhase};
+use crate::state::audit::AuditSummary;
+use crate::state::aws_event::{AwsEventDetails, AwsEvents, DirectDelivery, NotificationAssignment};
 use crate::state::evaluation::record::RuleRecord;
-use crate::state::run::{Approval, Cause, Outcome, Run, Stall};
+use crate::state::run::{Approval, Outcome, Run, RunCause, Stall};
 use crate::state::soak::GateResult;
-use schedule::{Scheduled, Ttls};
+use schedule::{ScheduledMove, TtlState};
 
 pub mod alert;
 pub mod audit;
 mod authority;
 pub mod aws_event;
+mod canonical;
+pub mod cluster_version;
 pub mod drill;
 pub mod evaluation;
-mod facts;
 mod freezes;
 pub mod health;
-pub mod level;
 mod open_alerts;
 pub mod readiness;
 pub mod rollout;
@@ -54,7 +54,7 @@ pub const WAVE_SIZE: usize = 4;
 
 /// Everything that the coordinators agree on, except Raft's own membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fleet {
+pub struct ClusterState {
     /// Name of the mesh, set once at bootstrap.
     pub mesh: String,
     /// Time of the last command.
@@ -66,24 +66,24 @@ pub struct Fleet {
     pub retired: BTreeMap<AgentId, AgentRecord>,
     pub keys: BTreeMap<KeyId, EnrolledKey>,
     /// The identities whose certificates are refused. Entries are never removed.
-    pub denied: Denied,
+    pub denied: DenyList,
     /// Names in the certificates of each member of the coordinators' group, by node id.
     pub coordinators: BTreeMap<u64, BTreeSet<String>>,
     /// Events of AWS Health.
-    pub events: Events,
+    pub events: AwsEvents,
     /// A freeze of the whole mesh.
     pub freeze: Option<Freeze>,
     /// The version, generation and intent numbers of a new service start from these values.
-    pub removed: Removed,
+    pub removed: RemovedWatermarks,
     /// The feature level that every coordinator of the mesh can apply (see [`level`]).
-    pub level: u32,
-    pub erased: Erased,
+    pub cluster_version: u32,
+    pub erased: ErasedHistory,
     pub spent: SpentApprovals,
 }
 
 /// What was erased from the history with the approval of two people. The hashes stay in the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Erased {
+pub struct ErasedHistory {
     /// Indexes of the audit records whose content was erased.
     pub records: BTreeSet<u64>,
     /// Ended runs that were erased. Only the audit shows that they existed.
@@ -93,7 +93,7 @@ pub struct Erased {
 /// Numbers beyond any that a removed service used, so that agents, providers and the history never mistake a new
 /// service for a removed one of the same name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Removed {
+pub struct RemovedWatermarks {
     pub version: u64,
     pub generation: Generation,
     pub intent: IntentSeq,
@@ -126,10 +126,10 @@ pub struct Service {
     /// A move of the service ends those that do not wait for it.
     pub workflows: BTreeSet<RunId>,
     /// Regions that lost their authority without proof that they accept no more writes (invariant FenceOnReturn).
-    pub closing: BTreeMap<RegionId, Closing>,
+    pub fence_runs: BTreeMap<RegionId, FenceRun>,
     /// Writes that closed regions accepted and their successors lack, oldest first. Kept until a person has reviewed
     /// them.
-    pub left_behind: Vec<LeftBehind>,
+    pub lost_writes: Vec<LostWrites>,
     /// Regions that a failover left without a last copy of their data, each with the time of that failover. Nothing is
     /// overwritten or removed there until two people give those writes up (invariant NothingDestroyed).
     pub unreplicated: BTreeMap<RegionId, Timestamp>,
@@ -141,32 +141,32 @@ pub struct Service {
     pub unconfirmed: bool,
     /// For an unconfirmed service: a person has named the active region as the writer. That region gets leases once all
     /// others are closed.
-    pub named: bool,
+    pub writer_designated: bool,
     /// Why the service is unconfirmed, if the cause was not a restore.
-    pub newer: Option<NewerHeard>,
+    pub newer_generation: Option<NewerGeneration>,
     /// Set while the leader withholds leases, since an emergency order may have moved the service.
-    pub unheard: Option<Unheard>,
+    pub missing_reports: Option<MissingReports>,
     /// Calls of ended runs that may still arrive at a provider which cannot refuse them.
     pub open_calls: Vec<OpenCall>,
     /// Whether the mesh may change external resources of the service. A new service is only observed until it is armed.
-    pub armed: bool,
+    pub enabled: bool,
     /// The ask lists that a region with write authority can still use, oldest first. Empty for a service without
     /// leases.
-    pub asks: Vec<AskList>,
+    pub lease_peers: Vec<LeasePeers>,
     /// Older ask lists, merged into one entry. The region can still use them, too.
-    pub merged_asks: Option<MergedAsks>,
+    pub merged_lease_peers: Option<MergedLeasePeers>,
     /// Longest lease that can have been answered since the last grant.
-    pub lease_longest: Duration,
+    pub longest_lease: Duration,
     /// When the last automatic run began (invariant NoFlap).
-    pub automatic_at: Option<Timestamp>,
-    /// When a person last acknowledged the automatic actions, which ends the cool-down.
+    pub last_automatic_at: Option<Timestamp>,
+    /// When a person last acknowledged the automatic actions, which ends the cooldown.
     pub acknowledged_at: Option<Timestamp>,
     pub freeze: Option<Freeze>,
     /// Like `rollout` and `drills`, a summary that is computed from the run of a workflow.
-    pub scheduled: Option<Scheduled>,
-    pub ttls: Ttls,
+    pub scheduled: Option<ScheduledMove>,
+    pub ttls: TtlState,
     /// The current and past conditions that people are notified of.
-    pub episodes: Episodes,
+    pub alerts: Alerts,
     /// How traffic is split between regions. If empty, all traffic goes to the active region.
     pub shares: Shares,
     /// The newest of its rollouts.
@@ -177,17 +177,17 @@ pub struct Service {
 
 /// An agent knows a generation of the service that this mesh never gave out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewerHeard {
+pub struct NewerGeneration {
     pub agent: AgentId,
     pub generation: Generation,
     /// The highest generation that this mesh has given out.
-    pub known: Generation,
+    pub local_generation: Generation,
 }
 
 /// Agents that may have carried out an emergency order, and have not reported since the coordinators returned
 /// ([`crate::controller::leases::continuity`]).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unheard {
+pub struct MissingReports {
     pub agents: BTreeSet<AgentId>,
     /// The other regions' databases were seen fenced, or two people accepted the risk.
     pub ruled_out: bool,
@@ -215,49 +215,49 @@ pub enum AuthorityState {
     /// The region may write.
     Granted,
     /// Revoked: generation `wanted` writes next, but not before this region is closed.
-    Ending { wanted: Generation },
+    Revoking { next_generation: Generation },
     /// `proof` shows that the region can no longer write.
-    Proven { run: RunId, proof: Proof },
+    Proven { run: RunId, proof: FenceProof },
     /// The fence steps of `run` proved that the region is closed.
-    Closed { run: RunId },
+    Fenced { run: RunId },
     /// Two people accepted that the region is not proven closed.
-    ClosedByConsent { run: RunId, keys: Vec<KeyId> },
+    AssumedFenced { run: RunId, keys: Vec<KeyId> },
 }
 
 /// Tracks the closing of a region that may still accept writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Closing {
+pub struct FenceRun {
     /// The run that closes it.
     pub run: RunId,
     /// When another region got the authority.
     pub since: Timestamp,
     /// The run closes a fence that agents saw open (invariant FenceStays). Unlike the fence of a region that was given
     /// up, it ends when people stop the mesh or another run needs the region.
-    pub again: bool,
+    pub is_refence: bool,
 }
 
 /// Writes that the old region accepted and that its successor does not have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeftBehind {
+pub struct LostWrites {
     /// The failover that left them, or the run that found them. Without a run, `SERVICE-open-REGION`.
     pub run: RunId,
     pub region: RegionId,
     /// The successor has all writes up to this time. `None` if that was never measured.
-    pub through: Option<Timestamp>,
+    pub replicated_through: Option<Timestamp>,
     /// The old region accepted nothing after this. `None` without a proof.
-    pub closed_at: Option<Timestamp>,
+    pub fenced_at: Option<Timestamp>,
     /// Bytes of the old PostgreSQL servers' logs that their successors lack. `None` if they cannot be counted.
     pub bytes: Option<u64>,
     /// Where the old data is kept, as text for people.
     pub copies: Vec<String>,
     /// Copies of PostgreSQL data directories that a rejoin kept, on the servers' hosts in `region`.
     pub data_directories: Vec<String>,
-    pub reconciled: Option<Reconciled>,
+    pub resolution: Option<LostWritesResolution>,
 }
 
 /// A person's confirmation that the writes left behind were dealt with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reconciled {
+pub struct LostWritesResolution {
     pub by: String,
     pub at: Timestamp,
     pub note: String,
@@ -273,11 +273,11 @@ pub struct OpenCall {
 
 impl OpenCall {
     /// Matches every resource of a service. Used after a restore, when it is unknown which calls were sent.
-    pub const ANYTHING: &str = "*";
+    pub const ANY_RESOURCE: &str = "*";
 
     /// Must a call of `generation` to `resource` wait for this one?
-    pub fn bars(&self, resource: &str, generation: Generation) -> bool {
-        (self.resource == resource || self.resource == Self::ANYTHING) && self.generation < generation
+    pub fn blocks(&self, resource: &str, generation: Generation) -> bool {
+        (self.resource == resource || self.resource == Self::ANY_RESOURCE) && self.generation < generation
     }
 }
 
@@ -318,9 +318,9 @@ pub enum Command {
         expected_version: u64,
     },
     /// Allows or forbids the mesh to change external resources of a service.
-    SetArmed {
+    SetEnabled {
         service: ServiceId,
-        armed: bool,
+        enabled: bool,
         /// After a restore: the region that writes now.
         writer: Option<RegionId>,
         by: String,
@@ -335,13 +335,13 @@ pub enum Command {
         region: RegionId,
     },
     /// Leader: an agent knows a newer generation than this mesh has given out.
-    NoteNewer {
+    RecordNewerGeneration {
         service: ServiceId,
         agent: AgentId,
         generation: Generation,
     },
     /// Leader: no region gets a lease until these agents have reported. An empty set ends that.
-    NoteUnheard {
+    RecordMissingReports {
         service: ServiceId,
         agents: BTreeSet<AgentId>,
     },
@@ -353,17 +353,17 @@ pub enum Command {
         by: String,
     },
     /// Leader: revokes all write authority older than `wanted`, except in the region that a person has named.
-    EndOthers {
+    RevokeOthers {
         service: ServiceId,
-        wanted: Generation,
+        next_generation: Generation,
     },
     /// Leader: the region that a person has named may write.
     ConfirmWriter {
         service: ServiceId,
         /// The proof that each other region can no longer write. Empty for a service without leases.
-        closed: BTreeMap<RegionId, Proof>,
+        fence_proofs: BTreeMap<RegionId, FenceProof>,
         /// The plans that close the databases of other regions, where only fence steps can close them.
-        closing: Vec<Plan>,
+        fence_plans: Vec<Plan>,
     },
     /// Binds the agent's name to this journal. No agent with another journal gets a session under that name.
     BindJournal {
@@ -382,12 +382,12 @@ pub enum Command {
     },
     /// The certificates of this name are refused from here on.
     DenyIdentity {
-        holder: Holder,
+        principal: Principal,
         reason: String,
         by: String,
     },
     /// Leader: a member of the coordinators' group has a certificate of this name.
-    NoteCoordinator {
+    RecordCoordinator {
         id: u64,
         name: String,
     },
@@ -400,7 +400,7 @@ pub enum Command {
         plan: Box<Plan>,
         plan_hash: Hash32,
         by: String,
-        cause: Cause,
+        cause: RunCause,
         /// What the leader expects to be lost. None: the leader made the plan itself, or it moves nothing.
         loss: Option<PredictedLoss>,
         /// The safety rules that need measurements, as the leader evaluated them.
@@ -428,7 +428,7 @@ pub enum Command {
         agent: AgentId,
     },
     /// Records the outcome that the agent reported, or an unknown outcome if the leader lost contact with the agent.
-    CloseIntent {
+    FinishIntent {
         run: RunId,
         step: StepId,
         direction: Direction,
@@ -436,7 +436,7 @@ pub enum Command {
         outcome: Outcome,
     },
     /// Leader: the agent reports that the open intent has stalled, or that it makes progress again.
-    NoteStall {
+    RecordStall {
         run: RunId,
         step: StepId,
         direction: Direction,
@@ -471,24 +471,24 @@ pub enum Command {
         run: RunId,
     },
     /// Leader: `region` can no longer write. If the run is unwinding, this returns write authority to its old region.
-    ProveClosed {
+    ProveFenced {
         run: RunId,
         region: RegionId,
-        proof: Proof,
+        proof: FenceProof,
     },
     /// Leader: sets the agents that lease holders ask for promises from now on.
-    SetAskList {
+    SetLeasePeers {
         service: ServiceId,
         members: BTreeSet<AgentId>,
     },
     /// Leader: retires the ask list of this version, or the older lists merged up to it, since no agent uses them any
     /// more.
-    RetireAskLists {
+    RetireLeasePeers {
         service: ServiceId,
         version: u64,
     },
     /// Records the address at which an agent is asked for promises.
-    NoteAddress {
+    RecordAddress {
         agent: AgentId,
         address: Option<String>,
     },
@@ -529,7 +529,7 @@ pub enum Command {
         by: String,
     },
     /// A change of the coordinators' membership, for the audit; Raft itself makes it.
-    NoteMembership {
+    RecordMembership {
         text: String,
         approvals: Vec<Approval>,
         by: String,
@@ -552,7 +552,7 @@ pub enum Command {
         service: Option<ServiceId>,
         by: String,
     },
-    /// A person has reviewed the automatic actions, which ends the cool-down.
+    /// A person has reviewed the automatic actions, which ends the cooldown.
     Acknowledge {
         service: ServiceId,
         by: String,
@@ -570,10 +570,10 @@ pub enum Command {
         /// The check that does not pass, and why.
         detail: String,
     },
-    /// Leader: opens or updates an alert of [`crate::controller::outage`]. [`Command::EndEpisode`] resolves it.
+    /// Leader: opens or updates an alert of [`crate::controller::outage`]. [`Command::ResolveAlert`] resolves it.
     RaiseAlert {
         service: ServiceId,
-        kind: Kind,
+        kind: AlertKind,
         /// The affected regions, or the start time of the rollout.
         subjects: BTreeSet<String>,
         /// A healthy region to move to, or else the active one.
@@ -581,113 +581,113 @@ pub enum Command {
         text: String,
     },
     /// Leader: no drill has passed in time, and people are to be notified.
-    NoteOverdueDrill {
+    RecordOverdueDrill {
         service: ServiceId,
     },
     /// Leader: records a failover that would have started (mode `notify`) or is blocked (modes `fence` and `full`).
-    NoteAutomatic {
+    RecordFailoverNeeded {
         service: ServiceId,
         to: RegionId,
         text: String,
     },
     /// Leader: no standby could take over. Also sent when the reason changes, or the condition lasts too long.
-    NoteUnprotected {
+    RecordNotReady {
         service: ServiceId,
         /// The first region that could not take over.
         to: RegionId,
         /// When a check first found the problem.
         since: Timestamp,
-        cause: readiness::Cause,
+        cause: readiness::NotReadyCause,
         text: String,
     },
     /// Leader: a fence or a DNS name differs from the committed state, or its correction has advanced.
-    NoteDrift {
+    RecordDrift {
         service: ServiceId,
-        kind: Kind,
+        kind: AlertKind,
         region: RegionId,
         phase: DriftPhase,
         text: String,
     },
     /// Leader: agents saw these fences of `region` open at this generation. Starts a run that closes them.
-    FenceAgain {
+    Refence {
         service: ServiceId,
         region: RegionId,
         generation: Generation,
         steps: BTreeSet<StepId>,
     },
-    /// Leader: ends the episode that [`Command::NoteAutomatic`] or [`Command::NoteUnprotected`] started.
-    EndEpisode {
+    /// Leader: ends the alert that [`Command::RecordFailoverNeeded`] or [`Command::RecordNotReady`] started.
+    ResolveAlert {
         service: ServiceId,
-        kind: Kind,
+        kind: AlertKind,
     },
     /// Leader: the state of these coordinators differs from that of the others, or did a moment ago. An empty set means
     /// that the states agree again.
-    NoteReplicas {
-        differing: BTreeSet<u64>,
+    RecordDivergence {
+        diverged: BTreeSet<u64>,
         /// No majority holds the same state.
-        unclear: bool,
+        no_majority: bool,
     },
     /// Leader: the mesh's certificate authority expires soon, or programs have not renewed their certificates.
-    NoteCertificate {
+    RecordCertificateExpiry {
         /// When the first certificate expires. `None` if the problem is resolved.
         until: Option<Timestamp>,
         /// The affected programs, as text for people. Empty if the certificate authority expires.
-        programs: Vec<String>,
+        components: Vec<String>,
     },
     /// Leader: an agent has received an AWS Health event.
-    NoteAwsEvent {
+    RecordAwsEvent {
         id: String,
         /// The region in which the event was received.
         region: RegionId,
-        facts: AwsFacts,
+        details: AwsEventDetails,
         /// The agent that notified people of it already, while there was no quorum.
-        sent_by: Option<SentBy>,
-        /// Notices to assign to agents. One that cannot be assigned when the command is applied is skipped and stays
+        sent_by: Option<DirectDelivery>,
+        /// Notifications to assign to agents. One that cannot be assigned when the command is applied is skipped and stays
         /// due.
-        asks: Vec<Ask>,
+        assignments: Vec<NotificationAssignment>,
     },
-    /// Leader: an agent may publish this notice.
-    AskNotice {
+    /// Leader: an agent may publish this notification.
+    AssignNotification {
         service: ServiceId,
-        kind: Kind,
-        /// The AWS Health event that the notice is about.
+        kind: AlertKind,
+        /// The AWS Health event that the notification is about.
         event: Option<String>,
         step: StepId,
-        /// When the notice's episode began.
+        /// When the notification's alert began.
         at: Timestamp,
         topic: String,
         agent: AgentId,
     },
-    /// A person requests a test notice through each channel.
-    TestNotices {
+    /// A person requests a test notification through each channel.
+    TestNotifications {
         service: ServiceId,
         by: String,
     },
     /// A person acknowledges the notifications about the service, which stops the reminders.
-    AcknowledgeNotices {
+    AcknowledgeNotifications {
         service: ServiceId,
         by: String,
     },
-    /// Records the outcome of a notice that was assigned to an agent.
-    CloseNotice {
+    /// Records the outcome of a notification that was assigned to an agent.
+    FinishNotification {
         service: ServiceId,
         seq: IntentSeq,
-        outcome: Telling,
+        outcome: DeliveryState,
     },
     /// A person has dealt with what `run` left behind in its old region.
-    Reconcile {
+    ResolveLostWrites {
         run: RunId,
         note: String,
         by: String,
     },
     /// Leader: the expected loss has grown since the run's approvals were given.
-    NoteLoss {
+    RecordLoss {
         run: RunId,
         loss: PredictedLoss,
     },
     /// Leader: every coordinator runs a version that supports this level.
-    RaiseLevel {
-        level: u32,
+    RaiseClusterVersion {
+        cluster_version: u32,
     },
     /// The first command of a group that was founded from a backup. Everything that happened after the backup is
     /// unknown.
@@ -701,7 +701,7 @@ pub enum Command {
     },
 }
 
-impl Fleet {
+impl ClusterState {
     /// Whether two people can sign a decision.
     pub fn has_two_owners(&self) -> bool {
         let owners: BTreeSet<&str> = self.keys.values().map(|key| key.owner.as_str()).collect();
@@ -717,7 +717,7 @@ impl Fleet {
     /// Every run that has not ended, with its service: the one that moves it, those that close a region, and a procedure.
     pub fn live_runs(&self) -> impl Iterator<Item = (&Service, &Run)> {
         self.services.values().flat_map(|service| {
-            let ids = service.current_run.iter().chain(service.closing.values().map(|closing| &closing.run));
+            let ids = service.current_run.iter().chain(service.fence_runs.values().map(|fence_run| &fence_run.run));
             let ids = ids.chain(&service.procedure).chain(&service.workflows);
             let runs = ids.filter_map(|id| self.runs.get(id)).filter(|run| !run.state.is_terminal());
             runs.map(move |run| (service, run))
@@ -734,16 +734,16 @@ pub enum Entity {
     Run(RunId),
     Agent(AgentId),
     Key(KeyId),
-    Denied(Holder),
+    Denied(Principal),
     AwsEvent(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Applied {
+pub struct AppliedCommand {
     pub reply: Reply,
     /// Sorted, without duplicates. Always includes [`Entity::Mesh`], since the time changes.
     pub touched: Vec<Entity>,
-    pub note: AuditNote,
+    pub summary: AuditSummary,
     /// Ended runs that were removed from the state, for the store to keep in the history.
     pub retired: Vec<Run>,
 }

@@ -55,9 +55,9 @@ pub enum Command {
     /// Start the mesh, the AWS double and the service, and leave them running.
     Up(Up),
     /// Stop what `up` started.
-    Down(Place),
+    Down(DirArgs),
     /// Show whether the demo runs, which regions are dead or cut off, and where its files are.
-    Status(Place),
+    Status(DirArgs),
     /// Kill a region: its applications, databases and AWS APIs, its coordinator and its agents.
     Kill(Kill),
     /// Bring a dead region back. Its databases accept writes as before.
@@ -65,7 +65,7 @@ pub enum Command {
     /// Cut the network between two regions that both run.
     Partition(Partition),
     /// Let all regions reach each other again. Dead regions stay dead.
-    Heal(Place),
+    Heal(DirArgs),
     /// Keeps a demo alive between commands.
     #[command(hide = true)]
     Host {
@@ -88,7 +88,7 @@ pub struct Up {
     #[arg(long)]
     pub empty: bool,
     #[command(flatten)]
-    pub place: Place,
+    pub dir_args: DirArgs,
 }
 
 #[derive(Debug, Args)]
@@ -101,26 +101,26 @@ pub struct Kill {
     #[arg(long)]
     pub refuse: bool,
     #[command(flatten)]
-    pub place: Place,
+    pub dir_args: DirArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct Revive {
     pub region: String,
     #[command(flatten)]
-    pub place: Place,
+    pub dir_args: DirArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct Partition {
-    pub one: String,
-    pub other: String,
+    pub first: String,
+    pub second: String,
     #[command(flatten)]
-    pub place: Place,
+    pub dir_args: DirArgs,
 }
 
 #[derive(Debug, Args)]
-pub struct Place {
+pub struct DirArgs {
     /// Where its files are kept. Default: ~/.local/state/mesh-demo
     #[arg(long)]
     pub dir: Option<PathBuf>,

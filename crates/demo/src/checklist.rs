@@ -3,55 +3,58 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::maip::resources::{NAMESPACE, NODES_DESIRED, REPLICAS, TASKS};
+use crate::shop::resources::{NAMESPACE, NODES_DESIRED, REPLICAS, TASKS};
 
 /// One box.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Tick {
+pub struct ChecklistItem {
     pub step: &'static str,
     /// The evidence for or against it.
-    pub seen: String,
-    pub held: bool,
+    pub evidence: String,
+    pub passed: bool,
 }
 
-fn tick(step: &'static str, held: bool, seen: String) -> Tick {
-    Tick { step, seen, held }
+fn checklist_item(step: &'static str, passed: bool, evidence: String) -> ChecklistItem {
+    ChecklistItem { step, evidence, passed }
 }
 
 /// What the clients, the queue and the public name said.
 #[derive(Clone, Copy, Debug)]
-pub struct Outside<'a> {
+pub struct ExternalState<'a> {
     pub writers_max: Option<u32>,
-    pub notices: Option<usize>,
+    pub notifications: Option<usize>,
     pub api_region: Option<&'a str>,
 }
 
 /// `state` is the double's complete state.
-pub fn checklist(state: &Value, outside: Outside<'_>, old: &str, new: &str) -> Vec<Tick> {
+pub fn checklist(state: &Value, external: ExternalState<'_>, old: &str, new: &str) -> Vec<ChecklistItem> {
     vec![
-        primary(state, outside, old),
-        promoted(state, new),
-        available(state, new),
-        tick("Update Route 53", outside.api_region == Some(new), answers(outside)),
-        nodes(state, new),
-        deployments(state, new),
-        services(state, new),
-        tick("Verify API responding", outside.api_region == Some(new), answers(outside)),
-        tick(
+        check_primary_fenced(state, external, old),
+        check_promoted(state, new),
+        check_available(state, new),
+        checklist_item("Update Route 53", external.api_region == Some(new), dns_evidence(external)),
+        check_nodes(state, new),
+        check_deployments(state, new),
+        check_services(state, new),
+        checklist_item("Verify API responding", external.api_region == Some(new), dns_evidence(external)),
+        checklist_item(
             "Notify stakeholders",
-            outside.notices == Some(1),
-            format!("{} notice in the on-call queue", outside.notices.map_or("no".to_owned(), |n| n.to_string())),
+            external.notifications == Some(1),
+            format!(
+                "{} notification in the on-call queue",
+                external.notifications.map_or("no".to_owned(), |n| n.to_string())
+            ),
         ),
     ]
 }
 
-fn answers(outside: Outside<'_>) -> String {
-    format!("the public name is answered by {}", outside.api_region.unwrap_or("nobody"))
+fn dns_evidence(external: ExternalState<'_>) -> String {
+    format!("the public name is answered by {}", external.api_region.unwrap_or("nobody"))
 }
 
 fn entries_in_region<'a>(state: &'a Value, list: &str, region: &str) -> impl Iterator<Item = &'a Value> {
     let region = region.to_owned();
-    state[list].as_array().into_iter().flatten().filter(move |one| one["region"] == region.as_str())
+    state[list].as_array().into_iter().flatten().filter(move |resource| resource["region"] == region.as_str())
 }
 
 fn number(value: &Value) -> u64 {
@@ -63,75 +66,88 @@ fn text(value: &Value) -> &str {
 }
 
 /// The runbook asks whether it is down; what matters is that it takes no writes.
-fn primary(state: &Value, outside: Outside<'_>, old: &str) -> Tick {
+fn check_primary_fenced(state: &Value, external: ExternalState<'_>, old: &str) -> ChecklistItem {
     let groups: Vec<&str> = entries_in_region(state, "instances", old)
         .flat_map(|instance| instance["security_groups"].as_array().into_iter().flatten())
         .map(|group| text(&group["id"]))
         .collect();
     let fenced = !groups.is_empty() && groups.iter().all(|group| group.contains("closed"));
-    let seen =
-        format!("{old} is fenced ({}); writers at a time: {}", groups.join(", "), outside.writers_max.unwrap_or(0));
-    tick("Verify primary is down", fenced && outside.writers_max == Some(1), seen)
+    let evidence =
+        format!("{old} is fenced ({}); writers at a time: {}", groups.join(", "), external.writers_max.unwrap_or(0));
+    checklist_item("Verify primary is down", fenced && external.writers_max == Some(1), evidence)
 }
 
-fn promoted(state: &Value, new: &str) -> Tick {
+fn check_promoted(state: &Value, new: &str) -> ChecklistItem {
     let sources: Vec<&str> =
         entries_in_region(state, "instances", new).filter_map(|instance| instance["source"].as_str()).collect();
     let any = entries_in_region(state, "instances", new).next().is_some();
-    let seen = if sources.is_empty() {
+    let evidence = if sources.is_empty() {
         "names no source".to_owned()
     } else {
         format!("replicates from {}", sources.join(", "))
     };
-    tick("Promote RDS replica", any && sources.is_empty(), seen)
+    checklist_item("Promote RDS replica", any && sources.is_empty(), evidence)
 }
 
-fn available(state: &Value, new: &str) -> Tick {
-    let all: Vec<&Value> = entries_in_region(state, "instances", new).collect();
-    let good = |instance: &Value| instance["status"] == "available" && number(&instance["backup_retention"]) > 0;
-    let seen: Vec<String> = all
+fn check_available(state: &Value, new: &str) -> ChecklistItem {
+    let entries: Vec<&Value> = entries_in_region(state, "instances", new).collect();
+    let is_ready = |instance: &Value| instance["status"] == "available" && number(&instance["backup_retention"]) > 0;
+    let evidence: Vec<String> = entries
         .iter()
-        .map(|one| {
+        .map(|resource| {
             format!(
                 "{} is {}, backups kept {} days",
-                text(&one["id"]),
-                text(&one["status"]),
-                number(&one["backup_retention"])
+                text(&resource["id"]),
+                text(&resource["status"]),
+                number(&resource["backup_retention"])
             )
         })
         .collect();
-    tick("Wait for RDS to be available", !all.is_empty() && all.iter().all(|one| good(one)), seen.join("; "))
+    checklist_item(
+        "Wait for RDS to be available",
+        !entries.is_empty() && entries.iter().all(|resource| is_ready(resource)),
+        evidence.join("; "),
+    )
 }
 
-fn nodes(state: &Value, new: &str) -> Tick {
+fn check_nodes(state: &Value, new: &str) -> ChecklistItem {
     let groups: Vec<&Value> = entries_in_region(state, "eks", new)
         .flat_map(|cluster| cluster["node_groups"].as_array().into_iter().flatten())
         .collect();
-    let wanted = u64::from(NODES_DESIRED);
-    let good = |group: &Value| group["status"] == "ACTIVE" && number(&group["ready"]) >= wanted;
-    let seen: Vec<String> = groups
+    let expected = u64::from(NODES_DESIRED);
+    let is_ready = |group: &Value| group["status"] == "ACTIVE" && number(&group["ready"]) >= expected;
+    let evidence: Vec<String> = groups
         .iter()
-        .map(|one| format!("{} of {} nodes ready", number(&one["ready"]), number(&one["desired"])))
+        .map(|resource| format!("{} of {} nodes ready", number(&resource["ready"]), number(&resource["desired"])))
         .collect();
-    tick("Scale DR EKS nodes", !groups.is_empty() && groups.iter().all(|one| good(one)), seen.join("; "))
+    checklist_item(
+        "Scale DR EKS nodes",
+        !groups.is_empty() && groups.iter().all(|resource| is_ready(resource)),
+        evidence.join("; "),
+    )
 }
 
-fn deployments(state: &Value, new: &str) -> Tick {
-    let all: Vec<&Value> = entries_in_region(state, "eks", new)
+fn check_deployments(state: &Value, new: &str) -> ChecklistItem {
+    let entries: Vec<&Value> = entries_in_region(state, "eks", new)
         .flat_map(|cluster| cluster["deployments"].as_array().into_iter().flatten())
         .filter(|deployment| deployment["namespace"] == NAMESPACE)
         .collect();
-    let good = |one: &Value| number(&one["ready"]) >= u64::from(REPLICAS);
-    let seen: Vec<String> = all.iter().map(|one| format!("{} {}", text(&one["name"]), number(&one["ready"]))).collect();
-    let seen = format!("ready pods: {}", seen.join(", "));
-    tick("Scale DR deployments", !all.is_empty() && all.iter().all(|one| good(one)), seen)
+    let is_ready = |resource: &Value| number(&resource["ready"]) >= u64::from(REPLICAS);
+    let evidence: Vec<String> =
+        entries.iter().map(|resource| format!("{} {}", text(&resource["name"]), number(&resource["ready"]))).collect();
+    let evidence = format!("ready pods: {}", evidence.join(", "));
+    checklist_item(
+        "Scale DR deployments",
+        !entries.is_empty() && entries.iter().all(|resource| is_ready(resource)),
+        evidence,
+    )
 }
 
-fn services(state: &Value, new: &str) -> Tick {
+fn check_services(state: &Value, new: &str) -> ChecklistItem {
     let tasks: u64 = entries_in_region(state, "ecs", new).map(|service| number(&service["running"])).sum();
     let brokers: Vec<&str> = entries_in_region(state, "msk", new).map(|cluster| text(&cluster["state"])).collect();
-    let good = tasks >= u64::from(TASKS) && !brokers.is_empty() && brokers.iter().all(|state| *state == "ACTIVE");
-    tick("Verify services healthy", good, format!("{tasks} tasks running; Kafka {}", brokers.join(", ")))
+    let is_ready = tasks >= u64::from(TASKS) && !brokers.is_empty() && brokers.iter().all(|state| *state == "ACTIVE");
+    checklist_item("Verify services healthy", is_ready, format!("{tasks} tasks running; Kafka {}", brokers.join(", ")))
 }
 
 #[cfg(test)]
@@ -140,9 +156,10 @@ mod tests {
 
     use super::*;
 
-    const GOOD: Outside<'static> = Outside { writers_max: Some(1), notices: Some(1), api_region: Some("west") };
+    const GOOD: ExternalState<'static> =
+        ExternalState { writers_max: Some(1), notifications: Some(1), api_region: Some("west") };
 
-    fn after() -> Value {
+    fn state_after_failover() -> Value {
         let deployment = |name: &str, ready: u32| json!({ "namespace": NAMESPACE, "name": name, "ready": ready });
         json!({
             "instances": [
@@ -161,23 +178,23 @@ mod tests {
         })
     }
 
-    fn open(state: &Value, outside: Outside<'_>) -> Vec<&'static str> {
-        let all = checklist(state, outside, "east", "west");
-        assert_eq!(all.len(), 9, "the runbook has nine boxes");
-        all.into_iter().filter(|tick| !tick.held).map(|tick| tick.step).collect()
+    fn failed_steps(state: &Value, external: ExternalState<'_>) -> Vec<&'static str> {
+        let entries = checklist(state, external, "east", "west");
+        assert_eq!(entries.len(), 9, "the runbook has nine boxes");
+        entries.into_iter().filter(|item| !item.passed).map(|item| item.step).collect()
     }
 
     #[test]
-    fn every_box_is_ticked_after_a_whole_failover() {
-        assert_eq!(open(&after(), GOOD), Vec::<&str>::new());
+    fn every_item_passes_after_a_complete_failover() {
+        assert_eq!(failed_steps(&state_after_failover(), GOOD), Vec::<&str>::new());
     }
 
     #[test]
-    fn a_box_stays_open_when_the_outside_says_otherwise() {
+    fn an_item_fails_when_the_external_state_contradicts_it() {
         let changed = |pointer: &str, to: Value| {
-            let mut state = after();
+            let mut state = state_after_failover();
             *state.pointer_mut(pointer).expect("a place in the state") = to;
-            open(&state, GOOD)
+            failed_steps(&state, GOOD)
         };
         assert_eq!(changed("/instances/0/security_groups/0/id", json!("sg-open")), ["Verify primary is down"]);
         assert_eq!(changed("/instances/1/source", json!("db")), ["Promote RDS replica"]);
@@ -186,9 +203,12 @@ mod tests {
         assert_eq!(changed("/eks/0/deployments/1/ready", json!(0)), ["Scale DR deployments"]);
         assert_eq!(changed("/msk/0/state", json!("MAINTENANCE")), ["Verify services healthy"]);
         assert_eq!(changed("/ecs/0/running", json!(0)), ["Verify services healthy"]);
-        assert_eq!(open(&json!({}), GOOD).len(), 6, "what is not there is not ticked");
-        let elsewhere = Outside { api_region: Some("east"), ..GOOD };
-        assert_eq!(open(&after(), elsewhere), ["Update Route 53", "Verify API responding"]);
-        assert_eq!(open(&after(), Outside { notices: Some(2), ..GOOD }), ["Notify stakeholders"]);
+        assert_eq!(failed_steps(&json!({}), GOOD).len(), 6, "what is not there is not ticked");
+        let elsewhere = ExternalState { api_region: Some("east"), ..GOOD };
+        assert_eq!(failed_steps(&state_after_failover(), elsewhere), ["Update Route 53", "Verify API responding"]);
+        assert_eq!(
+            failed_steps(&state_after_failover(), ExternalState { notifications: Some(2), ..GOOD }),
+            ["Notify stakeholders"]
+        );
     }
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use meshctl::failure::{Failure, Outcome};
+use meshctl::failure::{CommandResult, Failure};
 use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
 
 /// How long a process gets to exit after SIGTERM.
@@ -29,12 +29,12 @@ pub struct Programs {
 
 impl Programs {
     pub fn find() -> Result<Self, Failure> {
-        let own = std::env::current_exe()
+        let current_exe = std::env::current_exe()
             .map_err(|error| Failure::failed(format!("cannot find this program's own file: {error}")))?;
-        Self::beside(&own)
+        Self::next_to(&current_exe)
     }
 
-    pub fn beside(program: &Path) -> Result<Self, Failure> {
+    pub fn next_to(program: &Path) -> Result<Self, Failure> {
         let dir = program.parent().unwrap_or(Path::new("."));
         let find = |name: &str| {
             let path = dir.join(name);
@@ -79,7 +79,7 @@ impl Process {
     }
 
     /// Has it ended?
-    pub fn ended(&mut self) -> bool {
+    pub fn has_exited(&mut self) -> bool {
         !matches!(self.child.try_wait(), Ok(None))
     }
 
@@ -103,11 +103,11 @@ pub struct Processes {
 }
 
 impl Processes {
-    pub fn tied_to_us(programs: &Programs) -> Self {
+    pub fn attached(programs: &Programs) -> Self {
         Self { guard: Some(programs.demo.clone()), all: Vec::new() }
     }
 
-    pub fn living_on() -> Self {
+    pub fn detached() -> Self {
         Self { guard: None, all: Vec::new() }
     }
 
@@ -137,7 +137,7 @@ impl Processes {
 
     /// Ends one process as a power cut would, and waits until it is gone.
     pub fn kill(&mut self, name: &str) -> Result<(), Failure> {
-        let process = self.named(name)?;
+        let process = self.find_mut(name)?;
         signal_group(process.pid(), Signal::KILL);
         process.child.wait().map_err(|error| Failure::failed(format!("{name}: {error}")))?;
         Ok(())
@@ -145,42 +145,42 @@ impl Processes {
 
     /// Starts an ended process again as it was started first; its log is continued.
     pub fn restart(&mut self, name: &str) -> Result<(), Failure> {
-        let process = self.named(name)?;
+        let process = self.find_mut(name)?;
         let (program, args, log) = (process.program.clone(), process.args.clone(), process.log.clone());
         let child = self.spawn(&program, &args, &log)?;
-        self.named(name)?.child = child;
+        self.find_mut(name)?.child = child;
         Ok(())
     }
 
-    fn named(&mut self, name: &str) -> Result<&mut Process, Failure> {
-        let found = self.all.iter_mut().find(|process| process.name == name);
-        found.ok_or_else(|| Failure::failed(format!("no process is named {name}")))
+    fn find_mut(&mut self, name: &str) -> Result<&mut Process, Failure> {
+        let matched = self.all.iter_mut().find(|process| process.name == name);
+        matched.ok_or_else(|| Failure::failed(format!("no process is named {name}")))
     }
 
     /// The first process that has ended although it should run.
-    pub fn first_ended(&mut self) -> Option<&Process> {
-        let at = self.all.iter_mut().position(Process::ended)?;
+    pub fn first_exited(&mut self) -> Option<&Process> {
+        let at = self.all.iter_mut().position(Process::has_exited)?;
         self.all.get(at)
     }
 
     /// Lets the processes outlive this one.
-    pub fn let_go(mut self) -> Vec<(String, u32)> {
-        let left = std::mem::take(&mut self.all);
-        left.iter().map(|process| (process.name.clone(), process.pid())).collect()
+    pub fn detach(mut self) -> Vec<(String, u32)> {
+        let processes = std::mem::take(&mut self.all);
+        processes.iter().map(|process| (process.name.clone(), process.pid())).collect()
     }
 
-    pub fn end_all(&mut self) {
+    pub fn stop_all(&mut self) {
         for process in &mut self.all {
-            if !process.ended() {
+            if !process.has_exited() {
                 signal_group(process.pid(), Signal::TERM);
             }
         }
         let deadline = Instant::now() + TERM_GRACE;
-        while self.all.iter_mut().any(|process| !process.ended()) && Instant::now() < deadline {
+        while self.all.iter_mut().any(|process| !process.has_exited()) && Instant::now() < deadline {
             std::thread::sleep(WAIT_STEP);
         }
         for process in &mut self.all {
-            if !process.ended() {
+            if !process.has_exited() {
                 signal_group(process.pid(), Signal::KILL);
                 let _ = process.child.wait();
             }
@@ -191,7 +191,7 @@ impl Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
-        self.end_all();
+        self.stop_all();
     }
 }
 
@@ -203,7 +203,7 @@ pub fn signal_group(pid: u32, signal: Signal) {
 }
 
 /// Becomes another program that the kernel kills when our parent dies.
-pub fn become_child(command: &[OsString]) -> Outcome {
+pub fn exec_attached(command: &[OsString]) -> CommandResult {
     let Some((program, args)) = command.split_first() else {
         return Err(Failure::usage("no program is given"));
     };

@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::model::ids::RegionId;
 use mesh_runtime::pki::Authority;
-use meshctl::commands::pki::{Written, authority, init, issue};
+use meshctl::commands::pki::{CertificateFiles, init, issue, load_authority};
 use meshctl::failure::Failure;
 use serde_json::{Value, json};
 
-use crate::double::Ready;
-use crate::maip::{REGIONS, World};
+use crate::double::DoubleEndpoints;
+use crate::shop::{REGIONS, World};
 
 pub const MESH: &str = "demo";
 /// People of the demo who hold approval keys.
@@ -67,7 +67,7 @@ impl Layout {
     }
 
     pub fn manifest(&self) -> PathBuf {
-        self.dir.join("maip.yaml")
+        self.dir.join("shop.yaml")
     }
 
     /// A test can write the coordinators' `[timing]` here, as JSON, before the mesh starts. A demo has the defaults.
@@ -104,8 +104,8 @@ impl Layout {
         self.write(path, &text)
     }
 
-    fn tls(&self, written: &Written) -> Value {
-        json!({ "certificate": written.certificate, "key": written.key, "authorities": self.pki().join("ca.pem") })
+    fn tls(&self, tls_files: &CertificateFiles) -> Value {
+        json!({ "certificate": tls_files.certificate, "key": tls_files.key, "authorities": self.pki().join("ca.pem") })
     }
 
     /// The mesh's authority, made once.
@@ -113,23 +113,23 @@ impl Layout {
         if !self.pki().join("ca.pem").exists() {
             init(&self.pki(), MESH)?;
         }
-        authority(&self.pki())
+        load_authority(&self.pki())
     }
 
     /// Configurations of the three coordinators; returns name and file of each.
     pub fn coordinators(&self, addresses: &[SocketAddr], world: &World) -> Result<Vec<(String, PathBuf)>, Failure> {
-        self.coordinators_behind(addresses, addresses, world)
+        self.coordinators_behind_relays(addresses, addresses, world)
     }
 
     /// The same, each listening elsewhere than where the others reach it.
-    pub fn coordinators_behind(
+    pub fn coordinators_behind_relays(
         &self,
         addresses: &[SocketAddr],
         listening: &[SocketAddr],
         world: &World,
     ) -> Result<Vec<(String, PathBuf)>, Failure> {
         let authority = self.authority()?;
-        let founders: Vec<Value> = addresses
+        let initial_members: Vec<Value> = addresses
             .iter()
             .zip(world.regions())
             .zip(1u64..)
@@ -138,15 +138,21 @@ impl Layout {
         let mut files = Vec::new();
         for (((address, listen), region), id) in addresses.iter().zip(listening).zip(world.regions()).zip(1u64..) {
             let name = format!("coordinator-{id}");
-            let home = self.dir.join(&name);
-            let data = home.join("data");
+            let config_dir = self.dir.join(&name);
+            let data = config_dir.join("data");
             if data.exists() {
                 std::fs::remove_dir_all(&data).map_err(|error| Failure::file(&data, "remove", &error))?;
             }
-            let identity = identity(region, Role::Coordinator, &name)?;
-            let written =
-                issue(&authority, &identity, &[address.ip().to_string()], PROGRAM_LIFETIME, &home, "coordinator")?;
-            let mut tls = self.tls(&written);
+            let identity = identity(region, AccessRole::Coordinator, &name)?;
+            let tls_files = issue(
+                &authority,
+                &identity,
+                &[address.ip().to_string()],
+                PROGRAM_LIFETIME,
+                &config_dir,
+                "coordinator",
+            )?;
+            let mut tls = self.tls(&tls_files);
             if let Value::Object(tls) = &mut tls {
                 tls.insert("issuing_certificate".to_owned(), json!(self.pki().join("issuing.pem")));
                 tls.insert("issuing_key".to_owned(), json!(self.pki().join("issuing.key")));
@@ -158,7 +164,7 @@ impl Layout {
                 "listen": listen.to_string(),
                 "advertise": address.to_string(),
                 "data_dir": data,
-                "bootstrap": founders,
+                "bootstrap": initial_members,
                 "tls": tls,
                 "log": { "level": "info" },
                 // Any free port: `meshctl ui` names it.
@@ -171,7 +177,7 @@ impl Layout {
             if let Some((timing, config)) = self.read_timing()?.zip(config.as_object_mut()) {
                 config.insert("timing".to_owned(), timing);
             }
-            let path = home.join("coordinator.toml");
+            let path = config_dir.join("coordinator.toml");
             self.write_toml(&path, &config)?;
             files.push((name, path));
         }
@@ -183,25 +189,25 @@ impl Layout {
         &self,
         coordinators: &[SocketAddr],
         world: &World,
-        ready: &Ready,
+        ready: &DoubleEndpoints,
         leases: &BTreeMap<String, SocketAddr>,
     ) -> Result<Vec<(String, PathBuf)>, Failure> {
         let authority = self.authority()?;
         let addresses: Vec<String> = coordinators.iter().map(SocketAddr::to_string).collect();
         let mut files = Vec::new();
         for region in world.regions() {
-            for key in world.callers(region) {
+            for key in world.agent_keys(region) {
                 let name = &key.name;
-                let home = self.dir.join(format!("agent-{name}"));
-                let identity = identity(region, Role::Agent, name)?;
-                let written = issue(&authority, &identity, &[], PROGRAM_LIFETIME, &home, "agent")?;
+                let config_dir = self.dir.join(format!("agent-{name}"));
+                let identity = identity(region, AccessRole::Agent, name)?;
+                let tls_files = issue(&authority, &identity, &[], PROGRAM_LIFETIME, &config_dir, "agent")?;
                 let mut config = json!({
                     "mesh": MESH,
                     "agent": name,
                     "region": region,
                     "coordinators": addresses,
-                    "data_dir": home.join("data"),
-                    "tls": self.tls(&written),
+                    "data_dir": config_dir.join("data"),
+                    "tls": self.tls(&tls_files),
                     "aws": {
                         "endpoint_url": ready.aws, "access_key_id": key.id, "secret_access_key": key.secret,
                         // The double publishes a lag every second; AWS every minute.
@@ -213,7 +219,7 @@ impl Layout {
                 if let Some((listen, config)) = leases.get(name).zip(config.as_object_mut()) {
                     config.insert("lease".to_owned(), json!({ "listen": listen.to_string() }));
                 }
-                let path = home.join("agent.toml");
+                let path = config_dir.join("agent.toml");
                 self.write_toml(&path, &config)?;
                 files.push((name.clone(), path));
             }
@@ -225,13 +231,14 @@ impl Layout {
     pub fn profiles(&self, coordinators: &[SocketAddr]) -> Result<(), Failure> {
         let authority = self.authority()?;
         let addresses: Vec<String> = coordinators.iter().map(SocketAddr::to_string).collect();
-        let people = [("profile", "admin", Role::Admin), ("operator", "operator", Role::Operator)];
-        let approvers = APPROVERS.map(|person| (person, person, Role::Approver));
+        let people = [("profile", "admin", AccessRole::Admin), ("operator", "operator", AccessRole::Operator)];
+        let approvers = APPROVERS.map(|person| (person, person, AccessRole::Approver));
         for (file, person, role) in people.into_iter().chain(approvers) {
-            let home = self.dir.join("people");
-            let written = issue(&authority, &identity(REGIONS[2], role, person)?, &[], LIFETIME, &home, person)?;
-            let mut profile = json!({ "mesh": MESH, "coordinators": addresses, "tls": self.tls(&written) });
-            if let (Role::Approver, Some(profile)) = (role, profile.as_object_mut()) {
+            let config_dir = self.dir.join("people");
+            let tls_files =
+                issue(&authority, &identity(REGIONS[2], role, person)?, &[], LIFETIME, &config_dir, person)?;
+            let mut profile = json!({ "mesh": MESH, "coordinators": addresses, "tls": self.tls(&tls_files) });
+            if let (AccessRole::Approver, Some(profile)) = (role, profile.as_object_mut()) {
                 profile.insert("approval_key".to_owned(), json!(self.key(person)));
             }
             self.write_toml(&self.profile_of(file), &profile)?;
@@ -240,7 +247,7 @@ impl Layout {
     }
 }
 
-fn identity(region: &str, role: Role, name: &str) -> Result<Identity, Failure> {
+fn identity(region: &str, role: AccessRole, name: &str) -> Result<Identity, Failure> {
     let region = RegionId::new(region).map_err(|error| Failure::failed(error.to_string()))?;
     Ok(Identity { mesh: MESH.to_owned(), region, role, name: name.to_owned() })
 }

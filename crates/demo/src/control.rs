@@ -18,7 +18,7 @@ use tokio::time::timeout;
 const SOCKET: &str = "control";
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 /// Ending a demo waits for its processes, up to 5 s each set.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -35,21 +35,21 @@ pub enum Request {
         region: String,
     },
     Partition {
-        one: String,
-        other: String,
+        first: String,
+        second: String,
     },
     Heal,
-    End,
+    Shutdown,
 }
 
 /// How the demo is after the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct State {
+pub struct DemoState {
     /// The processes, and whether each runs.
     pub processes: BTreeMap<String, bool>,
     pub dead: BTreeSet<String>,
     /// Pairs of regions that do not reach each other.
-    pub parted: BTreeSet<(String, String)>,
+    pub partitioned: BTreeSet<(String, String)>,
 }
 
 /// Why a request was refused, and what to do.
@@ -59,7 +59,7 @@ pub struct Refusal {
     pub hint: Option<String>,
 }
 
-pub type Answer = Result<State, Refusal>;
+pub type Response = Result<DemoState, Refusal>;
 
 impl From<Refusal> for Failure {
     fn from(Refusal { message, hint }: Refusal) -> Self {
@@ -75,12 +75,12 @@ impl From<Failure> for Refusal {
 
 /// The path of a socket may have 107 bytes, that of a directory any number: so the socket is named via the open
 /// directory.
-struct Place {
+struct SocketPath {
     _dir: File,
     socket: PathBuf,
 }
 
-impl Place {
+impl SocketPath {
     fn open(dir: &Path) -> std::io::Result<Self> {
         let file = File::open(dir)?;
         let socket = PathBuf::from(format!("/proc/self/fd/{}/{SOCKET}", file.as_raw_fd()));
@@ -89,24 +89,25 @@ impl Place {
 }
 
 pub fn listen(dir: &Path) -> std::io::Result<UnixListener> {
-    let place = Place::open(dir)?;
-    let _ = std::fs::remove_file(&place.socket);
-    UnixListener::bind(&place.socket)
+    let socket_path = SocketPath::open(dir)?;
+    let _ = std::fs::remove_file(&socket_path.socket);
+    UnixListener::bind(&socket_path.socket)
 }
 
 /// None if no demo runs there, or it ends just now.
-pub async fn ask(dir: &Path, request: &Request) -> Result<Option<Answer>, Failure> {
-    let Ok(place) = Place::open(dir) else { return Ok(None) };
-    let Ok(mut stream) = UnixStream::connect(&place.socket).await else { return Ok(None) };
-    let lost = |why: String| Failure::failed(format!("the demo in {} did not answer: {why}", dir.display()));
-    let asked = async {
+pub async fn send(dir: &Path, request: &Request) -> Result<Option<Response>, Failure> {
+    let Ok(socket_path) = SocketPath::open(dir) else { return Ok(None) };
+    let Ok(mut stream) = UnixStream::connect(&socket_path.socket).await else { return Ok(None) };
+    let lost = |reason: String| Failure::failed(format!("the demo in {} did not answer: {reason}", dir.display()));
+    let exchange = async {
         write(&mut stream, request).await?;
         read(&mut stream).await
     };
-    let answer = timeout(ANSWER_WITHIN, asked).await.map_err(|_| lost(format!("no answer in {ANSWER_WITHIN:?}")))?;
-    match answer {
+    let response =
+        timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| lost(format!("no answer in {RESPONSE_TIMEOUT:?}")))?;
+    match response {
         Err(error) if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => Ok(None),
-        answer => answer.map(Some).map_err(|error| lost(error.to_string())),
+        response => response.map(Some).map_err(|error| lost(error.to_string())),
     }
 }
 
@@ -129,29 +130,29 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_demo_is_asked_in_a_directory_with_a_long_name_and_its_absence_is_told_apart_from_its_refusal() {
+    async fn a_demo_is_reachable_in_a_directory_with_a_long_name_and_its_absence_differs_from_its_refusal() {
         let dir = tempfile::tempdir().expect("a directory");
         let dir = dir.path().join("d".repeat(150));
-        assert_eq!(ask(&dir, &Request::State).await, Ok(None), "no such directory");
+        assert_eq!(send(&dir, &Request::State).await, Ok(None), "no such directory");
         std::fs::create_dir(&dir).expect("a directory");
-        assert_eq!(ask(&dir, &Request::State).await, Ok(None), "nobody listens");
+        assert_eq!(send(&dir, &Request::State).await, Ok(None), "nobody listens");
         let listener = listen(&dir).expect("a socket");
         let refusal = Refusal { message: "no".to_owned(), hint: None };
-        let answers: Vec<Answer> = vec![Ok(State::default()), Err(refusal)];
-        let said = answers.clone();
+        let answers: Vec<Response> = vec![Ok(DemoState::default()), Err(refusal)];
+        let queued = answers.clone();
         tokio::spawn(async move {
-            for answer in said {
+            for response in queued {
                 let (mut stream, _) = listener.accept().await.expect("a caller");
                 assert_eq!(read::<Request>(&mut stream).await.expect("a request"), Request::Heal);
-                write(&mut stream, &answer).await.expect("answered");
+                write(&mut stream, &response).await.expect("answered");
             }
         });
-        for answer in answers {
-            assert_eq!(ask(&dir, &Request::Heal).await, Ok(Some(answer)));
+        for response in answers {
+            assert_eq!(send(&dir, &Request::Heal).await, Ok(Some(response)));
         }
         let ending = listen(&dir).expect("a socket");
-        let asked = ask(&dir, &Request::End);
-        let ended = async { drop(ending.accept().await) };
-        assert_eq!(tokio::join!(asked, ended).0, Ok(None), "it ends before it answers");
+        let request = send(&dir, &Request::Shutdown);
+        let result = async { drop(ending.accept().await) };
+        assert_eq!(tokio::join!(request, result).0, Ok(None), "it ends before it answers");
     }
 }

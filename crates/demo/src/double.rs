@@ -11,7 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the double writes once it listens.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Ready {
+pub struct DoubleEndpoints {
     pub aws: String,
     pub dns: String,
     /// host:port of the sample application in each region.
@@ -20,7 +20,7 @@ pub struct Ready {
     pub databases: BTreeMap<String, String>,
 }
 
-impl Ready {
+impl DoubleEndpoints {
     pub fn read(path: &Path) -> Option<Self> {
         serde_json::from_slice(&std::fs::read(path).ok()?).ok()
     }
@@ -41,7 +41,7 @@ pub struct Effect {
 
 /// A time in which one database accepted one write after another: Unix milliseconds of the first and the last.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct Span {
+pub struct WriteSpan {
     pub region: String,
     pub from_ms: u64,
     pub to_ms: u64,
@@ -66,12 +66,12 @@ pub struct Activity {
 
 /// The control API.
 #[derive(Clone, Debug)]
-pub struct Double {
+pub struct DoubleClient {
     base: String,
     http: reqwest::Client,
 }
 
-impl Double {
+impl DoubleClient {
     pub fn new(aws: &str) -> Result<Self, String> {
         let http = reqwest::Client::builder().timeout(TIMEOUT).build().map_err(|error| error.to_string())?;
         Ok(Self { base: format!("{}/_double", aws.trim_end_matches('/')), http })
@@ -91,7 +91,7 @@ impl Double {
     }
 
     /// Messages that a queue received.
-    pub async fn queue(&self, name: &str) -> Result<usize, String> {
+    pub async fn count_run_notifications(&self, name: &str) -> Result<usize, String> {
         // Whether an outage pages before a run handles it depends on timing.
         let is_about_run = |message: &&Message| !message.body.contains("/outage/");
         self.messages(name).await.map(|messages| messages.iter().filter(is_about_run).count())
@@ -108,7 +108,7 @@ impl Double {
     }
 
     /// How lost regions meet callers from now on: `silent`, as a real loss, or `reset`.
-    pub async fn unreachable(&self, how: &str) -> Result<(), String> {
+    pub async fn set_unreachable_mode(&self, mode: &str) -> Result<(), String> {
         self.post("settings", &serde_json::json!({ "unreachable": how })).await
     }
 
@@ -118,7 +118,7 @@ impl Double {
     }
 
     /// When which database accepted writes.
-    pub async fn writing(&self) -> Result<Vec<Span>, String> {
+    pub async fn write_spans(&self) -> Result<Vec<WriteSpan>, String> {
         self.get("writing").await
     }
 
@@ -131,7 +131,7 @@ impl Double {
     async fn get<T: serde::de::DeserializeOwned>(&self, path: &str) -> Result<T, String> {
         let url = format!("{}/{path}", self.base);
         let fail = |error: reqwest::Error| format!("{url}: {error}");
-        let answer = self.http.get(&url).send().await.map_err(fail)?.error_for_status().map_err(fail)?;
-        answer.json().await.map_err(fail)
+        let response = self.http.get(&url).send().await.map_err(fail)?.error_for_status().map_err(fail)?;
+        response.json().await.map_err(fail)
     }
 }

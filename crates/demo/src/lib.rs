@@ -4,33 +4,33 @@
 pub mod args;
 pub mod checklist;
 pub mod child;
+pub mod commands;
 pub mod configs;
 pub mod control;
-pub mod dialler;
+pub mod critical_path;
+pub mod deployment;
+pub mod dialer;
 pub mod double;
-pub mod floor;
+mod failback;
+pub mod failover_report;
 pub mod host;
 pub mod incident;
-pub mod keep;
 pub mod lookup;
-pub mod maip;
 pub mod network;
 pub mod no_failover;
 pub mod ports;
 pub mod region_loss;
+pub mod runner;
 pub mod scenario;
-pub mod stage;
-pub mod stand;
-pub mod verdict;
-mod way_home;
+pub mod shop;
 pub mod writers;
 
 use meshctl::commands::Context;
-use meshctl::failure::{Failure, Outcome};
+use meshctl::failure::{CommandResult, Failure};
 
 use crate::args::{Cli, Command, Scenario};
 
-pub async fn dispatch(context: &Context, cli: Cli) -> Outcome {
+pub async fn dispatch(context: &Context, cli: Cli) -> CommandResult {
     let Some(command) = cli.command else {
         return scenario::run(context, cli.scenario.unwrap_or(Scenario::Incident)).await;
     };
@@ -38,14 +38,14 @@ pub async fn dispatch(context: &Context, cli: Cli) -> Outcome {
         return Err(Failure::usage("--scenario cannot be used with a command: a scenario starts its own mesh"));
     }
     match command {
-        Command::Up(up) => keep::up(context, &up).await,
-        Command::Down(place) => keep::down(context, place.dir.as_deref()).await,
-        Command::Status(place) => keep::status(context, place.dir.as_deref()).await,
-        Command::Kill(kill) => keep::kill(context, kill).await,
-        Command::Revive(revive) => keep::revive(context, revive).await,
-        Command::Partition(partition) => keep::partition(context, partition).await,
-        Command::Heal(place) => keep::heal(context, place.dir.as_deref()).await,
+        Command::Up(up) => commands::up(context, &up).await,
+        Command::Down(location) => commands::down(context, location.dir.as_deref()).await,
+        Command::Status(location) => commands::status(context, location.dir.as_deref()).await,
+        Command::Kill(kill) => commands::kill(context, kill).await,
+        Command::Revive(revive) => commands::revive(context, revive).await,
+        Command::Partition(partition) => commands::partition(context, partition).await,
+        Command::Heal(location) => commands::heal(context, location.dir.as_deref()).await,
         Command::Host { dir, empty } => host::run(context, &dir, empty).await,
-        Command::Child { command } => child::become_child(&command),
+        Command::Child { command } => child::exec_attached(&command),
     }
 }

@@ -39,9 +39,9 @@ async fn health_once(server: &str, name: &str, port: u16) -> Result<Health, Stri
     let url = format!("http://{}/actuator/health", SocketAddr::new(address, port));
     let fail = |error: reqwest::Error| format!("{url}: {error}");
     let client = reqwest::Client::builder().timeout(TRY_TIMEOUT).no_proxy().build().map_err(fail)?;
-    let answer = client.get(&url).header("host", format!("{name}:{port}")).send().await.map_err(fail)?;
-    let status = answer.status();
-    let body = answer.bytes().await.map_err(fail)?;
+    let response = client.get(&url).header("host", format!("{name}:{port}")).send().await.map_err(fail)?;
+    let status = response.status();
+    let body = response.bytes().await.map_err(fail)?;
     if !status.is_success() {
         return Err(format!("{url} answers {status}"));
     }
@@ -50,7 +50,7 @@ async fn health_once(server: &str, name: &str, port: u16) -> Result<Health, Stri
 
 /// The address that `server` gives for `name`.
 pub async fn resolve(server: &str, name: &str) -> Result<IpAddr, String> {
-    let address = ask(server, name)
+    let address = send_query(server, name)
         .await?
         .answers
         .iter()
@@ -60,7 +60,7 @@ pub async fn resolve(server: &str, name: &str) -> Result<IpAddr, String> {
 
 /// The host that `name` is a CNAME of, without the final dot.
 pub async fn host(server: &str, name: &str) -> Result<String, String> {
-    let host = ask(server, name).await?.answers.iter().find_map(|record| {
+    let host = send_query(server, name).await?.answers.iter().find_map(|record| {
         if let RData::CNAME(host) = &record.data {
             Some(host.0.to_ascii().trim_end_matches('.').to_owned())
         } else {
@@ -70,7 +70,7 @@ pub async fn host(server: &str, name: &str) -> Result<String, String> {
     host.ok_or_else(|| format!("{name} asked of {server}: no CNAME"))
 }
 
-async fn ask(server: &str, name: &str) -> Result<Message, String> {
+async fn send_query(server: &str, name: &str) -> Result<Message, String> {
     let fail = |error: &dyn std::fmt::Display| format!("{name} asked of {server}: {error}");
     let server_address: SocketAddr = server.parse().map_err(|error| fail(&error))?;
     let mut parsed = Name::from_ascii(name).map_err(|error| fail(&error))?;

@@ -6,11 +6,11 @@ use meshctl::commands::Context;
 use meshctl::output::Output;
 
 fn main() -> ExitCode {
-    let words: Vec<_> = std::env::args_os().collect();
-    let cli = match Cli::try_parse_from(&words) {
+    let args: Vec<_> = std::env::args_os().collect();
+    let cli = match Cli::try_parse_from(&args) {
         Ok(cli) => cli,
-        Err(error) => return meshctl::wrong_usage(&error, &words),
+        Err(error) => return meshctl::print_usage_error(&error, &args),
     };
     let context = Context { output: Output::new(cli.json), profile: None, timeout: None };
-    meshctl::carry_out(&context.output, mesh_demo::dispatch(&context, cli)).into()
+    meshctl::execute(&context.output, mesh_demo::dispatch(&context, cli)).into()
 }

@@ -16,15 +16,15 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::child::Processes;
-use crate::dialler::Diallers;
+use crate::dialer::DialerRegistry;
 
 const BUFFER_BYTES: usize = 16 * 1024;
 /// Connections under way at one relay: agents that probe every second, each with a connection that may be stuck.
 const CONNECTIONS_MAX: usize = 1024;
 /// What is behind a relay may be dead and silent. The caller has given up by then.
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than anybody here waits for an answer. Without an end, what waits at a cut of many minutes would fill the relays.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
+const STALLED_TIMEOUT: Duration = Duration::from_secs(30);
 /// The location of callers that are not processes of the mesh: people with their commands, clients.
 pub const INTERNET: &str = "";
 
@@ -38,7 +38,7 @@ pub struct Network {
     lost: Arc<Mutex<BTreeMap<Link, u64>>>,
     /// Where each region's application is asked.
     pub addresses: BTreeMap<String, String>,
-    diallers: Diallers,
+    dialers: DialerRegistry,
     /// In which region each dialling process is.
     regions: BTreeMap<String, String>,
     relays: JoinSet<()>,
@@ -46,21 +46,21 @@ pub struct Network {
 
 impl Network {
     /// Without a relay yet.
-    pub fn new(diallers: &Diallers, regions: &BTreeMap<String, String>) -> Self {
+    pub fn new(dialers: &DialerRegistry, regions: &BTreeMap<String, String>) -> Self {
         Self {
             cut: watch::Sender::default(),
             lost: Arc::default(),
             addresses: BTreeMap::new(),
-            diallers: diallers.clone(),
+            dialers: dialers.clone(),
             regions: regions.clone(),
             relays: JoinSet::new(),
         }
     }
 
     /// `apps`: region and address of each application. `regions`: in which each dialling process is.
-    pub async fn before(
+    pub async fn in_front_of(
         apps: &BTreeMap<String, String>,
-        diallers: &Diallers,
+        dialers: &DialerRegistry,
         regions: &BTreeMap<String, String>,
     ) -> Result<Self, Failure> {
         let mut network = Self::new(diallers, regions);
@@ -69,34 +69,34 @@ impl Network {
     }
 
     pub async fn relay_apps(&mut self, apps: &BTreeMap<String, String>) -> Result<(), Failure> {
-        for (region, behind) in apps {
-            let own = self.relay(region, SocketAddr::from(([127, 0, 0, 1], 0)), behind).await?;
-            self.addresses.insert(region.clone(), own.to_string());
+        for (region, upstream) in apps {
+            let local_address = self.relay(region, SocketAddr::from(([127, 0, 0, 1], 0)), upstream).await?;
+            self.addresses.insert(region.clone(), local_address.to_string());
         }
         Ok(())
     }
 
     /// A relay at `at`, or at any port if that has none, before what listens at `behind` in this region.
-    pub async fn relay(&mut self, region: &str, at: SocketAddr, behind: &str) -> Result<SocketAddr, Failure> {
+    pub async fn relay(&mut self, region: &str, at: SocketAddr, upstream: &str) -> Result<SocketAddr, Failure> {
         let refuse = |error: io::Error| Failure::failed(format!("no relay at {at} before {region}: {error}"));
         let listener = TcpListener::bind(at).await.map_err(refuse)?;
-        let own = listener.local_addr().map_err(refuse)?;
+        let local_address = listener.local_addr().map_err(refuse)?;
         let relay = Relay {
             region: region.to_owned(),
-            own,
-            behind: behind.to_owned(),
+            local_address,
+            upstream: behind.to_owned(),
             cut: self.cut.subscribe(),
             lost: Arc::clone(&self.lost),
-            diallers: self.diallers.clone(),
+            dialers: self.dialers.clone(),
             regions: self.regions.clone(),
         };
         self.relays.spawn(relay.serve(listener));
-        Ok(own)
+        Ok(local_address)
     }
 
     /// Who is who, as they run now.
-    pub fn meet(&self, processes: &Processes) {
-        self.diallers.know(processes.all.iter().map(|process| (process.name.clone(), process.pid())).collect());
+    pub fn register_processes(&self, processes: &Processes) {
+        self.dialers.set_processes(processes.all.iter().map(|process| (process.name.clone(), process.pid())).collect());
     }
 
     /// From here on nothing gets from `from` to `to`. A link of a region with itself is its inner network.
@@ -125,11 +125,11 @@ impl Network {
 #[derive(Clone)]
 struct Relay {
     region: String,
-    own: SocketAddr,
-    behind: String,
+    local_address: SocketAddr,
+    upstream: String,
     cut: watch::Receiver<BTreeSet<Link>>,
     lost: Arc<Mutex<BTreeMap<Link, u64>>>,
-    diallers: Diallers,
+    dialers: DialerRegistry,
     regions: BTreeMap<String, String>,
 }
 
@@ -145,63 +145,63 @@ impl Relay {
         }
     }
 
-    async fn relay(self, dialled: TcpStream, from: SocketAddr) {
-        let connected = timeout(CONNECT_WITHIN, TcpStream::connect(&self.behind)).await;
-        let between = Between { relay: &self, from, there: OnceCell::new() };
+    async fn relay(self, inbound: TcpStream, from: SocketAddr) {
+        let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(&self.upstream)).await;
+        let connection = Connection { relay: &self, from, source_region: OnceCell::new() };
         let Ok(Ok(listening)) = connected else {
             // A caller that is cut off does not learn that nobody listens.
-            let _ = between.passes(Way::Out).await;
+            let _ = connection.until_link_up(Direction::Out).await;
             return;
         };
         let _ = (dialled.set_nodelay(true), listening.set_nodelay(true));
-        let (from_dialler, to_dialler) = dialled.into_split();
+        let (from_dialer, to_dialer) = dialled.into_split();
         let (from_app, to_app) = listening.into_split();
         tokio::select! {
-            _ = between.pump(from_dialler, to_app, Way::In) => {}
-            _ = between.pump(from_app, to_dialler, Way::Out) => {}
-            () = between.meet() => {}
+            _ = connection.pump(from_dialer, to_app, Direction::In) => {}
+            _ = connection.pump(from_app, to_dialer, Direction::Out) => {}
+            () = connection.identify_on_cut() => {}
         }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum Direction {
     In,
     Out,
 }
 
 /// One connection.
-struct Between<'r> {
+struct Connection<'r> {
     relay: &'r Relay,
     from: SocketAddr,
     /// Where the dialler is; `None`: it was gone before anybody asked. Nobody asks while no link is cut: it takes time.
-    there: OnceCell<Option<String>>,
+    source_region: OnceCell<Option<String>>,
 }
 
-impl Between<'_> {
-    async fn there(&self) -> Option<&str> {
-        let look = async {
-            let dialler = self.relay.diallers.identify(self.from, self.relay.own).await?;
-            Some(self.relay.regions.get(&dialler).map_or(INTERNET, String::as_str).to_owned())
+impl Connection<'_> {
+    async fn source_region(&self) -> Option<&str> {
+        let lookup = async {
+            let dialer = self.relay.dialers.identify(self.from, self.relay.local_address).await?;
+            Some(self.relay.regions.get(&dialer).map_or(INTERNET, String::as_str).to_owned())
         };
-        self.there.get_or_init(|| look).await.as_deref()
+        self.source_region.get_or_init(|| lookup).await.as_deref()
     }
 
     /// Asks who dialled as soon as a link is cut: later the dialler may have closed its end, and could not be found. Never ends.
-    async fn meet(&self) {
+    async fn identify_on_cut(&self) {
         let mut cut = self.relay.cut.clone();
         if cut.wait_for(|cut| !cut.is_empty()).await.is_ok() {
-            self.there().await;
+            self.source_region().await;
         }
         std::future::pending().await
     }
 
-    async fn pump(&self, mut input: OwnedReadHalf, mut output: OwnedWriteHalf, way: Way) -> io::Result<()> {
+    async fn pump(&self, mut input: OwnedReadHalf, mut output: OwnedWriteHalf, direction: Direction) -> io::Result<()> {
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
             let read = input.read(&mut buffer).await;
             // The close of a connection must not cross a cut either.
-            self.passes(way).await?;
+            self.until_link_up(way).await?;
             let length = read?;
             if length == 0 {
                 return output.shutdown().await;
@@ -211,21 +211,21 @@ impl Between<'_> {
     }
 
     /// Bytes wait at a cut, as TCP would send them again and again, until their connection is given up.
-    async fn passes(&self, way: Way) -> io::Result<()> {
+    async fn until_link_up(&self, direction: Direction) -> io::Result<()> {
         let mut cut = self.relay.cut.clone();
         if cut.borrow_and_update().is_empty() {
             return Ok(());
         }
-        let there = self.there().await.ok_or(io::ErrorKind::NotConnected)?.to_owned();
+        let source_region = self.source_region().await.ok_or(io::ErrorKind::NotConnected)?.to_owned();
         let link = match way {
-            Way::In => (there, self.relay.region.clone()),
-            Way::Out => (self.relay.region.clone(), there),
+            Direction::In => (source_region, self.relay.region.clone()),
+            Direction::Out => (self.relay.region.clone(), source_region),
         };
         if cut.borrow_and_update().contains(&link) {
             *self.relay.lost.lock().unwrap_or_else(PoisonError::into_inner).entry(link.clone()).or_default() += 1;
             // A network that ends lets go of everything, too.
             let healed = cut.wait_for(|cut| !cut.contains(&link));
-            return timeout(GIVEN_UP_AFTER, healed).await.map(drop).map_err(|_| io::ErrorKind::TimedOut.into());
+            return timeout(STALLED_TIMEOUT, healed).await.map(drop).map_err(|_| io::ErrorKind::TimedOut.into());
         }
         Ok(())
     }
@@ -239,8 +239,8 @@ mod tests {
 
     use super::*;
 
-    const NO_ANSWER: Duration = Duration::from_millis(200);
-    const ANSWER: Duration = Duration::from_secs(20);
+    const NO_REPLY_TIMEOUT: Duration = Duration::from_millis(200);
+    const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
     /// Says back what it hears.
     async fn echo() -> String {
@@ -257,38 +257,38 @@ mod tests {
         address
     }
 
-    async fn ask(address: &str, within: Duration) -> bool {
-        let asked = async {
+    async fn ping(address: &str, time_limit: Duration) -> bool {
+        let request = async {
             let mut stream = TcpStream::connect(address).await.expect("a relay");
             stream.write_all(b"?").await.expect("sent");
-            let mut answer = [0];
-            stream.read_exact(&mut answer).await.is_ok()
+            let mut response = [0];
+            stream.read_exact(&mut response).await.is_ok()
         };
-        timeout(within, asked).await.unwrap_or(false)
+        timeout(within, request).await.unwrap_or(false)
     }
 
     async fn network() -> Network {
-        let diallers = Diallers::default();
-        diallers.know(vec![("agent".to_owned(), std::process::id())]);
+        let dialers = DialerRegistry::default();
+        dialers.set_processes(vec![("agent".to_owned(), std::process::id())]);
         let regions = BTreeMap::from([("agent".to_owned(), "west".to_owned())]);
         let apps = BTreeMap::from([("east".to_owned(), echo().await)]);
-        Network::before(&apps, &diallers, &regions).await.expect("a network")
+        Network::in_front_of(&apps, &dialers, &regions).await.expect("a network")
     }
 
     #[tokio::test]
     async fn a_cut_loses_what_goes_one_way_and_nothing_else() {
         let network = network().await;
         let east = &network.addresses["east"];
-        assert!(ask(east, ANSWER).await);
+        assert!(ping(east, REPLY_TIMEOUT).await);
         network.cut("witness", "east");
-        assert!(ask(east, ANSWER).await, "another region's link");
+        assert!(ping(east, REPLY_TIMEOUT).await, "another region's link");
         assert_eq!(network.take_lost(), 0);
         for (from, to) in [("west", "east"), ("east", "west")] {
             network.cut(from, to);
-            assert!(!ask(east, NO_ANSWER).await, "{from} to {to}");
+            assert!(!ping(east, NO_REPLY_TIMEOUT).await, "{from} to {to}");
             assert!(network.take_lost() > 0, "the cut was met");
             network.heal();
-            assert!(ask(east, ANSWER).await);
+            assert!(ping(east, REPLY_TIMEOUT).await);
         }
     }
 }

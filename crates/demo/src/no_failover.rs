@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleState};
-use mesh_core::health::{Pattern, RegionVerdict, Sees, Verdict};
+use mesh_core::controller::evaluation::{Conclusion, EvaluationRecord, RuleState};
+use mesh_core::health::{FailurePattern, HealthStatus, ObservedResult, RegionHealth};
 use mesh_core::model::ids::{RegionId, ServiceId};
 use meshctl::commands::Context;
-use meshctl::failure::{Failure, Outcome};
+use meshctl::failure::{CommandResult, Failure};
 use meshctl::mesh::Mesh;
 use meshctl::output::Output;
 use meshctl::profile;
@@ -18,60 +18,60 @@ use serde::Serialize;
 
 use crate::args::Scenario;
 use crate::child::{Processes, Programs};
-use crate::dialler::Diallers;
-use crate::maip::{self, NEW, OLD, Plot, SERVICE, WITNESS};
+use crate::deployment::{Deployment, ProgressLog};
+use crate::dialer::DialerRegistry;
 use crate::network::Network;
-use crate::region_loss::until_well;
-use crate::stage::{Judged, ask, ending, stage, warm_up};
-use crate::stand::{Stand, Story};
+use crate::region_loss::until_healthy;
+use crate::runner::{ScenarioReport, format_summary, run_meshctl, run_scenario, warm_up};
+use crate::shop::{self, ManifestOptions, NEW, OLD, SERVICE, WITNESS};
 use crate::writers::Writers;
 
 /// What the manifest says.
 const SUSTAINED: Duration = Duration::from_secs(3);
-const POLICY: &str = "policy:\n  automatic: full\n  sustained: 3s\n  cool-down: 10m\n";
+const POLICY: &str = "policy:\n  automatic: full\n  sustained: 3s\n  cooldown: 10m\n";
 /// A cut is observed for this multiple of the time that an outage must last before the mesh acts.
 const SUSTAINED_TIMES: u32 = 3;
-const SEEN_WITHIN: Duration = Duration::from_secs(90);
-const COMMAND_WITHIN: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(90);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// One way to break the network.
-struct Cut {
+struct PartitionCase {
     name: &'static str,
-    said: &'static str,
+    description: &'static str,
     /// Nothing gets from the first to the second.
     links: &'static [(&'static str, &'static str)],
     /// What the mesh should call it, where there is one right name.
-    pattern: Option<Pattern>,
+    pattern: Option<FailurePattern>,
 }
 
-const CUTS: [Cut; 3] = [
-    Cut {
+const CASES: [PartitionCase; 3] = [
+    PartitionCase {
         name: "own-observers-only",
-        said: "the primary's own agents lose their application; everybody else still reaches it",
+        description: "the primary's own agents lose their application; everybody else still reaches it",
         links: &[(OLD, OLD)],
-        pattern: Some(Pattern::LocalOnly),
+        pattern: Some(FailurePattern::LocalOnly),
     },
-    Cut {
+    PartitionCase {
         name: "observer-region-cut-off",
-        said: "the agents of the witness region reach nothing any more, in whichever region",
+        description: "the agents of the witness region reach nothing any more, in whichever region",
         links: &[(WITNESS, OLD), (WITNESS, NEW)],
         pattern: None,
     },
-    Cut {
+    PartitionCase {
         name: "asymmetric-link",
-        said: "nothing gets from the standby's region to the primary's; the other direction works",
+        description: "nothing gets from the standby's region to the primary's; the other direction works",
         links: &[(NEW, OLD)],
-        pattern: Some(Pattern::Asymmetric),
+        pattern: Some(FailurePattern::Asymmetric),
     },
 ];
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Seen {
+pub struct PartitionResult {
     pub cut: &'static str,
     /// Of the primary's region.
-    pub verdict: Verdict,
-    pub pattern: Pattern,
+    pub health: HealthStatus,
+    pub pattern: FailurePattern,
     pub conclusion: String,
     /// The rules that blocked a failover, with their reasons.
     pub blocked_by: BTreeMap<String, String>,
@@ -82,55 +82,64 @@ pub struct Seen {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct NoFailover {
+pub struct NoFailoverReport {
     pub scenario: &'static str,
-    pub held: bool,
-    pub cuts: Vec<Seen>,
+    pub passed: bool,
+    pub cuts: Vec<PartitionResult>,
     /// Failovers that were started: none is right.
     pub failovers: Option<usize>,
     pub active: Option<String>,
     pub failures: Vec<String>,
 }
 
-pub async fn run(context: &Context) -> Outcome {
-    let verdict = NoFailover {
+pub async fn run(context: &Context) -> CommandResult {
+    let report = NoFailoverReport {
         scenario: Scenario::PartitionNoFailover.name(),
-        held: false,
+        passed: false,
         cuts: Vec::new(),
         failovers: None,
         active: None,
         failures: Vec::new(),
     };
-    stage(context, verdict, play).await
+    run_scenario(context, report, execute).await
 }
 
-async fn play(output: &Output, dir: &Path, programs: Programs, verdict: &mut NoFailover) -> Result<(), Failure> {
-    let story = Story { output, began: Instant::now() };
+async fn execute(
+    output: &Output,
+    dir: &Path,
+    programs: Programs,
+    report: &mut NoFailoverReport,
+) -> Result<(), Failure> {
+    let progress = ProgressLog { output, started_at: Instant::now() };
     output.note(&format!("A mesh of three regions as real processes on this machine; files in {}", dir.display()));
-    let (stand, network) = raise(dir, programs, &story).await?;
-    let mesh = Mesh::open(&profile::load(Some(&stand.layout.profile()))?)?;
+    let (deployment, network) = start(dir, programs, &progress).await?;
+    let mesh = Mesh::open(&profile::load(Some(&deployment.layout.profile()))?)?;
     let service = ServiceId::new(SERVICE).map_err(|error| Failure::failed(error.to_string()))?;
-    let databases: Vec<(String, String)> =
-        stand.world.database(&stand.ready, OLD).map(|address| (OLD.to_owned(), address)).into_iter().collect();
+    let databases: Vec<(String, String)> = deployment
+        .world
+        .database(&deployment.ready, OLD)
+        .map(|address| (OLD.to_owned(), address))
+        .into_iter()
+        .collect();
     let writers = Writers::start(&databases);
     warm_up(&writers, OLD).await?;
-    until_well(&mesh, &service).await?;
-    story.tell(&format!(
+    until_healthy(&mesh, &service).await?;
+    progress.log(&format!(
         "clients write in {OLD}, every observer sees every region as healthy, and the mesh may act automatically"
     ));
-    for cut in &CUTS {
+    for cut in &CASES {
         let before = writers.accepted_in(OLD);
-        story.tell(&format!("{}: {}", cut.name, cut.said));
+        progress.log(&format!("{}: {}", cut.name, cut.description));
         cut.links.iter().for_each(|(from, to)| network.cut(from, to));
-        let judged = until_looked_at(&mesh, &service, &story).await?;
-        story.tell(&format!("$ meshctl why {SERVICE}"));
-        ask(output, &stand, &["why", SERVICE], COMMAND_WITHIN).await?;
+        let evaluation = until_failure_sustained(&mesh, &service, &progress).await?;
+        progress.log(&format!("$ meshctl why {SERVICE}"));
+        run_meshctl(output, &deployment, &["why", SERVICE], COMMAND_TIMEOUT).await?;
         network.heal();
         let lost = network.take_lost();
         let writes = writers.accepted_in(OLD).saturating_sub(before);
-        verdict.cuts.push(seen(cut, &judged, lost, writes)?);
-        until_well(&mesh, &service).await?;
-        story.tell("the network is repaired, and every observer sees every region as healthy");
+        verdict.cuts.push(partition_result(cut, &evaluation, lost, writes)?);
+        until_healthy(&mesh, &service).await?;
+        progress.log("the network is repaired, and every observer sees every region as healthy");
     }
     writers.stop().await;
     let failover = mesh_core::plan::PlanKind::Failover.to_string();
@@ -140,55 +149,73 @@ async fn play(output: &Output, dir: &Path, programs: Programs, verdict: &mut NoF
     Ok(())
 }
 
-async fn raise(dir: &Path, programs: Programs, story: &Story<'_>) -> Result<(Stand, Network), Failure> {
-    let tie = programs.clone();
-    let mut stand = Stand::raise_empty(maip::WORLD, dir, programs, || Processes::tied_to_us(&tie), story).await?;
-    let diallers = Diallers::default();
-    let network = Network::before(&stand.ready.apps, &diallers, &stand.world.processes()).await?;
-    network.meet(&stand.mesh);
-    let plot = Plot { asked_at: Some(network.addresses.clone()), policy: POLICY.to_owned() };
-    stand.adopt(story, &plot).await?;
-    Ok((stand, network))
+async fn start(dir: &Path, programs: Programs, progress: &ProgressLog<'_>) -> Result<(Deployment, Network), Failure> {
+    let launcher = programs.clone();
+    let mut deployment =
+        Deployment::start_empty(shop::WORLD, dir, programs, || Processes::attached(&launcher), story).await?;
+    let dialers = DialerRegistry::default();
+    let network = Network::in_front_of(&deployment.ready.apps, &dialers, &deployment.world.processes()).await?;
+    network.register_processes(&deployment.mesh);
+    let manifest_options =
+        ManifestOptions { probe_addresses: Some(network.addresses.clone()), policy: POLICY.to_owned() };
+    deployment.register_service(story, &manifest_options).await?;
+    Ok((deployment, network))
 }
 
 /// Waits until somebody has seen the primary fail, without a pause, for far longer than an outage has to last. That is by our
 /// own clock: an observer that doubts itself reports a failure, and no duration.
-async fn until_looked_at(mesh: &Mesh, service: &ServiceId, story: &Story<'_>) -> Result<JudgementRecord, Failure> {
-    let deadline = Instant::now() + SEEN_WITHIN;
-    let (mut said, mut failing_since) = (String::new(), None);
+async fn until_failure_sustained(
+    mesh: &Mesh,
+    service: &ServiceId,
+    progress: &ProgressLog<'_>,
+) -> Result<EvaluationRecord, Failure> {
+    let deadline = Instant::now() + DETECTION_TIMEOUT;
+    let (mut last_headline, mut failing_since) = (String::new(), None);
     while Instant::now() < deadline {
-        let judged = mesh.why_not(service, None).await?;
-        let now = why::headline(&judged);
-        if now != said {
-            story.tell(&now);
-            said = now;
+        let evaluation = mesh.evaluation(service, None).await?;
+        let now = why::headline(&evaluation);
+        if now != last_headline {
+            story.log(&now);
+            last_headline = now;
         }
-        if !primary(&judged)?.views.iter().any(|view| matches!(view.sees, Sees::Failing { .. })) {
+        if !primary(&evaluation)?.reports.iter().any(|view| matches!(view.result, ObservedResult::Failing { .. })) {
             failing_since = None;
         } else if failing_since.get_or_insert_with(Instant::now).elapsed() >= SUSTAINED * SUSTAINED_TIMES {
-            return Ok(judged);
+            return Ok(evaluation);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(Failure::failed(format!("nobody saw the broken network within {} s; last: {said}", SEEN_WITHIN.as_secs())))
+    Err(Failure::failed(format!(
+        "nobody saw the broken network within {} s; last: {last_headline}",
+        DETECTION_TIMEOUT.as_secs()
+    )))
 }
 
-fn primary(judged: &JudgementRecord) -> Result<&RegionVerdict, Failure> {
+fn primary(evaluation: &EvaluationRecord) -> Result<&RegionHealth, Failure> {
     let old = RegionId::new(OLD).map_err(|error| Failure::failed(error.to_string()))?;
-    judged.regions.get(&old).ok_or_else(|| Failure::answer(format!("the judgement says nothing of {OLD}")))
+    evaluation
+        .regions
+        .get(&old)
+        .ok_or_else(|| Failure::invalid_response(format!("the evaluation says nothing of {OLD}")))
 }
 
-fn seen(cut: &Cut, judged: &JudgementRecord, lost: u64, writes: usize) -> Result<Seen, Failure> {
-    let region = primary(judged)?;
-    let blocking = judged.rules.iter().filter(|rule| matches!(rule.state, RuleState::Blocks | RuleState::Missing));
-    Ok(Seen {
+fn partition_result(
+    cut: &PartitionCase,
+    evaluation: &EvaluationRecord,
+    lost: u64,
+    writes: usize,
+) -> Result<PartitionResult, Failure> {
+    let region = primary(evaluation)?;
+    let blocking =
+        evaluation.rules.iter().filter(|rule| matches!(rule.state, RuleState::Blocking | RuleState::Missing));
+    Ok(PartitionResult {
         cut: cut.name,
-        verdict: region.verdict,
+        health: region.health,
         pattern: region.pattern,
-        conclusion: match &judged.conclusion {
-            Conclusion::Nothing { text } | Conclusion::Blocked { text } => text.clone(),
+        conclusion: match &evaluation.conclusion {
+            Conclusion::NoAction { text } | Conclusion::Blocked { text } => text.clone(),
             Conclusion::Notify { to, text } => format!("a person is asked to move it to {to}: {text}"),
-            Conclusion::Act { to, .. } => format!("it moves to {to}"),
+            Conclusion::Failover { to, .. } => format!("it moves to {to}"),
         },
         blocked_by: blocking.map(|rule| (rule.rule.clone(), rule.text.clone())).collect(),
         lost,
@@ -196,28 +223,28 @@ fn seen(cut: &Cut, judged: &JudgementRecord, lost: u64, writes: usize) -> Result
     })
 }
 
-impl Judged for NoFailover {
-    fn fail(&mut self, why: String) {
-        self.failures.push(why);
+impl ScenarioReport for NoFailoverReport {
+    fn fail(&mut self, reason: String) {
+        self.failures.push(reason);
     }
 
-    fn conclude(&mut self) -> bool {
-        for cut in &CUTS {
-            let Some(seen) = self.cuts.iter().find(|seen| seen.cut == cut.name) else {
+    fn finalize(&mut self) -> bool {
+        for cut in &CASES {
+            let Some(result) = self.cuts.iter().find(|result| result.cut == cut.name) else {
                 self.failures.push(format!("{} was not observed to its end", cut.name));
                 continue;
             };
-            let mut expect = |holds: bool, what: String| {
-                if !holds {
-                    self.failures.push(format!("{}: {what}", cut.name));
+            let mut expect = |passes: bool, description: String| {
+                if !passes {
+                    self.failures.push(format!("{}: {description}", cut.name));
                 }
             };
-            expect(seen.lost > 0, "nothing was lost on the broken links: the cut showed nothing".to_owned());
-            expect(seen.verdict != Verdict::Down, format!("{OLD} was called down"));
-            expect(!seen.blocked_by.is_empty(), "no rule says why nothing happened".to_owned());
-            expect(seen.writes > 0, "the primary took no writes".to_owned());
+            expect(result.lost > 0, "nothing was lost on the broken links: the cut showed nothing".to_owned());
+            expect(result.health != HealthStatus::Down, format!("{OLD} was called down"));
+            expect(!result.blocked_by.is_empty(), "no rule says why nothing happened".to_owned());
+            expect(result.writes > 0, "the primary took no writes".to_owned());
             if let Some(pattern) = cut.pattern {
-                expect(seen.pattern == pattern, format!("it was called {:?}, not {pattern:?}", seen.pattern));
+                expect(result.pattern == pattern, format!("it was called {:?}, not {pattern:?}", result.pattern));
             }
         }
         if self.failovers != Some(0) {
@@ -226,8 +253,8 @@ impl Judged for NoFailover {
         if self.active.as_deref() != Some(OLD) {
             self.failures.push(format!("{SERVICE} is active in {}", self.active.as_deref().unwrap_or("no region")));
         }
-        self.held = self.failures.is_empty();
-        self.held
+        self.passed = self.failures.is_empty();
+        self.passed
     }
 
     fn report(&self) -> String {
@@ -236,21 +263,21 @@ impl Judged for NoFailover {
             self.failovers.map_or_else(|| "not observed".to_owned(), |n| n.to_string()),
             self.active.as_deref().unwrap_or("not observed"),
         );
-        for seen in &self.cuts {
+        for result in &self.cuts {
             out.push_str(&format!(
                 "\n  {}: {OLD} is {} ({}); {} writes meanwhile, {} lost on the broken links\n    {}\n",
-                seen.cut,
-                seen.verdict.name(),
-                seen.pattern.name(),
-                seen.writes,
-                seen.lost,
-                seen.conclusion,
+                result.cut,
+                result.health.name(),
+                result.pattern.name(),
+                result.writes,
+                result.lost,
+                result.conclusion,
             ));
-            for (rule, text) in &seen.blocked_by {
+            for (rule, text) in &result.blocked_by {
                 out.push_str(&format!("    {rule}: {text}\n"));
             }
         }
-        out.push_str(&ending(&self.failures));
+        out.push_str(&format_summary(&self.failures));
         out
     }
 }
@@ -259,20 +286,20 @@ impl Judged for NoFailover {
 mod tests {
     use super::*;
 
-    fn whole() -> NoFailover {
-        let seen = |cut: &Cut| Seen {
+    fn passing_report() -> NoFailoverReport {
+        let result = |cut: &PartitionCase| PartitionResult {
             cut: cut.name,
-            verdict: Verdict::Suspect,
-            pattern: cut.pattern.unwrap_or(Pattern::Asymmetric),
+            health: HealthStatus::Suspect,
+            pattern: cut.pattern.unwrap_or(FailurePattern::Asymmetric),
             conclusion: "no".to_owned(),
             blocked_by: BTreeMap::from([("verdict".to_owned(), "suspect".to_owned())]),
             lost: 3,
             writes: 100,
         };
-        NoFailover {
+        NoFailoverReport {
             scenario: "partition-no-failover",
-            held: false,
-            cuts: CUTS.iter().map(seen).collect(),
+            passed: false,
+            cuts: CASES.iter().map(result).collect(),
             failovers: Some(0),
             active: Some(OLD.to_owned()),
             failures: Vec::new(),
@@ -280,21 +307,21 @@ mod tests {
     }
 
     #[test]
-    fn each_cut_must_be_met_named_and_explained_and_nothing_may_move() {
-        assert!(whole().conclude());
-        let spoilt: [fn(&mut NoFailover); 7] = [
+    fn each_cut_must_be_hit_classified_and_explained_and_nothing_may_move() {
+        assert!(passing_report().finalize());
+        let mutations: [fn(&mut NoFailoverReport); 7] = [
             |bad| drop(bad.cuts.pop()),
-            |bad| bad.cuts.iter_mut().take(1).for_each(|seen| seen.lost = 0),
-            |bad| bad.cuts.iter_mut().take(1).for_each(|seen| seen.pattern = Pattern::Outage),
-            |bad| bad.cuts.iter_mut().take(1).for_each(|seen| seen.verdict = Verdict::Down),
-            |bad| bad.cuts.iter_mut().take(1).for_each(|seen| seen.blocked_by.clear()),
+            |bad| bad.cuts.iter_mut().take(1).for_each(|result| result.lost = 0),
+            |bad| bad.cuts.iter_mut().take(1).for_each(|result| result.pattern = FailurePattern::Outage),
+            |bad| bad.cuts.iter_mut().take(1).for_each(|result| result.health = HealthStatus::Down),
+            |bad| bad.cuts.iter_mut().take(1).for_each(|result| result.blocked_by.clear()),
             |bad| bad.failovers = Some(1),
             |bad| bad.active = Some(NEW.to_owned()),
         ];
-        for spoil in spoilt {
-            let mut bad = whole();
-            spoil(&mut bad);
-            assert!(!bad.conclude());
+        for mutate in mutations {
+            let mut bad = passing_report();
+            mutate(&mut bad);
+            assert!(!bad.finalize());
             assert_eq!(bad.failures.len(), 1, "{:?}", bad.failures);
         }
     }

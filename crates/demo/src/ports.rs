@@ -10,8 +10,8 @@ pub fn free(count: usize) -> Result<Vec<SocketAddr>, Failure> {
     let ip = loopback()?;
     let refuse = |error: std::io::Error| Failure::failed(format!("cannot find a free port on {ip}: {error}"));
     let bind = || TcpListener::bind((ip, 0)).map_err(refuse);
-    let held: Vec<TcpListener> = (0..count).map(|_| bind()).collect::<Result<_, _>>()?;
-    held.iter().map(|listener| listener.local_addr().map_err(refuse)).collect()
+    let listeners: Vec<TcpListener> = (0..count).map(|_| bind()).collect::<Result<_, _>>()?;
+    listeners.iter().map(|listener| listener.local_addr().map_err(refuse)).collect()
 }
 
 /// One of 127.64.0.0/10, at random: meshes side by side do not meet.

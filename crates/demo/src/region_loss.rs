@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use mesh_core::health::{RegionVerdict, Sees, Verdict};
+use mesh_core::health::{HealthStatus, ObservedResult, RegionHealth};
 use mesh_core::kinds::dns::DnsStep;
 use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_core::model::time::{Timestamp, duration_millis};
@@ -17,9 +17,9 @@ use mesh_core::state::run::Run;
 use mesh_proto::v1::change_membership_request::Change;
 use mesh_runtime::client::CallLimits;
 use meshctl::commands::Context;
-use meshctl::failure::{Failure, Outcome};
+use meshctl::failure::{CommandResult, Failure};
 use meshctl::mesh::Mesh;
-use meshctl::output::{Output, Paint};
+use meshctl::output::{Output, TextStyle};
 use meshctl::profile;
 use meshctl::render::{text, why};
 use serde::Serialize;
@@ -27,13 +27,13 @@ use tokio::task::JoinHandle;
 
 use crate::args::Scenario;
 use crate::child::{Processes, Programs};
-use crate::double::Double;
+use crate::deployment::{Deployment, ProgressLog};
+use crate::double::DoubleClient;
+use crate::failover_report::{duplicate_effects, first_in, lost_writes, writers_max};
 use crate::lookup;
-use crate::maip::{self, Plot, SERVICE, app_port};
-use crate::stage::{Judged, POLL, ask, ending, stage, warm_up};
-use crate::stand::{Stand, Story};
-use crate::verdict::{effects_twice, first_in, lost_writes, writers_max};
-use crate::writers::{Accepted, Writers, list};
+use crate::runner::{POLL_INTERVAL, ScenarioReport, format_summary, run_meshctl, run_scenario, warm_up};
+use crate::shop::{self, ManifestOptions, SERVICE, app_port};
+use crate::writers::{AcceptedWrite, Writers, list};
 
 /// The region that scenario `region-loss` loses: not us-east-1, where the control plane of Route 53 is, without which no record
 /// can be changed.
@@ -41,44 +41,44 @@ pub const LOST: &str = "eu-west-1";
 /// Node of the coordinator in it.
 const LEADER: u64 = 1;
 /// Until every observer sees every region as healthy.
-const WELL_WITHIN: Duration = Duration::from_secs(60);
-const STARTS_WITHIN: Duration = Duration::from_secs(180);
-const ENDS_WITHIN: Duration = Duration::from_secs(300);
-const COMMAND_WITHIN: Duration = Duration::from_secs(60);
-const FIRST_WRITE_WITHIN: Duration = Duration::from_secs(10);
-const AFTERWARDS: Duration = Duration::from_secs(1);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-const NAME_EVERY: Duration = Duration::from_millis(50);
+const HEALTHY_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
+const END_TIMEOUT: Duration = Duration::from_secs(300);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+const FIRST_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const DNS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The leader may be gone: ask the next one soon.
-const ASK: CallLimits = CallLimits { per_try: Duration::from_secs(1), total: Duration::from_secs(3) };
+const CALL_LIMITS: CallLimits = CallLimits { per_try: Duration::from_secs(1), total: Duration::from_secs(3) };
 
 /// A probe a second, three seconds of failure. Nobody can prove that a database in a lost region takes no writes,
 /// unless every writer there asks the lease endpoint, as these clients do: its yes is at most half a second old, and a
 /// write that got no reply within two is given up.
 pub const POLICY: &str = "fence:\n  - lease-endpoint: { reaction: 3s }\nlease: { length: 5s, margin: 2s }\npolicy:\n  \
-                          automatic: full\n  sustained: 3s\n  cool-down: 10m\n";
+                          automatic: full\n  sustained: 3s\n  cooldown: 10m\n";
 
 /// The demo's world with its primary in another region, and us-east-1 beside the mesh.
 pub fn world() -> String {
     let regions = |all: &[&str]| format!("\"regions\": [\"{}\"]", all.join("\", \""));
-    let [_, new, witness] = maip::REGIONS;
-    let moved = maip::WORLD.replace(maip::OLD, LOST).replace("use1", "euw1");
-    moved.replace(&regions(&[LOST, new, witness]), &regions(&[LOST, new, witness, maip::OLD]))
+    let [_, new, witness] = shop::REGIONS;
+    let moved = shop::WORLD.replace(shop::OLD, LOST).replace("use1", "euw1");
+    moved.replace(&regions(&[LOST, new, witness]), &regions(&[LOST, new, witness, shop::OLD]))
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Loss {
+pub struct RegionLossReport {
     pub scenario: &'static str,
     pub lost: &'static str,
-    pub held: bool,
+    pub passed: bool,
     /// From the region's death to the verdict `down` on which the mesh acted.
-    pub verdict_ms: Option<u64>,
+    pub detection_ms: Option<u64>,
     /// To the committed decision.
     pub decision_ms: Option<u64>,
     /// To the first write accepted in the other region.
     pub first_write_ms: Option<u64>,
     /// From the commit that changes what agents answer to health checks until the public name was answered by the other region.
-    pub name_ms: Option<u64>,
+    pub dns_moved_ms: Option<u64>,
     /// Changes of Route 53 that were sent after the loss.
     pub record_changes: Option<usize>,
     /// To the end of the run.
@@ -92,8 +92,8 @@ pub struct Loss {
     pub lost_writes: Option<usize>,
     pub accepted_before: usize,
     pub accepted_after: usize,
-    pub effects_twice: Option<usize>,
-    pub notices: Option<usize>,
+    pub duplicate_effects: Option<usize>,
+    pub notifications: Option<usize>,
     pub api_region: Option<String>,
     pub run: Option<String>,
     pub failures: Vec<String>,
@@ -101,16 +101,16 @@ pub struct Loss {
     to: String,
 }
 
-impl Loss {
+impl RegionLossReport {
     fn new(scenario: Scenario) -> Self {
         Self {
             scenario: scenario.name(),
-            lost: if scenario == Scenario::ControlPlaneLoss { maip::OLD } else { LOST },
-            held: false,
-            verdict_ms: None,
+            lost: if scenario == Scenario::ControlPlaneLoss { shop::OLD } else { LOST },
+            passed: false,
+            detection_ms: None,
             decision_ms: None,
             first_write_ms: None,
-            name_ms: None,
+            dns_moved_ms: None,
             record_changes: None,
             run_ms: None,
             writers_max: None,
@@ -119,140 +119,154 @@ impl Loss {
             lost_writes: None,
             accepted_before: 0,
             accepted_after: 0,
-            effects_twice: None,
-            notices: None,
+            duplicate_effects: None,
+            notifications: None,
             api_region: None,
             run: None,
             failures: Vec::new(),
-            to: maip::NEW.to_owned(),
+            to: shop::NEW.to_owned(),
         }
     }
 
     /// Does the control plane of Route 53 die, too?
     fn is_without_route53(&self) -> bool {
-        self.lost == maip::OLD
+        self.lost == shop::OLD
     }
 
-    fn seen<T>(&mut self, what: &str, seen: Result<T, String>) -> Option<T> {
-        seen.map_err(|error| self.failures.push(format!("{what} could not be observed: {error}"))).ok()
+    fn observation<T>(&mut self, description: &str, observation: Result<T, String>) -> Option<T> {
+        observation.map_err(|error| self.failures.push(format!("{description} could not be observed: {error}"))).ok()
     }
 }
 
-pub async fn run(context: &Context, scenario: Scenario) -> Outcome {
-    stage(context, Loss::new(scenario), play).await
+pub async fn run(context: &Context, scenario: Scenario) -> CommandResult {
+    run_scenario(context, RegionLossReport::new(scenario), execute).await
 }
 
 /// When a thing happened, by the clients' clock and by that of the mesh.
 #[derive(Clone, Copy)]
-struct Moment {
-    by_clients: Duration,
-    by_mesh: Timestamp,
+struct EventTime {
+    client_time: Duration,
+    mesh_time: Timestamp,
 }
 
-async fn play(output: &Output, dir: &Path, programs: Programs, seen: &mut Loss) -> Result<(), Failure> {
-    let story = Story { output, began: Instant::now() };
+async fn execute(
+    output: &Output,
+    dir: &Path,
+    programs: Programs,
+    report: &mut RegionLossReport,
+) -> Result<(), Failure> {
+    let progress = ProgressLog { output, started_at: Instant::now() };
     output.note(&format!("A mesh of three regions as real processes on this machine; files in {}", dir.display()));
-    let (lost_region, by_health) = (seen.lost, seen.is_without_route53());
-    let mut stand = raise(dir, programs, &story, by_health).await?;
-    let mesh = Mesh::open(&profile::load(Some(&stand.layout.profile()))?)?;
-    let double = Double::new(&stand.ready.aws).map_err(Failure::failed)?;
-    let databases: Vec<(String, String)> = stand
+    let (lost_region, health_routing) = (seen.lost, seen.is_without_route53());
+    let mut deployment = start(dir, programs, &progress, health_routing).await?;
+    let mesh = Mesh::open(&profile::load(Some(&deployment.layout.profile()))?)?;
+    let double = DoubleClient::new(&deployment.ready.aws).map_err(Failure::failed)?;
+    let databases: Vec<(String, String)> = deployment
         .world
-        .sites()
+        .database_regions()
         .into_iter()
-        .filter_map(|region| Some((region.to_owned(), stand.world.database(&stand.ready, region)?)))
+        .filter_map(|region| Some((region.to_owned(), deployment.world.database(&deployment.ready, region)?)))
         .collect();
-    let writers = Writers::start_asking(&databases, &stand.leases);
+    let writers = Writers::start_with_leases(&databases, &deployment.leases);
     warm_up(&writers, lost_region).await?;
-    story.tell(&format!("clients write to both databases; {lost_region} accepts, {} is a read-only replica", seen.to));
+    progress
+        .log(&format!("clients write to both databases; {lost_region} accepts, {} is a read-only replica", seen.to));
     let service = ServiceId::new(SERVICE).map_err(|error| Failure::failed(error.to_string()))?;
-    until_well(&mesh, &service).await?;
-    lead_from_there(&mesh).await?;
-    story.tell(&format!("the coordinator in {lost_region} leads; every observer sees every region as healthy"));
-    story.tell("$ meshctl status");
-    ask(output, &stand, &["status"], COMMAND_WITHIN).await?;
+    until_healthy(&mesh, &service).await?;
+    transfer_leadership(&mesh).await?;
+    progress.log(&format!("the coordinator in {lost_region} leads; every observer sees every region as healthy"));
+    progress.log("$ meshctl status");
+    run_meshctl(output, &deployment, &["status"], COMMAND_TIMEOUT).await?;
 
-    let lost = Moment { by_clients: writers.elapsed(), by_mesh: mesh_runtime::clock::unix_now() };
+    let lost = EventTime { client_time: writers.elapsed(), mesh_time: mesh_runtime::clock::unix_now() };
     let changes_before = double.effects().await.map_err(Failure::failed)?.len();
-    stand.lose(&double, lost_region).await?;
-    let gone = if by_health { ", Route 53's control plane too" } else { "" };
-    story.tell(&format!(
+    deployment.kill_region(&double, lost_region).await?;
+    let gone = if health_routing { ", Route 53's control plane too" } else { "" };
+    progress.log(&format!(
         "{lost_region} is gone: application, database, AWS{gone}, two agents and the leader. Nobody does anything."
     ));
-    let name = Named::watch(&stand, &seen.to);
-    let run = until_moving(&mesh, &service, &story).await?;
+    let name = DnsWatcher::watch(&deployment, &seen.to);
+    let run = until_failover_starts(&mesh, &service, &progress).await?;
     seen.run = Some(run.to_string());
-    story.tell(&format!("$ meshctl run watch {run}"));
-    let ended = ask(output, &stand, &["run", "watch", run.as_str()], ENDS_WITHIN).await;
-    if let Err(failure) = ended {
+    progress.log(&format!("$ meshctl run watch {run}"));
+    let result = run_meshctl(output, &deployment, &["run", "watch", run.as_str()], END_TIMEOUT).await;
+    if let Err(failure) = result {
         seen.failures.push(failure.to_string());
     }
-    let deadline = Instant::now() + FIRST_WRITE_WITHIN;
+    let deadline = Instant::now() + FIRST_WRITE_TIMEOUT;
     while writers.accepted_in(&seen.to) == 0 && Instant::now() < deadline {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    tokio::time::sleep(AFTERWARDS).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let accepted = writers.stop().await;
-    story.tell(&format!("$ meshctl why {run}"));
-    if let Err(failure) = ask(output, &stand, &["why", run.as_str()], COMMAND_WITHIN).await {
+    progress.log(&format!("$ meshctl why {run}"));
+    if let Err(failure) = run_meshctl(output, &deployment, &["why", run.as_str()], COMMAND_TIMEOUT).await {
         seen.failures.push(failure.to_string());
     }
-    let (run, _, _) = mesh.why(&run).await?;
-    if by_health {
-        let since = |at: Timestamp| steered_at(&run).map(|steered| duration_millis(at.since(steered)));
-        seen.name_ms = name.moved_at().and_then(since);
-        let effects = seen.seen("effects", double.effects().await);
-        seen.record_changes = effects
-            .map(|all| all.iter().skip(changes_before).filter(|one| one.service == "route53" && one.mutating).count());
+    let (run, _, _) = mesh.explain_run(&run).await?;
+    if health_routing {
+        let since = |at: Timestamp| routing_changed_at(&run).map(|changed_at| duration_millis(at.since(changed_at)));
+        seen.dns_moved_ms = name.moved_at().and_then(since);
+        let effects = seen.observation("effects", double.effects().await);
+        seen.record_changes = effects.map(|all| {
+            all.iter().skip(changes_before).filter(|effect| effect.service == "route53" && effect.mutating).count()
+        });
     }
-    judge(seen, &stand, &double, (&run, lost), (&accepted, &databases)).await;
+    check(seen, &deployment, &double, (&run, lost), (&accepted, &databases)).await;
     Ok(())
 }
 
-async fn raise(dir: &Path, programs: Programs, story: &Story<'_>, by_health: bool) -> Result<Stand, Failure> {
-    let tie = programs.clone();
-    let world = if by_health { maip::WORLD.to_owned() } else { world() };
-    let mut stand = Stand::raise_empty(&world, dir, programs, || Processes::tied_to_us(&tie), story).await?;
-    stand.steered = by_health;
-    let plot = Plot { asked_at: Some(stand.ready.apps.clone()), policy: POLICY.to_owned() };
-    stand.adopt(story, &plot).await?;
-    Ok(stand)
+async fn start(
+    dir: &Path,
+    programs: Programs,
+    progress: &ProgressLog<'_>,
+    health_routing: bool,
+) -> Result<Deployment, Failure> {
+    let launcher = programs.clone();
+    let world = if by_health { shop::WORLD.to_owned() } else { world() };
+    let mut deployment =
+        Deployment::start_empty(&world, dir, programs, || Processes::attached(&launcher), story).await?;
+    deployment.health_routing = by_health;
+    let manifest_options =
+        ManifestOptions { probe_addresses: Some(deployment.ready.apps.clone()), policy: POLICY.to_owned() };
+    deployment.register_service(story, &manifest_options).await?;
+    Ok(deployment)
 }
 
 /// When the commit was made that changes what agents answer to health checks.
-fn steered_at(run: &Run) -> Option<Timestamp> {
-    let step = run
-        .plan
-        .steps
-        .iter()
-        .find(|step| matches!(step.action, Action::Resource(ResourceStep::Dns(DnsStep::SteerMove { .. }))))?;
+fn routing_changed_at(run: &Run) -> Option<Timestamp> {
+    let step =
+        run.plan.steps.iter().find(|step| {
+            matches!(step.action, Action::Resource(ResourceStep::Dns(DnsStep::HealthRoutingSwitch { .. })))
+        })?;
     run.steps.get(&step.id)?.forward.started_at
 }
 
 /// The public name as the zone's name server answers it, watched all the time.
-struct Named {
+struct DnsWatcher {
     moved: Arc<OnceLock<Timestamp>>,
-    watching: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
-impl Named {
+impl DnsWatcher {
     /// Until it is answered by the application in `to`.
-    fn watch(stand: &Stand, to: &str) -> Self {
+    fn watch(deployment: &Deployment, to: &str) -> Self {
         let moved = Arc::new(OnceLock::new());
         let noted = Arc::clone(&moved);
-        let name = stand.world.public_name().unwrap_or_default().to_owned();
-        let (server, wanted) = (stand.ready.dns.clone(), stand.ready.apps.get(to).cloned().unwrap_or_default());
-        let watching = tokio::spawn(async move {
+        let name = deployment.world.public_name().unwrap_or_default().to_owned();
+        let (server, expected) =
+            (deployment.ready.dns.clone(), deployment.ready.apps.get(to).cloned().unwrap_or_default());
+        let task = tokio::spawn(async move {
             loop {
                 let answer = lookup::resolve(&server, &name).await;
-                if answer.is_ok_and(|ip| wanted.rsplit_once(':').is_some_and(|(host, _)| host == ip.to_string())) {
+                if answer.is_ok_and(|ip| expected.rsplit_once(':').is_some_and(|(host, _)| host == ip.to_string())) {
                     let _ = noted.set(mesh_runtime::clock::unix_now());
                     return;
                 }
-                tokio::time::sleep(NAME_EVERY).await;
+                tokio::time::sleep(DNS_POLL_INTERVAL).await;
             }
         });
-        Self { moved, watching }
+        Self { moved, task }
     }
 
     fn moved_at(&self) -> Option<Timestamp> {
@@ -260,87 +274,89 @@ impl Named {
     }
 }
 
-impl Drop for Named {
+impl Drop for DnsWatcher {
     fn drop(&mut self) {
-        self.watching.abort();
+        self.task.abort();
     }
 }
 
 /// Waits until the mesh has nothing to do, and knows it.
-pub async fn until_well(mesh: &Mesh, service: &ServiceId) -> Result<(), Failure> {
-    let deadline = Instant::now() + WELL_WITHIN;
+pub async fn until_healthy(mesh: &Mesh, service: &ServiceId) -> Result<(), Failure> {
+    let deadline = Instant::now() + HEALTHY_TIMEOUT;
     loop {
-        let judged = mesh.why_not(service, None).await;
-        let ill = match &judged {
-            Ok(judged) => {
-                let ill = judged.regions.iter().find(|(_, region)| !is_well(region));
-                ill.map(|(region, verdict)| why::in_a_line(verdict, judged.at, Paint::PLAIN) + " in " + region.as_str())
+        let evaluation = mesh.evaluation(service, None).await;
+        let unhealthy = match &evaluation {
+            Ok(evaluation) => {
+                let unhealthy = evaluation.regions.iter().find(|(_, region)| !is_healthy(region));
+                unhealthy.map(|(region, health)| {
+                    why::health_line(health, evaluation.at, TextStyle::PLAIN) + " in " + region.as_str()
+                })
             }
             Err(failure) => Some(failure.to_string()),
         };
-        let Some(ill) = ill else { return Ok(()) };
+        let Some(unhealthy) = unhealthy else { return Ok(()) };
         if Instant::now() >= deadline {
-            return Err(Failure::failed(format!("not every region is seen as healthy: {ill}")));
+            return Err(Failure::failed(format!("not every region is seen as healthy: {unhealthy}")));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(STATUS_POLL_INTERVAL).await;
     }
 }
 
 /// According to every observer, including those that doubt themselves.
-fn is_well(region: &RegionVerdict) -> bool {
-    region.verdict == Verdict::Healthy && region.views.iter().all(|view| view.sees == Sees::Passing)
+fn is_healthy(region: &RegionHealth) -> bool {
+    region.health == HealthStatus::Healthy && region.reports.iter().all(|view| view.result == ObservedResult::Passing)
 }
 
 /// Makes the coordinator of the region lead. On a busy machine one that was not heard for a moment is refused.
-async fn lead_from_there(mesh: &Mesh) -> Result<(), Failure> {
-    let deadline = Instant::now() + WELL_WITHIN;
+async fn transfer_leadership(mesh: &Mesh) -> Result<(), Failure> {
+    let deadline = Instant::now() + HEALTHY_TIMEOUT;
     loop {
         match mesh.change_membership(Change::TransferLeader(LEADER), &[]).await {
             Ok(_) => return Ok(()),
             Err(failure) if Instant::now() >= deadline => return Err(failure),
-            Err(_) => tokio::time::sleep(LOOK_EVERY).await,
+            Err(_) => tokio::time::sleep(STATUS_POLL_INTERVAL).await,
         }
     }
 }
 
-/// Waits for a run that nobody asked for; prints the leader's judgement meanwhile.
-async fn until_moving(mesh: &Mesh, service: &ServiceId, story: &Story<'_>) -> Result<RunId, Failure> {
-    let mesh = mesh.with_limits(ASK);
-    let deadline = Instant::now() + STARTS_WITHIN;
-    let mut said = String::new();
+/// Waits for a run that nobody asked for; prints the leader's evaluation meanwhile.
+async fn until_failover_starts(mesh: &Mesh, service: &ServiceId, progress: &ProgressLog<'_>) -> Result<RunId, Failure> {
+    let mesh = mesh.with_limits(CALL_LIMITS);
+    let deadline = Instant::now() + START_TIMEOUT;
+    let mut last_headline = String::new();
     while Instant::now() < deadline {
         if let Ok(runs) = mesh.runs(Some(service), 1).await
             && let Some(newest) =
                 runs.into_iter().find(|run| run.kind == mesh_core::plan::PlanKind::Failover.to_string())
         {
-            story.tell(&format!("the mesh has decided: run {} to {}", newest.run, newest.to));
-            return RunId::new(newest.run).map_err(Failure::answer);
+            story.log(&format!("the mesh has decided: run {} to {}", newest.run, newest.to));
+            return RunId::new(newest.run).map_err(Failure::invalid_response);
         }
-        if let Ok(judged) = mesh.why_not(service, None).await {
-            let now = why::headline(&judged);
-            if now != said {
-                story.tell(&now);
-                said = now;
+        if let Ok(evaluation) = mesh.evaluation(service, None).await {
+            let now = why::headline(&evaluation);
+            if now != last_headline {
+                story.log(&now);
+                last_headline = now;
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(STATUS_POLL_INTERVAL).await;
     }
-    Err(Failure::failed(format!("the mesh did not act within {} s; last: {said}", STARTS_WITHIN.as_secs())))
+    Err(Failure::failed(format!("the mesh did not act within {} s; last: {last_headline}", START_TIMEOUT.as_secs())))
 }
 
-async fn judge(
-    seen: &mut Loss,
-    stand: &Stand,
-    double: &Double,
-    (run, lost): (&Run, Moment),
-    (accepted, databases): (&[Accepted], &[(String, String)]),
+async fn check(
+    report: &mut RegionLossReport,
+    deployment: &Deployment,
+    double: &DoubleClient,
+    (run, lost): (&Run, EventTime),
+    (accepted, databases): (&[AcceptedWrite], &[(String, String)]),
 ) {
-    let since = |at: Timestamp| duration_millis(at.since(lost.by_mesh));
-    seen.verdict_ms = why::cause(run).map(|judged| since(judged.at));
+    let since = |at: Timestamp| duration_millis(at.since(lost.mesh_time));
+    seen.detection_ms = why::cause(run).map(|evaluation| since(evaluation.at));
     seen.decision_ms = Some(since(run.started_at));
     seen.run_ms = run.ended_at.map(since);
     let first = first_in(accepted, &seen.to);
-    seen.first_write_ms = first.map(|at| duration_millis(at.saturating_sub(lost.by_clients)));
+    seen.first_write_ms = first.map(|at| duration_millis(at.saturating_sub(lost.client_time)));
     seen.writers_max = writers_max(accepted, seen.lost, &seen.to);
     seen.accepted_before = accepted.iter().filter(|write| write.region == seen.lost).count();
     seen.accepted_after = accepted.iter().filter(|write| write.region == seen.to).count();
@@ -353,59 +369,61 @@ async fn judge(
         Some((_, address)) => list(address).await,
         None => Err(format!("no database in {}", seen.to)),
     };
-    if let Some(survivor) = seen.seen("the writes of the new database", survivor) {
+    if let Some(survivor) = seen.observation("the writes of the new database", survivor) {
         seen.lost_writes = Some(lost_writes(accepted, seen.lost, &survivor));
         let old = || accepted.iter().filter(|write| write.region == seen.lost);
         let first_lost = old().filter(|write| !survivor.contains(&write.id)).map(|write| write.at).min();
         let last = old().map(|write| write.at).max().unwrap_or_default();
         seen.measured_loss_ms = Some(first_lost.map_or(0, |first| duration_millis(last.saturating_sub(first))));
     }
-    seen.effects_twice = seen.seen("effects", double.effects().await.map(|effects| effects_twice(&effects)));
-    let notices = match stand.world.queue() {
-        Some(queue) => double.queue(queue).await,
+    seen.duplicate_effects =
+        seen.observation("effects", double.effects().await.map(|effects| duplicate_effects(&effects)));
+    let notifications = match stand.world.queue() {
+        Some(queue) => double.count_run_notifications(queue).await,
         None => Err("the double's world has no queue".to_owned()),
     };
-    seen.notices = seen.seen("notices", notices);
+    seen.notifications = seen.observation("notifications", notifications);
     let api = match (stand.world.public_name(), app_port(&stand.ready)) {
         (Some(name), Some(port)) => lookup::health(&stand.ready.dns, name, port).await,
         _ => Err("the double's world has no public name".to_owned()),
     };
-    seen.api_region = seen.seen("the public API", api).map(|health| health.region);
+    seen.api_region = seen.observation("the public API", api).map(|health| health.region);
 }
 
-impl Judged for Loss {
-    fn fail(&mut self, why: String) {
-        self.failures.push(why);
+impl ScenarioReport for RegionLossReport {
+    fn fail(&mut self, reason: String) {
+        self.failures.push(reason);
     }
 
-    fn conclude(&mut self) -> bool {
+    fn finalize(&mut self) -> bool {
         let mut failures = Vec::new();
-        let mut expect = |holds: bool, what: &str| {
-            if !holds {
-                failures.push(what.to_owned());
+        let mut expect = |passes: bool, description: &str| {
+            if !passes {
+                failures.push(description.to_owned());
             }
         };
         expect(self.accepted_before > 0, "no client write was accepted before the loss");
-        expect(self.verdict_ms.is_some(), "the run has no judgement as its cause");
+        expect(self.detection_ms.is_some(), "the run has no evaluation as its cause");
         expect(self.first_write_ms.is_some(), "no client write was accepted in the other region");
         expect(self.run_ms.is_some(), "the run has not ended");
         expect(self.writers_max == Some(1), "writers_max is not 1");
-        expect(self.effects_twice == Some(0), "effects_twice is not 0");
+        expect(self.duplicate_effects == Some(0), "effects_twice is not 0");
         // That a run began, and that it is done.
-        expect(self.notices == Some(2), "notices is not 2");
+        expect(self.notifications == Some(2), "notifications is not 2");
         expect(
             self.api_region.as_deref() == Some(self.to.as_str()),
             "the public name is not answered by the other region",
         );
         if self.is_without_route53() {
-            expect(self.name_ms.is_some(), "the public name did not follow the health checks");
+            expect(self.dns_moved_ms.is_some(), "the public name did not follow the health checks");
             expect(self.record_changes == Some(0), "record_changes is not 0: somebody needed Route 53's control plane");
         }
-        let within = self.measured_loss_ms.zip(self.predicted_loss_ms).is_some_and(|(lost, said)| lost <= said);
-        expect(within, "more was lost than the plan had said, or the plan did not say");
+        let time_limit =
+            self.measured_loss_ms.zip(self.predicted_loss_ms).is_some_and(|(lost, predicted)| lost <= predicted);
+        expect(time_limit, "more was lost than the plan had said, or the plan did not say");
         self.failures.extend(failures);
-        self.held = self.failures.is_empty();
-        self.held
+        self.passed = self.failures.is_empty();
+        self.passed
     }
 
     fn report(&self) -> String {
@@ -417,10 +435,10 @@ impl Judged for Loss {
             "\nSeen from outside the mesh, counted from the loss of {}\n  verdict `down`           {}\n  \
              committed decision       {}\n  first write in {}  {}\n  the run had ended        {}\n  \
              writers at a time        {}\n  loss, as the plan said   the last {} at most\n  loss, as counted         the last {}: \
-             {} of {} writes accepted in {}\n  effects applied twice    {}\n  notices to on-call       {}\n  \
+             {} of {} writes accepted in {}\n  effects applied twice    {}\n  notifications to on-call       {}\n  \
              the public API answers   from {}\n",
             self.lost,
-            ms(self.verdict_ms),
+            ms(self.detection_ms),
             ms(self.decision_ms),
             self.to,
             ms(self.first_write_ms),
@@ -431,19 +449,19 @@ impl Judged for Loss {
             number(self.lost_writes),
             self.accepted_before,
             self.lost,
-            number(self.effects_twice),
-            number(self.notices),
+            number(self.duplicate_effects),
+            number(self.notifications),
             self.api_region.as_deref().unwrap_or("nowhere"),
         );
         if self.is_without_route53() {
             out.push_str(&format!(
                 "  it follows the agents    {} after they said so to the health checks (asked every second here, every 10 s on \
                  AWS)\n  changes of Route 53      {}, since its control plane was gone\n",
-                ms(self.name_ms),
+                ms(self.dns_moved_ms),
                 number(self.record_changes),
             ));
         }
-        out.push_str(&ending(&self.failures));
+        out.push_str(&format_summary(&self.failures));
         out
     }
 }
@@ -454,28 +472,28 @@ mod tests {
 
     #[test]
     fn the_lost_region_is_the_primary_s_and_not_where_the_control_plane_of_route_53_is() {
-        let world = maip::World::parse(&world()).expect("a world");
-        assert_eq!(world.regions(), [LOST, maip::NEW, maip::WITNESS]);
-        assert!(super::world().contains(maip::OLD), "the control plane's region is there");
-        assert_eq!(world.callers(LOST).count(), maip::AGENTS_PER_REGION);
+        let world = shop::World::parse(&world()).expect("a world");
+        assert_eq!(world.regions(), [LOST, shop::NEW, shop::WITNESS]);
+        assert!(super::world().contains(shop::OLD), "the control plane's region is there");
+        assert_eq!(world.agent_keys(LOST).count(), shop::AGENTS_PER_REGION);
     }
 
     #[test]
-    fn more_loss_than_was_said_is_a_broken_promise() {
-        let mut seen = Loss {
+    fn more_loss_than_predicted_fails_the_scenario() {
+        let mut report = RegionLossReport {
             accepted_before: 1,
-            verdict_ms: Some(1),
+            detection_ms: Some(1),
             first_write_ms: Some(1),
-            ..Loss::new(Scenario::RegionLoss)
+            ..RegionLossReport::new(Scenario::RegionLoss)
         };
-        (seen.run_ms, seen.writers_max, seen.effects_twice) = (Some(1), Some(1), Some(0));
-        (seen.notices, seen.api_region) = (Some(2), Some(maip::NEW.to_owned()));
-        (seen.predicted_loss_ms, seen.measured_loss_ms) = (Some(300), Some(300));
-        assert!(seen.conclude(), "{:?}", seen.failures);
-        let mut unsaid = Loss { predicted_loss_ms: None, ..seen.clone() };
-        seen.measured_loss_ms = Some(301);
-        for bad in [&mut seen, &mut unsaid] {
-            assert!(!bad.conclude());
+        (report.run_ms, report.writers_max, report.duplicate_effects) = (Some(1), Some(1), Some(0));
+        (report.notifications, report.api_region) = (Some(2), Some(shop::NEW.to_owned()));
+        (report.predicted_loss_ms, report.measured_loss_ms) = (Some(300), Some(300));
+        assert!(report.finalize(), "{:?}", report.failures);
+        let mut unpredicted = RegionLossReport { predicted_loss_ms: None, ..report.clone() };
+        report.measured_loss_ms = Some(301);
+        for bad in [&mut report, &mut unpredicted] {
+            assert!(!bad.finalize());
             assert_eq!(bad.failures.len(), 1, "{:?}", bad.failures);
         }
     }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::lookup;
 
 /// Pause between two writes of one client.
-const EVERY: Duration = Duration::from_millis(5);
+const INTERVAL: Duration = Duration::from_millis(5);
 const CLIENTS_PER_REGION: usize = 2;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ pub struct WriterName {
 
 /// A write that a database said OK to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Accepted {
+pub struct AcceptedWrite {
     pub region: String,
     pub id: String,
     /// When its OK arrived, since the writers began.
@@ -51,20 +51,20 @@ pub struct Accepted {
 
 /// Runs until dropped or stopped.
 pub struct Writers {
-    began: Instant,
-    accepted: Arc<Mutex<Vec<Accepted>>>,
+    started_at: Instant,
+    accepted: Arc<Mutex<Vec<AcceptedWrite>>>,
     clients: JoinSet<()>,
 }
 
 impl Writers {
     /// `databases`: region and host:port.
     pub fn start(databases: &[(String, String)]) -> Self {
-        Self::start_asking(databases, &BTreeMap::new())
+        Self::start_with_leases(databases, &BTreeMap::new())
     }
 
     /// `leases`: of each region the URLs of which one must say yes before each write; a region without any is not asked.
-    pub fn start_asking(databases: &[(String, String)], leases: &BTreeMap<String, Vec<String>>) -> Self {
-        let began = Instant::now();
+    pub fn start_with_leases(databases: &[(String, String)], leases: &BTreeMap<String, Vec<String>>) -> Self {
+        let started_at = Instant::now();
         let accepted = Arc::new(Mutex::new(Vec::new()));
         let http = reqwest::Client::builder().timeout(LEASE_TIMEOUT).no_proxy().build().unwrap_or_default();
         let mut clients = JoinSet::new();
@@ -74,7 +74,7 @@ impl Writers {
                     region: region.clone(),
                     address: address.clone(),
                     prefix: format!("{region}.{client}"),
-                    began,
+                    started_at,
                     accepted: Arc::clone(&accepted),
                     leases: leases.get(region).cloned(),
                     http: http.clone(),
@@ -82,12 +82,12 @@ impl Writers {
                 clients.spawn(client.run());
             }
         }
-        Self { began, accepted, clients }
+        Self { started_at, accepted, clients }
     }
 
     /// Adds the application.
     pub fn start_application(&mut self, name: WriterName) {
-        self.clients.spawn(application(name, self.began, Arc::clone(&self.accepted)));
+        self.clients.spawn(application(name, self.started_at, Arc::clone(&self.accepted)));
     }
 
     /// The regions that accepted the application's writes, in their order: one entry for each stay.
@@ -100,7 +100,7 @@ impl Writers {
     }
 
     pub fn elapsed(&self) -> Duration {
-        self.began.elapsed()
+        self.started_at.elapsed()
     }
 
     pub fn accepted_in(&self, region: &str) -> usize {
@@ -108,13 +108,13 @@ impl Writers {
         accepted.iter().filter(|write| write.region == region).count()
     }
 
-    pub async fn stop(mut self) -> Vec<Accepted> {
+    pub async fn stop(mut self) -> Vec<AcceptedWrite> {
         self.clients.shutdown().await;
         std::mem::take(&mut *self.accepted.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-async fn application(name: WriterName, began: Instant, accepted: Arc<Mutex<Vec<Accepted>>>) {
+async fn application(name: WriterName, started_at: Instant, accepted: Arc<Mutex<Vec<AcceptedWrite>>>) {
     let mut sent = 0u64;
     loop {
         let host = lookup::host(&name.name_server, &name.name).await;
@@ -125,8 +125,8 @@ async fn application(name: WriterName, began: Instant, accepted: Arc<Mutex<Vec<A
             let mut stream = BufReader::new(stream);
             // After a refusal the name may point to another database.
             while let Ok(Some(id)) = write(&mut stream, APPLICATION, &mut sent).await {
-                record(&accepted, Accepted { region: region.clone(), id, at: began.elapsed() });
-                tokio::time::sleep(EVERY).await;
+                record(&accepted, AcceptedWrite { region: region.clone(), id, at: began.elapsed() });
+                tokio::time::sleep(INTERVAL).await;
             }
         }
         tokio::time::sleep(RECONNECT_PAUSE).await;
@@ -142,7 +142,7 @@ async fn write(stream: &mut BufReader<TcpStream>, prefix: &str, sent: &mut u64) 
     Ok(reply.starts_with("OK").then_some(id))
 }
 
-fn record(accepted: &Mutex<Vec<Accepted>>, write: Accepted) {
+fn record(accepted: &Mutex<Vec<AcceptedWrite>>, write: AcceptedWrite) {
     let mut accepted = accepted.lock().unwrap_or_else(PoisonError::into_inner);
     if accepted.len() < ACCEPTED_MAX {
         accepted.push(write);
@@ -153,8 +153,8 @@ struct Client {
     region: String,
     address: String,
     prefix: String,
-    began: Instant,
-    accepted: Arc<Mutex<Vec<Accepted>>>,
+    started_at: Instant,
+    accepted: Arc<Mutex<Vec<AcceptedWrite>>>,
     leases: Option<Vec<String>>,
     http: reqwest::Client,
 }
@@ -179,9 +179,12 @@ impl Client {
                 continue;
             }
             if let Some(id) = write(&mut stream, &self.prefix, sent).await? {
-                record(&self.accepted, Accepted { region: self.region.clone(), id, at: self.began.elapsed() });
+                record(
+                    &self.accepted,
+                    AcceptedWrite { region: self.region.clone(), id, at: self.started_at.elapsed() },
+                );
             }
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(INTERVAL).await;
         }
     }
 
@@ -189,8 +192,8 @@ impl Client {
     async fn may_write(&self) -> bool {
         let Some(leases) = &self.leases else { return true };
         for url in leases {
-            let answer = self.http.get(url).send().await;
-            if answer.is_ok_and(|answer| answer.status().as_u16() == 200) {
+            let response = self.http.get(url).send().await;
+            if response.is_ok_and(|response| response.status().as_u16() == 200) {
                 return true;
             }
         }
@@ -250,27 +253,27 @@ mod tests {
     /// Says yes or no to whoever asks.
     async fn endpoint(status: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let url = format!("http://{}/v1/lease/maip", listener.local_addr().expect("an address"));
+        let url = format!("http://{}/v1/lease/shop", listener.local_addr().expect("an address"));
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let mut stream = BufReader::new(stream);
                 while read_line(&mut stream).await.is_ok_and(|line| !line.is_empty()) {}
-                let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-                let _ = stream.get_mut().write_all(answer.as_bytes()).await;
+                let response = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+                let _ = stream.get_mut().write_all(response.as_bytes()).await;
             }
         });
         url
     }
 
     #[tokio::test]
-    async fn without_the_yes_of_a_lease_endpoint_nothing_is_written() {
+    async fn without_a_lease_nothing_is_written() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         tokio::spawn(database(listener, usize::MAX));
         let databases = [("east".to_owned(), address.clone()), ("west".to_owned(), address)];
         let (yes, no) = (endpoint("200 OK").await, endpoint("503 Service Unavailable").await);
         let leases = BTreeMap::from([("east".to_owned(), vec![no.clone(), yes]), ("west".to_owned(), vec![no])]);
-        let writers = Writers::start_asking(&databases, &leases);
+        let writers = Writers::start_with_leases(&databases, &leases);
         for _ in 0..1000 {
             if writers.accepted_in("east") >= 5 {
                 break;
@@ -283,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_accepted_writes_count_and_a_cut_session_is_opened_again() {
+    async fn only_accepted_writes_count_and_a_cut_session_is_unfenced() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let server = tokio::spawn(database(listener, 3));

@@ -9,42 +9,42 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use mesh_core::diagnostics::{Examination, Finding};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
 use mesh_core::health::signal::FenceState;
 use mesh_core::kinds::api_gateway::{ApiStage, StageStep, Throttle};
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, ResourceStep};
 use mesh_providers::aws::error::ReadError;
-use mesh_providers::kind::{Context, Kind};
-use mesh_providers::survey::{Scene, preflight};
+use mesh_providers::diagnostics::{DiagnosticContext, preflight};
+use mesh_providers::kind::{ProviderContext, ResourceProvider};
 use serde_json::json;
 
-use client::{ApiGateway, Change, Limits, Stage};
+use client::{ApiGatewayClient, Stage, StageUpdate, ThrottleLimits};
 
 pub(crate) mod client;
-mod note;
+mod saved_limits;
 #[cfg(test)]
 mod tests;
 
-use note::{NOTE, Note};
+use saved_limits::{SAVED_LIMITS_VARIABLE, SavedLimits};
 
-pub(crate) struct Stages(ApiGateway);
+pub(crate) struct ApiGatewayProvider(ApiGatewayClient);
 
 #[async_trait]
-impl Kind for Stages {
+impl ResourceProvider for ApiGatewayProvider {
     type Resource = ApiStage;
     type Step = StageStep;
 
-    async fn new(context: &Context) -> Self {
-        Self(ApiGateway::new(&context.aws.config))
+    async fn new(context: &ProviderContext) -> Self {
+        Self(ApiGatewayClient::new(&context.aws.config))
     }
 
-    async fn observe(&self, job: &Job, step: &Self::Step, _: Option<&str>) -> Result<Observation, ReadError> {
+    async fn observe(&self, job: &Job, step: &Self::Step, _: Option<&str>) -> Result<ResourceObservation, ReadError> {
         let (api, stage) = step.target();
         Ok(match self.0.stage(api, stage).await {
-            Ok(found) => decide(job, &found),
-            Err(ReadError::NotFound(reason)) => Observation::blocked(Problem::new(
+            Ok(current) => decide(job, &current),
+            Err(ReadError::NotFound(reason)) => ResourceObservation::blocked(Problem::new(
                 reason,
                 "correct the manifest if it is an HTTP API, and close any other kind (REST, WebSocket) by a \
                  `hook`",
@@ -55,162 +55,174 @@ impl Kind for Stages {
 
     async fn call(&self, _: &Job, step: &Self::Step, before: &str) -> CallResult {
         let (api, stage) = step.target();
-        match serde_json::from_str::<Before>(before) {
-            Ok(Before { to, .. }) => self.0.update(api, stage, &to).await,
+        match serde_json::from_str::<CallParams>(before) {
+            Ok(CallParams { to, .. }) => self.0.update(api, stage, &to).await,
             Err(error) => CallResult::Rejected { reason: format!("what was there before: {error}") },
         }
     }
 
-    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
+    async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
         let mut checks = Vec::new();
-        for (_, stages) in examination.manifest.fence.throttled() {
-            checks.extend(stages.get(scene.region).map(|stage| diagnose(scene, examination, stage)));
+        for (_, stages) in request.manifest.fence.throttled() {
+            checks.extend(stages.get(context.region).map(|stage| diagnose(context, request, stage)));
         }
         join_all(checks).await
     }
 
     async fn fence_state(&self, step: &Self::Step, _: Option<&Self::Step>) -> Result<Option<FenceState>, ReadError> {
         let (api, stage) = step.target();
-        let found = self.0.stage(api, stage).await?;
-        let is_closed = found.default.is_closed() && found.routes.values().all(Limits::is_closed);
-        Ok(Some(match (is_closed, found.default.is_stopped()) {
-            (true, _) => FenceState::Closed,
+        let current = self.0.stage(api, stage).await?;
+        let is_fenced = current.default.is_zero() && current.routes.values().all(ThrottleLimits::is_zero);
+        Ok(Some(match (is_fenced, current.default.blocks_requests()) {
+            (true, _) => FenceState::Fenced,
             (false, true) => FenceState::Partial,
-            (false, false) => FenceState::Open,
+            (false, false) => FenceState::Unfenced,
         }))
     }
 }
 
 /// Checks that a stage could be closed, in the active region, or opened, in any other region.
-async fn diagnose(scene: &Scene<'_>, examination: &Examination, of: &ApiStage) -> Finding {
+async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams, stage: &ApiStage) -> Diagnostic {
     let subject = format!("{} api-gateway {}/{}", scene.region, of.api, of.stage);
-    let serves = examination.active == *scene.region;
-    let action = Action::from(if serves { of.closing() } else { of.opening() });
+    let is_active = examination.active == *scene.region;
+    let action = Action::from(if is_active { of.fence_step() } else { of.unfence_step() });
     let observation = match preflight::observe(scene, examination, &subject, action).await {
         Ok(observation) => observation,
-        Err(finding) => return finding,
+        Err(diagnostic) => return diagnostic,
     };
-    match (observation, serves) {
-        (Observation::Ready { .. }, true) => Finding::ok(subject, "lets requests through, and can be closed"),
-        (Observation::Satisfied { .. }, true) => Finding::warning(
+    match (observation, is_active) {
+        (ResourceObservation::Ready { .. }, true) => {
+            Diagnostic::ok(subject, "lets requests through, and can be closed")
+        }
+        (ResourceObservation::Satisfied { .. }, true) => Diagnostic::warning(
             subject,
             "lets nothing through, in the region that serves",
             "if that is not intended, set its limits: aws apigatewayv2 update-stage --default-route-settings",
         ),
-        (Observation::Ready { .. }, false) => Finding::ok(subject, "is closed, and can be opened"),
-        (Observation::Satisfied { .. }, false) => Finding::ok(subject, "lets requests through already"),
-        (other, _) => preflight::judge(subject, other).0,
+        (ResourceObservation::Ready { .. }, false) => Diagnostic::ok(subject, "is closed, and can be opened"),
+        (ResourceObservation::Satisfied { .. }, false) => Diagnostic::ok(subject, "lets requests through already"),
+        (other, _) => preflight::evaluate(subject, other).0,
     }
 }
 
 /// Written by an observation, carried by the journal, read by the call.
 #[derive(serde::Serialize, serde::Deserialize)]
-struct Before {
-    default: Limits,
-    routes: BTreeMap<String, Limits>,
-    to: Change,
+struct CallParams {
+    default: ThrottleLimits,
+    routes: BTreeMap<String, ThrottleLimits>,
+    to: StageUpdate,
 }
 
-fn decide(job: &Job, found: &Stage) -> Observation {
-    if found.protocol != "HTTP" {
-        return Observation::blocked(Problem::new(
-            format!("it is a {} API, whose connections outlast a throttle", found.protocol),
+fn decide(job: &Job, current: &Stage) -> ResourceObservation {
+    if current.protocol != "HTTP" {
+        return ResourceObservation::blocked(Problem::new(
+            format!("it is a {} API, whose connections outlast a throttle", current.protocol),
             "close it by a `hook`",
         ));
     }
-    let note = match found.variables.get(NOTE).map(|text| Note::read(text)).transpose() {
-        Ok(note) => note,
-        Err(reason) => return Observation::blocked(reason),
-    };
+    let saved_limits =
+        match current.variables.get(SAVED_LIMITS_VARIABLE).map(|text| SavedLimits::decode(text)).transpose() {
+            Ok(saved_limits) => saved_limits,
+            Err(reason) => return ResourceObservation::blocked(reason),
+        };
     if !job.action.mutates() {
-        return Observation::Satisfied { read_back: read_back(found, note.as_ref()) };
+        return ResourceObservation::Satisfied { read_back: read_back(current, saved_limits.as_ref()) };
     }
     let generation = job.token.generation.0;
-    if let Some(newer) = note.as_ref().filter(|note| note.generation > generation) {
-        return Observation::Superseded { found: format!("closed at generation {}", newer.generation) };
+    if let Some(newer) = saved_limits.as_ref().filter(|saved_limits| saved_limits.generation > generation) {
+        return ResourceObservation::Superseded { current: format!("closed at generation {}", newer.generation) };
     }
-    if let Action::Resource(ResourceStep::ApiGateway(StageStep::Open { open, .. })) = &job.action {
-        return opened(found, note.as_ref(), *open);
+    if let Action::Resource(ResourceStep::ApiGateway(StageStep::Unfence { limits: fallback, .. })) = &job.action {
+        return decide_unfence(current, saved_limits.as_ref(), *fallback);
     }
-    closed(found, note, generation)
+    decide_fence(current, saved_limits, generation)
 }
 
 /// The stage is closed when every limit is 0 and the note of the former limits, if any, belongs to this generation.
-fn closed(found: &Stage, note: Option<Note>, generation: u64) -> Observation {
-    let all_closed = found.default.is_closed() && found.routes.values().all(Limits::is_closed);
-    if all_closed && note.as_ref().is_none_or(|note| note.generation == generation) {
-        return Observation::Satisfied { read_back: read_back(found, note.as_ref()) };
+fn decide_fence(current: &Stage, saved_limits: Option<SavedLimits>, generation: u64) -> ResourceObservation {
+    let all_zero = current.default.is_zero() && current.routes.values().all(ThrottleLimits::is_zero);
+    if all_zero && saved_limits.as_ref().is_none_or(|saved_limits| saved_limits.generation == generation) {
+        return ResourceObservation::Satisfied { read_back: read_back(current, saved_limits.as_ref()) };
     }
     // Limits that someone set after an earlier close are newer than those that the close recorded.
-    let mut noted = note.unwrap_or_default();
-    noted.generation = generation;
-    if !found.default.is_closed() {
-        noted.default = Some(found.default);
+    let mut saved = saved_limits.unwrap_or_default();
+    saved.generation = generation;
+    if !current.default.is_zero() {
+        saved.default = Some(current.default);
     }
-    let own = found.routes.iter().filter(|(_, limits)| !limits.is_closed());
-    noted.routes.extend(own.map(|(key, limits)| (key.clone(), *limits)));
-    noted.routes.retain(|key, _| found.routes.contains_key(key));
-    let shut = |limits: &Limits| Limits { rate: Some(0.0), burst: Some(0), ..*limits };
-    let routes = found.routes.iter().map(|(key, limits)| (key.clone(), shut(limits))).collect();
-    match noted.write() {
-        Ok(text) => ready(found, shut(&found.default), routes, Some(text)),
-        Err(reason) => Observation::blocked(reason),
+    let unfenced_routes = current.routes.iter().filter(|(_, limits)| !limits.is_zero());
+    saved.routes.extend(unfenced_routes.map(|(key, limits)| (key.clone(), *limits)));
+    saved.routes.retain(|key, _| current.routes.contains_key(key));
+    let zeroed = |limits: &ThrottleLimits| ThrottleLimits { rate: Some(0.0), burst: Some(0), ..*limits };
+    let routes = current.routes.iter().map(|(key, limits)| (key.clone(), zeroed(limits))).collect();
+    match saved.encode() {
+        Ok(text) => ready(current, zeroed(&current.default), routes, Some(text)),
+        Err(reason) => ResourceObservation::blocked(reason),
     }
 }
 
 /// The stage is open when the recorded limits have replaced those that were still 0, and the note is removed.
-fn opened(found: &Stage, note: Option<&Note>, open: Throttle) -> Observation {
-    if note.is_none() && !found.default.is_stopped() {
-        return Observation::Satisfied { read_back: read_back(found, None) };
+fn decide_unfence(current: &Stage, saved_limits: Option<&SavedLimits>, fallback: Throttle) -> ResourceObservation {
+    if saved_limits.is_none() && !current.default.blocks_requests() {
+        return ResourceObservation::Satisfied { read_back: read_back(current, None) };
     }
-    let declared = Limits {
-        rate: Some(f64::from(open.rate)),
-        burst: Some(i32::try_from(open.burst).unwrap_or(i32::MAX)),
+    let declared = ThrottleLimits {
+        rate: Some(f64::from(fallback.rate)),
+        burst: Some(i32::try_from(fallback.burst).unwrap_or(i32::MAX)),
         metrics: None,
     };
-    let noted = note.and_then(|note| note.default);
-    let default = match found.default.is_stopped() {
-        true => found.default.with(noted).or(declared),
+    let saved = saved_limits.and_then(|saved_limits| saved_limits.default);
+    let default = match current.default.blocks_requests() {
+        true => current.default.with_saved(saved).or(declared),
         // Someone has opened the stage since, so their limits are kept.
-        false => found.default,
+        false => current.default,
     };
-    let former = |key: &String, limits: &Limits| match note.and_then(|note| note.routes.get(key)) {
-        Some(former) if limits.is_closed() => limits.with(Some(*former)).or(default).or(declared),
+    let restored = |key: &String, limits: &ThrottleLimits| match saved_limits
+        .and_then(|saved_limits| saved_limits.routes.get(key))
+    {
+        Some(former) if limits.is_zero() => limits.with_saved(Some(*former)).or(default).or(declared),
         // The route was already closed before the fence, or has been changed since.
         Some(_) | None => *limits,
     };
-    let routes = found.routes.iter().map(|(key, limits)| (key.clone(), former(key, limits))).collect();
-    ready(found, default, routes, note.map(|_| String::new()))
+    let routes = current.routes.iter().map(|(key, limits)| (key.clone(), restored(key, limits))).collect();
+    ready(current, default, routes, saved_limits.map(|_| String::new()))
 }
 
-fn ready(found: &Stage, default: Limits, routes: BTreeMap<String, Limits>, note: Option<String>) -> Observation {
-    let to = Change { default, routes, variable: note.map(|text| (NOTE.to_owned(), text)) };
-    match serde_json::to_string(&Before { default: found.default, routes: found.routes.clone(), to }) {
-        Ok(before) => Observation::Ready { before },
-        Err(error) => Observation::blocked(format!("the limits cannot be written down: {error}")),
+fn ready(
+    current: &Stage,
+    default: ThrottleLimits,
+    routes: BTreeMap<String, ThrottleLimits>,
+    saved_limits: Option<String>,
+) -> ResourceObservation {
+    let to =
+        StageUpdate { default, routes, variable: saved_limits.map(|text| (SAVED_LIMITS_VARIABLE.to_owned(), text)) };
+    match serde_json::to_string(&CallParams { default: current.default, routes: current.routes.clone(), to }) {
+        Ok(before) => ResourceObservation::Ready { before },
+        Err(error) => ResourceObservation::blocked(format!("the limits cannot be written down: {error}")),
     }
 }
 
-fn read_back(found: &Stage, note: Option<&Note>) -> String {
-    let mut shown = json!({ "rate": found.default.rate, "burst": found.default.burst, "routes": found.routes.len() });
-    if let (Some(object), Some(note)) = (shown.as_object_mut(), note) {
-        object.insert("former".to_owned(), json!({ "default": note.default, "routes": note.routes }));
+fn read_back(current: &Stage, saved_limits: Option<&SavedLimits>) -> String {
+    let mut output =
+        json!({ "rate": current.default.rate, "burst": current.default.burst, "routes": current.routes.len() });
+    if let (Some(object), Some(saved_limits)) = (output.as_object_mut(), saved_limits) {
+        object.insert("former".to_owned(), json!({ "default": saved_limits.default, "routes": saved_limits.routes }));
     }
-    shown.to_string()
+    output.to_string()
 }
 
-impl Limits {
-    fn is_closed(&self) -> bool {
+impl ThrottleLimits {
+    fn is_zero(&self) -> bool {
         self.rate == Some(0.0) && self.burst == Some(0)
     }
 
     /// Whether the limits admit no requests, or no more after a first burst.
-    fn is_stopped(&self) -> bool {
+    fn blocks_requests(&self) -> bool {
         self.rate == Some(0.0) || self.burst == Some(0)
     }
 
     /// Replaces the limits with the former ones. A limit that was not recorded is unset.
-    fn with(self, former: Option<Self>) -> Self {
+    fn with_saved(self, former: Option<Self>) -> Self {
         Self {
             rate: former.and_then(|former| former.rate),
             burst: former.and_then(|former| former.burst),

@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_model::ids::{RegionId, StepId};
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{FENCE_NAME_MAX, Problems};
-use crate::{Arn, Change, Context, Draft, Permissions, ResourceKind, ResourceStep, StepProperties, StepSpec};
+use crate::{
+    Arn, IamStatement, Permissions, ResourceKind, ResourceStep, ServiceContext, StepDraft, StepProperties, StepSpec,
+};
 
 /// The longest API identifier and stage name that API Gateway accepts.
 const API_ID_MAX: usize = 64;
@@ -33,7 +35,7 @@ pub struct ApiStage {
     /// Name of the stage, like prod or $default.
     pub stage: String,
     #[serde(flatten)]
-    pub open: Throttle,
+    pub limits: Throttle,
 }
 
 /// Request limits of a stage. If both are zero, no request passes.
@@ -56,26 +58,30 @@ pub enum StageStep {
     Check { api: String, stage: String },
     /// UpdateStage: blocks the requests of every route, and notes the former limits on the stage.
     #[serde(rename = "api-gateway-close")]
-    Close { api: String, stage: String },
+    Fence { api: String, stage: String },
     /// Restores exactly the limits that the close noted on the stage, or sets `open` if it noted none.
     #[serde(rename = "api-gateway-open")]
-    Open { api: String, stage: String, open: Throttle },
+    Unfence { api: String, stage: String, limits: Throttle },
 }
 
 impl ApiStage {
-    pub fn closing(&self) -> ResourceStep {
-        ResourceStep::ApiGateway(StageStep::Close { api: self.api.clone(), stage: self.stage.clone() })
+    pub fn fence_step(&self) -> ResourceStep {
+        ResourceStep::ApiGateway(StageStep::Fence { api: self.api.clone(), stage: self.stage.clone() })
     }
 
-    pub fn opening(&self) -> ResourceStep {
-        ResourceStep::ApiGateway(StageStep::Open { api: self.api.clone(), stage: self.stage.clone(), open: self.open })
+    pub fn unfence_step(&self) -> ResourceStep {
+        ResourceStep::ApiGateway(StageStep::Unfence {
+            api: self.api.clone(),
+            stage: self.stage.clone(),
+            limits: self.limits,
+        })
     }
 }
 
 impl StageStep {
     /// The API and the stage that it acts on.
     pub fn target(&self) -> (&str, &str) {
-        let (Self::Check { api, stage } | Self::Close { api, stage } | Self::Open { api, stage, .. }) = self;
+        let (Self::Check { api, stage } | Self::Fence { api, stage } | Self::Unfence { api, stage, .. }) = self;
         (api, stage)
     }
 }
@@ -84,16 +90,16 @@ impl StepSpec for StageStep {
     fn name(&self) -> &'static str {
         match self {
             Self::Check { .. } => "api-gateway-check",
-            Self::Close { .. } => "api-gateway-close",
-            Self::Open { .. } => "api-gateway-open",
+            Self::Fence { .. } => "api-gateway-close",
+            Self::Unfence { .. } => "api-gateway-open",
         }
     }
 
-    fn role(&self) -> Role {
+    fn role(&self) -> StepRole {
         match self {
-            Self::Check { .. } => Role::Look,
-            Self::Close { .. } => Role::StopRequests,
-            Self::Open { .. } => Role::Admit,
+            Self::Check { .. } => StepRole::Preflight,
+            Self::Fence { .. } => StepRole::StopRequests,
+            Self::Unfence { .. } => StepRole::Unfence,
         }
     }
 
@@ -105,10 +111,10 @@ impl StepSpec for StageStep {
     fn details(&self, _: fn(Duration) -> String) -> String {
         match self {
             Self::Check { api, stage } => format!("stage {stage} of API {api}"),
-            Self::Close { api, stage } => {
+            Self::Fence { api, stage } => {
                 format!("stage {stage} of API {api}: rate and burst 0 for every route, the former limits noted on it")
             }
-            Self::Open { api, stage, open: Throttle { rate, burst } } => format!(
+            Self::Unfence { api, stage, limits: Throttle { rate, burst } } => format!(
                 "stage {stage} of API {api}: the limits that were noted, or {rate} requests a second and {burst} at once"
             ),
         }
@@ -117,8 +123,8 @@ impl StepSpec for StageStep {
     fn read_back(&self) -> &'static str {
         match self {
             Self::Check { .. } => "the stage exists, and its API is an HTTP API",
-            Self::Close { .. } => "rate and burst of the stage and of each route of its own are 0",
-            Self::Open { .. } => "the former limits are in force, and the stage lets requests through",
+            Self::Fence { .. } => "rate and burst of the stage and of each route of its own are 0",
+            Self::Unfence { .. } => "the former limits are in force, and the stage lets requests through",
         }
     }
 
@@ -133,30 +139,30 @@ impl StepSpec for StageStep {
 
 impl<'m> ApiGateway<'m> {
     /// The preflight check of the target's stage.
-    pub fn preflight(self, to: &RegionId) -> Option<(&'m str, Draft)> {
+    pub fn preflight(self, to: &RegionId) -> Option<(&'m str, StepDraft)> {
         let ApiStage { api, stage, .. } = self.stages.get(to)?;
         let action = ResourceStep::ApiGateway(StageStep::Check { api: api.clone(), stage: stage.clone() });
-        Some((self.name, Draft::new(format!("check stage {stage} of API {api}"), action)))
+        Some((self.name, StepDraft::new(format!("check stage {stage} of API {api}"), action)))
     }
 
     /// The step that closes the stage of a region, with the name of its fence.
-    pub fn stop_requests(self, from: &RegionId) -> Option<(&'m str, Draft)> {
-        let found = self.stages.get(from)?;
-        let title = format!("let no request through {} of API {}", found.stage, found.api);
-        Some((self.name, Draft { title, action: found.closing(), undo: Some(found.opening()) }))
+    pub fn stop_requests(self, from: &RegionId) -> Option<(&'m str, StepDraft)> {
+        let stage = self.stages.get(from)?;
+        let title = format!("let no request through {} of API {}", stage.stage, stage.api);
+        Some((self.name, StepDraft { title, action: stage.fence_step(), undo: Some(stage.unfence_step()) }))
     }
 
     /// The step that opens the target's stage, which an earlier failover closed or which was closed from the start.
-    pub fn admit_requests(self, to: &RegionId) -> Option<(&'m str, Draft)> {
-        let found = self.stages.get(to)?;
-        let title = format!("let requests through {} of API {}", found.stage, found.api);
-        Some((self.name, Draft { title, action: found.opening(), undo: Some(found.closing()) }))
+    pub fn admit_requests(self, to: &RegionId) -> Option<(&'m str, StepDraft)> {
+        let stage = self.stages.get(to)?;
+        let title = format!("let requests through {} of API {}", stage.stage, stage.api);
+        Some((self.name, StepDraft { title, action: stage.unfence_step(), undo: Some(stage.fence_step()) }))
     }
 
     pub fn best_effort_warning(self, from: &RegionId) -> Option<String> {
         Some(format!(
             "API Gateway applies the throttle {} of API {} in {from} on a best-effort basis: requests may still \
-             get through, so it closes nothing by itself",
+             get through, so it closes nothing automatically",
             self.name,
             self.stages.get(from)?.api
         ))
@@ -168,18 +174,18 @@ impl ResourceKind for ApiGateway<'_> {
     const KEY: &'static str = "api-gateway-throttle";
 
     fn names(&self) -> BTreeMap<&RegionId, String> {
-        self.stages.iter().map(|(region, one)| (region, format!("{}/{}", one.api, one.stage))).collect()
+        self.stages.iter().map(|(region, stage)| (region, format!("{}/{}", stage.api, stage.stage))).collect()
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
         let Self { name, stages } = *self;
-        found.unless(
+        problems.require(
             StepId::new(name).is_ok() && name.len() <= FENCE_NAME_MAX,
             &format!("{path}.name"),
             format!("{name:?} is not a valid step name"),
             format!("a-z, 0-9, '-', '.' and '_', at most {FENCE_NAME_MAX}"),
         );
-        found.unless(
+        problems.require(
             !stages.is_empty(),
             &format!("{path}.stages"),
             "no stage",
@@ -187,28 +193,30 @@ impl ResourceKind for ApiGateway<'_> {
         );
         for (region, stage) in stages {
             let path = format!("{path}.stages.{region}");
-            found.unless(
+            problems.require(
                 context.regions.contains_key(region),
                 &path,
                 format!("{region} is not a region of the service"),
                 "correct it, or add the region under regions",
             );
-            let word = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
-            found.unless(
-                !stage.api.is_empty() && stage.api.len() <= API_ID_MAX && word(&stage.api),
+            let is_alphanumeric = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+            problems.require(
+                !stage.api.is_empty() && stage.api.len() <= API_ID_MAX && is_alphanumeric(&stage.api),
                 &format!("{path}.api"),
                 format!("{:?} is not an API identifier", stage.api),
                 "as `aws apigatewayv2 get-apis` shows it, like a1b2c3d4e5",
             );
-            let named = stage.stage.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
-            found.unless(
-                stage.stage == "$default" || (!stage.stage.is_empty() && stage.stage.len() <= STAGE_NAME_MAX && named),
+            let has_valid_chars =
+                stage.stage.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+            problems.require(
+                stage.stage == "$default"
+                    || (!stage.stage.is_empty() && stage.stage.len() <= STAGE_NAME_MAX && has_valid_chars),
                 &format!("{path}.stage"),
                 format!("{:?} is not a valid stage name", stage.stage),
                 "as `aws apigatewayv2 get-stages` shows it, like prod or $default",
             );
-            for (key, number) in [("rate", stage.open.rate), ("burst", stage.open.burst)] {
-                found.unless(
+            for (key, number) in [("rate", stage.limits.rate), ("burst", stage.limits.burst)] {
+                problems.require(
                     number > 0,
                     &format!("{path}.{key}"),
                     "an open stage with a limit of 0 lets nothing through",
@@ -220,12 +228,12 @@ impl ResourceKind for ApiGateway<'_> {
 
     /// What the agents of a region need for its stages. These ARNs have no account.
     fn permissions(&self, region: &RegionId) -> Permissions {
-        let arn = |rest: String| Arn { service: "apigateway", region: region.to_string(), rest };
+        let arn = |resource: String| Arn { service: "apigateway", region: region.to_string(), resource };
         let changes = self.stages.get(region).into_iter().flat_map(|ApiStage { api, stage, .. }| {
             let (api, stage) = (arn(format!("/apis/{api}")), || arn(format!("/apis/{api}/stages/{stage}")));
             [
-                Change { name: "LookAtTheStage", actions: &["apigateway:GET"], resources: vec![api, stage()] },
-                Change { name: "CloseAndOpenTheStage", actions: &["apigateway:PATCH"], resources: vec![stage()] },
+                IamStatement { name: "LookAtTheStage", actions: &["apigateway:GET"], resources: vec![api, stage()] },
+                IamStatement { name: "CloseAndOpenTheStage", actions: &["apigateway:PATCH"], resources: vec![stage()] },
             ]
         });
         Permissions { changes: changes.collect(), ..Permissions::default() }

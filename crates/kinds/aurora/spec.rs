@@ -13,13 +13,16 @@
 use std::collections::BTreeMap;
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_in_every_region, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep, WriterMode};
+use crate::{
+    Arn, IamStatement, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, Template, TemplateStep,
+    WriterMode,
+};
 
 /// The global cluster, and its DB cluster in each region of the service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -32,34 +35,34 @@ pub struct Aurora {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum AuroraStep {
     Check,
-    AwaitNear,
-    HandOver,
-    HandBack,
-    AwaitHandedOver,
+    AwaitLag,
+    Switchover,
+    SwitchBack,
+    AwaitWriter,
     Promote,
     AwaitReplica,
 }
 
-impl Template for Step {
+impl Template for AuroraStep {
     const ALL: &'static [Self] = &[
         Self::Check,
-        Self::AwaitNear,
-        Self::HandOver,
-        Self::HandBack,
-        Self::AwaitHandedOver,
+        Self::AwaitLag,
+        Self::Switchover,
+        Self::SwitchBack,
+        Self::AwaitWriter,
         Self::Promote,
         Self::AwaitReplica,
     ];
 
     fn undo(self) -> Option<Self> {
         match self {
-            Self::HandOver => Some(Self::HandBack),
+            Self::Switchover => Some(Self::SwitchBack),
             Self::Check
-            | Self::AwaitNear
-            | Self::HandBack
-            | Self::AwaitHandedOver
+            | Self::AwaitLag
+            | Self::SwitchBack
+            | Self::AwaitWriter
             | Self::Promote
             | Self::AwaitReplica => None,
         }
@@ -69,45 +72,45 @@ impl Template for Step {
         match self {
             Self::Check => &StepInfo {
                 name: "aurora-check",
-                role: Role::LookAtTarget,
-                part_of: PartOf::Moves,
+                role: StepRole::TargetPreflight,
+                scope: PlanScope::Moves,
                 title: "look whether {target} can take over",
                 details: "see that {target} is a replica of {source} in the global cluster {all}, with an instance; changes nothing",
                 precondition: "none",
                 read_back: "the cluster is available, and a member of the global cluster whose writer is the old region's",
             },
-            Self::AwaitNear => &StepInfo {
+            Self::AwaitLag => &StepInfo {
                 name: "aurora-await-lag",
-                role: Role::AwaitLag,
-                part_of: PartOf::Switchovers,
+                role: StepRole::AwaitLag,
+                scope: PlanScope::Switchovers,
                 title: "wait until {target} is less than a second behind",
                 details: "wait until {target} is less than a second behind {source}; the switchover itself waits for \
                           the rest",
                 precondition: "the cluster is a replica",
                 read_back: "the newest lag that CloudWatch has",
             },
-            Self::HandOver => &StepInfo {
+            Self::Switchover => &StepInfo {
                 name: "aurora-switchover",
-                role: Role::Fence,
-                part_of: PartOf::Moves,
+                role: StepRole::Fence,
+                scope: PlanScope::Moves,
                 title: "switch {all} over from {source} to {target}",
                 details: "SwitchoverGlobalCluster: {source} takes no more writes, {target} gets the last of them and becomes the writer",
                 precondition: "both clusters are available, and no other switchover is under way",
                 read_back: "the old region's cluster is no longer the writer, and follows the new one",
             },
-            Self::HandBack => &StepInfo {
+            Self::SwitchBack => &StepInfo {
                 name: "aurora-switch-back",
-                role: Role::Admit,
-                part_of: PartOf::Undo,
+                role: StepRole::Unfence,
+                scope: PlanScope::Undo,
                 title: "switch {all} back to {source}",
                 details: "SwitchoverGlobalCluster: {source} becomes the writer again, with every write",
                 precondition: "both clusters are available, and no other switchover is under way",
                 read_back: "the old region's cluster is the writer",
             },
-            Self::AwaitHandedOver => &StepInfo {
+            Self::AwaitWriter => &StepInfo {
                 name: "aurora-await-writer",
-                role: Role::CatchUp,
-                part_of: PartOf::Moves,
+                role: StepRole::CatchUp,
+                scope: PlanScope::Moves,
                 title: "see that {target} has every write of {source}",
                 details: "see that {target} is the writer: AWS makes it that only with every write of {source}",
                 precondition: "the switchover was done",
@@ -115,8 +118,8 @@ impl Template for Step {
             },
             Self::Promote => &StepInfo {
                 name: "aurora-promote",
-                role: Role::Promote,
-                part_of: PartOf::Moves,
+                role: StepRole::Promote,
+                scope: PlanScope::Moves,
                 title: "see that {target} is the writer, or fail {all} over",
                 details: "nothing if the switchover was done; else FailoverGlobalCluster with AllowDataLoss: {target} becomes the \
                           writer without the writes that it lacks",
@@ -125,8 +128,8 @@ impl Template for Step {
             },
             Self::AwaitReplica => &StepInfo {
                 name: "aurora-await-replica",
-                role: Role::AwaitLag,
-                part_of: PartOf::Protection,
+                role: StepRole::AwaitLag,
+                scope: PlanScope::Reprotect,
                 title: "wait until {target} follows {source} again",
                 details: "wait until AWS has made {target} a replica of {source} again; changes nothing",
                 precondition: "the cluster is a member of the global cluster",
@@ -137,16 +140,16 @@ impl Template for Step {
 }
 
 impl ResourceKind for Aurora {
-    type Step = Step;
+    type Step = AuroraStep;
     const KEY: &'static str = "aurora";
     const DOC: &'static str = "An Aurora Global Database.";
-    const LAG: Option<&'static str> = Some("CloudWatch's AuroraGlobalDBRPOLag");
+    const LAG_SOURCE: Option<&'static str> = Some("CloudWatch's AuroraGlobalDBRPOLag");
 
     fn names(&self) -> BTreeMap<&RegionId, String> {
         self.clusters.iter().map(|(region, cluster)| (region, cluster.clone())).collect()
     }
 
-    fn shared(&self) -> Option<&str> {
+    fn global_name(&self) -> Option<&str> {
         Some(&self.global_cluster)
     }
 
@@ -154,14 +157,14 @@ impl ResourceKind for Aurora {
         template::all(self, from, to)
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        check_text(&self.global_cluster, &format!("{path}.global-cluster"), found);
-        let at = format!("{path}.clusters");
-        check_in_every_region(context, &self.clusters, &at, found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        check_text(&self.global_cluster, &format!("{path}.global-cluster"), problems);
+        let field_path = format!("{path}.clusters");
+        check_in_every_region(context, &self.clusters, &field_path, problems);
         for (region, cluster) in &self.clusters {
-            check_text(cluster, &format!("{at}.{region}"), found);
+            check_text(cluster, &format!("{field_path}.{region}"), problems);
         }
-        found.unless(
+        problems.require(
             context.writer == WriterMode::Single,
             path,
             "one region of a global cluster writes, and `writer` says that all do",
@@ -173,21 +176,21 @@ impl ResourceKind for Aurora {
         let cluster = |region: &RegionId, name: &str| Arn {
             service: "rds",
             region: region.to_string(),
-            rest: format!("cluster:{}", name.to_lowercase()),
+            resource: format!("cluster:{}", name.to_lowercase()),
         };
         // AWS keeps these names in lower case.
         let name = self.global_cluster.to_lowercase();
-        let global = Arn { service: "rds", region: String::new(), rest: format!("global-cluster:{name}") };
+        let global = Arn { service: "rds", region: String::new(), resource: format!("global-cluster:{name}") };
         let clusters = self.clusters.iter().map(|(region, name)| cluster(region, name));
-        let own = self.clusters.contains_key(region);
-        let changes = own.then(|| Change {
+        let has_cluster = self.clusters.contains_key(region);
+        let changes = has_cluster.then(|| IamStatement {
             name: "MoveTheGlobalDatabase",
             actions: &["rds:FailoverGlobalCluster", "rds:SwitchoverGlobalCluster"],
             resources: clusters.chain([global]).collect(),
         });
         Permissions {
-            looks: &["cloudwatch:GetMetricData", "rds:DescribeDBClusterSnapshots", "rds:DescribeDBClusters"],
-            looks_elsewhere: &["rds:DescribeGlobalClusters"],
+            reads: &["cloudwatch:GetMetricData", "rds:DescribeDBClusterSnapshots", "rds:DescribeDBClusters"],
+            cross_region_reads: &["rds:DescribeGlobalClusters"],
             changes: changes.into_iter().collect(),
         }
     }

@@ -6,27 +6,28 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_sdk_autoscaling::{Client, types};
-use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
-use mesh_core::kinds::auto_scaling::{AutoScaling, Step};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic, DiscoveredResource, RESOURCES_MAX};
+use mesh_core::kinds::auto_scaling::{AutoScaling, AutoScalingStep};
 use mesh_core::kinds::{ResourceKind, StepParams, Template};
 use mesh_core::manifest::Percent;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation, WARNINGS};
 use mesh_providers::aws::Aws;
 use mesh_providers::aws::cloudwatch::Series;
-use mesh_providers::aws::error::{Codes, ReadError};
-use mesh_providers::aws::lists::Listed;
+use mesh_providers::aws::error::{ErrorCodes, ReadError};
+use mesh_providers::aws::lists::Listing;
 use mesh_providers::aws::reply::{call_result, count, required, signed};
 use mesh_providers::clock::unix_now;
-use mesh_providers::kind::{Context, Kind, blocked, evidence, pending, ready, satisfied};
-use mesh_providers::survey::{Discovery, Scene, preflight};
+use mesh_providers::diagnostics::{DiagnosticContext, Discovery, preflight};
+use mesh_providers::kind::{ProviderContext, ResourceProvider, blocked, evidence, pending, ready, satisfied};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 /// `ResourceContention`: "You already have a pending update to an Auto Scaling resource".
-const CODES: Codes = Codes { not_now: &["ScalingActivityInProgress", "ResourceContention"], ..Codes::NONE };
-const BALANCER_CODES: Codes = Codes { not_found: &["TargetGroupNotFound"], ..Codes::NONE };
+const CODES: ErrorCodes =
+    ErrorCodes { transient: &["ScalingActivityInProgress", "ResourceContention"], ..ErrorCodes::NONE };
+const BALANCER_CODES: ErrorCodes = ErrorCodes { not_found: &["TargetGroupNotFound"], ..ErrorCodes::NONE };
 
 const DESCRIBE: &str = "autoscaling:DescribeAutoScalingGroups";
 /// The highest capacity within this period counts, because load varies over the day.
@@ -54,29 +55,29 @@ struct Instance {
 }
 
 impl Group {
-    fn read(found: types::AutoScalingGroup) -> Result<Self, ReadError> {
+    fn from_sdk(raw: types::AutoScalingGroup) -> Result<Self, ReadError> {
         // The SDK reads a missing size as 0, which shows only if the sizes are then out of order.
-        let sizes = found.min_size..=found.max_size;
-        let desired = Some(found.desired_capacity).filter(|desired| sizes.contains(desired)).flatten();
-        let suspended = found.suspended_processes.into_iter().flatten();
+        let sizes = raw.min_size..=raw.max_size;
+        let desired = Some(raw.desired_capacity).filter(|desired| sizes.contains(desired)).flatten();
+        let suspended = raw.suspended_processes.into_iter().flatten();
         Ok(Self {
-            auto_scaling_group_name: required(found.auto_scaling_group_name, DESCRIBE, "AutoScalingGroupName")?,
-            max_size: count(found.max_size, DESCRIBE, "MaxSize")?,
+            auto_scaling_group_name: required(raw.auto_scaling_group_name, DESCRIBE, "AutoScalingGroupName")?,
+            max_size: count(raw.max_size, DESCRIBE, "MaxSize")?,
             desired_capacity: count(desired, DESCRIBE, "DesiredCapacity between MinSize and MaxSize")?,
-            instances: found.instances.into_iter().flatten().map(Instance::read).collect::<Result<_, _>>()?,
-            target_groups: found.target_group_arns.unwrap_or_default(),
+            instances: raw.instances.into_iter().flatten().map(Instance::from_sdk).collect::<Result<_, _>>()?,
+            target_groups: raw.target_group_arns.unwrap_or_default(),
             suspended_processes: suspended.filter_map(|process| process.process_name).collect(),
         })
     }
 }
 
 impl Instance {
-    fn read(found: types::Instance) -> Result<Self, ReadError> {
-        let weight = found.weighted_capacity().map_or(Some(1), |text| text.parse().ok());
+    fn from_sdk(raw: types::Instance) -> Result<Self, ReadError> {
+        let weight = raw.weighted_capacity().map_or(Some(1), |text| text.parse().ok());
         Ok(Self {
-            instance_id: required(found.instance_id, DESCRIBE, "InstanceId")?,
-            lifecycle_state: required(found.lifecycle_state, DESCRIBE, "LifecycleState")?.to_string(),
-            health_status: required(found.health_status, DESCRIBE, "HealthStatus")?,
+            instance_id: required(raw.instance_id, DESCRIBE, "InstanceId")?,
+            lifecycle_state: required(raw.lifecycle_state, DESCRIBE, "LifecycleState")?.to_string(),
+            health_status: required(raw.health_status, DESCRIBE, "HealthStatus")?,
             weighted_capacity: required(weight, DESCRIBE, "WeightedCapacity")?,
         })
     }
@@ -97,7 +98,7 @@ impl Size {
 
 /// The needed capacity, from the check's read-back.
 #[derive(Clone, Copy, Debug, Deserialize)]
-struct Needed {
+struct PreflightOutput {
     needed: u32,
 }
 
@@ -106,26 +107,26 @@ pub(crate) struct AutoScalingProvider {
 }
 
 #[async_trait]
-impl Kind for AutoScalingProvider {
+impl ResourceProvider for AutoScalingProvider {
     type Resource = AutoScaling;
-    type Step = StepParams<AutoScaling, Step>;
+    type Step = StepParams<AutoScaling, AutoScalingStep>;
 
-    async fn new(context: &Context) -> Self {
+    async fn new(context: &ProviderContext) -> Self {
         Self { aws: Arc::clone(&context.aws) }
     }
 
     async fn observe(
         &self,
         job: &Job,
-        params: &StepParams<AutoScaling, Step>,
+        params: &StepParams<AutoScaling, AutoScalingStep>,
         accepted: Option<&str>,
-    ) -> Result<Observation, ReadError> {
+    ) -> Result<ResourceObservation, ReadError> {
         let accepted = accepted.is_some();
         let Some(name) = params.resource.groups.get(&params.to) else {
             return Ok(blocked(Problem::new(format!("the manifest names no group in {}", params.to), "add it")));
         };
         let group = group(&self.aws, &params.to, name).await?;
-        let launches = params.step != Step::Restore;
+        let launches = params.step != AutoScalingStep::Restore;
         if launches && group.suspended_processes.iter().any(|process| process == "Launch") {
             return Ok(blocked(Problem::new(
                 "the group launches no instances, since that process is suspended",
@@ -135,65 +136,65 @@ impl Kind for AutoScalingProvider {
                 ),
             )));
         }
-        let scaled = Step::Scale.info().name;
-        let before = evidence::<Size>(job, scaled, Step::Check.info().name);
+        let scale_step = AutoScalingStep::Scale.info().name;
+        let before = evidence::<Size>(job, scale_step, AutoScalingStep::Check.info().name);
         Ok(match params.step {
-            Step::Check => {
-                let had = match params.from == params.to {
+            AutoScalingStep::Check => {
+                let source_peak = match params.from == params.to {
                     true => None,
-                    false => had(&self.aws, &params.from, params.resource.groups.get(&params.from)).await,
+                    false => peak_capacity(&self.aws, &params.from, params.resource.groups.get(&params.from)).await,
                 };
-                check(&params.resource, &group, had, &params.from)
+                check(&params.resource, &group, source_peak, &params.from)
             }
-            Step::Scale => {
-                let needed = evidence::<Needed>(job, scaled, Step::Check.info().name);
-                let needed = needed.map_or(params.resource.at_least, |look| look.needed);
+            AutoScalingStep::Scale => {
+                let needed = evidence::<PreflightOutput>(job, scale_step, AutoScalingStep::Check.info().name);
+                let needed = needed.map_or(params.resource.min_capacity, |preflight| preflight.needed);
                 if group.desired_capacity < needed {
-                    let now = Size { desired: group.desired_capacity, max: group.max_size };
+                    let current = Size { desired: group.desired_capacity, max: group.max_size };
                     // A scaling policy may have lowered it since our call: the group is idle until traffic comes.
-                    return Ok(ready(&json!(now.raised_to(needed)), false));
+                    return Ok(ready(&json!(current.raised_to(needed)), false));
                 }
-                serving(&group, needed, &unhealthy(&self.aws, &group).await?)
+                observe_capacity(&group, needed, &unhealthy_instances(&self.aws, &group).await?)
             }
-            Step::Restore => {
+            AutoScalingStep::Restore => {
                 // A scaling that timed out has no read-back, so its target size is used instead.
-                let needed = evidence::<Needed>(job, scaled, Step::Check.info().name);
-                let aim = before.zip(needed).map(|(before, look)| before.raised_to(look.needed));
-                let left = evidence(job, scaled, scaled).or(aim);
-                restore(&group, before, left, job.retried_by_person, accepted)
+                let needed = evidence::<PreflightOutput>(job, scale_step, AutoScalingStep::Check.info().name);
+                let target_size = before.zip(needed).map(|(before, preflight)| before.raised_to(preflight.needed));
+                let scaled_size = evidence(job, scale_step, scale_step).or(target_size);
+                restore(&group, before, scaled_size, job.retried_by_person, accepted)
             }
         })
     }
 
-    async fn call(&self, _: &Job, params: &StepParams<AutoScaling, Step>, before: &str) -> CallResult {
+    async fn call(&self, _: &Job, params: &StepParams<AutoScaling, AutoScalingStep>, before: &str) -> CallResult {
         let (Some(name), Ok(to)) = (params.resource.groups.get(&params.to), serde_json::from_str::<Size>(before))
         else {
             return CallResult::Rejected { reason: "the check left no size for the group".to_owned() };
         };
         let call = Client::new(&self.aws.config(&params.to)).update_auto_scaling_group().auto_scaling_group_name(name);
-        let sent = call.desired_capacity(signed(to.desired)).max_size(signed(to.max)).send().await;
-        call_result(&CODES, "autoscaling:UpdateAutoScalingGroup", sent)
+        let result = call.desired_capacity(signed(to.desired)).max_size(signed(to.max)).send().await;
+        call_result(&CODES, "autoscaling:UpdateAutoScalingGroup", result)
     }
 
-    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
-        preflight::declared(scene, examination, AutoScaling::KEY).await
+    async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
+        preflight::check_resources(context, request, AutoScaling::KEY).await
     }
 
     async fn discover(&self, discovery: &Discovery<'_>) {
-        discovery.add(AutoScaling::KEY, things(&self.aws)).await;
+        discovery.add(AutoScaling::KEY, discover_resources(&self.aws)).await;
     }
 }
 
-async fn things(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
-    let found = groups(aws, &aws.region, None, THINGS_MAX).await?;
-    let thing = |group: Group| {
+async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, ReadError> {
+    let listing = groups(aws, &aws.region, None, RESOURCES_MAX).await?;
+    let to_resource = |group: Group| {
         let groups = BTreeMap::from([(aws.region.clone(), group.auto_scaling_group_name.clone())]);
-        let at_least = group.desired_capacity.max(1);
-        let mut keys = AutoScaling { groups, at_least, percent: Percent(100) }.write();
+        let min_capacity = group.desired_capacity.max(1);
+        let mut keys = AutoScaling { groups, min_capacity, percent: Percent(100) }.write();
         keys.remove("percent");
-        Thing { name: group.auto_scaling_group_name, keys }
+        DiscoveredResource { name: group.auto_scaling_group_name, keys }
     };
-    Ok(Listed { items: found.items.into_iter().map(thing).collect(), more: found.more })
+    Ok(Listing { items: listing.items.into_iter().map(to_resource).collect(), truncated: listing.truncated })
 }
 
 async fn group(aws: &Aws, region: &RegionId, name: &str) -> Result<Group, ReadError> {
@@ -202,23 +203,23 @@ async fn group(aws: &Aws, region: &RegionId, name: &str) -> Result<Group, ReadEr
 }
 
 /// The named group with its instances, or all groups without theirs.
-async fn groups(aws: &Aws, region: &RegionId, name: Option<&str>, max: usize) -> Result<Listed<Group>, ReadError> {
+async fn groups(aws: &Aws, region: &RegionId, name: Option<&str>, max: usize) -> Result<Listing<Group>, ReadError> {
     let call = Client::new(&aws.config(region)).describe_auto_scaling_groups();
     let call = &match name {
         Some(name) => call.auto_scaling_group_names(name),
         None => call.include_instances(false),
     };
-    let found = Listed::read(max, |token| async move {
-        let sent = call.clone().set_next_token(token).send().await;
-        let output = sent.map_err(|error| ReadError::of(&CODES, DESCRIBE, &error))?;
+    let listing = Listing::read(max, |token| async move {
+        let result = call.clone().set_next_token(token).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&CODES, DESCRIBE, &error))?;
         Ok((output.auto_scaling_groups, output.next_token))
     });
-    found.await?.try_map(Group::read)
+    listing.await?.try_map(Group::from_sdk)
 }
 
 /// The highest desired capacity of the old region's group within a day, or its current one if its metrics are not
 /// collected. `None` if the region does not answer.
-async fn had(aws: &Aws, region: &RegionId, name: Option<&String>) -> Option<u32> {
+async fn peak_capacity(aws: &Aws, region: &RegionId, name: Option<&String>) -> Option<u32> {
     let name = name?;
     let series = [Series {
         namespace: "AWS/AutoScaling",
@@ -232,40 +233,40 @@ async fn had(aws: &Aws, region: &RegionId, name: Option<&String>) -> Option<u32>
         tokio::join!(group(aws, region, name), cloudwatch.points(&series, now.minus(DAY), now.plus(HOUR)));
     let measured = points.unwrap_or_default().into_iter().flatten().map(|point| point.value);
     let measured: u32 = measured.fold(0.0_f64, f64::max).ceil().to_string().parse().unwrap_or(0);
-    let now = group.map_or(0, |group| group.desired_capacity);
-    Some(measured.max(now)).filter(|had| *had > 0)
+    let current = group.map_or(0, |group| group.desired_capacity);
+    Some(measured.max(current)).filter(|source_peak| *source_peak > 0)
 }
 
-fn check(resource: &AutoScaling, group: &Group, had: Option<u32>, from: &RegionId) -> Observation {
-    let share = had.map_or(0, |had| had.saturating_mul(resource.percent.0).div_ceil(100));
-    let needed = share.max(resource.at_least).max(group.desired_capacity);
-    let mut seen = json!({ "desired": group.desired_capacity, "max": group.max_size, "needed": needed });
-    if let (true, Some(fields)) = (share > resource.at_least, seen.as_object_mut()) {
+fn check(resource: &AutoScaling, group: &Group, source_peak: Option<u32>, from: &RegionId) -> ResourceObservation {
+    let share = source_peak.map_or(0, |source_peak| source_peak.saturating_mul(resource.percent.0).div_ceil(100));
+    let needed = share.max(resource.min_capacity).max(group.desired_capacity);
+    let mut output = json!({ "desired": group.desired_capacity, "max": group.max_size, "needed": needed });
+    if let (true, Some(fields)) = (share > resource.min_capacity, output.as_object_mut()) {
         let text = Problem::new(
             format!(
                 "`at-least` is {}, and {from} needed {share} within 24 hours: if that region is lost, its size \
                  cannot be read",
-                resource.at_least
+                resource.min_capacity
             ),
             "raise `at-least` in the manifest",
         );
         fields.insert(WARNINGS.to_owned(), json!([text]));
     }
-    satisfied(&seen)
+    satisfied(&output)
 }
 
 /// Instances that a load balancer sends nothing to, or not yet.
-async fn unhealthy(aws: &Aws, group: &Group) -> Result<BTreeSet<String>, ReadError> {
+async fn unhealthy_instances(aws: &Aws, group: &Group) -> Result<BTreeSet<String>, ReadError> {
     let operation = "elbv2:DescribeTargetHealth";
     let balancers = aws_sdk_elasticloadbalancingv2::Client::new(&aws.config);
     let mut unhealthy = BTreeSet::new();
     for arn in &group.target_groups {
-        let sent = balancers.describe_target_health().target_group_arn(arn).send().await;
-        let output = sent.map_err(|error| ReadError::of(&BALANCER_CODES, operation, &error))?;
+        let result = balancers.describe_target_health().target_group_arn(arn).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&BALANCER_CODES, operation, &error))?;
         let mut states = BTreeMap::new();
-        for found in output.target_health_descriptions() {
-            let id = required(found.target().and_then(|target| target.id()), operation, "Target")?;
-            let state = required(found.target_health().and_then(|health| health.state()), operation, "State")?;
+        for description in output.target_health_descriptions() {
+            let id = required(description.target().and_then(|target| target.id()), operation, "Target")?;
+            let state = required(description.target_health().and_then(|health| health.state()), operation, "State")?;
             states.insert(id, state.as_str());
         }
         // No load balancer uses this target group.
@@ -279,41 +280,47 @@ async fn unhealthy(aws: &Aws, group: &Group) -> Result<BTreeSet<String>, ReadErr
     Ok(unhealthy)
 }
 
-fn serving(group: &Group, needed: u32, unhealthy: &BTreeSet<String>) -> Observation {
+fn observe_capacity(group: &Group, needed: u32, unhealthy: &BTreeSet<String>) -> ResourceObservation {
     let in_service = |instance: &&Instance| {
         instance.lifecycle_state == IN_SERVICE && instance.health_status.eq_ignore_ascii_case("healthy")
     };
-    let runs: u32 = group.instances.iter().filter(in_service).map(|instance| instance.weighted_capacity).sum();
-    let serves = group.instances.iter().filter(in_service);
-    let serves = serves.filter(|instance| !unhealthy.contains(&instance.instance_id));
-    let serves: u32 = serves.map(|instance| instance.weighted_capacity).sum();
-    match serves >= needed {
-        true => satisfied(&json!({ "desired": group.desired_capacity, "max": group.max_size, "serving": serves })),
+    let running: u32 = group.instances.iter().filter(in_service).map(|instance| instance.weighted_capacity).sum();
+    let healthy = group.instances.iter().filter(in_service);
+    let healthy = healthy.filter(|instance| !unhealthy.contains(&instance.instance_id));
+    let healthy: u32 = healthy.map(|instance| instance.weighted_capacity).sum();
+    match healthy >= needed {
+        true => satisfied(&json!({ "desired": group.desired_capacity, "max": group.max_size, "serving": healthy })),
         false => pending(format!(
-            "{runs} of {needed} wanted are in service, and {serves} are healthy for the load balancers"
+            "{running} of {needed} wanted are in service, and {healthy} are healthy for the load balancers"
         )),
     }
 }
 
 /// A group carries no token, so its size is compared with what this run left.
-fn restore(group: &Group, before: Option<Size>, left: Option<Size>, by_person: bool, accepted: bool) -> Observation {
+fn restore(
+    group: &Group,
+    before: Option<Size>,
+    scaled_size: Option<Size>,
+    retried_by_person: bool,
+    accepted: bool,
+) -> ResourceObservation {
     let Some(before) = before else {
         return blocked("there is no read-back of the check, so the size before is not known");
     };
-    let now = Size { desired: group.desired_capacity, max: group.max_size };
-    if now.desired == before.desired {
-        return satisfied(&json!(now));
+    let current = Size { desired: group.desired_capacity, max: group.max_size };
+    if current.desired == before.desired {
+        return satisfied(&json!(current));
     }
-    if left == Some(now) {
+    if scaled_size == Some(current) {
         return ready(&json!(before), accepted);
     }
-    if by_person {
-        return satisfied(&json!({ "desired": now.desired, "max": now.max, "left_as_others_set_it": true }));
+    if retried_by_person {
+        return satisfied(&json!({ "desired": current.desired, "max": current.max, "left_as_others_set_it": true }));
     }
     blocked(format!(
         "the group wants {}, before this run it wanted {}: someone, or a scaling policy, changed it since. Set it to {}, or retry \
-         to leave it as it is",
-        now.desired, before.desired, before.desired
+         to leave it is",
+        current.desired, before.desired, before.desired
     ))
 }
 
@@ -342,17 +349,19 @@ mod tests {
         }
     }
 
-    fn resource(at_least: u32, percent: u32) -> AutoScaling {
-        AutoScaling { groups: BTreeMap::new(), at_least, percent: Percent(percent) }
+    fn resource(min_capacity: u32, percent: u32) -> AutoScaling {
+        AutoScaling { groups: BTreeMap::new(), min_capacity, percent: Percent(percent) }
     }
 
-    fn needed(resource: &AutoScaling, desired: u32, had: Option<u32>) -> (u32, bool) {
+    fn needed(resource: &AutoScaling, desired: u32, source_peak: Option<u32>) -> (u32, bool) {
         let from = RegionId::new("us-east-1").expect("a region");
-        let Observation::Satisfied { read_back } = check(resource, &group(desired, 4, Vec::new()), had, &from) else {
+        let ResourceObservation::Satisfied { read_back } =
+            check(resource, &group(desired, 4, Vec::new()), source_peak, &from)
+        else {
             panic!("a look is done at once");
         };
-        let look: Needed = serde_json::from_str(&read_back).expect("the size");
-        (look.needed, read_back.contains(WARNINGS))
+        let preflight: PreflightOutput = serde_json::from_str(&read_back).expect("the size");
+        (preflight.needed, read_back.contains(WARNINGS))
     }
 
     #[test]
@@ -366,24 +375,24 @@ mod tests {
     #[test]
     fn capacity_counts_once_it_is_in_service_and_healthy_for_every_load_balancer() {
         let web = |state| group(4, 4, vec![instance("i-1", IN_SERVICE, 3), instance("i-2", state, 1)]);
-        let sick = BTreeSet::from(["i-2".to_owned()]);
-        assert_eq!(kind(&serving(&web("Pending"), 4, &BTreeSet::new())), "pending");
-        assert_eq!(kind(&serving(&web(IN_SERVICE), 4, &sick)), "pending");
-        assert_eq!(kind(&serving(&web(IN_SERVICE), 4, &BTreeSet::new())), "satisfied");
+        let unhealthy = BTreeSet::from(["i-2".to_owned()]);
+        assert_eq!(kind(&observe_capacity(&web("Pending"), 4, &BTreeSet::new())), "pending");
+        assert_eq!(kind(&observe_capacity(&web(IN_SERVICE), 4, &unhealthy)), "pending");
+        assert_eq!(kind(&observe_capacity(&web(IN_SERVICE), 4, &BTreeSet::new())), "satisfied");
     }
 
     #[test]
     fn a_group_whose_sizes_are_out_of_order_is_unreadable() {
         let read = |min, desired, max| {
-            let found = types::AutoScalingGroup::builder().auto_scaling_group_name("web");
-            Group::read(found.min_size(min).desired_capacity(desired).max_size(max).build()).is_ok()
+            let raw = types::AutoScalingGroup::builder().auto_scaling_group_name("web");
+            Group::from_sdk(raw.min_size(min).desired_capacity(desired).max_size(max).build()).is_ok()
         };
         assert!(read(0, 0, 0) && read(1, 2, 4));
         assert!(!read(1, 0, 4) && !read(1, 2, 0));
     }
 
     #[test]
-    fn a_former_size_is_restored_unless_somebody_changed_it_since() {
+    fn a_former_size_is_restored_unless_it_was_changed_externally() {
         assert_eq!(Size { desired: 1, max: 4 }.raised_to(8), Size { desired: 8, max: 8 });
         assert_eq!(Size { desired: 1, max: 20 }.raised_to(8), Size { desired: 8, max: 20 });
         let size = |desired, max| Some(Size { desired, max });

@@ -6,13 +6,15 @@
 use std::collections::BTreeMap;
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, PartOf, Percent, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
+use crate::{
+    Arn, IamStatement, Percent, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, Template, TemplateStep,
+};
 
 /// One group in each region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -21,20 +23,20 @@ pub struct AutoScaling {
     /// Name of the Auto Scaling group, by region.
     pub groups: BTreeMap<RegionId, String>,
     /// Smallest capacity of the active region. It is used alone if the old region does not answer.
-    pub at_least: u32,
+    pub min_capacity: u32,
     /// Capacity of the target, as a share of the highest desired capacity in the old region within 24 hours.
     #[serde(default = "Percent::all")]
     pub percent: Percent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum AutoScalingStep {
     Check,
     Scale,
     Restore,
 }
 
-impl Template for Step {
+impl Template for AutoScalingStep {
     const ALL: &'static [Self] = &[Self::Check, Self::Scale, Self::Restore];
 
     fn undo(self) -> Option<Self> {
@@ -48,8 +50,8 @@ impl Template for Step {
         match self {
             Self::Check => &StepInfo {
                 name: "auto-scaling-check",
-                role: Role::Look,
-                part_of: PartOf::Moves,
+                role: StepRole::Preflight,
+                scope: PlanScope::Moves,
                 title: "check how much capacity {target} needs",
                 details: "compare {target} with the capacity that {source} had within 24 hours; changes nothing",
                 precondition: "none",
@@ -57,8 +59,8 @@ impl Template for Step {
             },
             Self::Scale => &StepInfo {
                 name: "auto-scaling-scale",
-                role: Role::Capacity,
-                part_of: PartOf::Moves,
+                role: StepRole::Capacity,
+                scope: PlanScope::Moves,
                 title: "give {target} the capacity of {source}",
                 details: "UpdateAutoScalingGroup: raise the desired capacity of {target}, and its maximum where that is lower; \
                           nothing is made smaller",
@@ -67,8 +69,8 @@ impl Template for Step {
             },
             Self::Restore => &StepInfo {
                 name: "auto-scaling-restore",
-                role: Role::Capacity,
-                part_of: PartOf::Undo,
+                role: StepRole::Capacity,
+                scope: PlanScope::Undo,
                 title: "give {target} its former size",
                 details: "UpdateAutoScalingGroup: the desired capacity and the maximum that {target} had before",
                 precondition: "the group has the size that this run gave it",
@@ -79,7 +81,7 @@ impl Template for Step {
 }
 
 impl ResourceKind for AutoScaling {
-    type Step = Step;
+    type Step = AutoScalingStep;
     const KEY: &'static str = "auto-scaling";
     const DOC: &'static str = "EC2 Auto Scaling groups.";
 
@@ -91,29 +93,29 @@ impl ResourceKind for AutoScaling {
         template::all(self, from, to)
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        let at = format!("{path}.groups");
-        check_regions(context, self.groups.keys(), &at, found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        let field_path = format!("{path}.groups");
+        check_regions(context, self.groups.keys(), &field_path, problems);
         for (region, group) in &self.groups {
-            check_text(group, &format!("{at}.{region}"), found);
+            check_text(group, &format!("{field_path}.{region}"), problems);
         }
-        found.unless(self.at_least > 0, &format!("{path}.at-least"), "no instance would serve", "1 or more");
+        problems.require(self.min_capacity > 0, &format!("{path}.at-least"), "no instance would serve", "1 or more");
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {
         let group = self.groups.get(region).map(|group| Arn {
             service: "autoscaling",
             region: region.to_string(),
-            rest: format!("autoScalingGroup:*:autoScalingGroupName/{group}"),
+            resource: format!("autoScalingGroup:*:autoScalingGroupName/{group}"),
         });
-        let changes = group.map(|group| Change {
+        let changes = group.map(|group| IamStatement {
             name: "ScaleTheGroups",
             actions: &["autoscaling:UpdateAutoScalingGroup"],
             resources: vec![group],
         });
         Permissions {
-            looks: &["elasticloadbalancing:DescribeTargetHealth"],
-            looks_elsewhere: &["autoscaling:DescribeAutoScalingGroups", "cloudwatch:GetMetricData"],
+            reads: &["elasticloadbalancing:DescribeTargetHealth"],
+            cross_region_reads: &["autoscaling:DescribeAutoScalingGroups", "cloudwatch:GetMetricData"],
             changes: changes.into_iter().collect(),
         }
     }

@@ -1,32 +1,32 @@
-//! DNS names: the `traffic` list of a manifest. A name's [`Steer`] selects the [`DnsProvider`] that moves it.
+//! DNS names: the `traffic` list of a manifest. A name's [`Routing`] selects the [`DnsProvider`] that moves it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_model::ids::{NameError, RegionId, ServiceId, StepId};
 
 use crate::problems::Problems;
-use crate::{Context, Draft, Permissions, ResourceKind, ResourceStep, mesh_dns, rfc2136, route53};
+use crate::{Permissions, ResourceKind, ResourceStep, ServiceContext, StepDraft, mesh_dns, rfc2136, route53};
 
 mod check;
 pub(crate) mod plain;
 mod record;
 mod step;
 
-pub use record::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord, Variant};
+pub use record::{RecordData, RecordKind, RecordSet, Routing, RoutingPolicy, TrafficRecord, Variant};
 pub use step::DnsStep;
 
 /// What the planner asks of a system that answers for a DNS name.
 pub trait DnsProvider {
     /// What messages call it.
-    fn noun(&self) -> &'static str;
+    fn display_name(&self) -> &'static str;
 
-    fn mechanism(&self) -> Mechanism;
+    fn mechanism(&self) -> RoutingMechanism;
 
     /// Its own rules for a name of the manifest.
-    fn check(&self, context: &Context<'_>, name: &TrafficRecord, path: &str, found: &mut Problems);
+    fn check(&self, context: &ServiceContext<'_>, name: &TrafficRecord, path: &str, problems: &mut Problems);
 
     /// The step that checks whether the name could get these record sets.
-    fn would_accept(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep;
+    fn preflight_step(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep;
 
     /// The step after which the name is answered with these record sets.
     fn publish(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep;
@@ -35,16 +35,21 @@ pub trait DnsProvider {
     fn create_token(&self, zone: String, record: String) -> Option<ResourceStep>;
 
     /// Why the name's traffic cannot be divided among regions, and what to do. `None`: it can.
-    fn refuses_weights(&self, service: &ServiceId, name: &TrafficRecord) -> Option<String>;
+    fn weights_unsupported_reason(&self, service: &ServiceId, name: &TrafficRecord) -> Option<String>;
 
     /// The record sets that the name has while `region` is active.
-    fn record_sets(&self, _: &Context<'_>, name: &TrafficRecord, region: &RegionId) -> Result<Vec<RecordSet>, String> {
+    fn record_sets(
+        &self,
+        _: &ServiceContext<'_>,
+        name: &TrafficRecord,
+        region: &RegionId,
+    ) -> Result<Vec<RecordSet>, String> {
         answers(name, region)
     }
 
     /// The one-time setup of all its names, if fencing tokens are not enough.
-    fn set_up(&self, _: &Context<'_>, _active: &RegionId) -> Result<Setup, NameError> {
-        Ok(Setup::default())
+    fn set_up(&self, _: &ServiceContext<'_>, _active: &RegionId) -> Result<DnsSetup, NameError> {
+        Ok(DnsSetup::default())
     }
 
     /// Whether a switchover may move the name before the fence. Agents that answer health checks or queries expect it to
@@ -71,7 +76,7 @@ pub trait DnsProvider {
 
 /// How a provider changes the answer for a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mechanism {
+pub enum RoutingMechanism {
     /// A call changes the records in a zone.
     ZoneUpdate,
     /// The records stay. Agents answer the provider's health checks from the committed state.
@@ -83,46 +88,46 @@ pub enum Mechanism {
 /// The name and the record sets that a step checks or publishes.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordStep<'a> {
-    pub steer: Steer,
+    pub routing: Routing,
     pub zone: &'a str,
     pub record: &'a str,
     pub sets: &'a [RecordSet],
 }
 
 #[derive(Default)]
-pub struct Setup {
+pub struct DnsSetup {
     /// Each step with its id, and the steps that it waits for.
-    pub steps: Vec<(StepId, Draft, BTreeSet<StepId>)>,
+    pub steps: Vec<(StepId, StepDraft, BTreeSet<StepId>)>,
     pub warnings: Vec<String>,
 }
 
-impl Steer {
+impl Routing {
     pub fn provider(self) -> &'static dyn DnsProvider {
         match self {
-            Self::Route53Records => &route53::Records,
-            Self::Route53Health => &route53::HealthChecks,
+            Self::Route53Records => &route53::RecordRouting,
+            Self::Route53Health => &route53::HealthCheckRouting,
             Self::Rfc2136 => &rfc2136::Rfc2136,
             Self::MeshDns => &mesh_dns::MeshDns,
         }
     }
 
-    pub fn mechanism(self) -> Mechanism {
+    pub fn mechanism(self) -> RoutingMechanism {
         self.provider().mechanism()
     }
 
     /// Whether a move changes the name's records. If not, the name keeps those of its setup.
     pub fn changes_records(self) -> bool {
         match self.mechanism() {
-            Mechanism::ZoneUpdate | Mechanism::AgentAnswers => true,
-            Mechanism::HealthChecks => false,
+            RoutingMechanism::ZoneUpdate | RoutingMechanism::AgentAnswers => true,
+            RoutingMechanism::HealthChecks => false,
         }
     }
 
     /// Whether the name has records in a zone, which others can change.
     pub fn is_editable(self) -> bool {
         match self.mechanism() {
-            Mechanism::ZoneUpdate | Mechanism::HealthChecks => true,
-            Mechanism::AgentAnswers => false,
+            RoutingMechanism::ZoneUpdate | RoutingMechanism::HealthChecks => true,
+            RoutingMechanism::AgentAnswers => false,
         }
     }
 }
@@ -135,31 +140,31 @@ impl ResourceKind for TrafficRecord {
         self.active.keys().map(|region| (region, self.record.clone())).collect()
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        check::check(context, self, path, found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        check::check(context, self, path, problems);
     }
 
     fn permissions(&self, _: &RegionId) -> Permissions {
-        self.steer.provider().permissions(self)
+        self.routing.provider().permissions(self)
     }
 }
 
 /// The step that checks whether the name can be moved to `to`.
-pub fn look(context: &Context<'_>, name: &TrafficRecord, to: &RegionId) -> Result<Draft, String> {
-    let title = match name.steer.changes_records() {
+pub fn preflight(context: &ServiceContext<'_>, name: &TrafficRecord, to: &RegionId) -> Result<StepDraft, String> {
+    let title = match name.routing.changes_records() {
         true => format!("look whether {} can be pointed at {to}", name.record),
         false => format!("look whether agents of {to} can move {}", name.record),
     };
-    Ok(Draft::new(title, would_accept(name, name.steer.provider().record_sets(context, name, to)?)))
+    Ok(StepDraft::new(title, preflight_step(name, name.routing.provider().record_sets(context, name, to)?)))
 }
 
 /// The step that moves the name.
-pub fn point(name: &TrafficRecord, from: &RegionId, to: &RegionId) -> Result<Draft, String> {
-    let title = match name.steer.changes_records() {
+pub fn route_to(name: &TrafficRecord, from: &RegionId, to: &RegionId) -> Result<StepDraft, String> {
+    let title = match name.routing.changes_records() {
         true => format!("point {} at {to}", name.record),
         false => format!("answer health checks so that {} leads to {to}", name.record),
     };
-    Ok(Draft { title, action: replace(name, answers(name, to)?), undo: Some(replace(name, answers(name, from)?)) })
+    Ok(StepDraft { title, action: replace(name, answers(name, to)?), undo: Some(replace(name, answers(name, from)?)) })
 }
 
 /// The record sets of the name while `region` is active.
@@ -168,20 +173,23 @@ pub fn answers(name: &TrafficRecord, region: &RegionId) -> Result<Vec<RecordSet>
 }
 
 /// The step that checks whether the name could get these record sets.
-pub fn would_accept(name: &TrafficRecord, sets: Vec<RecordSet>) -> ResourceStep {
-    name.steer.provider().would_accept(name.zone_id.clone(), name.record.clone(), sets)
+pub fn preflight_step(name: &TrafficRecord, sets: Vec<RecordSet>) -> ResourceStep {
+    name.routing.provider().preflight_step(name.zone_id.clone(), name.record.clone(), sets)
 }
 
 pub fn replace(name: &TrafficRecord, sets: Vec<RecordSet>) -> ResourceStep {
-    name.steer.provider().publish(name.zone_id.clone(), name.record.clone(), sets)
+    name.routing.provider().publish(name.zone_id.clone(), name.record.clone(), sets)
 }
 
 /// The setup of a name whose records a move changes. `current` gives its answers, for a name without a fencing token.
-pub fn adopt(name: &TrafficRecord, current: impl FnOnce() -> Result<Vec<RecordSet>, String>) -> Result<Draft, String> {
+pub fn adopt(
+    name: &TrafficRecord,
+    current: impl FnOnce() -> Result<Vec<RecordSet>, String>,
+) -> Result<StepDraft, String> {
     let TrafficRecord { zone_id: zone, record, .. } = name;
-    Ok(match name.steer.provider().create_token(zone.clone(), record.clone()) {
-        Some(step) => Draft::new(format!("create the fencing token of {record} and adopt its records"), step),
-        None => Draft::new(format!("see the name servers of {zone} answer {record}"), replace(name, current()?)),
+    Ok(match name.routing.provider().create_token(zone.clone(), record.clone()) {
+        Some(step) => StepDraft::new(format!("create the fencing token of {record} and adopt its records"), step),
+        None => StepDraft::new(format!("see the name servers of {zone} answer {record}"), replace(name, current()?)),
     })
 }
 
@@ -189,11 +197,11 @@ pub fn adopt(name: &TrafficRecord, current: impl FnOnce() -> Result<Vec<RecordSe
 pub fn providers(names: &[TrafficRecord]) -> impl Iterator<Item = &'static dyn DnsProvider> {
     let mut used = Vec::new();
     for name in names {
-        if !used.contains(&name.steer) {
-            used.push(name.steer);
+        if !used.contains(&name.routing) {
+            used.push(name.routing);
         }
     }
-    used.into_iter().map(Steer::provider)
+    used.into_iter().map(Routing::provider)
 }
 
 /// The warnings of a shift that divides traffic with these record sets.
@@ -208,8 +216,9 @@ pub fn weight_warnings(sets: &[RecordSet]) -> Vec<String> {
         "each resolver sends all its clients to one region for {ttl} s: with few resolvers, a weight of 10 % can \
          mean none or all of the clients"
     )];
-    let by_target = |set: &RecordSet| matches!(set.data, RecordData::Alias { evaluate_target_health: true, .. });
-    if sets.iter().any(|set| by_target(set) || set.health_check_id.is_some()) {
+    let evaluates_target_health =
+        |set: &RecordSet| matches!(set.data, RecordData::Alias { evaluate_target_health: true, .. });
+    if sets.iter().any(|set| evaluates_target_health(set) || set.health_check_id.is_some()) {
         warnings.push(
             "Route 53 leaves out a destination that it sees unhealthy: the others then get all traffic, whatever their \
              weight"

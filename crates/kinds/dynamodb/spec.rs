@@ -6,13 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, Object, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
+use crate::{
+    Arn, IamStatement, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, TargetObject, Template,
+    TemplateStep,
+};
 
 /// The table has the same name in all regions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -24,12 +27,12 @@ pub struct DynamodbGlobalTable {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum DynamodbStep {
     Check,
     AwaitLag,
 }
 
-impl Template for Step {
+impl Template for DynamodbStep {
     const ALL: &'static [Self] = &[Self::Check, Self::AwaitLag];
 
     fn undo(self) -> Option<Self> {
@@ -40,8 +43,8 @@ impl Template for Step {
         match self {
             Self::Check => &StepInfo {
                 name: "dynamodb-check",
-                role: Role::Look,
-                part_of: PartOf::Moves,
+                role: StepRole::Preflight,
+                scope: PlanScope::Moves,
                 title: "look at the replica of {target}",
                 details: "see that {target} is active here, as a replica beside {from}; changes nothing",
                 precondition: "none",
@@ -49,8 +52,8 @@ impl Template for Step {
             },
             Self::AwaitLag => &StepInfo {
                 name: "dynamodb-await-lag",
-                role: Role::AwaitLag,
-                part_of: PartOf::Moves,
+                role: StepRole::AwaitLag,
+                scope: PlanScope::Moves,
                 title: "wait until {target} has the writes of {from}",
                 details: "wait until replication of {target} from {from} is at most {lag_max} behind; not if {from} cannot be \
                           asked",
@@ -62,40 +65,40 @@ impl Template for Step {
 }
 
 impl ResourceKind for DynamodbGlobalTable {
-    type Step = Step;
+    type Step = DynamodbStep;
     const KEY: &'static str = "dynamodb-global-table";
     const DOC: &'static str = "A DynamoDB global table.";
-    const LAG: Option<&'static str> = Some("CloudWatch's ReplicationLatency");
+    const LAG_SOURCE: Option<&'static str> = Some("CloudWatch's ReplicationLatency");
     const NOUN: &'static str = "replica";
-    const ONE: &'static str = "a DynamoDB table";
+    const NOUN_WITH_ARTICLE: &'static str = "a DynamoDB table";
     const MULTI_WRITER: bool = true;
 
     fn names(&self) -> BTreeMap<&RegionId, String> {
         self.regions.iter().map(|region| (region, self.table.clone())).collect()
     }
 
-    fn object(&self, _: Step, region: &RegionId) -> Option<Object> {
-        self.regions.contains(region).then(|| Object { system: "dynamodb", name: self.table.clone() })
+    fn target_object(&self, _: DynamodbStep, region: &RegionId) -> Option<TargetObject> {
+        self.regions.contains(region).then(|| TargetObject { system: "dynamodb", name: self.table.clone() })
     }
 
-    fn counting(&self) -> Option<Change> {
-        let table = Arn { service: "dynamodb", region: "*".to_owned(), rest: format!("table/{}", self.table) };
-        Some(Change { name: "CountItemsForSafetyRules", actions: &["dynamodb:Scan"], resources: vec![table] })
+    fn count_permission(&self) -> Option<IamStatement> {
+        let table = Arn { service: "dynamodb", region: "*".to_owned(), resource: format!("table/{}", self.table) };
+        Some(IamStatement { name: "CountItemsForSafetyRules", actions: &["dynamodb:Scan"], resources: vec![table] })
     }
 
     fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
         template::all(self, from, to)
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        check_text(&self.table, &format!("{path}.table"), found);
-        check_regions(context, self.regions.iter(), &format!("{path}.regions"), found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        check_text(&self.table, &format!("{path}.table"), problems);
+        check_regions(context, self.regions.iter(), &format!("{path}.regions"), problems);
     }
 
     fn permissions(&self, _: &RegionId) -> Permissions {
         Permissions {
-            looks: &["dynamodb:DescribeGlobalTable", "dynamodb:DescribeTable"],
-            looks_elsewhere: &["cloudwatch:GetMetricStatistics"],
+            reads: &["dynamodb:DescribeGlobalTable", "dynamodb:DescribeTable"],
+            cross_region_reads: &["cloudwatch:GetMetricStatistics"],
             changes: Vec::new(),
         }
     }

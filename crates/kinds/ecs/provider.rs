@@ -4,25 +4,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::diagnostics::{Examination, Finding, Thing};
-use mesh_core::kinds::ecs::{Ecs, EcsService, Step};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic, DiscoveredResource};
+use mesh_core::kinds::ecs::{Ecs, EcsService, EcsStep};
 use mesh_core::kinds::{ResourceKind, StepParams};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
-use mesh_provider_api::probe::ResourceQuestion;
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation, WARNINGS};
+use mesh_provider_api::probe::ResourceProbe;
 use mesh_providers::aws::Aws;
 use mesh_providers::aws::error::ReadError;
-use mesh_providers::aws::lists::Listed;
+use mesh_providers::aws::lists::Listing;
+use mesh_providers::diagnostics::{DiagnosticContext, Discovery, preflight};
 use mesh_providers::images;
-use mesh_providers::kind::{Context, Kind, as_of, blocked, ready, recorded, satisfied, unnamed};
+use mesh_providers::kind::{
+    ProviderContext, ResourceProvider, as_of, blocked, not_in_manifest, read_back_of, ready, satisfied,
+};
 use mesh_providers::probe::aws_status;
-use mesh_providers::survey::{Discovery, Scene, preflight};
-use mesh_providers::trouble::Trouble;
+use mesh_providers::probe_error::ProbeError;
 use serde::Deserialize;
 use serde_json::json;
 
-use client::{Deployment, Ecs as Client, Service};
+use client::{EcsClient as Client, Service, ServiceDeployment};
 
 pub(crate) mod client;
 mod discover;
@@ -31,17 +33,17 @@ mod health;
 mod tests;
 
 /// A failover waits only this long for a check that can only produce a warning.
-const WARNING_WITHIN: Duration = Duration::from_secs(2);
+const IMAGE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The part of a step's read-back that the undo uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-struct Counted {
+struct RecordedCount {
     desired: u32,
 }
 
 /// Written by an observation, carried by the journal, read by the call.
 #[derive(Deserialize)]
-struct Before {
+struct CallParams {
     to: u32,
 }
 
@@ -50,123 +52,133 @@ pub(crate) struct EcsProvider {
 }
 
 #[async_trait]
-impl Kind for EcsProvider {
+impl ResourceProvider for EcsProvider {
     type Resource = Ecs;
-    type Step = StepParams<Ecs, Step>;
+    type Step = StepParams<Ecs, EcsStep>;
 
-    async fn new(context: &Context) -> Self {
+    async fn new(context: &ProviderContext) -> Self {
         Self { aws: Arc::clone(&context.aws) }
     }
 
     async fn observe(
         &self,
         job: &Job,
-        params: &StepParams<Ecs, Step>,
+        params: &StepParams<Ecs, EcsStep>,
         accepted: Option<&str>,
-    ) -> Result<Observation, ReadError> {
-        let own = params.resource.services.get(&params.to).ok_or_else(|| unnamed("service", &params.to))?;
+    ) -> Result<ResourceObservation, ReadError> {
+        let spec = params.resource.services.get(&params.to).ok_or_else(|| not_in_manifest("service", &params.to))?;
         let ecs = Client::new(&self.aws.config);
-        let found = ecs.service(&own.cluster, &own.service).await?;
-        let decided = decide(job, params, own.tasks, &found, accepted.is_some());
-        if params.step != Step::Check || !matches!(decided, Observation::Satisfied { .. }) {
-            return Ok(decided);
+        let current = ecs.service(&spec.cluster, &spec.service).await?;
+        let observation = decide(job, params, spec.tasks, &current, accepted.is_some());
+        if params.step != EcsStep::Check || !matches!(observation, ResourceObservation::Satisfied { .. }) {
+            return Ok(observation);
         }
-        let asked = tokio::time::timeout(WARNING_WITHIN, ecs.images(&found.task_definition));
-        let silent = |_| Err(ReadError::Unreadable("ecs:DescribeTaskDefinition: no answer".to_owned()));
-        let images = asked.await.unwrap_or_else(silent);
-        Ok(Observation::Satisfied { read_back: checked(job, &found, images).to_string() })
+        let request = tokio::time::timeout(IMAGE_CHECK_TIMEOUT, ecs.images(&current.task_definition));
+        let timed_out = |_| Err(ReadError::Unreadable("ecs:DescribeTaskDefinition: no answer".to_owned()));
+        let images = request.await.unwrap_or_else(timed_out);
+        Ok(ResourceObservation::Satisfied { read_back: preflight_output(job, &current, images).to_string() })
     }
 
-    async fn call(&self, _: &Job, params: &StepParams<Ecs, Step>, before: &str) -> CallResult {
-        let (Some(own), Ok(Before { to })) = (params.resource.services.get(&params.to), serde_json::from_str(before))
+    async fn call(&self, _: &Job, params: &StepParams<Ecs, EcsStep>, before: &str) -> CallResult {
+        let (Some(spec), Ok(CallParams { to })) =
+            (params.resource.services.get(&params.to), serde_json::from_str(before))
         else {
             return CallResult::Rejected { reason: "the check left no count for the service".to_owned() };
         };
-        Client::new(&self.aws.config).set_desired(&own.cluster, &own.service, to).await
+        Client::new(&self.aws.config).set_desired(&spec.cluster, &spec.service, to).await
     }
 
-    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
-        preflight::declared(scene, examination, Ecs::KEY).await
+    async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
+        preflight::check_resources(context, request, Ecs::KEY).await
     }
 
     async fn discover(&self, discovery: &Discovery<'_>) {
-        discovery.add(Ecs::KEY, things(&self.aws)).await;
+        discovery.add(Ecs::KEY, discover_resources(&self.aws)).await;
     }
 
     async fn probe(
         &self,
         resource: &Self::Resource,
-        _: &ResourceQuestion,
+        _: &ResourceProbe,
         region: &RegionId,
         timeout: Duration,
-    ) -> Result<Duration, Trouble> {
+    ) -> Result<Duration, ProbeError> {
         let read = async {
-            let own = resource.services.get(region).ok_or_else(|| unnamed("service", region))?;
-            Ok(health::judge(&Client::new(&self.aws.probe_config(region)).service(&own.cluster, &own.service).await?))
+            let spec = resource.services.get(region).ok_or_else(|| not_in_manifest("service", region))?;
+            Ok(health::evaluate(
+                &Client::new(&self.aws.probe_config(region)).service(&spec.cluster, &spec.service).await?,
+            ))
         };
         aws_status::probe(region, timeout, read).await
     }
 }
 
-async fn things(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
-    let Listed { items, more } = discover::services(&aws.config).await?;
-    let thing = |own: EcsService| Thing {
-        name: format!("{}/{}", own.cluster, own.service),
-        keys: Ecs { services: [(aws.region.clone(), own)].into() }.write(),
+async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, ReadError> {
+    let Listing { items, truncated } = discover::services(&aws.config).await?;
+    let to_resource = |spec: EcsService| DiscoveredResource {
+        name: format!("{}/{}", spec.cluster, spec.service),
+        keys: Ecs { services: [(aws.region.clone(), spec)].into() }.write(),
     };
-    Ok(Listed { items: items.into_iter().map(thing).collect(), more })
+    Ok(Listing { items: items.into_iter().map(to_resource).collect(), truncated })
 }
 
-fn decide(job: &Job, params: &StepParams<Ecs, Step>, tasks: u32, found: &Service, accepted: bool) -> Observation {
-    if found.status != "ACTIVE" {
-        return Observation::blocked(format!(
+fn decide(
+    job: &Job,
+    params: &StepParams<Ecs, EcsStep>,
+    tasks: u32,
+    current: &Service,
+    accepted: bool,
+) -> ResourceObservation {
+    if current.status != "ACTIVE" {
+        return ResourceObservation::blocked(format!(
             "the service is {}, and will not recover automatically: create it again",
-            found.status
+            current.status
         ));
     }
-    if found.daemon {
-        return Observation::blocked(
+    if current.daemon {
+        return ResourceObservation::blocked(
             "the service runs one task on each instance (DAEMON): it has no count, scale its instances",
         );
     }
     match params.step {
-        Step::Scale => scale(found, tasks, accepted),
-        Step::Restore => restore(job, params, found, accepted),
+        EcsStep::Scale => scale(current, tasks, accepted),
+        EcsStep::Restore => restore(job, params, current, accepted),
         // The scaling would find a failed deployment only after the old region was closed.
-        Step::Check => failed(found).unwrap_or_else(|| satisfied(&read_back(found))),
+        EcsStep::Check => failed_deployment(current).unwrap_or_else(|| satisfied(&read_back(current))),
     }
 }
 
 /// Satisfied when the service has at least `tasks` tasks and is steady.
-fn scale(found: &Service, tasks: u32, accepted: bool) -> Observation {
-    if found.desired < tasks {
-        return change(found, tasks, accepted);
+fn scale(current: &Service, tasks: u32, accepted: bool) -> ResourceObservation {
+    if current.desired < tasks {
+        return change(current, tasks, accepted);
     }
-    if let Some(blocked) = failed(found) {
+    if let Some(blocked) = failed_deployment(current) {
         return blocked;
     }
-    let primary = primary(found);
+    let primary = primary(current);
     let rolled_out = primary.is_none_or(|primary| primary.rollout.as_deref().is_none_or(|state| state == "COMPLETED"));
-    let alone = found.deployments.iter().filter(|deployment| deployment.status != "INACTIVE").count() <= 1;
-    if found.running == found.desired && found.pending == 0 && rolled_out && alone {
-        return Observation::Satisfied { read_back: read_back(found).to_string() };
+    let is_only_deployment =
+        current.deployments.iter().filter(|deployment| deployment.status != "INACTIVE").count() <= 1;
+    if current.running == current.desired && current.pending == 0 && rolled_out && is_only_deployment {
+        return ResourceObservation::Satisfied { read_back: read_back(current).to_string() };
     }
-    Observation::Pending { note: why(found, primary) }
+    ResourceObservation::Pending { note: pending_reason(current, primary) }
 }
 
-fn primary(found: &Service) -> Option<&Deployment> {
-    found.deployments.iter().find(|deployment| deployment.status == "PRIMARY")
+fn primary(current: &Service) -> Option<&ServiceDeployment> {
+    current.deployments.iter().find(|deployment| deployment.status == "PRIMARY")
 }
 
 /// Blocks the step if the current deployment has failed, because ECS starts no more tasks for it.
-fn failed(found: &Service) -> Option<Observation> {
-    let failed = primary(found).filter(|primary| primary.rollout.as_deref() == Some("FAILED"))?;
+fn failed_deployment(current: &Service) -> Option<ResourceObservation> {
+    let failed = primary(current).filter(|primary| primary.rollout.as_deref() == Some("FAILED"))?;
     let reason = failed.rollout_reason.as_deref().unwrap_or("without a reason");
     Some(blocked(Problem::new(format!("the deployment failed: {reason}"), "deploy the service again, then retry")))
 }
 
-fn why(found: &Service, primary: Option<&Deployment>) -> String {
-    let mut note = format!("{} of {} tasks run, {} pending", found.running, found.desired, found.pending);
+fn pending_reason(current: &Service, primary: Option<&ServiceDeployment>) -> String {
+    let mut note = format!("{} of {} tasks run, {} pending", current.running, current.desired, current.pending);
     if let Some(primary) = primary {
         if let Some(state) = primary.rollout.as_deref().filter(|state| *state != "COMPLETED") {
             note.push_str(&format!(", the deployment is {state}"));
@@ -175,7 +187,7 @@ fn why(found: &Service, primary: Option<&Deployment>) -> String {
             note.push_str(&format!(", {} tasks failed", primary.failed_tasks));
         }
     }
-    if let Some(event) = &found.newest_event {
+    if let Some(event) = &current.newest_event {
         note.push_str(&format!("; ECS says: {event}"));
     }
     note
@@ -183,74 +195,71 @@ fn why(found: &Service, primary: Option<&Deployment>) -> String {
 
 /// A service carries no token, so its current count is compared with the count that this run set. If the end of the
 /// scaling was not observed, that count is unknown, and a person decides.
-fn restore(job: &Job, params: &StepParams<Ecs, Step>, found: &Service, accepted: bool) -> Observation {
-    let Some(before) = recorded::<Counted>(job, params.as_of.as_ref()) else {
-        return Observation::blocked(format!(
+fn restore(job: &Job, params: &StepParams<Ecs, EcsStep>, current: &Service, accepted: bool) -> ResourceObservation {
+    let Some(before) = read_back_of::<RecordedCount>(job, params.baseline_step.as_ref()) else {
+        return ResourceObservation::blocked(format!(
             "there is no read-back of {}, so the count before is not known",
             as_of(params)
         ));
     };
-    let left = recorded::<Counted>(job, Some(&job.step));
+    let scaled = read_back_of::<RecordedCount>(job, Some(&job.step));
     // If the scaling left the count as it was, any other count is somebody else's.
-    if found.desired == before.desired || left == Some(before) {
-        return satisfied(&read_back(found));
+    if current.desired == before.desired || scaled == Some(before) {
+        return satisfied(&read_back(current));
     }
-    let is_ours = match left {
-        Some(left) => found.desired == left.desired,
+    let is_ours = match scaled {
+        Some(scaled) => current.desired == scaled.desired,
         None => false,
     };
     if is_ours {
-        return change(found, before.desired, accepted);
+        return change(current, before.desired, accepted);
     }
     if job.retried_by_person {
-        let mut read_back = read_back(found);
+        let mut read_back = read_back(current);
         if let Some(object) = read_back.as_object_mut() {
             object.insert("left_as_others_set_it".to_owned(), json!(true));
         }
-        return Observation::Satisfied { read_back: read_back.to_string() };
+        return ResourceObservation::Satisfied { read_back: read_back.to_string() };
     }
-    Observation::blocked(format!(
+    ResourceObservation::blocked(format!(
         "the service wants {} tasks, before this run it wanted {}{}: someone, or an autoscaler, changed it since. Set \
-         it to {}, or retry to leave it as it is",
-        found.desired,
+         it to {}, or retry to leave it is",
+        current.desired,
         before.desired,
-        left.map(|left| format!(", and it left {}", left.desired)).unwrap_or_default(),
+        scaled.map(|scaled| format!(", and it left {}", scaled.desired)).unwrap_or_default(),
         before.desired
     ))
 }
 
-fn change(found: &Service, to: u32, accepted: bool) -> Observation {
-    ready(&json!({ "desired": found.desired, "to": to }), accepted)
+fn change(current: &Service, to: u32, accepted: bool) -> ResourceObservation {
+    ready(&json!({ "desired": current.desired, "to": to }), accepted)
 }
 
 /// The read-back of the check before a failover, with warnings that do not stop it.
-fn checked(job: &Job, found: &Service, images: Result<Vec<String>, ReadError>) -> serde_json::Value {
+fn preflight_output(job: &Job, current: &Service, images: Result<Vec<String>, ReadError>) -> serde_json::Value {
     let warnings = match images {
         Ok(images) => {
             let regions = images::regions(images.iter().map(String::as_str));
             let name = job.action.resource(&job.region);
-            images::from_elsewhere(std::iter::once((name.as_str(), &regions)), &job.region)
+            images::cross_region_warnings(std::iter::once((name.as_str(), &regions)), &job.region)
         }
         Err(error) => {
-            let remedy = match &error {
+            let hint = match &error {
                 ReadError::Denied { .. } => {
                     "allow ecs:DescribeTaskDefinition to the agents' role (deploy/iam has the policy)"
                 }
                 ReadError::NotFound(_) | ReadError::Unreadable(_) => "check its task definition",
             };
-            vec![Problem::new(
-                format!("it is not known from which region its images come ({})", error.reason()),
-                remedy,
-            )]
+            vec![Problem::new(format!("it is not known from which region its images come ({})", error.reason()), hint)]
         }
     };
-    let mut read_back = read_back(found);
+    let mut read_back = read_back(current);
     if let (false, Some(object)) = (warnings.is_empty(), read_back.as_object_mut()) {
         object.insert(WARNINGS.to_owned(), json!(warnings));
     }
     read_back
 }
 
-fn read_back(found: &Service) -> serde_json::Value {
-    json!({ "desired": found.desired, "running": found.running, "status": found.status })
+fn read_back(current: &Service) -> serde_json::Value {
+    json!({ "desired": current.desired, "running": current.running, "status": current.status })
 }

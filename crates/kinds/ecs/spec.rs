@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
+use crate::{
+    Arn, IamStatement, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, Template, TemplateStep,
+};
 
 /// One service in each region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -29,13 +31,13 @@ pub struct EcsService {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum EcsStep {
     Check,
     Scale,
     Restore,
 }
 
-impl Template for Step {
+impl Template for EcsStep {
     const ALL: &'static [Self] = &[Self::Check, Self::Scale, Self::Restore];
 
     fn undo(self) -> Option<Self> {
@@ -49,8 +51,8 @@ impl Template for Step {
         match self {
             Self::Check => &StepInfo {
                 name: "ecs-check",
-                role: Role::Look,
-                part_of: PartOf::Moves,
+                role: StepRole::Preflight,
+                scope: PlanScope::Moves,
                 title: "look at service {service}",
                 details: "see that service {service} of {cluster} is active, and note its count; changes nothing",
                 precondition: "none",
@@ -58,8 +60,8 @@ impl Template for Step {
             },
             Self::Scale => &StepInfo {
                 name: "ecs-scale",
-                role: Role::Capacity,
-                part_of: PartOf::Moves,
+                role: StepRole::Capacity,
+                scope: PlanScope::Moves,
                 title: "scale service {service} to {tasks} tasks",
                 details: "service {service} of {cluster}: at least {tasks} running tasks, steady",
                 precondition: "the service is active",
@@ -67,8 +69,8 @@ impl Template for Step {
             },
             Self::Restore => &StepInfo {
                 name: "ecs-restore",
-                role: Role::Capacity,
-                part_of: PartOf::Undo,
+                role: StepRole::Capacity,
+                scope: PlanScope::Undo,
                 title: "give service {service} its former count",
                 details: "service {service} of {cluster}: the count that {as_of} noted",
                 precondition: "the service is active, and its former count is known",
@@ -79,18 +81,18 @@ impl Template for Step {
 }
 
 impl ResourceKind for Ecs {
-    type Step = Step;
+    type Step = EcsStep;
     const KEY: &'static str = "ecs";
     const DOC: &'static str = "ECS services.";
     const NOUN: &'static str = "service";
-    const ONE: &'static str = "an ECS service";
+    const NOUN_WITH_ARTICLE: &'static str = "an ECS service";
     const HAS_STATUS: bool = true;
 
     fn names(&self) -> BTreeMap<&RegionId, String> {
-        self.services.iter().map(|(region, own)| (region, format!("{}/{}", own.cluster, own.service))).collect()
+        self.services.iter().map(|(region, spec)| (region, format!("{}/{}", spec.cluster, spec.service))).collect()
     }
 
-    fn words(&self, region: &RegionId) -> Vec<(&'static str, String)> {
+    fn placeholders(&self, region: &RegionId) -> Vec<(&'static str, String)> {
         let Some(EcsService { cluster, service, tasks }) = self.services.get(region).cloned() else {
             return Vec::new();
         };
@@ -101,24 +103,24 @@ impl ResourceKind for Ecs {
         template::all(self, from, to)
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        let at = format!("{path}.services");
-        check_regions(context, self.services.keys(), &at, found);
-        for (region, own) in &self.services {
-            check_text(&own.cluster, &format!("{at}.{region}.cluster"), found);
-            check_text(&own.service, &format!("{at}.{region}.service"), found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        let field_path = format!("{path}.services");
+        check_regions(context, self.services.keys(), &field_path, problems);
+        for (region, spec) in &self.services {
+            check_text(&spec.cluster, &format!("{field_path}.{region}.cluster"), problems);
+            check_text(&spec.service, &format!("{field_path}.{region}.service"), problems);
         }
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {
-        let changes = self.names().remove(region).map(|name| Change {
+        let changes = self.names().remove(region).map(|name| IamStatement {
             name: "ScaleTasks",
             actions: &["ecs:UpdateService"],
-            resources: vec![Arn { service: "ecs", region: region.to_string(), rest: format!("service/{name}") }],
+            resources: vec![Arn { service: "ecs", region: region.to_string(), resource: format!("service/{name}") }],
         });
         Permissions {
-            looks: &["ecs:DescribeTaskDefinition"],
-            looks_elsewhere: &["ecs:DescribeServices"],
+            reads: &["ecs:DescribeTaskDefinition"],
+            cross_region_reads: &["ecs:DescribeServices"],
             changes: changes.into_iter().collect(),
         }
     }

@@ -4,13 +4,16 @@
 use std::collections::BTreeMap;
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, Object, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
+use crate::{
+    Arn, IamStatement, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, TargetObject, Template,
+    TemplateStep,
+};
 
 const DEPLOYMENTS_MAX: usize = 64;
 
@@ -30,7 +33,7 @@ pub struct EksCluster {
     /// Managed node group that is scaled. Leave it out where something else adds nodes, as Karpenter does.
     pub node_group: Option<String>,
     /// Scaling of the node group while the region is active.
-    pub nodes: Option<Nodes>,
+    pub nodes: Option<NodeScaling>,
     /// Namespace of the deployments.
     pub namespace: String,
     /// Replicas that each deployment has at least while the region is active.
@@ -41,7 +44,7 @@ pub struct EksCluster {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Nodes {
+pub struct NodeScaling {
     /// Smallest size.
     pub min: u32,
     /// Largest size.
@@ -51,7 +54,7 @@ pub struct Nodes {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum EksStep {
     CheckNodes,
     CheckPods,
     ScaleNodes,
@@ -60,7 +63,7 @@ pub enum Step {
     RestorePods,
 }
 
-impl Template for Step {
+impl Template for EksStep {
     const ALL: &'static [Self] =
         &[Self::CheckNodes, Self::CheckPods, Self::ScaleNodes, Self::ScalePods, Self::RestoreNodes, Self::RestorePods];
 
@@ -76,8 +79,8 @@ impl Template for Step {
         match self {
             Self::CheckNodes => &StepInfo {
                 name: "eks-check-nodegroup",
-                role: Role::Look,
-                part_of: PartOf::Moves,
+                role: StepRole::Preflight,
+                scope: PlanScope::Moves,
                 title: "look at node group {group}",
                 details: "see that node group {group} of {target} can be scaled, and note its sizes; changes nothing",
                 precondition: "none",
@@ -85,8 +88,8 @@ impl Template for Step {
             },
             Self::CheckPods => &StepInfo {
                 name: "kubernetes-check",
-                role: Role::Look,
-                part_of: PartOf::Moves,
+                role: StepRole::Preflight,
+                scope: PlanScope::Moves,
                 title: "look at the deployments of {namespace}",
                 details: "see that {checked} of {namespace} in {target} are there and may have the replicas below, and note how \
                           they stand; changes nothing",
@@ -95,8 +98,8 @@ impl Template for Step {
             },
             Self::ScaleNodes => &StepInfo {
                 name: "eks-scale-nodegroup",
-                role: Role::Capacity,
-                part_of: PartOf::Moves,
+                role: StepRole::Capacity,
+                scope: PlanScope::Moves,
                 title: "scale node group {group} to {desired} nodes",
                 details: "node group {group} of {target}: at least min {min}, max {max}, desired {desired}",
                 precondition: "the node group is active",
@@ -104,8 +107,8 @@ impl Template for Step {
             },
             Self::ScalePods => &StepInfo {
                 name: "kubernetes-scale",
-                role: Role::Capacity,
-                part_of: PartOf::Moves,
+                role: StepRole::Capacity,
+                scope: PlanScope::Moves,
                 title: "scale the deployments of {namespace}",
                 details: "{scaled} of {namespace} in {target}: at least {replicas} ready replicas",
                 precondition: "the deployments exist, and none carries a newer token",
@@ -113,8 +116,8 @@ impl Template for Step {
             },
             Self::RestoreNodes => &StepInfo {
                 name: "eks-restore-nodegroup",
-                role: Role::Capacity,
-                part_of: PartOf::Undo,
+                role: StepRole::Capacity,
+                scope: PlanScope::Undo,
                 title: "give node group {group} its former sizes",
                 details: "node group {group} of {target}: the sizes that {as_of} noted",
                 precondition: "the node group is active, and its former sizes are known",
@@ -122,8 +125,8 @@ impl Template for Step {
             },
             Self::RestorePods => &StepInfo {
                 name: "kubernetes-restore",
-                role: Role::Capacity,
-                part_of: PartOf::Undo,
+                role: StepRole::Capacity,
+                scope: PlanScope::Undo,
                 title: "give the deployments of {namespace} their former replicas",
                 details: "deployments of {namespace} in {target}: the replicas that {as_of} noted",
                 precondition: "the deployments' former replicas are known, and none carries a newer token",
@@ -134,57 +137,58 @@ impl Template for Step {
 }
 
 impl ResourceKind for Eks {
-    type Step = Step;
+    type Step = EksStep;
     const KEY: &'static str = "eks";
     const DOC: &'static str = "EKS clusters, their node groups and deployments.";
     const NOUN: &'static str = "cluster";
-    const ONE: &'static str = "an EKS cluster";
+    const NOUN_WITH_ARTICLE: &'static str = "an EKS cluster";
     const HAS_STATUS: bool = true;
 
     fn names(&self) -> BTreeMap<&RegionId, String> {
-        self.clusters.iter().map(|(region, own)| (region, own.cluster.clone())).collect()
+        self.clusters.iter().map(|(region, spec)| (region, spec.cluster.clone())).collect()
     }
 
-    fn object(&self, step: Step, region: &RegionId) -> Option<Object> {
-        let own = self.clusters.get(region)?;
+    fn target_object(&self, step: EksStep, region: &RegionId) -> Option<TargetObject> {
+        let spec = self.clusters.get(region)?;
         let (system, part) = match step {
-            Step::CheckNodes | Step::ScaleNodes | Step::RestoreNodes => ("eks", own.group()?.0),
-            Step::CheckPods | Step::ScalePods | Step::RestorePods => ("kubernetes", own.namespace.as_str()),
+            EksStep::CheckNodes | EksStep::ScaleNodes | EksStep::RestoreNodes => ("eks", spec.group()?.0),
+            EksStep::CheckPods | EksStep::ScalePods | EksStep::RestorePods => ("kubernetes", spec.namespace.as_str()),
         };
-        Some(Object { system, name: format!("{}/{part}", own.cluster) })
+        Some(TargetObject { system, name: format!("{}/{part}", spec.cluster) })
     }
 
-    fn words(&self, region: &RegionId) -> Vec<(&'static str, String)> {
-        let Some(own) = self.clusters.get(region) else { return Vec::new() };
-        let (checked, scaled, replicas) = if own.deployments.is_empty() {
-            ("the deployments".to_owned(), "every deployment", own.replicas.to_string())
+    fn placeholders(&self, region: &RegionId) -> Vec<(&'static str, String)> {
+        let Some(spec) = self.clusters.get(region) else { return Vec::new() };
+        let (checked, scaled, replicas) = if spec.deployments.is_empty() {
+            ("the deployments".to_owned(), "every deployment", spec.replicas.to_string())
         } else {
-            let names: Vec<&str> = own.deployments.keys().map(String::as_str).collect();
-            let each: Vec<String> =
-                own.deployments.iter().map(|(name, replicas)| format!("{name} {replicas}")).collect();
-            (names.join(", "), "deployments", each.join(", "))
+            let names: Vec<&str> = spec.deployments.keys().map(String::as_str).collect();
+            let counts: Vec<String> =
+                spec.deployments.iter().map(|(name, replicas)| format!("{name} {replicas}")).collect();
+            (names.join(", "), "deployments", counts.join(", "))
         };
-        let mut words = vec![
-            ("{namespace}", own.namespace.clone()),
+        let mut placeholders = vec![
+            ("{namespace}", spec.namespace.clone()),
             ("{checked}", checked),
             ("{scaled}", scaled.to_owned()),
             ("{replicas}", replicas),
         ];
-        if let Some((group, Nodes { min, max, desired })) = own.group() {
-            words.push(("{group}", group.to_owned()));
-            words.extend(
-                [("{min}", min), ("{max}", max), ("{desired}", desired)].map(|(word, size)| (word, size.to_string())),
+        if let Some((group, NodeScaling { min, max, desired })) = spec.group() {
+            placeholders.push(("{group}", group.to_owned()));
+            placeholders.extend(
+                [("{min}", min), ("{max}", max), ("{desired}", desired)]
+                    .map(|(placeholder, size)| (placeholder, size.to_string())),
             );
         }
-        words
+        placeholders
     }
 
     fn warning(&self, to: &RegionId) -> Option<String> {
-        let own = self.clusters.get(to).filter(|own| own.deployments.is_empty())?;
+        let spec = self.clusters.get(to).filter(|spec| spec.deployments.is_empty())?;
         Some(format!(
             "every deployment of {} gets at least {} replicas, one that is meant to have none too; name them under \
              `deployments` to choose",
-            own.namespace, own.replicas
+            spec.namespace, spec.replicas
         ))
     }
 
@@ -192,23 +196,27 @@ impl ResourceKind for Eks {
         template::all(self, from, to)
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        let at = format!("{path}.clusters");
-        check_regions(context, self.clusters.keys(), &at, found);
-        for (region, own) in &self.clusters {
-            own.check(&format!("{at}.{region}"), found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        let field_path = format!("{path}.clusters");
+        check_regions(context, self.clusters.keys(), &field_path, problems);
+        for (region, spec) in &self.clusters {
+            spec.check(&format!("{field_path}.{region}"), problems);
         }
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {
-        let changes = self.object(Step::ScaleNodes, region).map(|Object { name, .. }| Change {
+        let changes = self.target_object(EksStep::ScaleNodes, region).map(|TargetObject { name, .. }| IamStatement {
             name: "ScaleNodes",
             actions: &["eks:UpdateNodegroupConfig"],
-            resources: vec![Arn { service: "eks", region: region.to_string(), rest: format!("nodegroup/{name}/*") }],
+            resources: vec![Arn {
+                service: "eks",
+                region: region.to_string(),
+                resource: format!("nodegroup/{name}/*"),
+            }],
         });
         Permissions {
-            looks: &["eks:DescribeUpdate"],
-            looks_elsewhere: &["eks:DescribeCluster", "eks:DescribeNodegroup"],
+            reads: &["eks:DescribeUpdate"],
+            cross_region_reads: &["eks:DescribeCluster", "eks:DescribeNodegroup"],
             changes: changes.into_iter().collect(),
         }
     }
@@ -216,31 +224,41 @@ impl ResourceKind for Eks {
 
 impl EksCluster {
     /// The managed node group, and its sizes while the region is active. `None`: something else adds nodes.
-    pub fn group(&self) -> Option<(&str, &Nodes)> {
+    pub fn group(&self) -> Option<(&str, &NodeScaling)> {
         self.node_group.as_deref().zip(self.nodes.as_ref())
     }
 
-    fn check(&self, path: &str, found: &mut Problems) {
-        let at = format!("{path}.nodes");
+    fn check(&self, path: &str, problems: &mut Problems) {
+        let field_path = format!("{path}.nodes");
         let has_both_or_none = self.node_group.is_some() == self.nodes.is_some();
-        found.unless(has_both_or_none, &at, "`node-group` and `nodes` need each other", "write both, or none");
-        if let Some((group, Nodes { min, max, desired })) = self.group() {
-            found.unless(min <= desired && desired <= max, &at, "not min <= desired <= max", "put them in order");
-            check_text(group, &format!("{path}.node-group"), found);
+        problems.require(
+            has_both_or_none,
+            &field_path,
+            "`node-group` and `nodes` need each other",
+            "write both, or none",
+        );
+        if let Some((group, NodeScaling { min, max, desired })) = self.group() {
+            problems.require(
+                min <= desired && desired <= max,
+                &field_path,
+                "not min <= desired <= max",
+                "put them in order",
+            );
+            check_text(group, &format!("{path}.node-group"), problems);
         }
-        check_text(&self.cluster, &format!("{path}.cluster"), found);
-        check_text(&self.namespace, &format!("{path}.namespace"), found);
-        let at = format!("{path}.deployments");
-        found.unless(
+        check_text(&self.cluster, &format!("{path}.cluster"), problems);
+        check_text(&self.namespace, &format!("{path}.namespace"), problems);
+        let field_path = format!("{path}.deployments");
+        problems.require(
             self.deployments.len() <= DEPLOYMENTS_MAX,
-            &at,
+            &field_path,
             format!("{} deployments", self.deployments.len()),
             format!("at most {DEPLOYMENTS_MAX}; leave it out to scale every deployment of the namespace"),
         );
         for name in self.deployments.keys() {
-            found.unless(
+            problems.require(
                 is_kubernetes_name(name),
-                &format!("{at}.{name}"),
+                &format!("{field_path}.{name}"),
                 format!("{name:?} is not a valid deployment name"),
                 "1 to 253 of a-z, 0-9, '-' and '.'",
             );
@@ -250,9 +268,9 @@ impl EksCluster {
 
 /// A DNS subdomain, RFC 1123.
 fn is_kubernetes_name(name: &str) -> bool {
-    let inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     name.len() <= 253
-        && name.starts_with(inner)
-        && name.ends_with(inner)
-        && name.chars().all(|c| inner(c) || c == '-' || c == '.')
+        && name.starts_with(is_alphanumeric)
+        && name.ends_with(is_alphanumeric)
+        && name.chars().all(|c| is_alphanumeric(c) || c == '-' || c == '.')
 }

@@ -6,24 +6,24 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use aws_sdk_elasticache::Client;
 use aws_sdk_elasticache::types::{GlobalReplicationGroup, GlobalReplicationGroupMember};
-use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
-use mesh_core::kinds::elasticache::{Elasticache, Step};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic, DiscoveredResource, RESOURCES_MAX};
+use mesh_core::kinds::elasticache::{Elasticache, ElasticacheStep};
 use mesh_core::kinds::{ResourceKind, StepParams};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation, WARNINGS};
 use mesh_providers::aws::Aws;
-use mesh_providers::aws::error::{Codes, ReadError};
-use mesh_providers::aws::lists::Listed;
+use mesh_providers::aws::error::{ErrorCodes, ReadError};
+use mesh_providers::aws::lists::Listing;
 use mesh_providers::aws::reply::{call_result, required};
-use mesh_providers::kind::{Context, Kind, blocked, pending, ready, satisfied};
-use mesh_providers::survey::{Discovery, Scene, preflight};
+use mesh_providers::diagnostics::{DiagnosticContext, Discovery, preflight};
+use mesh_providers::kind::{ProviderContext, ResourceProvider, blocked, pending, ready, satisfied};
 use serde_json::json;
 
-const CODES: Codes = Codes {
+const CODES: ErrorCodes = ErrorCodes {
     not_found: &["GlobalReplicationGroupNotFoundFault"],
-    not_now: &["InvalidGlobalReplicationGroupState", "InvalidGlobalReplicationGroupStateFault"],
-    ..Codes::NONE
+    transient: &["InvalidGlobalReplicationGroupState", "InvalidGlobalReplicationGroupStateFault"],
+    ..ErrorCodes::NONE
 };
 
 const DESCRIBE: &str = "elasticache:DescribeGlobalReplicationGroups";
@@ -44,23 +44,23 @@ struct Member {
 }
 
 impl Datastore {
-    fn read(found: GlobalReplicationGroup) -> Result<Self, ReadError> {
-        let id = required(found.global_replication_group_id, DESCRIBE, "GlobalReplicationGroupId")?;
+    fn from_sdk(raw: GlobalReplicationGroup) -> Result<Self, ReadError> {
+        let id = required(raw.global_replication_group_id, DESCRIBE, "GlobalReplicationGroupId")?;
         Ok(Self {
             global_replication_group_id: id,
-            status: required(found.status, DESCRIBE, "Status")?,
-            members: found.members.into_iter().flatten().map(Member::read).collect::<Result<_, _>>()?,
+            status: required(raw.status, DESCRIBE, "Status")?,
+            members: raw.members.into_iter().flatten().map(Member::from_sdk).collect::<Result<_, _>>()?,
         })
     }
 }
 
 impl Member {
-    fn read(found: GlobalReplicationGroupMember) -> Result<Self, ReadError> {
+    fn from_sdk(raw: GlobalReplicationGroupMember) -> Result<Self, ReadError> {
         Ok(Self {
-            replication_group_id: required(found.replication_group_id, DESCRIBE, "ReplicationGroupId")?,
-            replication_group_region: required(found.replication_group_region, DESCRIBE, "ReplicationGroupRegion")?,
+            replication_group_id: required(raw.replication_group_id, DESCRIBE, "ReplicationGroupId")?,
+            replication_group_region: required(raw.replication_group_region, DESCRIBE, "ReplicationGroupRegion")?,
             // A member without a role is not the primary.
-            role: found.role.unwrap_or_default(),
+            role: raw.role.unwrap_or_default(),
         })
     }
 
@@ -74,33 +74,34 @@ pub(crate) struct ElasticacheProvider {
 }
 
 #[async_trait]
-impl Kind for ElasticacheProvider {
+impl ResourceProvider for ElasticacheProvider {
     type Resource = Elasticache;
-    type Step = StepParams<Elasticache, Step>;
+    type Step = StepParams<Elasticache, ElasticacheStep>;
 
-    async fn new(context: &Context) -> Self {
+    async fn new(context: &ProviderContext) -> Self {
         Self { aws: Arc::clone(&context.aws) }
     }
 
     async fn observe(
         &self,
         _: &Job,
-        params: &StepParams<Elasticache, Step>,
+        params: &StepParams<Elasticache, ElasticacheStep>,
         accepted: Option<&str>,
-    ) -> Result<Observation, ReadError> {
+    ) -> Result<ResourceObservation, ReadError> {
         let accepted = accepted.is_some();
         let id = &params.resource.global_datastore;
-        let found = datastores(&self.aws, Some(id)).await?;
-        let found = found.items.into_iter().find(|found| found.global_replication_group_id.eq_ignore_ascii_case(id));
-        let found = found.ok_or_else(|| ReadError::NotFound(format!("{DESCRIBE}: there is no datastore {id}")))?;
-        Ok(seen(params, &found, accepted))
+        let current = datastores(&self.aws, Some(id)).await?;
+        let current =
+            current.items.into_iter().find(|current| current.global_replication_group_id.eq_ignore_ascii_case(id));
+        let current = current.ok_or_else(|| ReadError::NotFound(format!("{DESCRIBE}: there is no datastore {id}")))?;
+        Ok(decide(params, &current, accepted))
     }
 
-    async fn call(&self, _: &Job, params: &StepParams<Elasticache, Step>, _: &str) -> CallResult {
+    async fn call(&self, _: &Job, params: &StepParams<Elasticache, ElasticacheStep>, _: &str) -> CallResult {
         let region = match params.step {
-            Step::Open => &params.to,
-            Step::GiveBack => &params.from,
-            Step::Check => return CallResult::Rejected { reason: "a look calls nothing".to_owned() },
+            ElasticacheStep::Failover => &params.to,
+            ElasticacheStep::Rollback => &params.from,
+            ElasticacheStep::Check => return CallResult::Rejected { reason: "a look calls nothing".to_owned() },
         };
         let Some(group) = params.resource.groups.get(region) else {
             return CallResult::Rejected { reason: format!("the manifest names no replication group in {region}") };
@@ -113,79 +114,84 @@ impl Kind for ElasticacheProvider {
         call_result(&CODES, "elasticache:FailoverGlobalReplicationGroup", call.send().await)
     }
 
-    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
-        preflight::declared(scene, examination, Elasticache::KEY).await
+    async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
+        preflight::check_resources(context, request, Elasticache::KEY).await
     }
 
     async fn discover(&self, discovery: &Discovery<'_>) {
-        discovery.add(Elasticache::KEY, things(&self.aws)).await;
+        discovery.add(Elasticache::KEY, discover_resources(&self.aws)).await;
     }
 }
 
-async fn things(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
-    let found = datastores(aws, None).await?;
-    let is_here =
-        |found: &Datastore| found.members.iter().any(|member| member.replication_group_region == aws.region.as_str());
-    let items = found.items.into_iter().filter(is_here).map(thing).collect();
-    Ok(Listed { items, more: found.more })
+async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, ReadError> {
+    let current = datastores(aws, None).await?;
+    let has_local_member = |current: &Datastore| {
+        current.members.iter().any(|member| member.replication_group_region == aws.region.as_str())
+    };
+    let items = current.items.into_iter().filter(has_local_member).map(to_resource).collect();
+    Ok(Listing { items, truncated: current.truncated })
 }
 
 /// The datastore with this id, or all.
-async fn datastores(aws: &Aws, id: Option<&String>) -> Result<Listed<Datastore>, ReadError> {
+async fn datastores(aws: &Aws, id: Option<&String>) -> Result<Listing<Datastore>, ReadError> {
     let client = &Client::new(&aws.config);
-    let found = Listed::read(THINGS_MAX, |marker| async move {
+    let listing = Listing::read(RESOURCES_MAX, |marker| async move {
         let call = client.describe_global_replication_groups().set_global_replication_group_id(id.cloned());
-        let sent = call.show_member_info(true).set_marker(marker).send().await;
-        let output = sent.map_err(|error| ReadError::of(&CODES, DESCRIBE, &error))?;
+        let result = call.show_member_info(true).set_marker(marker).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&CODES, DESCRIBE, &error))?;
         Ok((output.global_replication_groups, output.marker))
     });
-    found.await?.try_map(Datastore::read)
+    listing.await?.try_map(Datastore::from_sdk)
 }
 
-fn thing(found: Datastore) -> Thing {
+fn to_resource(current: Datastore) -> DiscoveredResource {
     let group =
         |member: Member| Some((RegionId::new(member.replication_group_region).ok()?, member.replication_group_id));
-    let groups: BTreeMap<RegionId, String> = found.members.into_iter().filter_map(group).collect();
-    let name = found.global_replication_group_id;
+    let groups: BTreeMap<RegionId, String> = current.members.into_iter().filter_map(group).collect();
+    let name = current.global_replication_group_id;
     let keys = Elasticache { global_datastore: name.clone(), groups }.write();
-    Thing { name, keys }
+    DiscoveredResource { name, keys }
 }
 
-fn seen(params: &StepParams<Elasticache, Step>, found: &Datastore, accepted: bool) -> Observation {
-    let wanted = if params.step == Step::GiveBack { &params.from } else { &params.to };
-    let member = params.resource.groups.get(wanted).and_then(|group| {
-        let is_it = |member: &&Member| {
-            member.replication_group_region == wanted.as_str()
+fn decide(
+    params: &StepParams<Elasticache, ElasticacheStep>,
+    current: &Datastore,
+    accepted: bool,
+) -> ResourceObservation {
+    let primary_region = if params.step == ElasticacheStep::Rollback { &params.from } else { &params.to };
+    let member = params.resource.groups.get(primary_region).and_then(|group| {
+        let is_match = |member: &&Member| {
+            member.replication_group_region == primary_region.as_str()
                 && member.replication_group_id.eq_ignore_ascii_case(group)
         };
-        found.members.iter().find(is_it)
+        current.members.iter().find(is_match)
     });
     let Some(member) = member else {
         return blocked(Problem::new(
             format!(
-                "the manifest's replication group in {wanted} is not a member of {}",
-                found.global_replication_group_id
+                "the manifest's replication group in {primary_region} is not a member of {}",
+                current.global_replication_group_id
             ),
             format!(
                 "correct the name, or add it: aws elasticache create-replication-group \
                  --global-replication-group-id {}",
-                found.global_replication_group_id
+                current.global_replication_group_id
             ),
         ));
     };
-    let read_back = json!({ "status": found.status, "role": member.role });
+    let read_back = json!({ "status": current.status, "role": member.role });
     match params.step {
-        Step::Check if found.status == AVAILABLE => satisfied(&read_back),
+        ElasticacheStep::Check if current.status == AVAILABLE => satisfied(&read_back),
         // Only a warning, because a lost region must be left anyway: its cache follows later, or is skipped.
-        Step::Check => {
-            let text = format!("the datastore is {}: AWS moves its writes only when it is {AVAILABLE}", found.status);
-            satisfied(&json!({ "status": found.status, "role": member.role, WARNINGS: [Problem::from(text)] }))
+        ElasticacheStep::Check => {
+            let text = format!("the datastore is {}: AWS moves its writes only when it is {AVAILABLE}", current.status);
+            satisfied(&json!({ "status": current.status, "role": member.role, WARNINGS: [Problem::from(text)] }))
         }
-        Step::Open | Step::GiveBack if found.status != AVAILABLE => {
-            pending(format!("the datastore is {}", found.status))
+        ElasticacheStep::Failover | ElasticacheStep::Rollback if current.status != AVAILABLE => {
+            pending(format!("the datastore is {}", current.status))
         }
-        Step::Open | Step::GiveBack if member.is_primary() => satisfied(&read_back),
-        Step::Open | Step::GiveBack => ready(&read_back, accepted),
+        ElasticacheStep::Failover | ElasticacheStep::Rollback if member.is_primary() => satisfied(&read_back),
+        ElasticacheStep::Failover | ElasticacheStep::Rollback => ready(&read_back, accepted),
     }
 }
 
@@ -204,7 +210,7 @@ mod tests {
         Datastore { global_replication_group_id: "ldgnf-shop".to_owned(), status: status.to_owned(), members }
     }
 
-    fn params(step: Step, west: &str) -> StepParams<Elasticache, Step> {
+    fn params(step: ElasticacheStep, west: &str) -> StepParams<Elasticache, ElasticacheStep> {
         let region = |name: &str| RegionId::new(name).expect("a region");
         let groups = [(region("us-east-1"), "shop-east".to_owned()), (region("us-west-2"), west.to_owned())].into();
         let resource = Elasticache { global_datastore: "ldgnf-shop".to_owned(), groups };
@@ -213,19 +219,19 @@ mod tests {
 
     #[test]
     fn writes_move_once_and_back_only_while_the_datastore_is_available() {
-        for (step, found, accepted, expected) in [
-            (Step::Open, datastore("shop-east", AVAILABLE), false, "ready"),
-            (Step::Open, datastore("shop-east", AVAILABLE), true, "pending"),
-            (Step::Open, datastore("shop-east", "modifying"), false, "pending"),
-            (Step::Open, datastore("shop-west", "modifying"), true, "pending"),
-            (Step::Open, datastore("shop-west", AVAILABLE), true, "satisfied"),
-            (Step::GiveBack, datastore("shop-west", AVAILABLE), false, "ready"),
-            (Step::GiveBack, datastore("shop-east", AVAILABLE), false, "satisfied"),
-            (Step::Check, datastore("shop-east", "modifying"), false, "satisfied"),
+        for (step, current, accepted, expected) in [
+            (ElasticacheStep::Failover, datastore("shop-east", AVAILABLE), false, "ready"),
+            (ElasticacheStep::Failover, datastore("shop-east", AVAILABLE), true, "pending"),
+            (ElasticacheStep::Failover, datastore("shop-east", "modifying"), false, "pending"),
+            (ElasticacheStep::Failover, datastore("shop-west", "modifying"), true, "pending"),
+            (ElasticacheStep::Failover, datastore("shop-west", AVAILABLE), true, "satisfied"),
+            (ElasticacheStep::Rollback, datastore("shop-west", AVAILABLE), false, "ready"),
+            (ElasticacheStep::Rollback, datastore("shop-east", AVAILABLE), false, "satisfied"),
+            (ElasticacheStep::Check, datastore("shop-east", "modifying"), false, "satisfied"),
         ] {
-            assert_eq!(kind(&seen(&params(step, "shop-west"), &found, accepted)), expected, "{step:?} {found:?}");
+            assert_eq!(kind(&decide(&params(step, "shop-west"), &current, accepted)), expected, "{step:?} {current:?}");
         }
-        let stranger = seen(&params(Step::Check, "billing"), &datastore("shop-east", AVAILABLE), false);
-        assert_eq!(kind(&stranger), "blocked");
+        let non_member = decide(&params(ElasticacheStep::Check, "billing"), &datastore("shop-east", AVAILABLE), false);
+        assert_eq!(kind(&non_member), "blocked");
     }
 }

@@ -1,4 +1,4 @@
-//! ElastiCache Global Datastore: one replication group takes writes, and those of other regions follow it.
+//! ElastiCache Global Datastore: one replication group accepts writes, and those of other regions follow it.
 //!
 //! The replication is asynchronous, and the one call that moves the writes (FailoverGlobalReplicationGroup) waits for
 //! nothing, so the newest writes of a cache may be lost. The call proves nothing about the old region; it is made after
@@ -7,13 +7,15 @@
 use std::collections::BTreeMap;
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
+use crate::{
+    Arn, IamStatement, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, Template, TemplateStep,
+};
 
 /// The Global Datastore, and its replication group in each region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -26,19 +28,19 @@ pub struct Elasticache {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum ElasticacheStep {
     Check,
-    Open,
-    GiveBack,
+    Failover,
+    Rollback,
 }
 
-impl Template for Step {
-    const ALL: &'static [Self] = &[Self::Check, Self::Open, Self::GiveBack];
+impl Template for ElasticacheStep {
+    const ALL: &'static [Self] = &[Self::Check, Self::Failover, Self::Rollback];
 
     fn undo(self) -> Option<Self> {
         match self {
-            Self::Open => Some(Self::GiveBack),
-            Self::Check | Self::GiveBack => None,
+            Self::Failover => Some(Self::Rollback),
+            Self::Check | Self::Rollback => None,
         }
     }
 
@@ -46,27 +48,27 @@ impl Template for Step {
         match self {
             Self::Check => &StepInfo {
                 name: "elasticache-check",
-                role: Role::Look,
-                part_of: PartOf::Moves,
+                role: StepRole::Preflight,
+                scope: PlanScope::Moves,
                 title: "look at the cache {target}",
                 details: "see that {target} is in the Global Datastore {all}; changes nothing",
                 precondition: "none",
                 read_back: "the replication group is a member of the datastore",
             },
-            Self::Open => &StepInfo {
+            Self::Failover => &StepInfo {
                 name: "elasticache-failover",
-                role: Role::Admit,
-                part_of: PartOf::Moves,
+                role: StepRole::Unfence,
+                scope: PlanScope::Moves,
                 title: "let the cache {target} take the writes",
                 details: "FailoverGlobalReplicationGroup: {target} takes the writes of {all}, and {source} follows it. The newest \
                           writes of the cache may be lost",
                 precondition: "the datastore is available",
                 read_back: "the replication group is the primary of the datastore, which is available",
             },
-            Self::GiveBack => &StepInfo {
+            Self::Rollback => &StepInfo {
                 name: "elasticache-give-back",
-                role: Role::StopRequests,
-                part_of: PartOf::Undo,
+                role: StepRole::StopRequests,
+                scope: PlanScope::Undo,
                 title: "let the cache {source} take the writes again",
                 details: "FailoverGlobalReplicationGroup: {source} takes the writes of {all} again",
                 precondition: "the datastore is available",
@@ -77,7 +79,7 @@ impl Template for Step {
 }
 
 impl ResourceKind for Elasticache {
-    type Step = Step;
+    type Step = ElasticacheStep;
     const KEY: &'static str = "elasticache";
     const DOC: &'static str = "An ElastiCache Global Datastore.";
 
@@ -85,7 +87,7 @@ impl ResourceKind for Elasticache {
         self.groups.iter().map(|(region, group)| (region, group.clone())).collect()
     }
 
-    fn shared(&self) -> Option<&str> {
+    fn global_name(&self) -> Option<&str> {
         Some(&self.global_datastore)
     }
 
@@ -93,30 +95,30 @@ impl ResourceKind for Elasticache {
         template::all(self, from, to)
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        check_text(&self.global_datastore, &format!("{path}.global-datastore"), found);
-        let at = format!("{path}.groups");
-        check_regions(context, self.groups.keys(), &at, found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        check_text(&self.global_datastore, &format!("{path}.global-datastore"), problems);
+        let field_path = format!("{path}.groups");
+        check_regions(context, self.groups.keys(), &field_path, problems);
         for (region, group) in &self.groups {
-            check_text(group, &format!("{at}.{region}"), found);
+            check_text(group, &format!("{field_path}.{region}"), problems);
         }
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {
-        let arn = |region: String, rest: String| Arn { service: "elasticache", region, rest };
+        let arn = |region: String, resource: String| Arn { service: "elasticache", region, resource };
         let groups = self.groups.iter().map(|(region, group)| {
             // AWS keeps these names in lower case.
             arn(region.to_string(), format!("replicationgroup:{}", group.to_lowercase()))
         });
         let global = arn(String::new(), format!("globalreplicationgroup:{}", self.global_datastore));
-        let changes = self.groups.contains_key(region).then(|| Change {
+        let changes = self.groups.contains_key(region).then(|| IamStatement {
             name: "MoveTheGlobalDatastore",
             actions: &["elasticache:FailoverGlobalReplicationGroup"],
             resources: groups.chain([global]).collect(),
         });
         Permissions {
-            looks: &["elasticache:DescribeGlobalReplicationGroups"],
-            looks_elsewhere: &[],
+            reads: &["elasticache:DescribeGlobalReplicationGroups"],
+            cross_region_reads: &[],
             changes: changes.into_iter().collect(),
         }
     }

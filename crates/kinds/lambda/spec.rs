@@ -7,13 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
+use crate::{
+    Arn, IamStatement, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, Template, TemplateStep,
+};
 
 /// The most mappings in one region. One step changes all of them.
 const MAPPINGS_MAX: usize = 16;
@@ -27,22 +29,22 @@ pub struct LambdaEventSource {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum LambdaStep {
     Check,
     Disable,
-    EnableAgain,
+    UndoDisable,
     Enable,
-    DisableAgain,
+    UndoEnable,
 }
 
-impl Template for Step {
-    const ALL: &'static [Self] = &[Self::Check, Self::Disable, Self::EnableAgain, Self::Enable, Self::DisableAgain];
+impl Template for LambdaStep {
+    const ALL: &'static [Self] = &[Self::Check, Self::Disable, Self::UndoDisable, Self::Enable, Self::UndoEnable];
 
     fn undo(self) -> Option<Self> {
         match self {
-            Self::Disable => Some(Self::EnableAgain),
-            Self::Enable => Some(Self::DisableAgain),
-            Self::Check | Self::EnableAgain | Self::DisableAgain => None,
+            Self::Disable => Some(Self::UndoDisable),
+            Self::Enable => Some(Self::UndoEnable),
+            Self::Check | Self::UndoDisable | Self::UndoEnable => None,
         }
     }
 
@@ -50,8 +52,8 @@ impl Template for Step {
         match self {
             Self::Check => &StepInfo {
                 name: "lambda-check",
-                role: Role::Look,
-                part_of: PartOf::Moves,
+                role: StepRole::Preflight,
+                scope: PlanScope::Moves,
                 title: "look at the event source mappings in {to}",
                 details: "see that {target} exist; changes nothing",
                 precondition: "none",
@@ -59,17 +61,17 @@ impl Template for Step {
             },
             Self::Disable => &StepInfo {
                 name: "lambda-disable",
-                role: Role::StopRequests,
-                part_of: PartOf::Moves,
+                role: StepRole::StopRequests,
+                scope: PlanScope::Moves,
                 title: "disable the event source mappings in {from}",
                 details: "UpdateEventSourceMapping: functions in {from} get no more events of {source}",
                 precondition: "the mappings exist",
                 read_back: "every mapping is disabled",
             },
-            Self::EnableAgain => &StepInfo {
+            Self::UndoDisable => &StepInfo {
                 name: "lambda-enable-again",
-                role: Role::Admit,
-                part_of: PartOf::Undo,
+                role: StepRole::Unfence,
+                scope: PlanScope::Undo,
                 title: "enable the event source mappings in {from} again",
                 details: "UpdateEventSourceMapping: functions in {from} get the events of {source} again",
                 precondition: "the mappings exist",
@@ -77,17 +79,17 @@ impl Template for Step {
             },
             Self::Enable => &StepInfo {
                 name: "lambda-enable",
-                role: Role::Admit,
-                part_of: PartOf::Moves,
+                role: StepRole::Unfence,
+                scope: PlanScope::Moves,
                 title: "enable the event source mappings in {to}",
                 details: "UpdateEventSourceMapping: functions in {to} get the events of {target}",
                 precondition: "the mappings exist",
                 read_back: "every mapping is enabled",
             },
-            Self::DisableAgain => &StepInfo {
+            Self::UndoEnable => &StepInfo {
                 name: "lambda-disable-again",
-                role: Role::StopRequests,
-                part_of: PartOf::Undo,
+                role: StepRole::StopRequests,
+                scope: PlanScope::Undo,
                 title: "disable the event source mappings in {to} again",
                 details: "UpdateEventSourceMapping: functions in {to} get no more events of {target}",
                 precondition: "the mappings exist",
@@ -98,7 +100,7 @@ impl Template for Step {
 }
 
 impl ResourceKind for LambdaEventSource {
-    type Step = Step;
+    type Step = LambdaStep;
     const KEY: &'static str = "lambda-event-source";
     const DOC: &'static str = "Event source mappings of Lambda functions.";
 
@@ -118,15 +120,20 @@ impl ResourceKind for LambdaEventSource {
         template::all(self, from, to)
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        let at = format!("{path}.mappings");
-        check_regions(context, self.mappings.keys(), &at, found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        let field_path = format!("{path}.mappings");
+        check_regions(context, self.mappings.keys(), &field_path, problems);
         for (region, uuids) in &self.mappings {
-            let at = format!("{at}.{region}");
+            let field_path = format!("{field_path}.{region}");
             let hint = "1 to 16 UUIDs, as `aws lambda list-event-source-mappings` shows them";
-            found.unless((1..=MAPPINGS_MAX).contains(&uuids.len()), &at, "none, or too many mappings", hint);
+            problems.require(
+                (1..=MAPPINGS_MAX).contains(&uuids.len()),
+                &field_path,
+                "none, or too many mappings",
+                hint,
+            );
             for uuid in uuids {
-                check_text(uuid, &at, found);
+                check_text(uuid, &field_path, problems);
             }
         }
     }
@@ -135,16 +142,16 @@ impl ResourceKind for LambdaEventSource {
         let mapping = |uuid: &String| Arn {
             service: "lambda",
             region: region.to_string(),
-            rest: format!("event-source-mapping:{uuid}"),
+            resource: format!("event-source-mapping:{uuid}"),
         };
-        let changes = self.mappings.get(region).map(|uuids| Change {
+        let changes = self.mappings.get(region).map(|uuids| IamStatement {
             name: "SwitchTheEventSources",
             actions: &["lambda:UpdateEventSourceMapping"],
             resources: uuids.iter().map(mapping).collect(),
         });
         Permissions {
-            looks: &["lambda:GetEventSourceMapping"],
-            looks_elsewhere: &[],
+            reads: &["lambda:GetEventSourceMapping"],
+            cross_region_reads: &[],
             changes: changes.into_iter().collect(),
         }
     }

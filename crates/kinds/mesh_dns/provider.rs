@@ -8,120 +8,124 @@ use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::health::signal::NameDrift;
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
+use mesh_core::health::signal::DnsDrift;
 use mesh_core::kinds::dns::DnsStep;
-use mesh_core::manifest::{Steer, TrafficRecord};
+use mesh_core::manifest::{Routing, TrafficRecord};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{Job, Observation, WARNINGS};
+use mesh_core::plan::job::{Job, ResourceObservation, WARNINGS};
 use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::config::validate::NAME_SERVERS_MAX;
-use mesh_provider_api::records::{mark, token_name};
+use mesh_provider_api::records::{fingerprint, token_name};
 use mesh_providers::aws::error::ReadError;
+use mesh_providers::diagnostics::{DiagnosticContext, preflight};
 use mesh_providers::dns;
-use mesh_providers::kind::{Context, Kind};
-use mesh_providers::survey::{Scene, preflight};
+use mesh_providers::kind::{ProviderContext, ResourceProvider};
 use serde_json::json;
 
 /// The answers of a zone's name servers for one name.
-struct Shown {
-    marks: BTreeMap<String, Option<String>>,
-    silent: Vec<String>,
+struct ServerAnswers {
+    fingerprints: BTreeMap<String, Option<String>>,
+    unreachable: Vec<String>,
 }
 
 /// By the zone's name: its name servers, each with the address at which its agent answers.
-pub(crate) struct NameServers(BTreeMap<String, BTreeMap<String, SocketAddr>>);
+pub(crate) struct MeshDnsProvider(BTreeMap<String, BTreeMap<String, SocketAddr>>);
 
 #[async_trait]
-impl Kind for NameServers {
+impl ResourceProvider for MeshDnsProvider {
     type Resource = TrafficRecord;
     type Step = DnsStep;
 
     const CALLS_AWS: bool = false;
 
-    async fn new(context: &Context) -> Self {
+    async fn new(context: &ProviderContext) -> Self {
         Self(context.config.name_servers.clone())
     }
 
-    async fn observe(&self, job: &Job, _: &Self::Step, _: Option<&str>) -> Result<Observation, ReadError> {
-        Ok(self.look(job).await)
+    async fn observe(&self, job: &Job, _: &Self::Step, _: Option<&str>) -> Result<ResourceObservation, ReadError> {
+        Ok(self.observe_step(job).await)
     }
 
-    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        for traffic in &examination.manifest.traffic {
-            if traffic.steer == Steer::MeshDns {
-                let subject = format!("{} dns {}", scene.region, traffic.record);
+    async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
+        let mut diagnostics = Vec::new();
+        for traffic in &request.manifest.traffic {
+            if traffic.routing == Routing::MeshDns {
+                let subject = format!("{} dns {}", context.region, traffic.record);
                 let check = DnsStep::MeshDnsCheck {
                     zone: traffic.zone_id.clone(),
                     record: traffic.record.clone(),
                     sets: Vec::new(),
                 };
-                findings.extend(
-                    preflight::run(scene, examination, &subject, Action::Resource(ResourceStep::Dns(check))).await.0,
+                diagnostics.extend(
+                    preflight::run(context, request, &subject, Action::Resource(ResourceStep::Dns(check))).await.0,
                 );
             }
         }
-        findings
+        diagnostics
     }
 
-    async fn drift(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, ReadError> {
-        self.astray(traffic, active).await.map_err(ReadError::Unreadable)
+    async fn drift(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<DnsDrift>, ReadError> {
+        self.detect_drift(traffic, active).await.map_err(ReadError::Unreadable)
     }
 }
 
-impl NameServers {
-    async fn look(&self, job: &Job) -> Observation {
+impl MeshDnsProvider {
+    async fn observe_step(&self, job: &Job) -> ResourceObservation {
         let Action::Resource(ResourceStep::Dns(
             DnsStep::MeshDnsCheck { zone, record, sets } | DnsStep::MeshDnsAnswer { zone, record, sets },
         )) = &job.action
         else {
-            return Observation::blocked(format!("{} answers no name", job.action.name()));
+            return ResourceObservation::blocked(format!("{} answers no name", job.action.name()));
         };
-        let wanted = job.action.mutates().then(|| mark(sets));
-        let Shown { marks, silent } = match self.ask(zone, record).await {
-            Ok(shown) => shown,
-            Err(reason) => return Observation::blocked(reason),
+        let expected = job.action.mutates().then(|| fingerprint(sets));
+        let ServerAnswers { fingerprints, unreachable } = match self.query(zone, record).await {
+            Ok(served) => served,
+            Err(reason) => return ResourceObservation::blocked(reason),
         };
-        if marks.is_empty() {
-            return Observation::Unreadable { reason: silent.join("; ") };
+        if fingerprints.is_empty() {
+            return ResourceObservation::Unreadable { reason: unreachable.join("; ") };
         }
-        let differs = |shown: &Option<String>| match &wanted {
-            Some(wanted) => shown.as_ref() != Some(wanted),
-            None => shown.is_none(),
+        let differs = |served: &Option<String>| match &expected {
+            Some(expected) => served.as_ref() != Some(expected),
+            None => served.is_none(),
         };
-        if let Some((server, _)) = marks.iter().find(|(_, shown)| differs(shown)) {
-            return Observation::Pending {
+        if let Some((server, _)) = fingerprints.iter().find(|(_, served)| differs(served)) {
+            return ResourceObservation::Pending {
                 note: format!(
                     "name server {server} does not answer {record} as committed yet; if this lasts, its agent hears no leader: \
                      close its port 53, so that resolvers ask the other name servers"
                 ),
             };
         }
-        let harm = match wanted {
+        let impact = match expected {
             Some(_) => "if clients still reach it, it may lead them to the old region: close its port 53",
             None => "clients wait for it before they ask another one",
         };
-        let warnings = silent.iter().map(|why| Problem::new(format!("name server {why}"), harm));
-        let answered_by: Vec<&String> = marks.keys().collect();
+        let warnings = unreachable.iter().map(|failure| Problem::new(format!("name server {failure}"), impact));
+        let answered_by: Vec<&String> = fingerprints.keys().collect();
         let read_back = json!({ "answered_by": answered_by, WARNINGS: warnings.collect::<Vec<_>>() });
-        Observation::Satisfied { read_back: read_back.to_string() }
+        ResourceObservation::Satisfied { read_back: read_back.to_string() }
     }
 
-    pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, String> {
-        let wanted = traffic.active.get(active).map(|sets| mark(sets));
-        let Shown { marks, silent } =
-            self.ask(&traffic.zone_id, &traffic.record).await.map_err(|problem| problem.to_string())?;
-        if marks.is_empty() {
-            return Err(silent.join("; "));
+    pub(crate) async fn detect_drift(
+        &self,
+        traffic: &TrafficRecord,
+        active: &RegionId,
+    ) -> Result<Option<DnsDrift>, String> {
+        let expected = traffic.active.get(active).map(|sets| fingerprint(sets));
+        let ServerAnswers { fingerprints, unreachable } =
+            self.query(&traffic.zone_id, &traffic.record).await.map_err(|problem| problem.to_string())?;
+        if fingerprints.is_empty() {
+            return Err(unreachable.join("; "));
         }
-        let other = marks.iter().find(|(_, shown)| **shown != wanted);
+        let other = fingerprints.iter().find(|(_, served)| **served != expected);
         Ok(other
             .map(|(server, _)| format!("{server} does not answer {} as committed for {active}", traffic.record).into()))
     }
 
-    async fn ask(&self, zone: &str, record: &str) -> Result<Shown, Problem> {
+    async fn query(&self, zone: &str, record: &str) -> Result<ServerAnswers, Problem> {
         let Some(servers) = self.0.get(zone) else {
             return Err(Problem::new(
                 format!("this agent's configuration has no name servers for zone {zone}"),
@@ -129,19 +133,19 @@ impl NameServers {
             ));
         };
         let name = &token_name(record);
-        let asked = join_all(
+        let queries = join_all(
             servers
                 .iter()
                 .take(NAME_SERVERS_MAX)
-                .map(|(server, at)| async move { (server, dns::txt(*at, name).await) }),
+                .map(|(server, address)| async move { (server, dns::txt(*address, name).await) }),
         );
-        let mut shown = Shown { marks: BTreeMap::new(), silent: Vec::new() };
-        for (server, answer) in asked.await {
+        let mut served = ServerAnswers { fingerprints: BTreeMap::new(), unreachable: Vec::new() };
+        for (server, answer) in queries.await {
             match answer {
-                Ok(values) => drop(shown.marks.insert(server.clone(), values.into_iter().next())),
-                Err(reason) => shown.silent.push(format!("{server} does not answer: {reason}")),
+                Ok(values) => drop(served.fingerprints.insert(server.clone(), values.into_iter().next())),
+                Err(reason) => served.unreachable.push(format!("{server} does not answer: {reason}")),
             }
         }
-        Ok(shown)
+        Ok(served)
     }
 }

@@ -2,26 +2,26 @@
 
 use mesh_model::ids::ServiceId;
 
-use crate::dns::{DnsProvider, DnsStep, Mechanism, RecordSet, TrafficRecord, plain};
+use crate::dns::{DnsProvider, DnsStep, RecordSet, RoutingMechanism, TrafficRecord, plain};
 use crate::problems::Problems;
-use crate::{Context, ResourceStep};
+use crate::{ResourceStep, ServiceContext};
 
 pub struct MeshDns;
 
 impl DnsProvider for MeshDns {
-    fn noun(&self) -> &'static str {
+    fn display_name(&self) -> &'static str {
         "the zone's server"
     }
 
-    fn mechanism(&self) -> Mechanism {
-        Mechanism::AgentAnswers
+    fn mechanism(&self) -> RoutingMechanism {
+        RoutingMechanism::AgentAnswers
     }
 
-    fn check(&self, context: &Context<'_>, name: &TrafficRecord, path: &str, found: &mut Problems) {
-        plain::check(context, name, path, found);
+    fn check(&self, context: &ServiceContext<'_>, name: &TrafficRecord, path: &str, problems: &mut Problems) {
+        plain::check(context, name, path, problems);
     }
 
-    fn would_accept(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+    fn preflight_step(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
         DnsStep::MeshDnsCheck { zone, record, sets }.into()
     }
 
@@ -33,7 +33,7 @@ impl DnsProvider for MeshDns {
         None
     }
 
-    fn refuses_weights(&self, _: &ServiceId, _: &TrafficRecord) -> Option<String> {
+    fn weights_unsupported_reason(&self, _: &ServiceId, _: &TrafficRecord) -> Option<String> {
         None
     }
 }

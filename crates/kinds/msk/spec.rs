@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
+use crate::{Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, Template, TemplateStep};
 
 /// One cluster in each region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -19,11 +19,11 @@ pub struct Msk {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MskStep {
     Check,
 }
 
-impl Template for Step {
+impl Template for MskStep {
     const ALL: &'static [Self] = &[Self::Check];
 
     fn undo(self) -> Option<Self> {
@@ -34,8 +34,8 @@ impl Template for Step {
         match self {
             Self::Check => &StepInfo {
                 name: "msk-check",
-                role: Role::Look,
-                part_of: PartOf::Moves,
+                role: StepRole::Preflight,
+                scope: PlanScope::Moves,
                 title: "look whether {target} is active",
                 details: "see that {target} is active; changes nothing",
                 precondition: "none",
@@ -46,12 +46,12 @@ impl Template for Step {
 }
 
 impl ResourceKind for Msk {
-    type Step = Step;
+    type Step = MskStep;
     const KEY: &'static str = "msk";
     const DOC: &'static str = "MSK clusters.";
     const NOUN: &'static str = "cluster";
-    const ONE: &'static str = "an MSK cluster";
-    const DRAFTED_AS: Option<&'static str> = Some("kafka");
+    const NOUN_WITH_ARTICLE: &'static str = "an MSK cluster";
+    const IMPORT_NAME: Option<&'static str> = Some("kafka");
     const HAS_STATUS: bool = true;
 
     fn names(&self) -> BTreeMap<&RegionId, String> {
@@ -62,15 +62,15 @@ impl ResourceKind for Msk {
         template::all(self, from, to)
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        let at = format!("{path}.clusters");
-        check_regions(context, self.clusters.keys(), &at, found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        let field_path = format!("{path}.clusters");
+        check_regions(context, self.clusters.keys(), &field_path, problems);
         for (region, name) in &self.clusters {
-            check_text(name, &format!("{at}.{region}"), found);
+            check_text(name, &format!("{field_path}.{region}"), problems);
         }
     }
 
     fn permissions(&self, _: &RegionId) -> Permissions {
-        Permissions { looks_elsewhere: &["kafka:ListClustersV2"], ..Permissions::default() }
+        Permissions { cross_region_reads: &["kafka:ListClustersV2"], ..Permissions::default() }
     }
 }

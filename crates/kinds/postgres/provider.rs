@@ -10,25 +10,24 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use mesh_core::controller::drift::READ_TIMEOUT;
-use mesh_core::diagnostics::{Examination, Finding};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
 use mesh_core::health::signal::FenceState;
 use mesh_core::kinds::StepSpec;
 use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep, Postgresql};
 use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::time::duration_millis;
 use mesh_core::plan::Direction;
-use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_provider_api::probe::ResourceQuestion;
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
+use mesh_provider_api::probe::ResourceProbe;
 use mesh_provider_api::{Lag, Replica};
 use mesh_providers::aws::error::ReadError;
+use mesh_providers::diagnostics::DiagnosticContext;
 use mesh_providers::dns::Resolver;
-use mesh_providers::kind::{Context, Kind, unnamed};
-use mesh_providers::survey::Scene;
-use mesh_providers::trouble::Trouble;
+use mesh_providers::kind::{ProviderContext, ResourceProvider, not_in_manifest};
+use mesh_providers::probe_error::ProbeError;
 use serde::Deserialize;
 
-mod admission;
-mod behind;
+mod auth_guard;
 mod call;
 mod caught_up;
 mod check_replica;
@@ -37,59 +36,65 @@ mod connect;
 mod count;
 mod diagnose;
 mod fence;
+mod fence_record;
 mod fence_state;
 mod health;
+mod lag;
 mod logins;
-mod notes;
-mod origin;
 mod positions;
+mod primary_info;
 pub mod probe;
 mod promote;
-mod prospect;
+mod promotion_info;
 mod rejoin;
-mod silence;
 pub(crate) mod state;
 mod synchronous;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod unanswered;
 mod unfence;
-mod unfenced;
+mod unfenced_writers;
 
-use connect::{ConnectError, Sessions};
-use prospect::Prospect;
-use state::State;
+use connect::{ConnectError, SessionPool};
+use promotion_info::PromotionInfo;
+use state::ServerState;
 
 /// A healthy replica in the agent's own region answers within this time.
-const LOOK_WITHIN: Duration = Duration::from_secs(5);
+const OBSERVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) struct Servers {
-    sessions: Sessions,
-    positions: positions::Positions,
-    silences: silence::Silences,
-    rejoins: rejoin::Rejoins,
+pub(crate) struct PostgresProvider {
+    sessions: SessionPool,
+    positions: positions::WalTracker,
+    unanswered: unanswered::UnansweredQueries,
+    rejoins: rejoin::RejoinManager,
     resolver: Resolver,
 }
 
 #[async_trait]
-impl Kind for Servers {
+impl ResourceProvider for PostgresProvider {
     type Resource = BTreeMap<RegionId, PostgresInstance>;
     type Step = PostgresStep;
 
     const CALLS_AWS: bool = false;
 
-    async fn new(Context { config, resolver, .. }: &Context) -> Self {
+    async fn new(ProviderContext { config, resolver, .. }: &ProviderContext) -> Self {
         Self {
-            sessions: Sessions::new(config.credentials_dir.clone(), resolver.clone()),
-            positions: positions::Positions::default(),
-            silences: silence::Silences::default(),
-            rejoins: rejoin::Rejoins::new(&config.postgresql),
+            sessions: SessionPool::new(config.credentials_dir.clone(), resolver.clone()),
+            positions: positions::WalTracker::default(),
+            unanswered: unanswered::UnansweredQueries::default(),
+            rejoins: rejoin::RejoinManager::new(&config.postgresql),
             resolver: resolver.clone(),
         }
     }
 
-    async fn observe(&self, job: &Job, step: &Self::Step, accepted: Option<&str>) -> Result<Observation, ReadError> {
-        self.look(job, step, accepted).await.map_err(|error| ReadError::Unreadable(error.text()))
+    async fn observe(
+        &self,
+        job: &Job,
+        step: &Self::Step,
+        accepted: Option<&str>,
+    ) -> Result<ResourceObservation, ReadError> {
+        self.observe_step(job, step, accepted).await.map_err(|error| ReadError::Unreadable(error.text()))
     }
 
     async fn call(&self, job: &Job, step: &Self::Step, _: &str) -> CallResult {
@@ -97,10 +102,10 @@ impl Kind for Servers {
             PostgresStep::Fence { instance, .. } => fence::call(&self.sessions, instance, job).await,
             PostgresStep::Unfence { instance } => unfence::call(&self.sessions, instance, job).await,
             PostgresStep::Promote { instance } => {
-                let Some(looked) = evidence(job, PostgresStep::CHECK_REPLICA) else {
+                let Some(preflight_output) = step_output(job, PostgresStep::CHECK_REPLICA) else {
                     return CallResult::Rejected { reason: "the check of the replica left no record".to_owned() };
                 };
-                promote::call(&self.sessions, instance, job, &looked).await
+                promote::call(&self.sessions, instance, job, &preflight_output).await
             }
             PostgresStep::Rejoin { instance, source } => {
                 self.rejoins.call(&self.sessions, instance, source, job.token).await
@@ -114,12 +119,12 @@ impl Kind for Servers {
         }
     }
 
-    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
+    async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
         join_all(
-            examination
+            request
                 .manifest
                 .resources_of(Postgresql::of)
-                .map(|(_, Postgresql { instances })| diagnose::server(scene, examination, instances)),
+                .map(|(_, Postgresql { instances })| diagnose::check_server(context, request, instances)),
         )
         .await
         .concat()
@@ -128,14 +133,14 @@ impl Kind for Servers {
     async fn probe(
         &self,
         resource: &Self::Resource,
-        question: &ResourceQuestion,
+        probe: &ResourceProbe,
         region: &RegionId,
         timeout: Duration,
-    ) -> Result<Duration, Trouble> {
-        let instance = server(resource, region).map_err(|error| Trouble::own(error.reason()))?;
-        let &ResourceQuestion { is_primary, lag_max, lag_bytes_max, .. } = question;
-        let question = health::PostgresqlQuestion { instance: instance.clone(), is_primary, lag_max, lag_bytes_max };
-        question.answer(self.seen(instance, timeout).await)
+    ) -> Result<Duration, ProbeError> {
+        let instance = server(resource, region).map_err(|error| ProbeError::prober(error.reason()))?;
+        let &ResourceProbe { is_primary, lag_max, lag_bytes_max, .. } = probe;
+        let probe = health::PostgresqlProbe { instance: instance.clone(), is_primary, lag_max, lag_bytes_max };
+        probe.result(self.server_status(instance, timeout).await)
     }
 
     /// The primary is queried too: a replica may not know that it no longer receives anything.
@@ -145,8 +150,8 @@ impl Kind for Servers {
         replica: &Replica,
         timeout: Duration,
     ) -> Result<Option<Lag>, ReadError> {
-        let behind = self.behind(server(resource, &replica.region)?, resource.get(&replica.active), timeout).await;
-        Ok(behind.map_err(ReadError::Unreadable)?.map(Lag::Current))
+        let lag = self.replica_lag(server(resource, &replica.region)?, resource.get(&replica.active), timeout).await;
+        Ok(lag.map_err(ReadError::Unreadable)?.map(Lag::Current))
     }
 
     async fn count(
@@ -155,9 +160,9 @@ impl Kind for Servers {
         replica: &Replica,
         table: Option<&str>,
     ) -> Result<(u64, u64), ReadError> {
-        let table = table.ok_or_else(|| unnamed("table", &replica.region))?;
-        let there = self.rows(server(resource, &replica.active)?, table).await.map_err(ReadError::Unreadable)?;
-        Ok((there, self.rows(server(resource, &replica.region)?, table).await.map_err(ReadError::Unreadable)?))
+        let table = table.ok_or_else(|| not_in_manifest("table", &replica.region))?;
+        let active_count = self.rows(server(resource, &replica.active)?, table).await.map_err(ReadError::Unreadable)?;
+        Ok((active_count, self.rows(server(resource, &replica.region)?, table).await.map_err(ReadError::Unreadable)?))
     }
 
     async fn fence_state(&self, step: &Self::Step, _: Option<&Self::Step>) -> Result<Option<FenceState>, ReadError> {
@@ -166,88 +171,106 @@ impl Kind for Servers {
     }
 }
 
-impl Servers {
-    async fn look(&self, job: &Job, step: &PostgresStep, accepted: Option<&str>) -> Result<Observation, ConnectError> {
+impl PostgresProvider {
+    async fn observe_step(
+        &self,
+        job: &Job,
+        step: &PostgresStep,
+        accepted: Option<&str>,
+    ) -> Result<ResourceObservation, ConnectError> {
         match step {
             PostgresStep::CheckReplica { instance, .. } if job.direction == Direction::Undo => {
-                Ok(check_replica::still_replica(&self.state(instance).await?))
+                Ok(check_replica::check_still_replica(&self.state(instance).await?))
             }
             PostgresStep::CheckReplica { instance, source, promoted_ok } => {
-                let (session, origin) = tokio::join!(self.sessions.open(instance), self.origin(instance, source));
+                let (session, primary) =
+                    tokio::join!(self.sessions.open(instance), self.primary_info(instance, source));
                 let session = session?;
-                let prospect = Prospect::read_closely(&session).await?;
-                let is_proven = origin.is_some() || self.names(prospect.follows.as_ref(), source).await;
-                let seen = check_replica::Seen {
-                    state: State::read(&session).await?,
-                    prospect,
-                    origin,
+                let promotion = PromotionInfo::read_for_preflight(&session).await?;
+                let is_proven = primary.is_some() || self.is_upstream(promotion.upstream.as_ref(), source).await;
+                let observed = check_replica::TargetState {
+                    state: ServerState::read(&session).await?,
+                    promotion,
+                    primary,
                     is_source: instance == source,
-                    is_known: is_proven || instance == source || job.retried_by_person,
+                    is_upstream_verified: is_proven || instance == source || job.retried_by_person,
                 };
-                Ok(check_replica::observe(&seen, *promoted_ok))
+                Ok(check_replica::observe(&observed, *promoted_ok))
             }
             PostgresStep::Fence { instance, replica_ok } => {
                 let session = self.sessions.open(instance).await?;
-                Ok(clients::with_ended(fence::observe(&fence::look(&session).await?, *replica_ok, job.token), accepted))
+                Ok(clients::with_terminated(
+                    fence::observe(&fence::read_status(&session).await?, *replica_ok, job.token),
+                    accepted,
+                ))
             }
             PostgresStep::Unfence { instance } => {
                 let session = self.sessions.open(instance).await?;
-                let state = State::read(&session).await?;
-                let notes = notes::read(&session, &state).await?;
-                Ok(unfence::observe(&state, &notes, job.token))
+                let state = ServerState::read(&session).await?;
+                let record = fence_record::read(&session, &state).await?;
+                Ok(unfence::observe(&state, &record, job.token))
             }
             PostgresStep::AwaitCaughtUp { instance } => {
                 let session = self.sessions.open(instance).await?;
-                let state = State::read(&session).await?;
-                let left = state::left_timeline_at(&session, &state).await?;
-                Ok(caught_up::observe(&state, left, evidence(job, PostgresStep::FENCE).as_ref()))
+                let state = ServerState::read(&session).await?;
+                let switch_point = state::timeline_switch_point(&session, &state).await?;
+                Ok(caught_up::observe(&state, switch_point, step_output(job, PostgresStep::FENCE).as_ref()))
             }
             PostgresStep::AwaitLag { instance, source, lag_max } => {
-                let behind = self.behind(instance, Some(source), LOOK_WITHIN).await;
+                let lag = self.replica_lag(instance, Some(source), OBSERVE_TIMEOUT).await;
                 // Only a switchover has this step, and it promises that nothing is lost.
-                let refusal = self.positions.origin(instance).and_then(|origin| origin.unfenced.subscriptions());
-                Ok(refusal.map_or_else(|| near(behind, *lag_max), Observation::blocked))
+                let refusal =
+                    self.positions.primary_info(instance).and_then(|primary| primary.unfenced.subscription_problem());
+                Ok(refusal.map_or_else(|| observe_lag(lag, *lag_max), ResourceObservation::blocked))
             }
             PostgresStep::Promote { instance } => {
                 let session = self.sessions.open(instance).await?;
-                let state = State::read(&session).await?;
-                let prospect = if state.in_recovery { None } else { Some(Prospect::read(&session).await?) };
-                let seen = promote::Seen {
-                    commits_hang: prospect
-                        .and_then(|prospect| prospect.commits_would_hang())
+                let state = ServerState::read(&session).await?;
+                let promotion = if state.in_recovery { None } else { Some(PromotionInfo::read(&session).await?) };
+                let observed = promote::PromotionState {
+                    commits_hang: promotion
+                        .and_then(|promotion| promotion.commits_would_hang())
                         .map(|problem| problem.to_string()),
-                    notes: notes::read(&session, &state).await?,
-                    left: state::left_timeline_at(&session, &state).await?,
-                    looked: evidence(job, PostgresStep::CHECK_REPLICA),
-                    fenced: evidence(job, PostgresStep::FENCE),
+                    record: fence_record::read(&session, &state).await?,
+                    switch_point: state::timeline_switch_point(&session, &state).await?,
+                    preflight: step_output(job, PostgresStep::CHECK_REPLICA),
+                    fence: step_output(job, PostgresStep::FENCE),
                     positions: self.positions.history_of(instance),
                     state,
                 };
-                Ok(promote::observe(&seen, job.token, accepted.is_some()))
+                Ok(promote::observe(&observed, job.token, accepted.is_some()))
             }
             PostgresStep::Clients { instance, source, percent } => {
-                let left = tokio::time::timeout(LOOK_WITHIN, self.clients(source));
-                let (here, left) = tokio::join!(self.clients(instance), left);
-                if left.is_err() {
-                    self.sessions.forget(source);
+                let on_source = tokio::time::timeout(OBSERVE_TIMEOUT, self.clients(source));
+                let (local, on_source) = tokio::join!(self.clients(instance), on_source);
+                if on_source.is_err() {
+                    self.sessions.evict(source);
                 }
-                let ended = evidence::<clients::Ended>(job, PostgresStep::FENCE).map(|fence| fence.clients);
-                let seen = clients::Seen { ended, left: left.ok().and_then(Result::ok), here: here? };
-                Ok(clients::observe(&seen, &source.address(), &instance.address(), *percent))
+                let terminated =
+                    step_output::<clients::TerminatedClients>(job, PostgresStep::FENCE).map(|fence| fence.clients);
+                let observed = clients::ClientSessions {
+                    terminated,
+                    on_source: on_source.ok().and_then(Result::ok),
+                    on_target: local?,
+                };
+                Ok(clients::observe(&observed, &source.address(), &instance.address(), *percent))
             }
             PostgresStep::Rejoin { instance, source } => {
-                let (here, there) = (self.state(instance).await.ok(), self.state(source).await?);
-                Ok(self.rejoins.observe(&self.sessions, (instance, here), (source, there), accepted.is_some()).await)
+                let (local, source_state) = (self.state(instance).await.ok(), self.state(source).await?);
+                Ok(self
+                    .rejoins
+                    .observe(&self.sessions, (instance, local), (source, source_state), accepted.is_some())
+                    .await)
             }
         }
     }
 
-    async fn clients(&self, instance: &PostgresInstance) -> Result<Vec<clients::Group>, ConnectError> {
+    async fn clients(&self, instance: &PostgresInstance) -> Result<Vec<clients::ClientGroup>, ConnectError> {
         self.sessions.open(instance).await?.json(&clients::statement()).await
     }
 
-    async fn state(&self, instance: &PostgresInstance) -> Result<State, ConnectError> {
-        State::read(&*self.sessions.open(instance).await?).await
+    async fn state(&self, instance: &PostgresInstance) -> Result<ServerState, ConnectError> {
+        ServerState::read(&*self.sessions.open(instance).await?).await
     }
 }
 
@@ -255,26 +278,26 @@ fn server<'a>(
     instances: &'a BTreeMap<RegionId, PostgresInstance>,
     region: &RegionId,
 ) -> Result<&'a PostgresInstance, ReadError> {
-    instances.get(region).ok_or_else(|| unnamed("server", region))
+    instances.get(region).ok_or_else(|| not_in_manifest("server", region))
 }
 
 /// Observes whether the replica's lag is at most `lag_max`.
-fn near(behind: Result<Option<Duration>, String>, lag_max: Duration) -> Observation {
-    match behind {
+fn observe_lag(measurement: Result<Option<Duration>, String>, lag_max: Duration) -> ResourceObservation {
+    match measurement {
         Ok(Some(lag)) if lag <= lag_max => {
-            Observation::Satisfied { read_back: format!("{{\"lag_ms\":{}}}", duration_millis(lag)) }
+            ResourceObservation::Satisfied { read_back: format!("{{\"lag_ms\":{}}}", duration_millis(lag)) }
         }
-        Ok(Some(lag)) => Observation::Pending {
+        Ok(Some(lag)) => ResourceObservation::Pending {
             note: format!("{} ms behind, {} ms are allowed", lag.as_millis(), lag_max.as_millis()),
         },
-        Ok(None) => Observation::Pending { note: "the replica's lag cannot be measured now".to_owned() },
-        Err(reason) => Observation::Unreadable { reason },
+        Ok(None) => ResourceObservation::Pending { note: "the replica's lag cannot be measured now".to_owned() },
+        Err(reason) => ResourceObservation::Unreadable { reason },
     }
 }
 
 /// The part of the replica check's read-back that the promotion uses.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-struct Looked {
+struct PreflightOutput {
     in_recovery: bool,
     timeline: u32,
     system_identifier: String,
@@ -282,20 +305,20 @@ struct Looked {
 
 /// The part of the fence's read-back that is used by steps that wait for its last WAL.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-struct Fenced {
+struct FenceOutput {
     timeline: u32,
     system_identifier: String,
     last_lsn: u64,
 }
 
 /// The read-back of the step that did `action` to the same resource: step ids are `<action>-<resource>`.
-fn evidence<T: for<'a> Deserialize<'a>>(job: &Job, action: &str) -> Option<T> {
+fn step_output<T: for<'a> Deserialize<'a>>(job: &Job, action: &str) -> Option<T> {
     let resource = job.step.as_str().strip_prefix(job.action.name())?;
     let step = StepId::new(format!("{action}{resource}")).ok()?;
     serde_json::from_str(job.evidence.get(&step)?).ok()
 }
 
 /// Formats a WAL position as PostgreSQL does: `16/B374D848`.
-fn lsn(position: u64) -> String {
+fn format_lsn(position: u64) -> String {
     mesh_core::model::step_output::Lsn(position).to_string()
 }

@@ -9,8 +9,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
-use crate::writer::{DatabaseProperties, Found};
-use crate::{Context, Permissions, ResourceKind};
+use crate::writer::{DatabaseProperties, WriterResult};
+use crate::{Permissions, ResourceKind, ServiceContext};
 
 mod step;
 mod writer;
@@ -80,34 +80,37 @@ impl ResourceKind for Postgresql {
     type Step = PostgresStep;
     const KEY: &'static str = "postgresql";
     const DOC: &'static str = "A PostgreSQL primary and its streaming replicas.";
-    const LAG: Option<&'static str> = Some("replayed WAL");
+    const LAG_SOURCE: Option<&'static str> = Some("replayed WAL");
     /// A replica is queried directly and reports its current lag. The age of the last answer counts as loss.
     const LAG_INTERVAL: Duration = Duration::from_secs(1);
     const NOUN: &'static str = "PostgreSQL server";
     const DATABASE: Option<DatabaseProperties> = Some(DatabaseProperties {
         fence_drops_packets: false,
-        active_fence: true,
+        database_fence: true,
         rebuilds_in_place: true,
         counts_rows: true,
         slow_promotion: None,
     });
 
     fn names(&self) -> BTreeMap<&RegionId, String> {
-        self.instances.iter().map(|(region, one)| (region, one.address())).collect()
+        self.instances.iter().map(|(region, instance)| (region, instance.address())).collect()
     }
 
     /// A server is fenced as a whole, whichever database the manifest connects to.
     fn identities(&self) -> Vec<(&RegionId, String)> {
-        let host = |one: &PostgresInstance| one.host.trim_end_matches('.').to_ascii_lowercase();
-        self.instances.iter().map(|(region, one)| (region, format!("{}:{}", host(one), one.port))).collect()
+        let host = |instance: &PostgresInstance| instance.host.trim_end_matches('.').to_ascii_lowercase();
+        self.instances
+            .iter()
+            .map(|(region, instance)| (region, format!("{}:{}", host(instance), instance.port)))
+            .collect()
     }
 
-    fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<Found<'m>> {
-        Some(writer::of(self, name, from, to))
+    fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<WriterResult<'m>> {
+        Some(writer::build(self, name, from, to))
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-        check_instances(context, &self.instances, &format!("{path}.instances"), found);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+        check_instances(context, &self.instances, &format!("{path}.instances"), problems);
     }
 
     fn permissions(&self, _: &RegionId) -> Permissions {
@@ -116,68 +119,68 @@ impl ResourceKind for Postgresql {
 }
 
 fn check_instances(
-    context: &Context<'_>,
+    context: &ServiceContext<'_>,
     instances: &BTreeMap<RegionId, PostgresInstance>,
-    at: &str,
-    found: &mut Problems,
+    path: &str,
+    problems: &mut Problems,
 ) {
-    check_regions(context, instances.keys(), at, found);
+    check_regions(context, instances.keys(), path, problems);
     for region in context.regions.keys().filter(|region| !instances.contains_key(region)) {
-        found.add(
-            at,
+        problems.add(
+            path,
             format!("no server in {region}"),
             "name the primary or streaming replica of every region of the service",
         );
     }
     for (region, instance) in instances {
-        check_instance(instance, &format!("{at}.{region}"), found);
+        check_instance(instance, &format!("{path}.{region}"), problems);
     }
     let mut addresses: Vec<String> = instances.values().map(PostgresInstance::address).collect();
     addresses.sort_unstable();
     addresses.dedup();
-    found.unless(
+    problems.require(
         addresses.len() == instances.len(),
-        at,
+        path,
         "two regions name the same server",
         "a primary and its replica are two servers",
     );
 }
 
-fn check_instance(instance: &PostgresInstance, at: &str, found: &mut Problems) {
-    check_text(&instance.host, &format!("{at}.host"), found);
-    found.unless(instance.port > 0, &format!("{at}.port"), "zero", "1 to 65535; PostgreSQL's own is 5432");
+fn check_instance(instance: &PostgresInstance, path: &str, problems: &mut Problems) {
+    check_text(&instance.host, &format!("{path}.host"), problems);
+    problems.require(instance.port > 0, &format!("{path}.port"), "zero", "1 to 65535; PostgreSQL's own is 5432");
     for (key, name) in [("database", &instance.database), ("user", &instance.user)] {
-        check_text(name, &format!("{at}.{key}"), found);
-        found.unless(name.len() <= NAME_MAX, &format!("{at}.{key}"), "too long", "at most 63 bytes");
+        check_text(name, &format!("{path}.{key}"), problems);
+        problems.require(name.len() <= NAME_MAX, &format!("{path}.{key}"), "too long", "at most 63 bytes");
     }
     for (key, name) in [("password-file", &instance.password_file), ("tls.ca-file", &instance.ca_file)] {
-        found.unless(
+        problems.require(
             name.as_deref().is_none_or(is_file_name),
-            &format!("{at}.{key}"),
+            &format!("{path}.{key}"),
             format!("{:?} is not a file name", name.as_deref().unwrap_or_default()),
             "the name alone: agents look for it in the directory that their configuration names",
         );
     }
-    found.unless(
-        instance.password_file.is_none() || instance.ca_file.is_some() || is_here(&instance.host),
-        &format!("{at}.tls"),
+    problems.require(
+        instance.password_file.is_none() || instance.ca_file.is_some() || is_loopback(&instance.host),
+        &format!("{path}.tls"),
         "a password would be sent over a connection that nobody verified",
         "name the authorities under `tls: {ca-file: …}`",
     );
-    found.unless(
+    problems.require(
         instance.data_directory.as_deref().is_none_or(is_plain_path),
-        &format!("{at}.data-directory"),
+        &format!("{path}.data-directory"),
         "is not a plain absolute path",
         "like /var/lib/postgresql/15/main, without `..`",
     );
 }
 
 pub fn is_file_name(name: &str) -> bool {
-    let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-    (1..=NAME_MAX).contains(&name.len()) && name.chars().all(inner) && !name.starts_with('.')
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+    (1..=NAME_MAX).contains(&name.len()) && name.chars().all(is_allowed) && !name.starts_with('.')
 }
 
-pub fn is_here(host: &str) -> bool {
+pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use mesh_core::diagnostics::{Examination, Finding};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
 use mesh_core::health::signal::FenceState;
 use mesh_core::kinds::StepSpec;
 use mesh_core::kinds::rds::{self, DbStatus, FormerInstance, RdsInstance, RdsStep, SecurityGroupPurpose};
@@ -14,66 +14,71 @@ use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::problem::Problem;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Direction;
-use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_provider_api::probe::ResourceQuestion;
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
+use mesh_provider_api::probe::ResourceProbe;
 use mesh_provider_api::{Lag, Replica};
 use mesh_providers::aws::Aws;
 use mesh_providers::aws::cloudwatch::{CloudWatch, LagPoint};
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::clock::unix_now;
-use mesh_providers::kind::{Context, Kind, unnamed};
+use mesh_providers::diagnostics::{DiagnosticContext, Discovery, with_timeout};
+use mesh_providers::kind::{ProviderContext, ResourceProvider, not_in_manifest};
 use mesh_providers::probe::aws_status;
-use mesh_providers::survey::{Discovery, Scene, bounded};
-use mesh_providers::trouble::Trouble;
+use mesh_providers::probe_error::ProbeError;
 use serde::Deserialize;
 
-use client::{Instance, Rds, replica_lag};
-use origins::Origins;
+use client::{Instance, RdsClient, replica_lag};
+use source_cache::SourceCache;
 
 mod caught_up;
 mod check_replica;
 pub(crate) mod client;
 mod diagnose;
 mod discover;
-mod former;
 mod health;
-mod near;
-mod origins;
+mod lag;
 mod promote;
 mod reboot;
+mod replacement;
 mod retention;
 mod security_groups;
 mod snapshot;
+mod source_cache;
 #[cfg(test)]
 mod tests;
 mod unlisted;
 
 /// Limits reads that only serve to measure the loss, so that they do not keep the service waiting.
-const LAG_WITHIN: Duration = Duration::from_secs(1);
+const LAG_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) struct Databases {
+pub(crate) struct RdsProvider {
     aws: Arc<Aws>,
-    rds: Rds,
+    rds: RdsClient,
     cloudwatch: CloudWatch,
-    origins: Origins,
+    sources: SourceCache,
 }
 
 #[async_trait]
-impl Kind for Databases {
+impl ResourceProvider for RdsProvider {
     type Resource = BTreeMap<RegionId, RdsInstance>;
     type Step = RdsStep;
 
-    async fn new(Context { aws, .. }: &Context) -> Self {
+    async fn new(ProviderContext { aws, .. }: &ProviderContext) -> Self {
         Self {
             aws: Arc::clone(aws),
-            rds: Rds::new(&aws.config),
+            rds: RdsClient::new(&aws.config),
             cloudwatch: aws.cloudwatch(&aws.region),
-            origins: Origins::default(),
+            sources: SourceCache::default(),
         }
     }
 
-    async fn observe(&self, job: &Job, step: &Self::Step, accepted: Option<&str>) -> Result<Observation, ReadError> {
-        self.look(job, step, accepted.is_some()).await
+    async fn observe(
+        &self,
+        job: &Job,
+        step: &Self::Step,
+        accepted: Option<&str>,
+    ) -> Result<ResourceObservation, ReadError> {
+        self.observe_step(job, step, accepted.is_some()).await
     }
 
     async fn call(&self, job: &Job, step: &Self::Step, before: &str) -> CallResult {
@@ -86,7 +91,7 @@ impl Kind for Databases {
                 self.rds.promote(instance, *backup_retention_days).await
             }
             RdsStep::SetBackupRetention { instance, days } => self.rds.set_backup_retention(instance, *days).await,
-            RdsStep::SetAside { former } => self.rds.rename(&former.instance, &former.aside).await,
+            RdsStep::Rename { former } => self.rds.rename(&former.instance, &former.retained_name).await,
             RdsStep::CreateReplica { former } => self.create_replica(job, former).await,
             RdsStep::SetParameterGroup { former } => self.set_parameter_group(&former.instance, before).await,
             RdsStep::Snapshot { instance, snapshot } => self.rds.snapshot(instance, snapshot).await,
@@ -99,17 +104,17 @@ impl Kind for Databases {
         }
     }
 
-    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
+    async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
         let mut checks = Vec::new();
-        for (name, rds::Rds { instances, .. }) in examination.manifest.resources_of(rds::Rds::of) {
+        for (name, rds::Rds { instances, .. }) in request.manifest.resources_of(rds::Rds::of) {
             checks.push(async move {
-                let subject = format!("{} {name}", scene.region);
-                bounded(&subject, diagnose::look(scene, examination, instances))
+                let subject = format!("{} {name}", context.region);
+                with_timeout(&subject, diagnose::run(context, request, instances))
                     .await
-                    .unwrap_or_else(|finding| vec![finding])
+                    .unwrap_or_else(|diagnostic| vec![diagnostic])
             });
         }
-        let (listed, unlisted) = tokio::join!(join_all(checks), unlisted::look(scene, examination));
+        let (listed, unlisted) = tokio::join!(join_all(checks), unlisted::diagnose(context, request));
         [listed.concat(), unlisted].concat()
     }
 
@@ -121,187 +126,190 @@ impl Kind for Databases {
     async fn probe(
         &self,
         resource: &Self::Resource,
-        _: &ResourceQuestion,
+        _: &ResourceProbe,
         region: &RegionId,
         timeout: Duration,
-    ) -> Result<Duration, Trouble> {
+    ) -> Result<Duration, ProbeError> {
         let read = async {
-            let own = resource.get(region).ok_or_else(|| unnamed("instance", region))?;
-            Ok(health::judge(&Rds::new(&self.aws.probe_config(region)).describe(&own.instance).await?))
+            let spec = resource.get(region).ok_or_else(|| not_in_manifest("instance", region))?;
+            Ok(health::evaluate(&RdsClient::new(&self.aws.probe_config(region)).describe(&spec.instance).await?))
         };
         aws_status::probe(region, timeout, read).await
     }
 
     async fn lag(&self, resource: &Self::Resource, replica: &Replica, _: Duration) -> Result<Option<Lag>, ReadError> {
-        let instance = &resource.get(&replica.region).ok_or_else(|| unnamed("instance", &replica.region))?.instance;
+        let instance =
+            &resource.get(&replica.region).ok_or_else(|| not_in_manifest("instance", &replica.region))?.instance;
         let (points, ()) =
-            tokio::join!(replica_lag(&self.cloudwatch, instance, unix_now()), self.look_for_origin(instance));
+            tokio::join!(replica_lag(&self.cloudwatch, instance, unix_now()), self.refresh_source(instance));
         Ok(points?.last().map(|point| Lag::Published(point.lag, point.at)))
     }
 
     async fn fence_state(&self, step: &Self::Step, undo: Option<&Self::Step>) -> Result<Option<FenceState>, ReadError> {
         let (
-            RdsStep::SetSecurityGroups { instance, security_groups: closed, .. },
-            Some(RdsStep::SetSecurityGroups { security_groups: open, .. }),
+            RdsStep::SetSecurityGroups { instance, security_groups: fence_groups, .. },
+            Some(RdsStep::SetSecurityGroups { security_groups: serving_groups, .. }),
         ) = (step, undo)
         else {
             return Ok(None);
         };
-        let Some(found) = self.find(instance).await? else { return Ok(Some(FenceState::Closed)) };
-        self.origins.note(&found);
-        Ok(Some(security_groups::state(&found, closed, open)))
+        let Some(observed) = self.find(instance).await? else { return Ok(Some(FenceState::Fenced)) };
+        self.sources.record(&observed);
+        Ok(Some(security_groups::state(&observed, fence_groups, serving_groups)))
     }
 }
 
-impl Databases {
+impl RdsProvider {
     /// Records the replica's source while it still replicates. After a promotion RDS no longer reports it.
-    async fn look_for_origin(&self, instance: &str) {
-        if !self.origins.wants_a_look(instance) {
+    async fn refresh_source(&self, instance: &str) {
+        if !self.sources.needs_refresh(instance) {
             return;
         }
         // The lag must not wait for this; the next measurement tries again.
-        if let Ok(Ok(found)) = tokio::time::timeout(LAG_WITHIN, self.rds.describe(instance)).await {
-            self.origins.note(&found);
+        if let Ok(Ok(observed)) = tokio::time::timeout(LAG_TIMEOUT, self.rds.describe(instance)).await {
+            self.sources.record(&observed);
         }
     }
 
-    async fn look(&self, job: &Job, step: &RdsStep, accepted: bool) -> Result<Observation, ReadError> {
+    async fn observe_step(&self, job: &Job, step: &RdsStep, accepted: bool) -> Result<ResourceObservation, ReadError> {
         match step {
             RdsStep::SetSecurityGroups { instance, security_groups, purpose } => {
-                let found = self.rds.describe(instance).await?;
+                let observed = self.rds.describe(instance).await?;
                 if *purpose == SecurityGroupPurpose::FencePrimary
-                    && let Some(replica) = security_groups::left_to_readers(&found)
+                    && let Some(replica) = security_groups::skip_if_replica(&observed)
                 {
                     return Ok(replica);
                 }
                 // List the events after observing the instance: any event that is not in this list happened after the
                 // fence was seen.
-                let known = match purpose {
+                let known_events = match purpose {
                     SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary
-                        if security_groups::hold(&found, security_groups) =>
+                        if security_groups::is_done(&observed, security_groups) =>
                     {
-                        Some(self.rds.events(instance, found.seen_at).await?)
+                        Some(self.rds.events(instance, observed.observed_at).await?)
                     }
                     SecurityGroupPurpose::Fence
                     | SecurityGroupPurpose::FencePrimary
                     | SecurityGroupPurpose::Unfence => None,
                 };
-                Ok(security_groups::observe(&found, security_groups, known.as_deref(), accepted))
+                Ok(security_groups::observe(&observed, security_groups, known_events.as_deref(), accepted))
             }
             RdsStep::Reboot { instance } => {
-                let found = self.rds.describe(instance).await?;
-                let Some(fence) = evidence::<Fenced>(job, RdsStep::FENCE) else {
-                    return Ok(waits_for("the read-back of the fence"));
+                let observed = self.rds.describe(instance).await?;
+                let Some(fence) = step_output::<FenceOutput>(job, RdsStep::FENCE) else {
+                    return Ok(pending_on("the read-back of the fence"));
                 };
                 // The events are irrelevant while the instance restarts.
-                let events = match readiness(&found) {
-                    Readiness::Ready => self.rds.events(instance, fence.provider_time_ms).await?,
-                    Readiness::Passing | Readiness::Stuck => Vec::new(),
+                let events = match availability(&observed) {
+                    Availability::Ready => self.rds.events(instance, fence.provider_time_ms).await?,
+                    Availability::Transitioning | Availability::Stuck => Vec::new(),
                 };
-                Ok(reboot::observe(&found, &events, &fence, accepted))
+                Ok(reboot::observe(&observed, &events, &fence, accepted))
             }
             RdsStep::CheckReplica { instance, .. } if job.direction == Direction::Undo => {
-                Ok(check_replica::still_replica(&self.rds.describe(instance).await?))
+                Ok(check_replica::check_still_replica(&self.rds.describe(instance).await?))
             }
-            RdsStep::CheckReplica {
-                instance,
-                source_instance,
-                source_region,
-                closed_security_group,
-                standalone_ok,
-            } => {
-                let found = self.rds.describe(instance).await?;
-                self.origins.note(&found);
-                let source = found.id.beside(source_region, source_instance);
-                let former = self.origins.source_of(&found);
-                Ok(check_replica::observe(&found, &source, closed_security_group, *standalone_ok, former.as_ref()))
+            RdsStep::CheckReplica { instance, source_instance, source_region, fence_security_group, standalone_ok } => {
+                let observed = self.rds.describe(instance).await?;
+                self.sources.record(&observed);
+                let source = observed.id.sibling(source_region, source_instance);
+                let former = self.sources.source_of(&observed);
+                Ok(check_replica::observe(&observed, &source, fence_security_group, *standalone_ok, former.as_ref()))
             }
             RdsStep::AwaitCaughtUp { instance } => {
-                let found = self.rds.describe(instance).await?;
-                let rebooted = evidence::<Rebooted>(job, RdsStep::REBOOT);
-                let lag = match found.source {
-                    Some(_) => replica_lag(&self.cloudwatch, instance, found.seen_at).await?,
+                let observed = self.rds.describe(instance).await?;
+                let rebooted = step_output::<RebootOutput>(job, RdsStep::REBOOT);
+                let lag = match observed.source {
+                    Some(_) => replica_lag(&self.cloudwatch, instance, observed.observed_at).await?,
                     None => Vec::new(),
                 };
-                Ok(caught_up::observe(&found, &lag, rebooted.as_ref()))
+                Ok(caught_up::observe(&observed, &lag, rebooted.as_ref()))
             }
             RdsStep::Promote { instance, .. } => {
-                let found = self.rds.describe(instance).await?;
-                let lag = match promote::is_done(&found) && !had_caught_up(job) {
-                    true => self.lag_before(instance, found.seen_at).await,
+                let observed = self.rds.describe(instance).await?;
+                let lag = match promote::is_done(&observed) && !had_caught_up(job) {
+                    true => self.recent_lag(instance, observed.observed_at).await,
                     false => Vec::new(),
                 };
-                Ok(promote::observe(&found, &lag, accepted))
+                Ok(promote::observe(&observed, &lag, accepted))
             }
             RdsStep::SetBackupRetention { instance, days } => {
-                let observed = retention::observe(&self.rds.describe(instance).await?, *days, accepted);
+                let observation = retention::observe(&self.rds.describe(instance).await?, *days, accepted);
                 // Record the settings, because a replica that replaces no older instance copies them.
-                match evidence::<serde_json::Value>(job, RdsStep::CHECK_FORMER) {
-                    Some(_) => Ok(retention::with_settings(observed, self.rds.settings(instance).await?.as_ref())),
-                    None => Ok(observed),
+                match step_output::<serde_json::Value>(job, RdsStep::CHECK_FORMER) {
+                    Some(_) => Ok(retention::with_settings(observation, self.rds.settings(instance).await?.as_ref())),
+                    None => Ok(observation),
                 }
             }
             RdsStep::Snapshot { .. }
-                if evidence::<former::SetAside>(job, RdsStep::SET_ASIDE).is_some_and(|it| !it.kept) =>
+                if step_output::<replacement::RenameOutput>(job, RdsStep::RENAME)
+                    .is_some_and(|output| !output.retained) =>
             {
-                Ok(Observation::Satisfied { read_back: r#"{"note":"nothing was set aside"}"#.to_owned() })
+                Ok(ResourceObservation::Satisfied { read_back: r#"{"note":"nothing was set aside"}"#.to_owned() })
             }
             RdsStep::AwaitLag { instance, lag_max } => {
-                let found = self.rds.describe(instance).await?;
-                let lag = match found.source {
-                    Some(_) => replica_lag(&self.cloudwatch, instance, found.seen_at).await?,
+                let observed = self.rds.describe(instance).await?;
+                let lag = match observed.source {
+                    Some(_) => replica_lag(&self.cloudwatch, instance, observed.observed_at).await?,
                     None => Vec::new(),
                 };
-                Ok(near::observe(&found, &lag, evidence(job, RdsStep::CREATE_REPLICA), *lag_max))
+                Ok(lag::observe(&observed, &lag, step_output(job, RdsStep::CREATE_REPLICA), *lag_max))
             }
             RdsStep::CheckFormer { former } => {
-                let (here, aside) = self.find_both(former).await?;
-                let settings =
-                    self.rds.settings(if aside.is_some() { &former.aside } else { &former.instance }).await?;
-                Ok(former::check(
+                let (current, retained) = self.find_both(former).await?;
+                let settings = self
+                    .rds
+                    .settings(if retained.is_some() { &former.retained_name } else { &former.instance })
+                    .await?;
+                Ok(replacement::check(
                     former,
-                    &former::Place::from_instances(former, here.as_ref(), aside.as_ref()),
+                    &replacement::IdentifierState::from_instances(former, current.as_ref(), retained.as_ref()),
                     settings.as_ref(),
                 ))
             }
-            RdsStep::SetAside { former } => {
-                let (here, aside) = self.find_both(former).await?;
-                let place = former::Place::from_instances(former, here.as_ref(), aside.as_ref());
-                let exchanged = former::exchanged(&place, evidence(job, RdsStep::CHECK_FORMER));
-                Ok(exchanged.unwrap_or_else(|| former::set_aside(former, &place, accepted)))
+            RdsStep::Rename { former } => {
+                let (current, retained) = self.find_both(former).await?;
+                let slot = replacement::IdentifierState::from_instances(former, current.as_ref(), retained.as_ref());
+                let replaced = replacement::check_same_instance(&slot, step_output(job, RdsStep::CHECK_FORMER));
+                Ok(replaced.unwrap_or_else(|| replacement::rename(former, &slot, accepted)))
             }
             RdsStep::CreateReplica { former } => {
-                let (here, aside) = self.find_both(former).await?;
-                Ok(former::create(
+                let (current, retained) = self.find_both(former).await?;
+                Ok(replacement::create(
                     former,
-                    &former::Place::from_instances(former, here.as_ref(), aside.as_ref()),
+                    &replacement::IdentifierState::from_instances(former, current.as_ref(), retained.as_ref()),
                     accepted,
                 ))
             }
             RdsStep::SetParameterGroup { former } => {
-                let found = self.rds.describe(&former.instance).await?;
-                let (here, kept) =
-                    (self.rds.settings(&former.instance).await?, self.rds.settings(&former.aside).await?);
+                let observed = self.rds.describe(&former.instance).await?;
+                let (current, retained_settings) =
+                    (self.rds.settings(&former.instance).await?, self.rds.settings(&former.retained_name).await?);
                 let declared = former.placement.parameter_group.as_ref();
-                Ok(former::parameter_group(&found, &here.unwrap_or_default(), kept.as_ref(), declared))
+                Ok(replacement::parameter_group(
+                    &observed,
+                    &current.unwrap_or_default(),
+                    retained_settings.as_ref(),
+                    declared,
+                ))
             }
             RdsStep::Snapshot { instance, snapshot } => {
-                let found = self.rds.describe(instance).await?;
+                let observed = self.rds.describe(instance).await?;
                 let status = self.rds.snapshot_status(snapshot).await?;
-                Ok(snapshot::observe(&found, status.as_deref(), accepted))
+                Ok(snapshot::observe(&observed, status.as_deref(), accepted))
             }
         }
     }
 
     /// The instance that has the replica's identifier, and the one that was set aside.
     async fn find_both(&self, former: &FormerInstance) -> Result<(Option<Instance>, Option<Instance>), ReadError> {
-        Ok((self.find(&former.instance).await?, self.find(&former.aside).await?))
+        Ok((self.find(&former.instance).await?, self.find(&former.retained_name).await?))
     }
 
     /// Returns `None` if there is no instance with this name.
     async fn find(&self, instance: &str) -> Result<Option<Instance>, ReadError> {
         match self.rds.describe(instance).await {
-            Ok(found) => Ok(Some(found)),
+            Ok(observed) => Ok(Some(observed)),
             Err(ReadError::NotFound(_)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -309,14 +317,14 @@ impl Databases {
 
     /// The settings are read again: the check that recorded them may be hours old.
     async fn create_replica(&self, job: &Job, former: &FormerInstance) -> CallResult {
-        let of_source = || {
-            let primary = evidence::<retention::Primary>(job, RdsStep::BACKUP_RETENTION);
+        let source_settings = || {
+            let primary = step_output::<retention::RetentionOutput>(job, RdsStep::BACKUP_RETENTION);
             let settings = primary.map(|primary| primary.settings);
             settings.ok_or_else(|| format!("the settings of {} are not known", former.source_instance))
         };
-        let settings = match self.rds.settings(&former.aside).await {
+        let settings = match self.rds.settings(&former.retained_name).await {
             Ok(Some(settings)) => Ok(settings),
-            Ok(None) => of_source().and_then(|settings| settings.moved_to(&former.placement)),
+            Ok(None) => source_settings().and_then(|settings| settings.with_placement(&former.placement)),
             Err(error) => return CallResult::NotApplied { reason: error.reason() },
         };
         match settings {
@@ -327,15 +335,15 @@ impl Databases {
 
     async fn set_parameter_group(&self, instance: &str, before: &str) -> CallResult {
         match serde_json::from_str(before) {
-            Ok(former::Missing::Group { name }) => self.rds.set_parameter_group(instance, &name).await,
-            Ok(former::Missing::Reboot) => self.rds.reboot(instance).await,
+            Ok(replacement::PendingChange::Group { name }) => self.rds.set_parameter_group(instance, &name).await,
+            Ok(replacement::PendingChange::Reboot) => self.rds.reboot(instance).await,
             Err(_) => CallResult::Rejected { reason: "the check left no record of what is missing".to_owned() },
         }
     }
 
     /// The recent lag, or an empty list if it is not available quickly. It only serves to measure the loss.
-    async fn lag_before(&self, instance: &str, now: Timestamp) -> Vec<LagPoint> {
-        let points = tokio::time::timeout(LAG_WITHIN, replica_lag(&self.cloudwatch, instance, now)).await;
+    async fn recent_lag(&self, instance: &str, now: Timestamp) -> Vec<LagPoint> {
+        let points = tokio::time::timeout(LAG_TIMEOUT, replica_lag(&self.cloudwatch, instance, now)).await;
         points.ok().and_then(Result::ok).unwrap_or_default()
     }
 }
@@ -343,16 +351,16 @@ impl Databases {
 /// Whether the replica had caught up, so that its promotion loses nothing.
 fn had_caught_up(job: &Job) -> bool {
     #[derive(Deserialize)]
-    struct CaughtUp {
+    struct CatchUpOutput {
         #[serde(default)]
         standalone: bool,
     }
-    evidence::<CaughtUp>(job, RdsStep::AWAIT_CAUGHT_UP).is_some_and(|found| !found.standalone)
+    step_output::<CatchUpOutput>(job, RdsStep::AWAIT_CAUGHT_UP).is_some_and(|observed| !observed.standalone)
 }
 
 /// The part of the fence's read-back that the reboot uses.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-struct Fenced {
+struct FenceOutput {
     security_groups: BTreeSet<String>,
     provider_time_ms: Timestamp,
     /// The times of the restart events that RDS listed right after the fence was seen, from that second on. `None` if
@@ -366,54 +374,54 @@ struct Fenced {
 
 /// The part of the reboot's read-back that the wait for the replica uses.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-struct Rebooted {
+struct RebootOutput {
     restarted_at_ms: Timestamp,
     provider_time_ms: Timestamp,
 }
 
 /// The read-back of the step that did `action` to the same resource: step ids are `<action>-<resource>`.
-fn evidence<T: for<'a> Deserialize<'a>>(job: &Job, action: &str) -> Option<T> {
+fn step_output<T: for<'a> Deserialize<'a>>(job: &Job, action: &str) -> Option<T> {
     let resource = job.step.as_str().strip_prefix(job.action.name())?;
     let step = StepId::new(format!("{action}{resource}")).ok()?;
     serde_json::from_str(job.evidence.get(&step)?).ok()
 }
 
-fn waits_for(what: &str) -> Observation {
-    Observation::Pending { note: format!("waits for {what}") }
+fn pending_on(dependency: &str) -> ResourceObservation {
+    ResourceObservation::Pending { note: format!("waits for {dependency}") }
 }
 
 /// Whether an instance can be changed, according to its status.
-enum Readiness {
+enum Availability {
     /// The instance serves, and RDS accepts changes. A change that is refused temporarily is sent again.
     Ready,
-    Passing,
+    Transitioning,
     /// It will not become available without a person.
     Stuck,
 }
 
-fn readiness(instance: &Instance) -> Readiness {
-    match DbStatus::of(&instance.status) {
-        DbStatus::Available | DbStatus::Busy => Readiness::Ready,
-        DbStatus::Changing | DbStatus::Down | DbStatus::Unknown => Readiness::Passing,
-        DbStatus::Stuck => Readiness::Stuck,
+fn availability(instance: &Instance) -> Availability {
+    match DbStatus::parse(&instance.status) {
+        DbStatus::Available | DbStatus::Busy => Availability::Ready,
+        DbStatus::Changing | DbStatus::Down | DbStatus::Unknown => Availability::Transitioning,
+        DbStatus::Stuck => Availability::Stuck,
     }
 }
 
-fn stuck(instance: &Instance) -> Observation {
-    Observation::blocked(Problem::new(
+fn blocked_as_stuck(instance: &Instance) -> ResourceObservation {
+    ResourceObservation::blocked(Problem::new(
         format!("the instance is {}, and will not recover automatically", instance.status),
         "make it available",
     ))
 }
 
-fn passing(instance: &Instance) -> Observation {
-    Observation::Pending { note: format!("the instance is {}", instance.status) }
+fn pending_transition(instance: &Instance) -> ResourceObservation {
+    ResourceObservation::Pending { note: format!("the instance is {}", instance.status) }
 }
 
 /// Ready, unless a call of this intent was accepted: then its effect is pending, and the call must not be repeated.
-fn ready(before: &serde_json::Value, accepted: bool) -> Observation {
+fn ready(before: &serde_json::Value, accepted: bool) -> ResourceObservation {
     match accepted {
-        true => Observation::Pending { note: "accepted, but not visible yet".to_owned() },
-        false => Observation::Ready { before: before.to_string() },
+        true => ResourceObservation::Pending { note: "accepted, but not visible yet".to_owned() },
+        false => ResourceObservation::Ready { before: before.to_string() },
     }
 }

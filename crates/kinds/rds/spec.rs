@@ -7,19 +7,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{ITEMS_MAX, Problems, check_in_every_region, check_text};
-use crate::writer::{DatabaseProperties, Found};
-use crate::{Arn, Change, Context, Permissions, ResourceKind};
+use crate::writer::{DatabaseProperties, WriterResult};
+use crate::{Arn, IamStatement, Permissions, ResourceKind, ServiceContext};
 
 mod status;
 mod step;
 mod writer;
 
-pub use status::{BUSY_FOR, DbStatus};
-pub use step::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
+pub use status::{BUSY_DURATION_TEXT, DbStatus};
+pub use step::{FormerInstance, RETAINED_SUFFIX, RdsStep, SecurityGroupPurpose};
 
 /// `protect` renames an old instance to NAME-left-at-gN, and shortens a long name for that. This many characters of the
 /// name are always kept.
-const NAME_KEPT: usize = 40;
+const NAME_PREFIX_CHARS: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -39,16 +39,16 @@ pub struct RdsInstance {
     /// The groups of an instance that may be written: what un-fence restores.
     pub security_groups: BTreeSet<String>,
     /// A group without ingress rules: what a fence puts in their place.
-    pub closed_security_group: String,
+    pub fence_security_group: String,
     #[serde(flatten)]
-    pub placement: Placement,
+    pub placement: ReplicaPlacement,
 }
 
 /// The settings of a new replica in its region, if there is no older instance to copy them from. They are not inherited
 /// from a source in another region.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub struct Placement {
+pub struct ReplicaPlacement {
     /// With it `meshctl service reprotect --in` can create the replica in a region that has no instance yet.
     pub subnet_group: Option<String>,
     /// The key of such a new replica, if the database is encrypted: keys are regional.
@@ -61,58 +61,58 @@ impl ResourceKind for Rds {
     type Step = RdsStep;
     const KEY: &'static str = "rds";
     const DOC: &'static str = "A primary DB instance and its cross-region read replicas.";
-    const LAG: Option<&'static str> = Some("CloudWatch's ReplicaLag");
+    const LAG_SOURCE: Option<&'static str> = Some("CloudWatch's ReplicaLag");
     const NOUN: &'static str = "RDS instance";
     const HAS_STATUS: bool = true;
     const DATABASE: Option<DatabaseProperties> = Some(DatabaseProperties {
         fence_drops_packets: true,
-        active_fence: false,
+        database_fence: false,
         rebuilds_in_place: false,
         counts_rows: false,
         slow_promotion: Some("RDS needs 5 to 10 minutes for a promotion"),
     });
 
     fn names(&self) -> BTreeMap<&RegionId, String> {
-        self.instances.iter().map(|(region, one)| (region, one.instance.clone())).collect()
+        self.instances.iter().map(|(region, instance)| (region, instance.instance.clone())).collect()
     }
 
-    fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<Found<'m>> {
-        Some(writer::of(self, name, from, to))
+    fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<WriterResult<'m>> {
+        Some(writer::build(self, name, from, to))
     }
 
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
         let Self { instances, backup_retention_days } = self;
-        let at = format!("{path}.instances");
-        check_in_every_region(context, instances, &at, found);
+        let field_path = format!("{path}.instances");
+        check_in_every_region(context, instances, &field_path, problems);
         for (region, instance) in instances {
-            let at = format!("{at}.{region}");
-            check_text(&instance.instance, &format!("{at}.instance"), found);
-            check_text(&instance.closed_security_group, &format!("{at}.closed-security-group"), found);
+            let field_path = format!("{field_path}.{region}");
+            check_text(&instance.instance, &format!("{field_path}.instance"), problems);
+            check_text(&instance.fence_security_group, &format!("{field_path}.fence-security-group"), problems);
             for group in &instance.security_groups {
-                check_text(group, &format!("{at}.security-groups"), found);
+                check_text(group, &format!("{field_path}.security-groups"), problems);
             }
-            let Placement { subnet_group, kms_key, parameter_group } = &instance.placement;
+            let ReplicaPlacement { subnet_group, kms_key, parameter_group } = &instance.placement;
             for (key, text) in
                 [("subnet-group", subnet_group), ("kms-key", kms_key), ("parameter-group", parameter_group)]
             {
                 if let Some(text) = text {
-                    check_text(text, &format!("{at}.{key}"), found);
+                    check_text(text, &format!("{field_path}.{key}"), problems);
                 }
             }
-            found.unless(
+            problems.require(
                 !instance.security_groups.is_empty() && instance.security_groups.len() <= ITEMS_MAX,
-                &format!("{at}.security-groups"),
+                &format!("{field_path}.security-groups"),
                 "empty, or more than 16",
                 "name the groups of an instance that may be written: un-fence restores exactly these",
             );
-            found.unless(
-                !instance.security_groups.contains(&instance.closed_security_group),
-                &format!("{at}.closed-security-group"),
+            problems.require(
+                !instance.security_groups.contains(&instance.fence_security_group),
+                &format!("{field_path}.fence-security-group"),
                 "is one of the open groups, so a fence would close nothing",
                 "make a security group without ingress rules",
             );
         }
-        found.unless(
+        problems.require(
             (1..=35).contains(backup_retention_days),
             &format!("{path}.backup-retention-days"),
             format!("{backup_retention_days} days"),
@@ -122,37 +122,42 @@ impl ResourceKind for Rds {
 
     fn permissions(&self, region: &RegionId) -> Permissions {
         Permissions {
-            looks: &["rds:DescribeDBSnapshots", "rds:DescribeEvents", "cloudwatch:GetMetricStatistics"],
-            looks_elsewhere: &["rds:DescribeDBInstances"],
+            reads: &["rds:DescribeDBSnapshots", "rds:DescribeEvents", "cloudwatch:GetMetricStatistics"],
+            cross_region_reads: &["rds:DescribeDBInstances"],
             changes: self.changes(region),
         }
     }
 }
 
 impl Rds {
-    fn changes(&self, region: &RegionId) -> Vec<Change> {
-        let Some(own) = self.instances.get(region) else { return Vec::new() };
-        let arn =
-            |region: &RegionId, rest: &str| Arn { service: "rds", region: region.to_string(), rest: rest.to_owned() };
-        let database = |region: &RegionId, one: &RdsInstance| arn(region, &format!("db:{}*", kept(&one.instance)));
-        let snapshot = arn(region, &format!("snapshot:{}*-left-at-*", kept(&own.instance)));
+    fn changes(&self, region: &RegionId) -> Vec<IamStatement> {
+        let Some(local) = self.instances.get(region) else { return Vec::new() };
+        let arn = |region: &RegionId, resource: &str| Arn {
+            service: "rds",
+            region: region.to_string(),
+            resource: resource.to_owned(),
+        };
+        let database = |region: &RegionId, instance: &RdsInstance| {
+            arn(region, &format!("db:{}*", name_prefix(&instance.instance)))
+        };
+        let snapshot = arn(region, &format!("snapshot:{}*-left-at-*", name_prefix(&local.instance)));
         let sources = self.instances.iter().filter(|(other, _)| *other != region);
         vec![
-            Change {
+            IamStatement {
                 name: "FenceAndPromote",
                 actions: &["rds:ModifyDBInstance", "rds:PromoteReadReplica", "rds:RebootDBInstance"],
-                resources: vec![database(region, own)],
+                resources: vec![database(region, local)],
             },
-            Change {
+            IamStatement {
                 name: "KeepWhatAClosedDatabaseHas",
                 actions: &["rds:CreateDBSnapshot"],
-                resources: vec![database(region, own), snapshot],
+                resources: vec![database(region, local), snapshot],
             },
-            Change {
+            IamStatement {
                 name: "MakeAStandbyAgain",
                 actions: &["rds:AddTagsToResource", "rds:CreateDBInstanceReadReplica"],
                 resources: vec![
-                    database(region, own),
+                    database(region, local),
                     arn(region, "og:*"),
                     arn(region, "pg:*"),
                     arn(region, "subgrp:*"),
@@ -160,12 +165,12 @@ impl Rds {
             },
             // RDS repeats the request in the source's region, so a condition on the region would refuse it ("Creating a read
             // replica in a different AWS Region").
-            Change {
+            IamStatement {
                 name: "CopyFromOtherRegions",
                 actions: &["rds:CreateDBInstanceReadReplica"],
-                resources: sources.map(|(other, one)| database(other, one)).collect(),
+                resources: sources.map(|(other, instance)| database(other, instance)).collect(),
             },
-            Change {
+            IamStatement {
                 name: "GiveTheStandbyItsParameters",
                 actions: &["rds:ModifyDBInstance"],
                 resources: vec![arn(region, "pg:*")],
@@ -176,6 +181,6 @@ impl Rds {
 
 /// The beginning of an instance's name. It is in lower case, as RDS stores it, because IAM's comparison is
 /// case-sensitive.
-fn kept(instance: &str) -> String {
-    instance.to_lowercase().chars().take(NAME_KEPT).collect()
+fn name_prefix(instance: &str) -> String {
+    instance.to_lowercase().chars().take(NAME_PREFIX_CHARS).collect()
 }

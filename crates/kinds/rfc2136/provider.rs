@@ -10,212 +10,218 @@ use std::time::Duration;
 use async_trait::async_trait;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{RData, Record, RecordType};
-use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::health::signal::NameDrift;
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
+use mesh_core::health::signal::DnsDrift;
 use mesh_core::kinds::dns::DnsStep;
-use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord};
+use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, RoutingPolicy, TrafficRecord};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::config::ZoneConfig;
 use mesh_provider_api::config::validate::UPDATE_SERVERS_MAX;
 use mesh_provider_api::permit;
 use mesh_provider_api::records::token_name;
 use mesh_providers::aws::error::ReadError;
+use mesh_providers::diagnostics::DiagnosticContext;
 use mesh_providers::dns::answer;
-use mesh_providers::kind::{Context, Kind};
-use mesh_providers::probe::files::Files;
-use mesh_providers::survey::Scene;
+use mesh_providers::kind::{ProviderContext, ResourceProvider};
+use mesh_providers::probe::files::CredentialFiles;
 use serde_json::json;
 
-use crate::dns::provider::batch::{self, Difference};
+use crate::dns::provider::batch::{self, RecordDiff};
 use crate::dns::provider::decide::{self, Decision};
-use crate::dns::provider::zone::{BY_SERVICE, Listing, Missing, TxtSet, ZoneSeen};
-use crate::dns::provider::{Before, adopts, astray, check};
-use link::{Link, Sent};
+use crate::dns::provider::zone::{MissingReferences, RecordListing, SERVICE_BINDING_TYPES, TxtSet, ZoneInfo};
+use crate::dns::provider::{ObservedRecords, check, drift, may_adopt};
+use connection::{Connection, SendResult};
 
+mod connection;
 mod diagnose;
 mod key;
-mod link;
 mod update;
 
 /// Record types that direct browsers besides the address, and types that cannot coexist with a CNAME.
-const OTHERS: [RecordType; 4] = [RecordType::HTTPS, RecordType::SVCB, RecordType::TXT, RecordType::MX];
+const OTHER_RECORD_TYPES: [RecordType; 4] = [RecordType::HTTPS, RecordType::SVCB, RecordType::TXT, RecordType::MX];
 
 /// Why a zone could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum ZoneError {
     /// A person has to change the configuration, here or at the server.
     Refused(Problem),
-    Silent(String),
+    Unavailable(String),
 }
 
-impl Fault {
+impl ZoneError {
     pub(crate) fn reason(self) -> String {
         match self {
             Self::Refused(problem) => problem.to_string(),
-            Self::Silent(reason) => reason,
+            Self::Unavailable(reason) => reason,
         }
     }
 }
 
-impl From<Fault> for Observation {
-    fn from(fault: Fault) -> Self {
-        match fault {
-            Fault::Refused(reason) => Self::Blocked { reason },
-            Fault::Silent(reason) => Self::Unreadable { reason },
+impl From<ZoneError> for ResourceObservation {
+    fn from(error: ZoneError) -> Self {
+        match error {
+            ZoneError::Refused(reason) => Self::Blocked { reason },
+            ZoneError::Unavailable(reason) => Self::Unreadable { reason },
         }
     }
 }
 
-pub(crate) struct Zones {
+pub(crate) struct Rfc2136Provider {
     zones: BTreeMap<String, ZoneConfig>,
-    files: Files,
+    files: CredentialFiles,
     timeout: Duration,
 }
 
 #[async_trait]
-impl Kind for Zones {
+impl ResourceProvider for Rfc2136Provider {
     type Resource = TrafficRecord;
     type Step = DnsStep;
 
     const CALLS_AWS: bool = false;
 
-    async fn new(Context { config, .. }: &Context) -> Self {
+    async fn new(ProviderContext { config, .. }: &ProviderContext) -> Self {
         Self {
             zones: config.zones.clone(),
-            files: Files { dir: config.credentials_dir.clone() },
+            files: CredentialFiles { dir: config.credentials_dir.clone() },
             timeout: config.aws.call_timeout,
         }
     }
 
-    async fn observe(&self, job: &Job, _: &Self::Step, _: Option<&str>) -> Result<Observation, ReadError> {
-        Ok(self.look(job).await.unwrap_or_else(Observation::from))
+    async fn observe(&self, job: &Job, _: &Self::Step, _: Option<&str>) -> Result<ResourceObservation, ReadError> {
+        Ok(self.observe_step(job).await.unwrap_or_else(ResourceObservation::from))
     }
 
     async fn call(&self, job: &Job, _: &Self::Step, before: &str) -> CallResult {
-        let (zone, record) = match place(job) {
-            Ok(place) => place,
+        let (zone, record) = match zone_and_record(job) {
+            Ok(target) => target,
             Err(reason) => return CallResult::Rejected { reason },
         };
-        let seen = serde_json::from_str::<Before>(before).ok();
-        let changes = match (&job.action, &seen) {
+        let state = serde_json::from_str::<ObservedRecords>(before).ok();
+        let changes = match (&job.action, &state) {
             (Action::Resource(ResourceStep::Dns(DnsStep::DnsCreateToken { .. })), _) => {
                 batch::create_token(record, job.token)
             }
             (
-                Action::Resource(ResourceStep::Dns(DnsStep::DnsReplace { sets: wanted, .. })),
-                Some(Before { token, sets }),
-            ) if token.is_some() || adopts(job, "dns-check") => {
-                if let Err(reason) = batch::refuse_empty(wanted) {
+                Action::Resource(ResourceStep::Dns(DnsStep::DnsReplace { sets: desired, .. })),
+                Some(ObservedRecords { token, sets }),
+            ) if token.is_some() || may_adopt(job, "dns-check") => {
+                if let Err(reason) = batch::ensure_not_empty(desired) {
                     return CallResult::Rejected { reason };
                 }
-                batch::replace(record, job.token, token.as_ref(), &Difference::between(sets, wanted))
+                batch::replace(record, job.token, token.as_ref(), &RecordDiff::between(sets, desired))
             }
             _ => return CallResult::Rejected { reason: "the call was given no observed token and records".to_owned() },
         };
-        let message = match update::changing(zone, &changes) {
+        let message = match update::from_changes(zone, &changes) {
             Ok(message) => message,
             Err(reason) => return CallResult::Rejected { reason },
         };
-        let mut link = match self.link(zone).await {
-            Ok(link) => link,
-            Err(Fault::Refused(problem)) => return CallResult::Rejected { reason: problem.to_string() },
-            Err(Fault::Silent(reason)) => return CallResult::NotApplied { reason },
+        let mut connection = match self.connect(zone).await {
+            Ok(connection) => connection,
+            Err(ZoneError::Refused(problem)) => return CallResult::Rejected { reason: problem.to_string() },
+            Err(ZoneError::Unavailable(reason)) => return CallResult::NotApplied { reason },
         };
-        if !permit::holds() {
-            return CallResult::NotApplied { reason: permit::PermissionEnded.to_string() };
+        if !permit::is_valid() {
+            return CallResult::NotApplied { reason: permit::PermitExpired.to_string() };
         }
-        match link.send(message).await {
-            Sent::Answered(ResponseCode::NoError, _) => {
-                CallResult::Accepted { reference: format!("NOERROR from {}", link.server) }
+        match connection.send(message).await {
+            SendResult::Answered(ResponseCode::NoError, _) => {
+                CallResult::Accepted { reference: format!("NOERROR from {}", connection.server) }
             }
-            Sent::Answered(code, reason) if is_prerequisite(code) => {
+            SendResult::Answered(code, reason) if is_prerequisite_failure(code) => {
                 CallResult::NotApplied { reason: format!("{reason}: {record} has changed since it was read") }
             }
-            Sent::Answered(ResponseCode::ServFail, reason) => CallResult::Unknown { reason: reason.to_string() },
-            Sent::Lost(reason) => CallResult::Unknown { reason },
-            Sent::Answered(_, reason) => CallResult::Rejected { reason: reason.to_string() },
-            Sent::Unsent(reason) => CallResult::NotApplied { reason },
+            SendResult::Answered(ResponseCode::ServFail, reason) => CallResult::Unknown { reason: reason.to_string() },
+            SendResult::NoResponse(reason) => CallResult::Unknown { reason },
+            SendResult::Answered(_, reason) => CallResult::Rejected { reason: reason.to_string() },
+            SendResult::NotSent(reason) => CallResult::NotApplied { reason },
         }
     }
 
-    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        for traffic in &examination.manifest.traffic {
-            if traffic.steer == Steer::Rfc2136 {
-                findings.extend(diagnose::look(self, scene, traffic, examination).await);
+    async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
+        let mut diagnostics = Vec::new();
+        for traffic in &request.manifest.traffic {
+            if traffic.routing == Routing::Rfc2136 {
+                diagnostics.extend(diagnose::run(self, context, traffic, request).await);
             }
         }
-        findings
+        diagnostics
     }
 
-    async fn drift(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, ReadError> {
-        self.astray(traffic, active).await.map_err(|fault| ReadError::Unreadable(fault.reason()))
+    async fn drift(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<DnsDrift>, ReadError> {
+        self.detect_drift(traffic, active).await.map_err(|error| ReadError::Unreadable(error.reason()))
     }
 }
 
-impl Zones {
-    async fn look(&self, job: &Job) -> Result<Observation, Fault> {
-        let (zone, record) = place(job).map_err(|reason| Fault::Refused(reason.into()))?;
-        let mut link = self.link(zone).await?;
+impl Rfc2136Provider {
+    async fn observe_step(&self, job: &Job) -> Result<ResourceObservation, ZoneError> {
+        let (zone, record) = zone_and_record(job).map_err(|reason| ZoneError::Refused(reason.into()))?;
+        let mut connection = self.connect(zone).await?;
         if let Action::Resource(ResourceStep::Dns(DnsStep::DnsCheck { sets, .. })) = &job.action {
-            let seen = inspect(&mut link, zone, record).await?;
-            let observation = check::observe(job.token, record, sets, &seen, job.retried_by_person);
-            if matches!(observation, Observation::Satisfied { .. }) {
-                try_update(&mut link, zone, record, &seen.listing).await?;
+            let state = inspect(&mut connection, zone, record).await?;
+            let observation = check::observe(job.token, record, sets, &state, job.retried_by_person);
+            if matches!(observation, ResourceObservation::Satisfied { .. }) {
+                try_update(&mut connection, zone, record, &state.listing).await?;
             }
             return Ok(observation);
         }
-        let listing = listing(&mut link, record).await?;
+        let listing = read_listing(&mut connection, record).await?;
         let decision = if let Action::Resource(ResourceStep::Dns(DnsStep::DnsReplace { sets, .. })) = &job.action {
-            decide::replace(job.token, record, sets, &listing, adopts(job, "dns-check"))
+            decide::replace(job.token, record, sets, &listing, may_adopt(job, "dns-check"))
         } else {
             decide::create_token(record, &listing)
         };
         Ok(match decision {
-            Decision::Now(observation) => observation,
+            Decision::Immediate(observation) => observation,
             // This server serves an accepted update immediately.
-            Decision::OnceInSync { token } => {
-                let server = link.server.to_string();
+            Decision::AwaitSync { token } => {
+                let server = connection.server.to_string();
                 let read_back = json!({ "token": token.to_string(), "sets": listing.sets, "answered_by": server });
-                Observation::Satisfied { read_back: read_back.to_string() }
+                ResourceObservation::Satisfied { read_back: read_back.to_string() }
             }
         })
     }
 
     /// Describes the mismatch, if the name does not answer what the manifest says for the active region.
-    pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, Fault> {
-        let mut link = self.link(&traffic.zone_id).await?;
-        Ok(astray::astray(traffic, active, &listing(&mut link, &traffic.record).await?))
+    pub(crate) async fn detect_drift(
+        &self,
+        traffic: &TrafficRecord,
+        active: &RegionId,
+    ) -> Result<Option<DnsDrift>, ZoneError> {
+        let mut connection = self.connect(&traffic.zone_id).await?;
+        Ok(drift::detect_drift(traffic, active, &read_listing(&mut connection, &traffic.record).await?))
     }
 
     /// Lists the name's records, and checks that the server accepts an update that changes nothing.
-    pub(crate) async fn survey(&self, traffic: &TrafficRecord) -> Result<check::Seen, Fault> {
+    pub(crate) async fn inspect_and_try_update(&self, traffic: &TrafficRecord) -> Result<check::NameState, ZoneError> {
         let (zone, record) = (&traffic.zone_id, &traffic.record);
-        let mut link = self.link(zone).await?;
-        let seen = inspect(&mut link, zone, record).await?;
-        try_update(&mut link, zone, record, &seen.listing).await?;
-        Ok(seen)
+        let mut connection = self.connect(zone).await?;
+        let state = inspect(&mut connection, zone, record).await?;
+        try_update(&mut connection, zone, record, &state.listing).await?;
+        Ok(state)
     }
 
-    async fn link(&self, zone: &str) -> Result<Link, Fault> {
+    async fn connect(&self, zone: &str) -> Result<Connection, ZoneError> {
         let Some(config) = self.zones.get(zone) else {
-            return Err(Fault::Refused(Problem::new(
+            return Err(ZoneError::Refused(Problem::new(
                 format!("this agent's configuration has no server for zone {zone}"),
                 format!("add [dns.zones.\"{zone}\"] with `servers` and `key_file`, and restart it"),
             )));
         };
         let bytes =
-            self.files.read(&config.key_file).await.map_err(|trouble| Fault::Refused(trouble.to_string().into()))?;
-        let signer = key::read(&bytes).map_err(|why| Fault::Refused(why.context(&config.key_file)))?;
+            self.files.read(&config.key_file).await.map_err(|error| ZoneError::Refused(error.to_string().into()))?;
+        let signer = key::parse(&bytes).map_err(|reason| ZoneError::Refused(reason.context(&config.key_file)))?;
         let servers = config.servers.iter().copied().take(UPDATE_SERVERS_MAX);
-        Link::to(servers, signer, self.timeout).await.map_err(|why| Fault::Silent(format!("zone {zone}: {why}")))
+        Connection::open(servers, signer, self.timeout)
+            .await
+            .map_err(|reason| ZoneError::Unavailable(format!("zone {zone}: {reason}")))
     }
 }
 
-fn place(job: &Job) -> Result<(&str, &str), String> {
+fn zone_and_record(job: &Job) -> Result<(&str, &str), String> {
     let Action::Resource(ResourceStep::Dns(
         DnsStep::DnsCheck { zone, record, .. }
         | DnsStep::DnsReplace { zone, record, .. }
@@ -227,84 +233,89 @@ fn place(job: &Job) -> Result<(&str, &str), String> {
     Ok((zone, record))
 }
 
-const fn is_prerequisite(code: ResponseCode) -> bool {
+const fn is_prerequisite_failure(code: ResponseCode) -> bool {
     matches!(code, ResponseCode::NXRRSet | ResponseCode::YXRRSet | ResponseCode::NXDomain | ResponseCode::YXDomain)
 }
 
 /// The reads of the preflight check, which `doctor` makes, too.
-async fn inspect(link: &mut Link, zone: &str, record: &str) -> Result<check::Seen, Fault> {
-    let mut listing = listing(link, record).await?;
-    listing.others = others(link, record).await?;
-    Ok(plain_zone(zone, record, listing))
+async fn inspect(connection: &mut Connection, zone: &str, record: &str) -> Result<check::NameState, ZoneError> {
+    let mut listing = read_listing(link, record).await?;
+    listing.other_types = read_other_types(link, record).await?;
+    Ok(name_state(zone, record, listing))
 }
 
-fn plain_zone(zone: &str, record: &str, listing: Listing) -> check::Seen {
+fn name_state(zone: &str, record: &str, listing: RecordListing) -> check::NameState {
     // Only their types are known here.
-    let by_service = listing.others.iter().filter(|kind| BY_SERVICE.contains(&kind.as_str()));
-    let bindings = by_service.map(|kind| (kind.clone(), record.to_owned())).collect();
-    check::Seen {
-        zone: ZoneSeen { name: zone.to_owned(), ..ZoneSeen::default() },
-        listing: Listing { bindings, ..listing },
+    let binding_types = listing.other_types.iter().filter(|kind| SERVICE_BINDING_TYPES.contains(&kind.as_str()));
+    let bindings = binding_types.map(|kind| (kind.clone(), record.to_owned())).collect();
+    check::NameState {
+        zone: ZoneInfo { name: zone.to_owned(), ..ZoneInfo::default() },
+        listing: RecordListing { bindings, ..listing },
         // Only Route 53 has protections.
-        missing: Missing { protected: Some(BTreeSet::new()), ..Missing::default() },
-        ..check::Seen::default()
+        missing: MissingReferences { protected: Some(BTreeSet::new()), ..MissingReferences::default() },
+        ..check::NameState::default()
     }
 }
 
 /// Sends an update that adds the existing records again. It changes nothing, but is refused whenever a real update
 /// would be.
-async fn try_update(link: &mut Link, zone: &str, record: &str, listing: &Listing) -> Result<(), Fault> {
-    let message = update::repeating(zone, record, listing).map_err(|reason| Fault::Refused(reason.into()))?;
+async fn try_update(
+    connection: &mut Connection,
+    zone: &str,
+    record: &str,
+    listing: &RecordListing,
+) -> Result<(), ZoneError> {
+    let message = update::no_op(zone, record, listing).map_err(|reason| ZoneError::Refused(reason.into()))?;
     match link.send(message).await {
-        Sent::Answered(ResponseCode::NoError, _) => Ok(()),
-        Sent::Answered(code, reason) if is_prerequisite(code) || code == ResponseCode::ServFail => {
-            Err(Fault::Silent(reason.to_string()))
+        SendResult::Answered(ResponseCode::NoError, _) => Ok(()),
+        SendResult::Answered(code, reason) if is_prerequisite_failure(code) || code == ResponseCode::ServFail => {
+            Err(ZoneError::Unavailable(reason.to_string()))
         }
-        Sent::Answered(_, reason) => Err(Fault::Refused(reason)),
-        Sent::Unsent(reason) | Sent::Lost(reason) => Err(Fault::Silent(reason)),
+        SendResult::Answered(_, reason) => Err(ZoneError::Refused(reason)),
+        SendResult::NotSent(reason) | SendResult::NoResponse(reason) => Err(ZoneError::Unavailable(reason)),
     }
 }
 
 /// The token is read before and after the records, so that they belong together.
-async fn listing(link: &mut Link, record: &str) -> Result<Listing, Fault> {
-    let tokens = token(link, record).await?;
-    let mut found: BTreeMap<RecordKind, (u32, Vec<String>)> = BTreeMap::new();
+async fn read_listing(connection: &mut Connection, record: &str) -> Result<RecordListing, ZoneError> {
+    let tokens = read_token(link, record).await?;
+    let mut records: BTreeMap<RecordKind, (u32, Vec<String>)> = BTreeMap::new();
     // A CNAME is returned for a query of any type.
-    let questions: [(RecordType, &[RecordType]); 2] =
+    let queries: [(RecordType, &[RecordType]); 2] =
         [(RecordType::A, &[RecordType::A, RecordType::CNAME]), (RecordType::AAAA, &[RecordType::AAAA])];
-    for (asked, kinds) in questions {
-        for of in link.ask(record, asked).await?.iter().filter(|of| kinds.contains(&of.record_type())) {
-            if let Some((kind, value)) = value(of) {
-                found.entry(kind).or_insert_with(|| (of.ttl, Vec::new())).1.push(value);
+    for (query_type, kinds) in queries {
+        for entry in link.query(record, query_type).await?.iter().filter(|entry| kinds.contains(&entry.record_type())) {
+            if let Some((kind, value)) = value(entry) {
+                records.entry(kind).or_insert_with(|| (entry.ttl, Vec::new())).1.push(value);
             }
         }
     }
-    if token(link, record).await? != tokens {
-        return Err(Fault::Silent(format!("{record} was changed while it was read")));
+    if read_token(link, record).await? != tokens {
+        return Err(ZoneError::Unavailable(format!("{record} was changed while it was read")));
     }
     let set = |(kind, (ttl_seconds, values))| RecordSet {
         kind,
         set_identifier: None,
-        routing: Routing::Simple,
+        routing: RoutingPolicy::Simple,
         health_check_id: None,
         data: RecordData::Values { ttl_seconds, values },
     };
-    Ok(Listing { tokens, sets: found.into_iter().map(set).collect(), ..Listing::default() })
+    Ok(RecordListing { tokens, sets: records.into_iter().map(set).collect(), ..RecordListing::default() })
 }
 
-async fn token(link: &mut Link, record: &str) -> Result<Vec<TxtSet>, Fault> {
-    let found = link.ask(&token_name(record), RecordType::TXT).await?;
-    let texts = found.iter().filter_map(|of| {
-        if let RData::TXT(txt) = &of.data { Some(format!("\"{}\"", answer::joined(&txt.txt_data))) } else { None }
+async fn read_token(connection: &mut Connection, record: &str) -> Result<Vec<TxtSet>, ZoneError> {
+    let records = link.query(&token_name(record), RecordType::TXT).await?;
+    let texts = records.iter().filter_map(|entry| {
+        if let RData::TXT(txt) = &entry.data { Some(format!("\"{}\"", answer::joined(&txt.txt_data))) } else { None }
     });
     let values: Vec<String> = texts.collect();
-    let ttl_seconds = found.first().map_or(0, |of| of.ttl);
+    let ttl_seconds = records.first().map_or(0, |entry| entry.ttl);
     Ok(if values.is_empty() { Vec::new() } else { vec![TxtSet { ttl_seconds, values, is_simple: true }] })
 }
 
-fn value(of: &Record) -> Option<(RecordKind, String)> {
+fn value(entry: &Record) -> Option<(RecordKind, String)> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
-    match &of.data {
+    match &entry.data {
         RData::A(a) => Some((RecordKind::A, a.0.to_string())),
         RData::AAAA(aaaa) => Some((RecordKind::Aaaa, aaaa.0.to_string())),
         RData::CNAME(name) => Some((RecordKind::Cname, name.0.to_ascii().trim_end_matches('.').to_owned())),
@@ -312,10 +323,10 @@ fn value(of: &Record) -> Option<(RecordKind, String)> {
     }
 }
 
-async fn others(link: &mut Link, record: &str) -> Result<BTreeSet<String>, Fault> {
+async fn read_other_types(connection: &mut Connection, record: &str) -> Result<BTreeSet<String>, ZoneError> {
     let mut others = BTreeSet::new();
-    for kind in OTHERS {
-        if link.ask(record, kind).await?.iter().any(|of| of.record_type() == kind) {
+    for kind in OTHER_RECORD_TYPES {
+        if link.query(record, kind).await?.iter().any(|entry| entry.record_type() == kind) {
             others.insert(kind.to_string());
         }
     }
@@ -330,11 +341,11 @@ mod tests {
     use crate::tests::test_jobs;
 
     #[test]
-    fn a_look_at_another_server_s_zone_says_nothing_of_route_53() {
+    fn the_preflight_output_does_not_mention_route_53() {
         let sets = vec![RecordSet {
             kind: RecordKind::A,
             set_identifier: None,
-            routing: Routing::Simple,
+            routing: RoutingPolicy::Simple,
             health_check_id: None,
             data: RecordData::Values { ttl_seconds: 60, values: vec!["192.0.2.1".to_owned()] },
         }];
@@ -346,14 +357,14 @@ mod tests {
         }));
         // A person has seen that there is no token.
         let job = Job { retried_by_person: true, ..test_jobs::job("dns-check-api", action) };
-        let seen = check::observe(
+        let state = check::observe(
             job.token,
             record,
             &sets,
-            &plain_zone(zone, record, Listing::default()),
+            &name_state(zone, record, RecordListing::default()),
             job.retried_by_person,
         );
-        let Observation::Satisfied { read_back } = &seen else { panic!("it can be moved: {seen:?}") };
+        let ResourceObservation::Satisfied { read_back } = &state else { panic!("it can be moved: {state:?}") };
         assert!(!read_back.contains("Route 53"), "{read_back}");
     }
 }

@@ -2,26 +2,26 @@
 
 use mesh_model::ids::ServiceId;
 
-use crate::dns::{DnsProvider, DnsStep, Mechanism, RecordSet, TrafficRecord, plain};
+use crate::dns::{DnsProvider, DnsStep, RecordSet, RoutingMechanism, TrafficRecord, plain};
 use crate::problems::Problems;
-use crate::{Context, ResourceStep};
+use crate::{ResourceStep, ServiceContext};
 
 pub struct Rfc2136;
 
 impl DnsProvider for Rfc2136 {
-    fn noun(&self) -> &'static str {
+    fn display_name(&self) -> &'static str {
         "the zone's server"
     }
 
-    fn mechanism(&self) -> Mechanism {
-        Mechanism::ZoneUpdate
+    fn mechanism(&self) -> RoutingMechanism {
+        RoutingMechanism::ZoneUpdate
     }
 
-    fn check(&self, context: &Context<'_>, name: &TrafficRecord, path: &str, found: &mut Problems) {
-        plain::check(context, name, path, found);
+    fn check(&self, context: &ServiceContext<'_>, name: &TrafficRecord, path: &str, problems: &mut Problems) {
+        plain::check(context, name, path, problems);
     }
 
-    fn would_accept(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+    fn preflight_step(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
         DnsStep::DnsCheck { zone, record, sets }.into()
     }
 
@@ -33,7 +33,7 @@ impl DnsProvider for Rfc2136 {
         Some(DnsStep::DnsCreateToken { zone, record }.into())
     }
 
-    fn refuses_weights(&self, _: &ServiceId, name: &TrafficRecord) -> Option<String> {
+    fn weights_unsupported_reason(&self, _: &ServiceId, name: &TrafficRecord) -> Option<String> {
         Some(format!(
             "{} is in zone {}, whose server does not support weights: its traffic goes to one region at a time. To shift \
              it, make it a CNAME of a name with `steer: mesh-dns` or `steer: route53-records`, and put that name \

@@ -3,9 +3,9 @@
 use mesh_model::aws::partition;
 use mesh_model::ids::{NameError, RegionId, ServiceId};
 
-use crate::dns::{DnsProvider, DnsStep, Mechanism, RecordSet, Setup, TrafficRecord};
+use crate::dns::{DnsProvider, DnsSetup, DnsStep, RecordSet, RoutingMechanism, TrafficRecord};
 use crate::problems::Problems;
-use crate::{Arn, Change, Context, Permissions, ResourceStep};
+use crate::{Arn, IamStatement, Permissions, ResourceStep, ServiceContext};
 
 mod check;
 mod private_checks;
@@ -20,24 +20,24 @@ pub const REQUEST_INTERVAL_S: i32 = 10;
 pub const FAILURE_THRESHOLD: i32 = 3;
 
 /// A move changes the record sets, which needs the control plane.
-pub struct Records;
+pub struct RecordRouting;
 
 /// A move changes what the agents answer to the health checks of failover record sets.
-pub struct HealthChecks;
+pub struct HealthCheckRouting;
 
-impl DnsProvider for Records {
-    fn noun(&self) -> &'static str {
+impl DnsProvider for RecordRouting {
+    fn display_name(&self) -> &'static str {
         "Route 53"
     }
 
-    fn mechanism(&self) -> Mechanism {
-        Mechanism::ZoneUpdate
+    fn mechanism(&self) -> RoutingMechanism {
+        RoutingMechanism::ZoneUpdate
     }
 
     /// The rules for all names are those of Route 53.
-    fn check(&self, _: &Context<'_>, _: &TrafficRecord, _: &str, _: &mut Problems) {}
+    fn check(&self, _: &ServiceContext<'_>, _: &TrafficRecord, _: &str, _: &mut Problems) {}
 
-    fn would_accept(&self, zone_id: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+    fn preflight_step(&self, zone_id: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
         DnsStep::Route53Check { zone_id, record, sets }.into()
     }
 
@@ -49,7 +49,7 @@ impl DnsProvider for Records {
         Some(DnsStep::Route53CreateToken { zone_id, record }.into())
     }
 
-    fn refuses_weights(&self, _: &ServiceId, _: &TrafficRecord) -> Option<String> {
+    fn weights_unsupported_reason(&self, _: &ServiceId, _: &TrafficRecord) -> Option<String> {
         None
     }
 
@@ -67,11 +67,11 @@ impl DnsProvider for Records {
     }
 
     fn permissions(&self, name: &TrafficRecord) -> Permissions {
-        let zone = Arn { service: "route53", region: String::new(), rest: format!("hostedzone/{}", name.zone_id) };
+        let zone = Arn { service: "route53", region: String::new(), resource: format!("hostedzone/{}", name.zone_id) };
         Permissions {
             // `meshctl doctor` checks for the table of a DNS controller that would revert the records.
-            looks: &["dynamodb:DescribeTable"],
-            looks_elsewhere: &[
+            reads: &["dynamodb:DescribeTable"],
+            cross_region_reads: &[
                 "route53:GetChange",
                 "route53:GetHealthCheck",
                 "route53:GetHostedZone",
@@ -79,7 +79,7 @@ impl DnsProvider for Records {
                 "route53:ListResourceRecordSetProtections",
                 "route53:ListResourceRecordSets",
             ],
-            changes: vec![Change {
+            changes: vec![IamStatement {
                 name: "MoveRecordsAndTheirTokens",
                 actions: &["route53:ChangeResourceRecordSets"],
                 resources: vec![zone],
@@ -95,32 +95,32 @@ impl DnsProvider for Records {
     }
 }
 
-impl DnsProvider for HealthChecks {
-    fn noun(&self) -> &'static str {
+impl DnsProvider for HealthCheckRouting {
+    fn display_name(&self) -> &'static str {
         "Route 53"
     }
 
-    fn mechanism(&self) -> Mechanism {
-        Mechanism::HealthChecks
+    fn mechanism(&self) -> RoutingMechanism {
+        RoutingMechanism::HealthChecks
     }
 
-    fn check(&self, context: &Context<'_>, name: &TrafficRecord, path: &str, found: &mut Problems) {
-        check::check(context, name, path, found);
+    fn check(&self, context: &ServiceContext<'_>, name: &TrafficRecord, path: &str, problems: &mut Problems) {
+        check::check(context, name, path, problems);
     }
 
-    fn would_accept(&self, zone_id: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
-        DnsStep::SteerCheck { zone_id, record, sets }.into()
+    fn preflight_step(&self, zone_id: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+        DnsStep::HealthRoutingCheck { zone_id, record, sets }.into()
     }
 
     fn publish(&self, zone_id: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
-        DnsStep::SteerMove { zone_id, record, sets }.into()
+        DnsStep::HealthRoutingSwitch { zone_id, record, sets }.into()
     }
 
     fn create_token(&self, zone_id: String, record: String) -> Option<ResourceStep> {
         Some(DnsStep::Route53CreateToken { zone_id, record }.into())
     }
 
-    fn refuses_weights(&self, service: &ServiceId, name: &TrafficRecord) -> Option<String> {
+    fn weights_unsupported_reason(&self, service: &ServiceId, name: &TrafficRecord) -> Option<String> {
         Some(format!(
             "{} follows health checks, which cannot be weighted: its traffic goes to one region at a time. Write `steer: \
              route53-records` for it, then `meshctl traffic repair {service}`, to shift it",
@@ -128,16 +128,21 @@ impl DnsProvider for HealthChecks {
         ))
     }
 
-    fn record_sets(&self, context: &Context<'_>, name: &TrafficRecord, _: &RegionId) -> Result<Vec<RecordSet>, String> {
+    fn record_sets(
+        &self,
+        context: &ServiceContext<'_>,
+        name: &TrafficRecord,
+        _: &RegionId,
+    ) -> Result<Vec<RecordSet>, String> {
         Ok(failover_sets(context, name))
     }
 
-    fn set_up(&self, context: &Context<'_>, active: &RegionId) -> Result<Setup, NameError> {
+    fn set_up(&self, context: &ServiceContext<'_>, active: &RegionId) -> Result<DnsSetup, NameError> {
         setup::set_up(context, active)
     }
 
     fn permissions(&self, name: &TrafficRecord) -> Permissions {
-        let looks_elsewhere = &[
+        let cross_region_reads = &[
             "route53:CreateHealthCheck",
             "route53:GetChange",
             "route53:GetHealthCheck",
@@ -148,10 +153,10 @@ impl DnsProvider for HealthChecks {
             "route53:ListResourceRecordSetProtections",
             "route53:ListResourceRecordSets",
         ];
-        Permissions { looks_elsewhere, ..Records.permissions(name) }
+        Permissions { cross_region_reads, ..RecordRouting.permissions(name) }
     }
 
     fn iam_condition(&self, name: &TrafficRecord) -> Option<(&'static str, Vec<String>)> {
-        Records.iam_condition(name)
+        RecordRouting.iam_condition(name)
     }
 }

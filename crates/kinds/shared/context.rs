@@ -11,7 +11,7 @@ use crate::{RegionRole, Risk, WriterMode};
 
 /// The settings of the service that a resource belongs to.
 #[derive(Clone, Copy, Debug)]
-pub struct Context<'m> {
+pub struct ServiceContext<'m> {
     pub service: &'m ServiceId,
     pub regions: &'m BTreeMap<RegionId, RegionRole>,
     pub writer: WriterMode,
@@ -22,14 +22,14 @@ pub struct Context<'m> {
     pub accepted_risks: &'m BTreeSet<Risk>,
 }
 
-impl Context<'_> {
+impl ServiceContext<'_> {
     /// Reports a problem at `path` unless the manifest accepts the risk. `alternative` avoids the risk.
-    pub fn require_accepted(&self, risk: Risk, path: &str, harm: &str, alternative: &str, found: &mut Problems) {
-        found.unless(
+    pub fn require_accepted(&self, risk: Risk, path: &str, impact: &str, alternative: &str, problems: &mut Problems) {
+        problems.require(
             self.accepted_risks.contains(&risk),
             path,
-            harm,
-            format!("{alternative}, or {}", risk.how_to_accept()),
+            impact,
+            format!("{alternative}, or {}", risk.acceptance_hint()),
         );
     }
 }

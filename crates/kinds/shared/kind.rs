@@ -6,8 +6,8 @@ use std::time::Duration;
 use mesh_model::ids::RegionId;
 
 use crate::problems::Problems;
-use crate::writer::{DatabaseProperties, Found};
-use crate::{Change, Context, Object, Permissions, TemplateStep};
+use crate::writer::{DatabaseProperties, WriterResult};
+use crate::{IamStatement, Permissions, ServiceContext, TargetObject, TemplateStep};
 
 /// The description of a kind.
 pub trait ResourceKind {
@@ -18,15 +18,15 @@ pub trait ResourceKind {
     /// The description of that key.
     const DOC: &'static str = Self::KEY;
     /// The signal that shows how far a copy is behind its source, if there is one.
-    const LAG: Option<&'static str> = None;
+    const LAG_SOURCE: Option<&'static str> = None;
     /// How often agents measure the lag.
     const LAG_INTERVAL: Duration = Duration::from_secs(5);
     /// What messages call its part in one region.
     const NOUN: &'static str = Self::KEY;
     /// What a draft of `meshctl import` calls a resource of this kind that could not be read.
-    const ONE: &'static str = Self::KEY;
+    const NOUN_WITH_ARTICLE: &'static str = Self::KEY;
     /// The name of its entry in such a draft. None: it follows from the name in AWS.
-    const DRAFTED_AS: Option<&'static str> = None;
+    const IMPORT_NAME: Option<&'static str> = None;
     /// Every region's copy accepts writes and sends them to the others. So its steps need a copy in both regions, and the region
     /// that sends measures the lag.
     const MULTI_WRITER: bool = false;
@@ -39,7 +39,7 @@ pub trait ResourceKind {
     fn names(&self) -> BTreeMap<&RegionId, String>;
 
     /// The name that all regions share: one call about it changes all of them. None: each region has its own.
-    fn shared(&self) -> Option<&str> {
+    fn global_name(&self) -> Option<&str> {
         None
     }
 
@@ -54,17 +54,17 @@ pub trait ResourceKind {
     }
 
     /// The database in a move between two regions, if the mesh fences and promotes it step by step.
-    fn writer<'m>(&'m self, _name: &'m str, _from: &'m RegionId, _to: &'m RegionId) -> Option<Found<'m>> {
+    fn writer<'m>(&'m self, _name: &'m str, _from: &'m RegionId, _to: &'m RegionId) -> Option<WriterResult<'m>> {
         None
     }
 
     /// What a step acts on in a region. `None`: there is nothing, so no plan has the step.
-    fn object(&self, _: Self::Step, region: &RegionId) -> Option<Object> {
-        self.names().remove(region).map(|name| Object { system: Self::KEY, name })
+    fn target_object(&self, _: Self::Step, region: &RegionId) -> Option<TargetObject> {
+        self.names().remove(region).map(|name| TargetObject { system: Self::KEY, name })
     }
 
     /// More placeholders for the texts of its steps, with their values in the target region.
-    fn words(&self, _: &RegionId) -> Vec<(&'static str, String)> {
+    fn placeholders(&self, _: &RegionId) -> Vec<(&'static str, String)> {
         Vec::new()
     }
 
@@ -74,12 +74,12 @@ pub trait ResourceKind {
     }
 
     /// The permission to count its items for a safety rule. `None`: it has no items.
-    fn counting(&self) -> Option<Change> {
+    fn count_permission(&self) -> Option<IamStatement> {
         None
     }
 
     /// Rules beyond the types of the keys. `path` is that of the resource, with this kind's key.
-    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems);
+    fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems);
 
     fn permissions(&self, region: &RegionId) -> Permissions;
 }

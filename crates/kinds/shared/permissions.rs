@@ -4,14 +4,14 @@
 #[derive(Debug, Default)]
 pub struct Permissions {
     /// Reads in the agent's own region.
-    pub looks: &'static [&'static str],
+    pub reads: &'static [&'static str],
     /// Reads in other regions, too.
-    pub looks_elsewhere: &'static [&'static str],
-    pub changes: Vec<Change>,
+    pub cross_region_reads: &'static [&'static str],
+    pub changes: Vec<IamStatement>,
 }
 
 #[derive(Debug)]
-pub struct Change {
+pub struct IamStatement {
     /// The name of the IAM statement.
     pub name: &'static str,
     pub actions: &'static [&'static str],
@@ -24,5 +24,5 @@ pub struct Arn {
     pub service: &'static str,
     /// Empty: the resource belongs to no region.
     pub region: String,
-    pub rest: String,
+    pub resource: String,
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use mesh_model::ids::RegionId;
 
-use crate::Context;
+use crate::ServiceContext;
 
 /// Bounds that keep a plan and a log entry small. No runbook seen so far has a third of them.
 pub const REGIONS_MAX: usize = 8;
@@ -38,8 +38,8 @@ impl Problems {
         self.0.push(Problem { path: path.into(), message: message.into(), hint: hint.into() });
     }
 
-    pub fn unless(&mut self, holds: bool, path: &str, message: impl Into<String>, hint: impl Into<String>) {
-        if !holds {
+    pub fn require(&mut self, condition: bool, path: &str, message: impl Into<String>, hint: impl Into<String>) {
+        if !condition {
             self.add(path, message, hint);
         }
     }
@@ -47,14 +47,14 @@ impl Problems {
 
 /// Checks that a database has its primary or a replica in each region of the service.
 pub fn check_in_every_region<T>(
-    context: &Context<'_>,
+    context: &ServiceContext<'_>,
     instances: &BTreeMap<RegionId, T>,
     path: &str,
-    found: &mut Problems,
+    problems: &mut Problems,
 ) {
-    check_regions(context, instances.keys(), path, found);
+    check_regions(context, instances.keys(), path, problems);
     for region in context.regions.keys().filter(|region| !instances.contains_key(region)) {
-        found.add(
+        problems.add(
             path,
             format!("no instance in {region}"),
             "name the primary or replica of every region of the service",
@@ -63,27 +63,28 @@ pub fn check_in_every_region<T>(
 }
 
 pub fn check_regions<'a>(
-    context: &Context<'_>,
+    context: &ServiceContext<'_>,
     regions: impl Iterator<Item = &'a RegionId>,
     path: &str,
-    found: &mut Problems,
+    problems: &mut Problems,
 ) {
     let mut any = false;
     for region in regions {
         any = true;
-        found.unless(
+        problems.require(
             context.regions.contains_key(region),
             &format!("{path}.{region}"),
             format!("{region} is not a region of this service"),
             "list it under regions, or correct the name",
         );
     }
-    found.unless(any, path, "empty", "name at least one region");
+    problems.require(any, path, "empty", "name at least one region");
 }
 
-pub fn check_text(text: &str, path: &str, found: &mut Problems) {
-    let good = !text.is_empty() && text.len() <= 255 && !text.contains(|c: char| c.is_whitespace() || c.is_control());
-    found.unless(good, path, format!("{text:?} is empty, too long or has spaces"), "1 to 255 characters");
+pub fn check_text(text: &str, path: &str, problems: &mut Problems) {
+    let is_valid =
+        !text.is_empty() && text.len() <= 255 && !text.contains(|c: char| c.is_whitespace() || c.is_control());
+    problems.require(is_valid, path, format!("{text:?} is empty, too long or has spaces"), "1 to 255 characters");
 }
 
 pub fn is_host(name: &str) -> bool {

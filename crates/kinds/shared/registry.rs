@@ -54,7 +54,7 @@ macro_rules! kinds {
             }
 
             pub const fn drafted_as(&self) -> Option<&'static str> {
-                match self { $( Self::$Kind(_) => <$Spec>::DRAFTED_AS, )+ }
+                match self { $( Self::$Kind(_) => <$Spec>::IMPORT_NAME, )+ }
             }
 
             pub const fn is_multi_writer(&self) -> bool {
@@ -97,8 +97,8 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(resource) => resource.warning(to), )+ }
             }
 
-            pub fn counting(&self) -> Option<Change> {
-                match self { $( Self::$Kind(resource) => resource.counting(), )+ }
+            pub fn count_permission(&self) -> Option<Change> {
+                match self { $( Self::$Kind(resource) => resource.count_permission(), )+ }
             }
 
             pub fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {

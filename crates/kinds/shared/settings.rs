@@ -55,7 +55,7 @@ impl Risk {
     }
 
     /// The end of a message that refuses something because of this risk.
-    pub fn how_to_accept(self) -> String {
+    pub fn acceptance_hint(self) -> String {
         format!("accept the risk with `accepted-risks: [{}]` in the manifest", self.name())
     }
 }

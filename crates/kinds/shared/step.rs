@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mesh_model::ids::{Generation, RegionId};
-use mesh_model::role::Role;
-use mesh_model::step_output::Findings;
+use mesh_model::role::StepRole;
+use mesh_model::step_output::StepOutput;
 
 use crate::ResourceStep;
 use crate::dns::RecordStep;
@@ -14,14 +14,14 @@ use crate::dns::RecordStep;
 /// if the agent's is.
 pub const CALL_LIFETIME: Duration = Duration::from_secs(600);
 /// After an accepted or unknown call the provider's reads may lag its writes: a repeat waits at least this long.
-pub const SETTLE: Duration = Duration::from_secs(10);
+pub const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// One step on one resource, with all its parameters. Its serde form has a `type` that no other kind uses.
 pub trait StepSpec {
     /// The id of the step is this name, followed by the name of the resource.
     fn name(&self) -> &'static str;
 
-    fn role(&self) -> Role;
+    fn role(&self) -> StepRole;
 
     fn properties(&self) -> StepProperties;
 
@@ -38,12 +38,12 @@ pub trait StepSpec {
     fn read_back(&self) -> &'static str;
 
     /// The variant of this fence for a use outside a move. `None`: it is used as it is.
-    fn fence_for(&self, _: FenceUse) -> Option<ResourceStep> {
+    fn fence_for(&self, _: FencePurpose) -> Option<ResourceStep> {
         None
     }
 
     /// The step that follows this fence in a region that has returned, and keeps the writes that the new region lacks.
-    fn keep_lost_writes(&self, _failover: Generation, _to: &RegionId) -> Option<Draft> {
+    fn retain_lost_writes(&self, _failover: Generation, _to: &RegionId) -> Option<StepDraft> {
         None
     }
 
@@ -53,7 +53,7 @@ pub trait StepSpec {
     }
 
     /// Why a target that has passed this preflight check no longer receives the current writer's writes.
-    fn replication_problem(&self, output: &Findings) -> Option<String> {
+    fn replication_problem(&self, output: &StepOutput) -> Option<String> {
         let broken = output.replication_broken.as_ref()?;
         Some(format!("it gets no more writes of the present writer ({broken})"))
     }
@@ -70,7 +70,7 @@ pub struct StepProperties {
     /// How long a sent call may still arrive.
     pub call_lifetime: Duration,
     /// The shortest wait before a call is repeated.
-    pub settle: Duration,
+    pub settle_time: Duration,
     /// A late call neither fences nor unfences a database, nor changes its source.
     pub harmless_when_late: bool,
     /// The provider refuses the call if a newer change exists.
@@ -81,7 +81,7 @@ pub struct StepProperties {
     pub multi_writer: bool,
     /// The provider exchanges the roles of writer and replica itself. So a promotion makes no second writer, and the fence
     /// cannot stop a database that has left its cluster.
-    pub managed_handover: bool,
+    pub managed_switchover: bool,
     /// How often agents read the fence. After drift, it is restored within two intervals: one to observe it open, one to
     /// observe the active region's writer after that.
     pub fence_read_interval: Duration,
@@ -92,7 +92,7 @@ pub struct StepProperties {
     /// The fence stops all requests to the region, so it may stay open in a standby that serves.
     pub stops_all_requests: bool,
     /// `active` under the manifest's `fence` refers to this fence.
-    pub active_fence: bool,
+    pub database_fence: bool,
     /// The output of the fence has the last position of the database's log.
     pub reports_log_position: bool,
     /// The catch-up passes for a target that was promoted by hand, without showing which writes it lacks.
@@ -105,18 +105,18 @@ impl StepProperties {
     /// The properties of a call to an AWS control plane.
     pub const DEFAULT: Self = Self {
         call_lifetime: CALL_LIFETIME,
-        settle: SETTLE,
+        settle_time: SETTLE_TIME,
         harmless_when_late: false,
         provider_checked: false,
         any_region: false,
         multi_writer: false,
-        managed_handover: false,
+        managed_switchover: false,
         // AWS limits the calls of an account.
         fence_read_interval: Duration::from_secs(10),
         completes_fence: false,
         partial_fence_stops_clients: false,
         stops_all_requests: false,
-        active_fence: false,
+        database_fence: false,
         reports_log_position: false,
         catch_up_accepts_standalone: false,
         rebuild_awaits_replication: false,
@@ -125,7 +125,7 @@ impl StepProperties {
 
 /// Why a fence runs outside a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FenceUse {
+pub enum FencePurpose {
     /// The region has returned after a failover that could not fence it.
     ReturnedRegion,
     /// The region is a standby: a replica must be left unchanged.
@@ -133,13 +133,13 @@ pub enum FenceUse {
 }
 
 /// A step that has no place in a plan yet.
-pub struct Draft<A = ResourceStep> {
+pub struct StepDraft<A = ResourceStep> {
     pub title: String,
     pub action: A,
     pub undo: Option<A>,
 }
 
-impl<A> Draft<A> {
+impl<A> StepDraft<A> {
     pub const fn new(title: String, action: A) -> Self {
         Self { title, action, undo: None }
     }

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use mesh_model::ids::{RegionId, StepId};
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{Draft, ResourceKind, ResourceStep, StepProperties, StepSpec};
+use crate::{ResourceKind, ResourceStep, StepDraft, StepProperties, StepSpec};
 
 /// The enum of a kind's steps.
 pub trait Template: Copy + 'static {
@@ -23,13 +23,13 @@ pub trait Template: Copy + 'static {
 
 /// The role and the texts of one step of a kind. In the texts, `{source}` and `{target}` stand for the resource in the
 /// old and the new region, `{from}` and `{to}` for these regions, `{all}` for the name that all regions share, and
-/// `{as_of}` and `{lag_max}` for the fields of the [`StepParams`]. [`ResourceKind::words`] adds more.
+/// `{as_of}` and `{lag_max}` for the fields of the [`StepParams`]. [`ResourceKind::placeholders`] adds more.
 #[derive(Debug)]
 pub struct StepInfo {
     /// The id of the step is this name, followed by the name of the resource.
     pub name: &'static str,
-    pub role: Role,
-    pub part_of: PartOf,
+    pub role: StepRole,
+    pub scope: PlanScope,
     pub title: &'static str,
     /// What is changed, and how.
     pub details: &'static str,
@@ -39,12 +39,12 @@ pub struct StepInfo {
 
 /// The plans that have a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PartOf {
+pub enum PlanScope {
     /// Failovers and switchovers.
     Moves,
     Switchovers,
     /// `meshctl service reprotect`.
-    Protection,
+    Reprotect,
     /// The step only undoes another one.
     Undo,
 }
@@ -59,20 +59,20 @@ pub struct StepParams<R, D> {
     pub from: RegionId,
     pub to: RegionId,
     /// For a step that changes capacity, and for its undo: the check that recorded the previous capacity.
-    pub as_of: Option<StepId>,
+    pub baseline_step: Option<StepId>,
     /// For a step of a move that waits for replication: the greatest acceptable lag.
     pub lag_max: Duration,
 }
 
 impl<R, D> StepParams<R, D> {
     pub fn new(resource: R, step: D, from: &RegionId, to: &RegionId) -> Self {
-        Self { resource, step, from: from.clone(), to: to.clone(), as_of: None, lag_max: Duration::ZERO }
+        Self { resource, step, from: from.clone(), to: to.clone(), baseline_step: None, lag_max: Duration::ZERO }
     }
 }
 
 /// What a step acts on in one region.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Object {
+pub struct TargetObject {
     /// `ecs`, `kubernetes`.
     pub system: &'static str,
     pub name: String,
@@ -85,16 +85,16 @@ pub trait TemplateStep {
     /// The region whose agents carry it out.
     fn region(&self) -> &RegionId;
 
-    fn object(&self, region: &RegionId) -> Option<Object>;
+    fn target_object(&self, region: &RegionId) -> Option<TargetObject>;
 
     /// Whether the manifest names the object that it acts on. If not, no plan has this step.
-    fn has_object(&self) -> bool;
+    fn has_target_object(&self) -> bool;
 
     /// The step and its undo, with the parameters that the planner sets.
-    fn draft(&self, as_of: Option<StepId>, lag_max: Duration) -> Draft;
+    fn draft(&self, baseline_step: Option<StepId>, lag_max: Duration) -> StepDraft;
 
     fn is_check(&self) -> bool {
-        matches!(self.info().role, Role::LookAtTarget | Role::Look)
+        matches!(self.info().role, StepRole::TargetPreflight | StepRole::Preflight)
     }
 }
 
@@ -122,38 +122,38 @@ where
     fn region(&self) -> &RegionId {
         let (from, to) = (&self.from, &self.to);
         match self.info().role {
-            Role::Fence | Role::StopRequests => from,
-            Role::LookAtTarget
-            | Role::Look
-            | Role::CatchUp
-            | Role::AwaitLag
-            | Role::Grant
-            | Role::Promote
-            | Role::Admit
-            | Role::Capacity
-            | Role::Rebuild
-            | Role::Traffic
-            | Role::Verify
-            | Role::Clients
-            | Role::Notify
-            | Role::Custom
-            | Role::CustomCheck
-            | Role::Pause => to,
+            StepRole::Fence | StepRole::StopRequests => from,
+            StepRole::TargetPreflight
+            | StepRole::Preflight
+            | StepRole::CatchUp
+            | StepRole::AwaitLag
+            | StepRole::Grant
+            | StepRole::Promote
+            | StepRole::Unfence
+            | StepRole::Capacity
+            | StepRole::Rebuild
+            | StepRole::Traffic
+            | StepRole::Verify
+            | StepRole::Drain
+            | StepRole::Notify
+            | StepRole::Custom
+            | StepRole::CustomCheck
+            | StepRole::Pause => to,
         }
     }
 
-    fn object(&self, region: &RegionId) -> Option<Object> {
-        self.resource.object(self.step, region)
+    fn target_object(&self, region: &RegionId) -> Option<TargetObject> {
+        self.resource.target_object(self.step, region)
     }
 
-    fn has_object(&self) -> bool {
-        self.object(self.region()).is_some() && (!R::MULTI_WRITER || self.object(&self.from).is_some())
+    fn has_target_object(&self) -> bool {
+        self.target_object(self.region()).is_some() && (!R::MULTI_WRITER || self.target_object(&self.from).is_some())
     }
 
-    fn draft(&self, as_of: Option<StepId>, lag_max: Duration) -> Draft {
-        let params = Self { as_of, lag_max, ..self.clone() };
+    fn draft(&self, baseline_step: Option<StepId>, lag_max: Duration) -> StepDraft {
+        let params = Self { baseline_step, lag_max, ..self.clone() };
         let undo = self.step.undo().map(|step| Self { step, ..params.clone() }.into());
-        Draft { title: params.filled(self.info().title), action: params.into(), undo }
+        StepDraft { title: params.render(self.info().title), action: params.into(), undo }
     }
 }
 
@@ -162,25 +162,25 @@ impl<R: ResourceKind<Step = D>, D: Template> StepSpec for StepParams<R, D> {
         self.step.info().name
     }
 
-    fn role(&self) -> Role {
+    fn role(&self) -> StepRole {
         self.step.info().role
     }
 
     fn properties(&self) -> StepProperties {
         // A database whose replica can be promoted on its own implements `Writer` instead.
-        StepProperties { multi_writer: R::MULTI_WRITER, managed_handover: true, ..StepProperties::DEFAULT }
+        StepProperties { multi_writer: R::MULTI_WRITER, managed_switchover: true, ..StepProperties::DEFAULT }
     }
 
     fn resource(&self, region: &RegionId) -> String {
-        match (self.resource.shared(), self.resource.object(self.step, region)) {
+        match (self.resource.global_name(), self.resource.target_object(self.step, region)) {
             (Some(shared), _) => format!("{}/{shared}", R::KEY),
-            (None, Some(Object { system, name })) => format!("{system}/{region}/{name}"),
+            (None, Some(TargetObject { system, name })) => format!("{system}/{region}/{name}"),
             (None, None) => format!("{}/{region}/", R::KEY),
         }
     }
 
     fn details(&self, duration: fn(Duration) -> String) -> String {
-        self.filled(self.step.info().details).replace("{lag_max}", &duration(self.lag_max))
+        self.render(self.step.info().details).replace("{lag_max}", &duration(self.lag_max))
     }
 
     fn precondition(&self) -> &'static str {
@@ -193,19 +193,19 @@ impl<R: ResourceKind<Step = D>, D: Template> StepSpec for StepParams<R, D> {
 }
 
 impl<R: ResourceKind, D> StepParams<R, D> {
-    fn filled(&self, text: &str) -> String {
+    fn render(&self, text: &str) -> String {
         let Self { resource, from, to, .. } = self;
         let name = |region: &RegionId| resource.names().remove(region).unwrap_or_else(|| region.to_string());
-        let words = [
+        let placeholders = [
             ("{target}", name(to)),
             ("{source}", name(from)),
             ("{to}", to.to_string()),
             ("{from}", from.to_string()),
-            ("{all}", resource.shared().unwrap_or_default().to_owned()),
-            ("{as_of}", self.as_of.as_ref().map_or("the look", StepId::as_str).to_owned()),
+            ("{all}", resource.global_name().unwrap_or_default().to_owned()),
+            ("{as_of}", self.baseline_step.as_ref().map_or("the look", StepId::as_str).to_owned()),
         ];
-        let words = words.into_iter().chain(resource.words(to));
-        words.fold(text.to_owned(), |text, (placeholder, value)| text.replace(placeholder, &value))
+        let placeholders = placeholders.into_iter().chain(resource.placeholders(to));
+        placeholders.fold(text.to_owned(), |text, (placeholder, value)| text.replace(placeholder, &value))
     }
 }
 

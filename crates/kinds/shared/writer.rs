@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use mesh_model::ids::Generation;
 
-use crate::{Context, Draft, ResourceStep};
+use crate::{ResourceStep, ServiceContext, StepDraft};
 
 /// A database of the manifest, or why it cannot be moved between these regions.
-pub type Found<'m> = Result<Box<dyn Writer + 'm>, String>;
+pub type WriterResult<'m> = Result<Box<dyn Writer + 'm>, String>;
 
 /// The properties of a kind that has a [`Writer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct DatabaseProperties {
     /// Its fence drops packets, so clients wait for their timeouts. Otherwise it refuses them.
     pub fence_drops_packets: bool,
     /// `active` under the manifest's `fence` may refer to its fence.
-    pub active_fence: bool,
+    pub database_fence: bool,
     /// A rebuild replaces the data of the former primary. Otherwise that is kept beside the new replica.
     pub rebuilds_in_place: bool,
     /// A safety rule may count the rows of a table.
@@ -31,50 +31,50 @@ pub trait Writer {
     fn name(&self) -> &str;
 
     /// Checks whether the target can take over. With `promoted_ok`, a manually promoted target is accepted.
-    fn look(&self, promoted_ok: bool) -> Draft;
+    fn preflight(&self, promoted_ok: bool) -> StepDraft;
 
     /// Waits until the target is at most `lag_max` behind. Returns the target's name, and the action.
     fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep);
 
     /// After these steps, one after the other, the source accepts no writes.
-    fn fence(&self) -> Vec<Draft>;
+    fn fence(&self) -> Vec<StepDraft>;
 
     /// Waits until the target has every write of the fenced source.
-    fn catch_up(&self) -> Draft;
+    fn catch_up(&self) -> StepDraft;
 
-    fn promote(&self) -> Draft;
+    fn promote(&self) -> StepDraft;
 
     /// What the target needs after its promotion. Traffic does not wait for it.
-    fn after_promotion(&self) -> Option<Draft>;
+    fn after_promotion(&self) -> Option<StepDraft>;
 
     /// Waits until `percent` of the source's clients use the target. None: this database does not show its clients.
-    fn watch_clients(&self, percent: u32) -> Option<Draft>;
+    fn watch_clients(&self, percent: u32) -> Option<StepDraft>;
 
     /// Makes the target a replica of the source again.
-    fn protect(&self, context: &Context<'_>, past: Past) -> Protection;
+    fn reprotect(&self, context: &ServiceContext<'_>, history: RegionHistory) -> ReprotectSteps;
 
     /// The same on the target's own host, for `meshctl service reprotect --postgresql-only`. None: the mesh has no access to that host.
-    fn rejoin(&self, context: &Context<'_>) -> Option<Rebuild>;
+    fn rejoin(&self, context: &ServiceContext<'_>) -> Option<RebuildStep>;
 }
 
 /// What is known of the region that becomes a standby.
 #[derive(Clone, Copy)]
-pub struct Past {
+pub struct RegionHistory {
     /// It had write authority once.
     pub has_written: bool,
     /// Distinguishes the data that is kept now from what was kept after earlier moves.
-    pub left_at: Generation,
+    pub demoted_at: Generation,
 }
 
-pub struct Protection {
-    pub steps: Vec<Rebuild>,
+pub struct ReprotectSteps {
+    pub steps: Vec<RebuildStep>,
     /// What is kept or replaced.
     pub warning: Option<String>,
 }
 
 /// A step that rebuilds a replica. Its region and its timeout do not follow from its role.
-pub struct Rebuild {
-    pub draft: Draft,
+pub struct RebuildStep {
+    pub draft: StepDraft,
     /// It runs in the source's region, not in the target's.
     pub at_source: bool,
     /// The name of the action of this database that it waits for.

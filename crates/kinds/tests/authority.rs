@@ -9,9 +9,9 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::server::NoClientAuth;
 use rustls::server::danger::ClientCertVerifier;
 
-pub struct Authority(pub CertifiedIssuer<'static, KeyPair>);
+pub struct CertificateAuthority(pub CertifiedIssuer<'static, KeyPair>);
 
-impl Authority {
+impl CertificateAuthority {
     pub fn new() -> Self {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -25,14 +25,14 @@ impl Authority {
 
     /// A server's settings with a certificate for `names`.
     pub fn server(&self, names: &[&str], alpn: &[u8]) -> Arc<ServerConfig> {
-        self.server_that_wants(names, alpn, Arc::new(NoClientAuth))
+        self.server_with_verifier(names, alpn, Arc::new(NoClientAuth))
     }
 
-    pub fn server_that_wants(
+    pub fn server_with_verifier(
         &self,
         names: &[&str],
         alpn: &[u8],
-        of_clients: Arc<dyn ClientCertVerifier>,
+        client_verifier: Arc<dyn ClientCertVerifier>,
     ) -> Arc<ServerConfig> {
         let params = CertificateParams::new(names.iter().map(ToString::to_string).collect::<Vec<_>>()).expect("names");
         let key = KeyPair::generate().expect("a key");
@@ -42,7 +42,7 @@ impl Authority {
         let mut settings = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("versions")
-            .with_client_cert_verifier(of_clients)
+            .with_client_cert_verifier(client_verifier)
             .with_single_cert(vec![certificate.der().clone()], key)
             .expect("they belong together");
         settings.alpn_protocols = vec![alpn.to_vec()];

@@ -9,16 +9,16 @@ use mesh_core::plan::job::CallResult;
 use mesh_provider_api::config::AwsConfig;
 use mesh_provider_api::permit::while_permitted;
 use mesh_providers::aws::cloudwatch::CloudWatch;
-use mesh_providers::aws::config::{elsewhere, load};
+use mesh_providers::aws::config::{cross_region, load};
 use mesh_providers::aws::error::{ReadError, service_failure};
 use mesh_providers::aws::sts::Sts;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::ecs::provider::client::Ecs;
-use crate::eks::provider::bearer::Bearer;
-use crate::eks::provider::client::Eks;
-use crate::eks::provider::pods::Api;
+use crate::ecs::provider::client::EcsClient;
+use crate::eks::provider::bearer::TokenSigner;
+use crate::eks::provider::client::EksClient;
+use crate::eks::provider::pods::KubernetesClient;
 use crate::{api_gateway, ecs, eks, rds, route53};
 
 /// Set in the process that a test starts with its own environment.
@@ -39,7 +39,7 @@ async fn a_change_is_sent_once_and_is_accepted_refused_or_unknown() {
         (200, "<html>", "unknown"),
     ] {
         let server = Server::start(status, body).await;
-        let result = match Ecs::new(&config(Some(&server)).await).set_desired("shop", "api", 2).await {
+        let result = match EcsClient::new(&config(Some(&server)).await).set_desired("shop", "api", 2).await {
             CallResult::Accepted { reference } => format!("accepted {reference}"),
             CallResult::NotApplied { .. } => "not-applied".to_owned(),
             CallResult::Rejected { .. } => "rejected".to_owned(),
@@ -52,7 +52,7 @@ async fn a_change_is_sent_once_and_is_accepted_refused_or_unknown() {
 #[tokio::test]
 async fn nothing_is_sent_when_permission_has_ended() {
     let server = Server::start(200, "{}").await;
-    let ecs = Ecs::new(&config(Some(&server)).await);
+    let ecs = EcsClient::new(&config(Some(&server)).await);
     let result = while_permitted(Arc::new(|| false), ecs.set_desired("shop", "api", 2)).await;
     assert!(matches!(result, CallResult::NotApplied { .. }), "{result:?}");
     assert_eq!(server.requests(), [""; 0]);
@@ -62,7 +62,7 @@ async fn nothing_is_sent_when_permission_has_ended() {
 async fn a_missing_resource_a_missing_permission_and_a_missing_field_are_different_errors() {
     let read = async |status, body: &str| {
         let server = Server::start(status, body).await;
-        Eks::new(&config(Some(&server)).await).node_group("shop", "nodes").await
+        EksClient::new(&config(Some(&server)).await).node_group("shop", "nodes").await
     };
     assert!(matches!(read(404, r#"{"__type":"ResourceNotFoundException"}"#).await, Err(ReadError::NotFound(_))));
     assert!(matches!(read(403, r#"{"__type":"AccessDeniedException"}"#).await, Err(ReadError::Denied { .. })));
@@ -75,14 +75,14 @@ async fn a_missing_resource_a_missing_permission_and_a_missing_field_are_differe
 async fn the_environment_can_name_an_endpoint_for_one_service() {
     if std::env::var_os(CHILD).is_some() {
         let config = config(None).await;
-        for config in [elsewhere(&config, &region("us-east-1"), TIMEOUT), config.clone()] {
-            let _ = Ecs::new(&config).service("shop", "api").await;
+        for config in [cross_region(&config, &region("us-east-1"), TIMEOUT), config.clone()] {
+            let _ = EcsClient::new(&config).service("shop", "api").await;
         }
-        let _ = Eks::new(&config).cluster_status("shop").await;
+        let _ = EksClient::new(&config).cluster_status("shop").await;
         return;
     }
     let (ecs, others) = (Server::start(500, "").await, Server::start(500, "").await);
-    run_again(
+    run_in_subprocess(
         "the_environment_can_name_an_endpoint_for_one_service",
         &[("AWS_ENDPOINT_URL_ECS", &ecs.url), ("AWS_ENDPOINT_URL", &others.url)],
     )
@@ -96,7 +96,7 @@ async fn a_profile_selects_fips_endpoints_and_all_calls_use_the_proxy() {
     if std::env::var_os(CHILD).is_some() {
         let config = config(None).await;
         let _ = Sts::new(&config).caller().await;
-        let _ = CloudWatch::elsewhere(&config, &region("us-east-1"), 60, TIMEOUT).alarm("errors").await;
+        let _ = CloudWatch::cross_region(&config, &region("us-east-1"), 60, TIMEOUT).alarm("errors").await;
         return;
     }
     let (proxy, files) = (Server::start(502, "").await, tempfile::tempdir().expect("a directory"));
@@ -104,7 +104,7 @@ async fn a_profile_selects_fips_endpoints_and_all_calls_use_the_proxy() {
         std::fs::write(files.path().join(name), text).expect("written");
         files.path().join(name).display().to_string()
     };
-    run_again(
+    run_in_subprocess(
         "a_profile_selects_fips_endpoints_and_all_calls_use_the_proxy",
         &[
             ("AWS_CONFIG_FILE", &write("config", "[profile mesh]\nuse_fips_endpoint = true\n")),
@@ -124,7 +124,8 @@ async fn a_profile_selects_fips_endpoints_and_all_calls_use_the_proxy() {
 async fn kubernetes_is_called_through_the_proxy() {
     if std::env::var_os(CHILD).is_some() {
         let config = config(None).await;
-        let api = Api::new(Eks::new(&config), Bearer::new(&config, &region("us-west-2")), TIMEOUT);
+        let api =
+            KubernetesClient::new(EksClient::new(&config), TokenSigner::new(&config, &region("us-west-2")), TIMEOUT);
         let _ = api.all_deployments("shop").await;
         return;
     }
@@ -133,7 +134,7 @@ async fn kubernetes_is_called_through_the_proxy() {
         "cluster": { "endpoint": "https://shop.example.com", "certificateAuthority": { "data": authority } },
     });
     let (eks, proxy) = (Server::start(200, &cluster.to_string()).await, Server::start(502, "").await);
-    run_again(
+    run_in_subprocess(
         "kubernetes_is_called_through_the_proxy",
         &[("AWS_ENDPOINT_URL_EKS", &eks.url), ("HTTPS_PROXY", &proxy.url)],
     )
@@ -144,9 +145,9 @@ async fn kubernetes_is_called_through_the_proxy() {
 #[test]
 fn a_code_means_not_applied_only_for_the_service_that_declares_it() {
     let stale = "Tried to delete resource record set [name='a.', type='A'] but it was not found";
-    let ended =
+    let classify =
         |codes, code, message, status| kind(&service_failure(codes, Some(code), Some(message), status, String::new()));
-    for (own, code, message, status) in [
+    for (own_codes, code, message, status) in [
         (&route53::provider::client::CODES, "PriorRequestNotComplete", "", 400),
         (&route53::provider::client::CODES, "InvalidChangeBatch", stale, 400),
         (&rds::provider::client::CODES, "InvalidDBInstanceState", "", 400),
@@ -154,16 +155,16 @@ fn a_code_means_not_applied_only_for_the_service_that_declares_it() {
         (&eks::provider::client::CODES, "ResourceInUseException", "", 409),
         (&api_gateway::provider::client::CODES, "ConflictException", "", 409),
     ] {
-        assert_eq!(ended(own, code, message, status), "not-applied", "{code}");
+        assert_eq!(classify(own_codes, code, message, status), "not-applied", "{code}");
         assert_eq!(
-            ended(&ecs::provider::client::CODES, code, message, status),
+            classify(&ecs::provider::client::CODES, code, message, status),
             "rejected",
             "{code} of another service"
         );
-        assert_eq!(ended(&ecs::provider::client::CODES, code, message, 500), "unknown", "{code} of another service");
+        assert_eq!(classify(&ecs::provider::client::CODES, code, message, 500), "unknown", "{code} of another service");
     }
     assert_eq!(
-        ended(&route53::provider::client::CODES, "InvalidChangeBatch", "FATAL problem: DomainLabelEmpty", 400),
+        classify(&route53::provider::client::CODES, "InvalidChangeBatch", "FATAL problem: DomainLabelEmpty", 400),
         "rejected"
     );
 }
@@ -178,7 +179,7 @@ fn kind(result: &CallResult) -> &'static str {
 }
 
 /// Runs a test of this module in a new process, because a test cannot safely change its own environment.
-async fn run_again(test: &str, variables: &[(&str, &str)]) {
+async fn run_in_subprocess(test: &str, variables: &[(&str, &str)]) {
     let mut command = tokio::process::Command::new(std::env::current_exe().expect("this program"));
     command
         .args(["--exact", &format!("tests::aws::{test}")])

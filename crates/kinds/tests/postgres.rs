@@ -3,14 +3,14 @@
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "what fails here fails a test")]
 
 mod failover;
-mod far;
 mod fence;
-mod items;
-mod kept;
+mod harness;
+mod high_latency;
 mod lag;
 mod lost_replies;
 mod rejoin;
-mod rig;
+mod retained_copies;
+mod row_counts;
 mod stale;
 mod switchover;
 mod targets;

@@ -4,8 +4,8 @@
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "what fails here fails a test")]
 
 mod grpc;
+mod harness;
 mod http;
 mod names;
 mod prometheus;
-mod rig;
 mod tls;

@@ -6,7 +6,7 @@ use std::fmt;
 use mesh_core::manifest::Manifest;
 use mesh_core::planner::validation;
 
-use crate::place::Place;
+use crate::location::SourceLocation;
 
 /// The most diagnostics that are reported. A file with more is probably not a manifest.
 pub const DIAGNOSTICS_MAX: usize = 200;
@@ -43,34 +43,34 @@ impl std::error::Error for Diagnostic {}
 /// Diagnostics as they are found.
 pub(crate) struct Diagnostics {
     file: String,
-    found: Vec<Diagnostic>,
+    items: Vec<Diagnostic>,
 }
 
 impl Diagnostics {
     pub fn new(file: &str) -> Self {
-        Self { file: file.to_owned(), found: Vec::new() }
+        Self { file: file.to_owned(), items: Vec::new() }
     }
 
     pub fn len(&self) -> usize {
-        self.found.len()
+        self.items.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.found.is_empty()
+        self.items.is_empty()
     }
 
     pub fn is_full(&self) -> bool {
-        self.found.len() >= DIAGNOSTICS_MAX
+        self.items.len() >= DIAGNOSTICS_MAX
     }
 
-    pub fn add(&mut self, place: Place, path: &str, message: impl Into<String>, hint: impl Into<String>) {
+    pub fn add(&mut self, location: SourceLocation, path: &str, message: impl Into<String>, hint: impl Into<String>) {
         if self.is_full() {
             return;
         }
-        self.found.push(Diagnostic {
+        self.items.push(Diagnostic {
             file: self.file.clone(),
-            line: place.line,
-            column: place.column,
+            line: location.line,
+            column: location.column,
             path: path.to_owned(),
             message: message.into(),
             hint: hint.into(),
@@ -85,26 +85,26 @@ impl Diagnostics {
         &mut self,
         manifest: &Manifest,
         original_path: impl Fn(&str) -> String,
-        places: &BTreeMap<String, Place>,
+        locations: &BTreeMap<String, SourceLocation>,
     ) {
-        if self.found.iter().any(|d| is_within(&d.path, "regions")) {
+        if self.items.iter().any(|d| is_within(&d.path, "regions")) {
             return;
         }
-        let reported: Vec<String> = self.found.iter().map(|d| d.path.clone()).collect();
-        let writer_unsure = reported.iter().any(|path| is_within(path, "resources"));
+        let reported: Vec<String> = self.items.iter().map(|d| d.path.clone()).collect();
+        let has_resource_errors = reported.iter().any(|path| is_within(path, "resources"));
         for problem in validation::check(manifest) {
             let path = original_path(&problem.path);
-            let follows = reported.iter().any(|other| is_within(&path, other) || is_within(other, &path));
-            let unsure = path == "writer" && writer_unsure;
-            if !follows && !unsure {
-                self.add(place_of(&path, places), &path, problem.message, problem.hint);
+            let is_consequence = reported.iter().any(|other| is_within(&path, other) || is_within(other, &path));
+            let is_unreliable = path == "writer" && has_resource_errors;
+            if !is_consequence && !is_unreliable {
+                self.add(location_of(&path, locations), &path, problem.message, problem.hint);
             }
         }
     }
 
     pub fn into_sorted(mut self) -> Vec<Diagnostic> {
-        self.found.sort_by(|a, b| (a.line, a.column, &a.path).cmp(&(b.line, b.column, &b.path)));
-        self.found
+        self.items.sort_by(|a, b| (a.line, a.column, &a.path).cmp(&(b.line, b.column, &b.path)));
+        self.items
     }
 }
 
@@ -114,15 +114,15 @@ fn is_within(path: &str, outer: &str) -> bool {
 }
 
 /// The place of a node, or of the nearest one around it when it is not in the file (a default).
-fn place_of(path: &str, places: &BTreeMap<String, Place>) -> Place {
+fn location_of(path: &str, locations: &BTreeMap<String, SourceLocation>) -> SourceLocation {
     let mut path = path;
     loop {
-        if let Some(place) = places.get(path) {
-            return *place;
+        if let Some(location) = locations.get(path) {
+            return *location;
         }
         match path.rfind(['.', '[']).and_then(|end| path.get(..end)) {
             Some(outer) => path = outer,
-            None => return Place::START,
+            None => return SourceLocation::START,
         }
     }
 }

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::diagnostics::profile::Profile;
-use mesh_core::manifest::clients::{Clients, MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT, Moved};
+use mesh_core::diagnostics::preset::Preset;
+use mesh_core::manifest::clients::{Clients, DRAIN_THRESHOLD_DEFAULT, DRAIN_TIMEOUT_DEFAULT, DrainPolicy};
 use mesh_core::manifest::drills::DrillPolicy;
 use mesh_core::manifest::infrastructure::{Bucket, Environment, Infrastructure, Table};
 use mesh_core::manifest::migration::Migration;
@@ -20,7 +20,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 mod fence;
-mod notice;
+mod notification;
 mod traffic;
 
 #[derive(Deserialize, JsonSchema)]
@@ -54,7 +54,7 @@ pub(crate) struct Document {
     /// Default times of automatic failovers. fastest: critical checks twice a second, sustained 2s, leases of 2s with a
     /// margin of 500ms (docs/detection.md).
     #[schemars(extend("default" = "standard"))]
-    pub profile: Profile,
+    pub preset: Preset,
     /// Health checks that agents run.
     checks: Option<Vec<Check>>,
     /// What the service is made of.
@@ -66,7 +66,7 @@ pub(crate) struct Document {
     /// Checks of the public name after traffic has moved.
     verify: Option<Vec<Verification>>,
     /// Who is notified.
-    notices: Option<Vec<notice::NoticeKeys>>,
+    notifications: Option<Vec<notification::NotificationKeys>>,
     /// How it may be moved.
     policy: Option<PolicyKeys>,
     /// Rules that must hold when the service is moved.
@@ -86,7 +86,7 @@ pub(crate) struct Document {
     clients: Vec<String>,
     /// How often a failover is tested (docs/drills.md).
     drills: Option<DrillPolicy>,
-    /// How the service moves to another region for good: `meshctl migrate` (docs/migrate.md).
+    /// How the service moves to another region permanently: `meshctl migrate` (docs/migrate.md).
     migration: Option<Migration>,
     /// Buckets and tables of each environment, which `meshctl tools check` checks (docs/check.md).
     infrastructure: Option<InfrastructureKeys>,
@@ -101,13 +101,13 @@ struct PolicyKeys {
     policy: Policy,
     #[schemars(description = format!(
         "Share of the old region's requests or sessions that must be gone before a move ends. Default with `clients`: \
-         {MOVED_PERCENT_DEFAULT}%."
+         {DRAIN_THRESHOLD_DEFAULT}%."
     ))]
-    moved: Option<Percent>,
+    drain_threshold: Option<Percent>,
     /// How long a move waits for these clients, 1m to 1h. Then it ends and says who is left. The service itself has
     /// moved long before.
-    #[schemars(extend("default" = MOVED_TIMEOUT_DEFAULT))]
-    moved_timeout: Duration,
+    #[schemars(extend("default" = DRAIN_TIMEOUT_DEFAULT))]
+    drain_timeout: Duration,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -141,12 +141,12 @@ enum Billing {
 
 impl From<Document> for Manifest {
     fn from(file: Document) -> Self {
-        let (policy, percent, within) = match file.policy {
-            Some(keys) => (keys.policy, keys.moved.map(|percent| percent.0), keys.moved_timeout),
-            None => (Policy::DEFAULT, None, MOVED_TIMEOUT_DEFAULT),
+        let (policy, percent, timeout) = match file.policy {
+            Some(keys) => (keys.policy, keys.drain_threshold.map(|percent| percent.0), keys.drain_timeout),
+            None => (Policy::DEFAULT, None, DRAIN_TIMEOUT_DEFAULT),
         };
         // If the manifest names clients, a move watches until they have left the old region.
-        let percent = percent.or((!file.clients.is_empty()).then_some(MOVED_PERCENT_DEFAULT));
+        let percent = percent.or((!file.clients.is_empty()).then_some(DRAIN_THRESHOLD_DEFAULT));
         let lease = file.lease.unwrap_or_default();
         Self {
             service: file.service,
@@ -162,13 +162,13 @@ impl From<Document> for Manifest {
             traffic: list(file.traffic),
             rollouts: list(file.rollouts),
             verify: list(file.verify),
-            notices: list(file.notices),
+            notifications: list(file.notifications),
             policy,
             safety: list(file.safety),
             fence: Fencing { fences: list(file.fence), length: lease.length, margin: lease.margin },
             steps: list(file.steps),
             procedures: file.procedures.into_iter().flatten().map(|(name, rest)| Procedure { name, ..rest }).collect(),
-            clients: Clients { kinds: file.clients, moved: percent.map(|percent| Moved { percent, within }) },
+            clients: Clients { kinds: file.clients, drain: percent.map(|percent| DrainPolicy { percent, timeout }) },
             drills: file.drills,
             migration: file.migration,
             infrastructure: file.infrastructure.map(|keys| Infrastructure {
@@ -187,6 +187,6 @@ impl From<TableKeys> for Table {
     }
 }
 
-fn list<T>(given: Option<Vec<impl Into<T>>>) -> Vec<T> {
-    given.into_iter().flatten().map(Into::into).collect()
+fn list<T>(items: Option<Vec<impl Into<T>>>) -> Vec<T> {
+    items.into_iter().flatten().map(Into::into).collect()
 }

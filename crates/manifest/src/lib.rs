@@ -6,8 +6,8 @@
 
 mod diagnostic;
 mod document;
+mod location;
 mod node;
-mod place;
 mod read;
 pub mod reference;
 mod scalar;
@@ -15,7 +15,7 @@ pub mod schema;
 pub mod secrets;
 mod suggest;
 
-use mesh_core::diagnostics::profile::Profile;
+use mesh_core::diagnostics::preset::Preset;
 use mesh_core::manifest::Manifest;
 
 pub use diagnostic::Diagnostic;
@@ -33,34 +33,34 @@ pub const MANIFEST_BYTES_MAX: usize = mesh_core::planner::validation::SOURCE_BYT
 /// # Errors
 /// All problems, ordered by position. If the text is not valid YAML, only the first one.
 pub fn parse(yaml: &str, file_name: &str) -> Result<Manifest, Vec<Diagnostic>> {
-    let mut found = Diagnostics::new(file_name);
-    let manifest = read_all(yaml, &mut found);
-    manifest.filter(|_| found.is_empty()).ok_or_else(|| found.into_sorted())
+    let mut diagnostics = Diagnostics::new(file_name);
+    let manifest = read_all(yaml, &mut diagnostics);
+    manifest.filter(|_| diagnostics.is_empty()).ok_or_else(|| diagnostics.into_sorted())
 }
 
 /// After a diagnostic, the manifest is partial.
-fn read_all(yaml: &str, found: &mut Diagnostics) -> Option<Manifest> {
+fn read_all(yaml: &str, diagnostics: &mut Diagnostics) -> Option<Manifest> {
     if yaml.len() > MANIFEST_BYTES_MAX {
         let message = format!("the file has {} bytes, at most {MANIFEST_BYTES_MAX} are read", yaml.len());
-        found.add(place::Place::START, "", message, "one file holds one service");
+        diagnostics.add(location::SourceLocation::START, "", message, "one file holds one service");
         return None;
     }
-    let root = node::load(yaml, found)?;
-    let (value, positions) = read::manifest(&root, found)?;
+    let root = node::load(yaml, diagnostics)?;
+    let (value, positions) = read::manifest(&root, diagnostics)?;
     // An error here is our bug: the schema accepted a value that its type does not.
     let unmapped = |error| {
         let message = format!("this manifest cannot be represented: {error}");
-        found.add(place::Place::START, "", message, "report this with the file");
+        diagnostics.add(location::SourceLocation::START, "", message, "report this with the file");
     };
     let document: Document = serde_json::from_value(value).map_err(unmapped).ok()?;
-    let (profile, mut manifest) = (document.profile, Manifest::from(document));
-    profile.fill(&mut manifest, |path| positions.places.contains_key(&positions.original_path(path)));
-    found.add_problems(&manifest, |path| positions.original_path(path), &positions.places);
+    let (preset, mut manifest) = (document.preset, Manifest::from(document));
+    preset.apply_defaults(&mut manifest, |path| positions.locations.contains_key(&positions.original_path(path)));
+    diagnostics.add_problems(&manifest, |path| positions.original_path(path), &positions.locations);
     // The profile only affects automatic failovers, which are off by default.
-    if profile == Profile::Fastest && !positions.places.contains_key("policy.automatic") {
-        let place = positions.places.get("profile").copied().unwrap_or(place::Place::START);
+    if preset == Preset::Fastest && !positions.locations.contains_key("policy.automatic") {
+        let location = positions.locations.get("profile").copied().unwrap_or(location::SourceLocation::START);
         let hint = "add `automatic: full` to `policy`; `off`, if only people are to move the service for now";
-        found.add(place, "profile", "`fastest` is for automatic failovers, and none is asked for", hint);
+        diagnostics.add(location, "profile", "`fastest` is for automatic failovers, and none is asked for", hint);
     }
     Some(manifest)
 }

@@ -1,6 +1,6 @@
 //! The keys as people look them up: `meshctl explain`, and the tables of docs/manifest.md.
 
-use crate::read::{described, example};
+use crate::read::{describe, example};
 use crate::schema::{Field, Kind, Schema};
 use crate::suggest::nearest;
 
@@ -10,12 +10,12 @@ pub struct Key {
     pub path: String,
     pub field: Field,
     /// Keys above it.
-    above: Vec<Field>,
+    parents: Vec<Field>,
 }
 
 /// What was found for a path or the end of one.
 #[derive(Clone, Debug)]
-pub enum Found {
+pub enum KeyLookup {
     One(Box<Key>),
     /// Several keys have this ending.
     Several(Vec<String>),
@@ -26,16 +26,16 @@ pub enum Found {
 /// Every key, each before those below it.
 pub fn keys() -> Vec<Key> {
     let mut all = Vec::new();
-    below(Schema::manifest(), &[], &mut all);
+    collect_keys(Schema::manifest(), &[], &mut all);
     all
 }
 
-fn below(record: Schema, above: &[Field], all: &mut Vec<Key>) {
+fn collect_keys(record: Schema, parents: &[Field], all: &mut Vec<Key>) {
     for field in record.fields() {
-        let path: Vec<&str> = above.iter().chain([&field]).map(|field| field.key).collect();
-        all.push(Key { path: path.join("."), field, above: above.to_vec() });
+        let path: Vec<&str> = parents.iter().chain([&field]).map(|field| field.key).collect();
+        all.push(Key { path: path.join("."), field, parents: parents.to_vec() });
         if let Some(inner) = field.schema.record() {
-            below(inner, &[above, &[field]].concat(), all);
+            collect_keys(inner, &[parents, &[field]].concat(), all);
         }
     }
 }
@@ -46,26 +46,26 @@ pub fn keys_of(kind: &str) -> Option<Schema> {
 }
 
 /// The key whose path is this one, or ends with it: `sustained` is `policy.sustained`.
-pub fn find(wanted: &str) -> Found {
+pub fn find(query: &str) -> KeyLookup {
     let all = keys();
-    if let Some(key) = all.iter().find(|key| key.path == wanted) {
-        return Found::One(Box::new(key.clone()));
+    if let Some(key) = all.iter().find(|key| key.path == query) {
+        return KeyLookup::One(Box::new(key.clone()));
     }
-    let end = format!(".{wanted}");
+    let end = format!(".{query}");
     let ending: Vec<&Key> = all.iter().filter(|key| key.path.ends_with(&end)).collect();
     match ending.as_slice() {
-        [one] => Found::One(Box::new((*one).clone())),
-        [] => Found::None(near(wanted, &all)),
-        several => Found::Several(several.iter().map(|key| key.path.clone()).collect()),
+        [only] => KeyLookup::One(Box::new((*only).clone())),
+        [] => KeyLookup::None(suggestions(query, &all)),
+        several => KeyLookup::Several(several.iter().map(|key| key.path.clone()).collect()),
     }
 }
 
 /// By the whole path, else by its last part.
-fn near(wanted: &str, all: &[Key]) -> Vec<String> {
-    if let Some(path) = nearest(wanted, all.iter().map(|key| key.path.as_str())) {
+fn suggestions(query: &str, all: &[Key]) -> Vec<String> {
+    if let Some(path) = nearest(query, all.iter().map(|key| key.path.as_str())) {
         return vec![path.to_owned()];
     }
-    let last = wanted.rsplit('.').next().unwrap_or(wanted);
+    let last = query.rsplit('.').next().unwrap_or(query);
     let Some(word) = nearest(last, all.iter().map(|key| key.field.key)) else { return Vec::new() };
     all.iter().filter(|key| key.field.key == word).map(|key| key.path.clone()).collect()
 }
@@ -73,7 +73,7 @@ fn near(wanted: &str, all: &[Key]) -> Vec<String> {
 impl Key {
     /// The type of its value, in words.
     pub fn kind(&self) -> String {
-        in_words(self.field.schema)
+        describe_type(self.field.schema)
     }
 
     /// The keys below it, if it has any.
@@ -84,7 +84,7 @@ impl Key {
     /// An example of the key, as YAML.
     pub fn example(&self) -> String {
         let mut lines = Lines::default();
-        for field in &self.above {
+        for field in &self.parents {
             lines.add(&format!("{}:", field.key));
             lines.indent += 2;
             lines.enter(field.schema, self.field.key);
@@ -100,37 +100,37 @@ struct Lines {
     out: String,
     indent: usize,
     /// The next line begins an entry of a list.
-    begins: bool,
+    starts_item: bool,
 }
 
 impl Lines {
     fn add(&mut self, text: &str) {
-        let dash = if self.begins { "- " } else { "" };
+        let dash = if self.starts_item { "- " } else { "" };
         self.out.push_str(&format!("{}{dash}{text}\n", " ".repeat(self.indent)));
         self.indent += dash.len();
-        self.begins = false;
+        self.starts_item = false;
     }
 
     /// Writes the lines down to the map that holds a key. `key` is the key that the example shows.
     fn enter(&mut self, schema: Schema, key: &str) {
         match schema.kind() {
-            Kind::List(of) => {
-                self.begins = true;
-                let named = of.record().and_then(|record| record.field("name"));
+            Kind::List(item_schema) => {
+                self.starts_item = true;
+                let named = item_schema.record().and_then(|record| record.field("name"));
                 if named.is_some() && key != "name" {
                     self.add("name: my-name");
                 }
-                self.enter(of, key);
+                self.enter(item_schema, key);
             }
-            Kind::Regions(of) => {
+            Kind::Regions(item_schema) => {
                 self.add("us-east-1:");
                 self.indent += 2;
-                self.enter(of, key);
+                self.enter(item_schema, key);
             }
-            Kind::Names(of) => {
+            Kind::Names(item_schema) => {
                 self.add("my-name:");
                 self.indent += 2;
-                self.enter(of, key);
+                self.enter(item_schema, key);
             }
             Kind::Record | Kind::Scalar(_) => {}
         }
@@ -142,28 +142,28 @@ fn value(schema: Schema) -> String {
     match schema.kind() {
         Kind::Record => {
             let chosen = schema.one_of().first().copied();
-            let mut shown = schema.fields();
-            shown.retain(|field| field.required || chosen == Some(field.key));
-            if shown.is_empty() {
-                shown.extend(schema.fields().first());
+            let mut fields = schema.fields();
+            fields.retain(|field| field.required || chosen == Some(field.key));
+            if fields.is_empty() {
+                fields.extend(schema.fields().first());
             }
             let keys: Vec<String> =
-                shown.iter().map(|field| format!("{}: {}", field.key, value(field.schema))).collect();
+                fields.iter().map(|field| format!("{}: {}", field.key, value(field.schema))).collect();
             format!("{{ {} }}", keys.join(", "))
         }
-        Kind::List(of) => format!("[{}]", value(of)),
-        Kind::Regions(of) => format!("{{ us-east-1: {} }}", value(of)),
-        Kind::Names(of) => format!("{{ my-name: {} }}", value(of)),
+        Kind::List(item_schema) => format!("[{}]", value(item_schema)),
+        Kind::Regions(item_schema) => format!("{{ us-east-1: {} }}", value(item_schema)),
+        Kind::Names(item_schema) => format!("{{ my-name: {} }}", value(item_schema)),
         Kind::Scalar(_) => example(schema),
     }
 }
 
-fn in_words(schema: Schema) -> String {
+fn describe_type(schema: Schema) -> String {
     match schema.kind() {
-        Kind::List(of) => format!("a list, each {}", in_words(of)),
-        Kind::Regions(of) => format!("by region, each {}", in_words(of)),
-        Kind::Names(of) => format!("by name, each {}", in_words(of)),
+        Kind::List(item_schema) => format!("a list, each {}", describe_type(item_schema)),
+        Kind::Regions(item_schema) => format!("by region, each {}", describe_type(item_schema)),
+        Kind::Names(item_schema) => format!("by name, each {}", describe_type(item_schema)),
         Kind::Record => "a map with the keys below".to_owned(),
-        Kind::Scalar(_) => described(schema),
+        Kind::Scalar(_) => describe(schema),
     }
 }

@@ -2,17 +2,17 @@
 
 /// What a plain (unquoted) scalar is; a quoted one is always text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Type {
-    Nothing,
+pub(crate) enum YamlType {
+    Null,
     Boolean,
     Number,
     Text,
 }
 
-impl Type {
+impl YamlType {
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Nothing => "nothing",
+            Self::Null => "nothing",
             Self::Boolean => "a boolean",
             Self::Number => "a number",
             Self::Text => "a text",
@@ -20,15 +20,15 @@ impl Type {
     }
 }
 
-pub(crate) fn type_of(text: &str, plain: bool) -> Type {
+pub(crate) fn type_of(text: &str, plain: bool) -> YamlType {
     if !plain {
-        return Type::Text;
+        return YamlType::Text;
     }
     match text {
-        "" | "~" | "null" | "Null" | "NULL" => Type::Nothing,
-        "true" | "True" | "TRUE" | "false" | "False" | "FALSE" => Type::Boolean,
-        _ if is_number(text) => Type::Number,
-        _ => Type::Text,
+        "" | "~" | "null" | "Null" | "NULL" => YamlType::Null,
+        "true" | "True" | "TRUE" | "false" | "False" | "FALSE" => YamlType::Boolean,
+        _ if is_number(text) => YamlType::Number,
+        _ => YamlType::Text,
     }
 }
 

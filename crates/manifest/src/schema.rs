@@ -55,8 +55,8 @@ pub enum Scalar {
     Seconds,
     Window,
     Rule,
-    /// One of [`Schema::words`].
-    Word,
+    /// One of [`Schema::variants`].
+    Enum,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ impl Schema {
             Some("names") => Kind::Names(self.get("additionalProperties")),
             Some("regions") => Kind::Regions(self.get("additionalProperties")),
             Some("object") => Kind::Record,
-            Some(_) | None => Kind::Scalar(Scalar::deserialize(name).unwrap_or(Scalar::Word)),
+            Some(_) | None => Kind::Scalar(Scalar::deserialize(name).unwrap_or(Scalar::Enum)),
         }
     }
 
@@ -87,14 +87,14 @@ impl Schema {
     pub fn record(self) -> Option<Self> {
         match self.kind() {
             Kind::Record => Some(self),
-            Kind::List(of) | Kind::Regions(of) | Kind::Names(of) => of.record(),
+            Kind::List(item_schema) | Kind::Regions(item_schema) | Kind::Names(item_schema) => item_schema.record(),
             Kind::Scalar(_) => None,
         }
     }
 
     /// In the order of their declaration.
     pub fn keys(self) -> Vec<&'static str> {
-        self.get("x-order").texts().collect()
+        self.get("x-order").strings().collect()
     }
 
     pub fn fields(self) -> Vec<Field> {
@@ -103,7 +103,7 @@ impl Schema {
 
     pub fn field(self, key: &str) -> Option<Field> {
         let (key, schema) = self.0.get("properties")?.as_object()?.get_key_value(key)?;
-        let required = self.get("required").texts().any(|required| required == key);
+        let required = self.get("required").strings().any(|required| required == key);
         let doc = schema.get("description").and_then(Value::as_str).unwrap_or_default();
         Some(Field { key, schema: Self(schema), required, doc })
     }
@@ -113,25 +113,25 @@ impl Schema {
         self.0.get("default").map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
     }
 
-    pub fn words(self) -> Vec<&'static str> {
-        self.get("enum").texts().collect()
+    pub fn variants(self) -> Vec<&'static str> {
+        self.get("enum").strings().collect()
     }
 
     /// Keys of which exactly one is needed.
     pub fn one_of(self) -> Vec<&'static str> {
-        self.get("oneOf").items().flat_map(|choice| choice.get("required").texts()).collect()
+        self.get("oneOf").items().flat_map(|choice| choice.get("required").strings()).collect()
     }
 
     pub(crate) fn at_most_one(self) -> Vec<&'static str> {
-        self.get("not").get("required").texts().collect()
+        self.get("not").get("required").strings().collect()
     }
 
     pub(crate) fn needed_by(self, key: &str) -> Vec<Field> {
-        self.get("dependentRequired").get(key).texts().filter_map(|needed| self.field(needed)).collect()
+        self.get("dependentRequired").get(key).strings().filter_map(|needed| self.field(needed)).collect()
     }
 
-    pub(crate) fn why_refused(self, word: &str) -> Option<&'static str> {
-        self.get("x-refused").get(word).0.as_str()
+    pub(crate) fn refusal_reason(self, variant: &str) -> Option<&'static str> {
+        self.get("x-refused").get(variant).0.as_str()
     }
 
     pub(crate) fn range(self) -> (u64, u64) {
@@ -150,7 +150,7 @@ impl Schema {
         self.0.as_array().into_iter().flatten().map(Self)
     }
 
-    fn texts(self) -> impl Iterator<Item = &'static str> {
+    fn strings(self) -> impl Iterator<Item = &'static str> {
         self.items().filter_map(|item| item.0.as_str())
     }
 }

@@ -5,7 +5,7 @@
 use crate::Diagnostic;
 
 /// Prefixes that only credentials have, each with the fewest characters that follow it.
-const KNOWN: &[(&str, usize, &str)] = &[
+const CREDENTIAL_PREFIXES: &[(&str, usize, &str)] = &[
     ("AKIA", 16, "an AWS access key"),
     ("ASIA", 16, "an AWS session's access key"),
     ("ghp_", 20, "a GitHub token"),
@@ -17,7 +17,7 @@ const KNOWN: &[(&str, usize, &str)] = &[
     ("-----BEGIN", 0, "a private key or a certificate"),
 ];
 /// Names that usually precede a secret value.
-const NAMES: &[&str] = &[
+const SECRET_KEYS: &[&str] = &[
     "password",
     "passwd",
     "secret",
@@ -35,13 +35,13 @@ const HINT: &str = "what is applied stays readable in the history and in backups
                     this one if it was applied already";
 
 /// At most one warning for each line.
-pub fn suspected(source: &str, file_name: &str) -> Vec<Diagnostic> {
-    let warn = |(line, (at, what)): (usize, (usize, String))| Diagnostic {
+pub fn scan(source: &str, file_name: &str) -> Vec<Diagnostic> {
+    let warn = |(line, (at, description)): (usize, (usize, String))| Diagnostic {
         file: file_name.to_owned(),
         line,
         column: at,
         path: String::new(),
-        message: format!("this looks like {what}"),
+        message: format!("this looks like {description}"),
         hint: HINT.to_owned(),
     };
     (1..).zip(source.lines()).filter_map(|(line, text)| Some((line, find(text)?))).map(warn).collect()
@@ -50,24 +50,27 @@ pub fn suspected(source: &str, file_name: &str) -> Vec<Diagnostic> {
 /// The column, and what it looks like.
 fn find(line: &str) -> Option<(usize, String)> {
     let column = |at: usize| line.get(..at).map_or(1, |before| before.chars().count() + 1);
-    let known = KNOWN.iter().find_map(|(begins, least, what)| {
-        let at = line.match_indices(begins).map(|(at, _)| at).find(|at| {
-            let rest = line.get(at + begins.len()..).unwrap_or_default();
-            word(rest).len() >= *least && !line.get(..*at).is_some_and(|before| before.ends_with(char::is_alphanumeric))
+    let by_prefix = CREDENTIAL_PREFIXES.iter().find_map(|(prefix, min_len, description)| {
+        let at = line.match_indices(prefix).map(|(at, _)| at).find(|at| {
+            let rest = line.get(at + prefix.len()..).unwrap_or_default();
+            leading_token(rest).len() >= *min_len
+                && !line.get(..*at).is_some_and(|before| before.ends_with(char::is_alphanumeric))
         })?;
-        Some((column(at), (*what).to_owned()))
+        Some((column(at), (*description).to_owned()))
     });
-    known.or_else(|| in_a_url(line).map(|at| (column(at), "a URL with a password".to_owned()))).or_else(|| {
-        let lower = line.to_ascii_lowercase();
-        NAMES.iter().find_map(|name| {
-            let at = lower.match_indices(name).map(|(at, _)| at).find(|at| is_assigned(line, at + name.len()))?;
-            Some((column(at), format!("the value of a {name}")))
-        })
-    })
+    by_prefix.or_else(|| find_url_password(line).map(|at| (column(at), "a URL with a password".to_owned()))).or_else(
+        || {
+            let lower = line.to_ascii_lowercase();
+            SECRET_KEYS.iter().find_map(|name| {
+                let at = lower.match_indices(name).map(|(at, _)| at).find(|at| is_assigned(line, at + name.len()))?;
+                Some((column(at), format!("the value of a {name}")))
+            })
+        },
+    )
 }
 
 /// The longest beginning of `text` that could be part of a credential.
-fn word(text: &str) -> &str {
+fn leading_token(text: &str) -> &str {
     let end = text.find(|c: char| !(c.is_ascii_alphanumeric() || "-_./+=~%".contains(c)));
     end.and_then(|end| text.get(..end)).unwrap_or(text)
 }
@@ -78,12 +81,12 @@ fn is_assigned(line: &str, after: usize) -> bool {
     let Some(value) = rest.strip_prefix(['=', ':']) else { return false };
     let value = value.trim_start().trim_start_matches(['"', '\'']);
     let value = value.strip_prefix("Bearer ").unwrap_or(value);
-    let value = word(value);
+    let value = leading_token(value);
     value.len() >= VALUE_LEN_MIN && value.contains(|c: char| c.is_ascii_digit())
 }
 
 /// `scheme://user:password@host`.
-fn in_a_url(line: &str) -> Option<usize> {
+fn find_url_password(line: &str) -> Option<usize> {
     line.match_indices("://").find_map(|(at, mark)| {
         let rest = line.get(at + mark.len()..)?;
         let authority = rest.split(['/', '?', ' ', '"', '\'']).next()?;
@@ -97,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_looks_like_a_secret_is_named_with_its_line() {
+    fn a_suspected_secret_is_reported_with_its_line() {
         for line in [
             "url: https://api.example.com/health?token=9f8e7d6c5b4a",
             "# password: hunter2-2026",
@@ -107,8 +110,8 @@ mod tests {
             "\"api_key\": \"0123456789abcdef\"",
             "-----BEGIN PRIVATE KEY-----",
         ] {
-            let found = suspected(&format!("service: shop\n{line}\n"), "shop.yaml");
-            assert_eq!(found.iter().map(|one| one.line).collect::<Vec<_>>(), [2], "{line}");
+            let diagnostics = scan(&format!("service: shop\n{line}\n"), "shop.yaml");
+            assert_eq!(diagnostics.iter().map(|diagnostic| diagnostic.line).collect::<Vec<_>>(), [2], "{line}");
         }
     }
 
@@ -122,7 +125,7 @@ mod tests {
             "arn: arn:aws:secretsmanager:us-east-1:123456789012:secret/shop",
             "user: postgres://reader@db.example.com/shop",
         ] {
-            assert_eq!(suspected(line, "shop.yaml"), Vec::new(), "{line}");
+            assert_eq!(scan(line, "shop.yaml"), Vec::new(), "{line}");
         }
     }
 }

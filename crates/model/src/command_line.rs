@@ -49,7 +49,7 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
                             None => return Err("a \" is not closed".to_owned()),
                         },
                         Some('`') => return Err(needs_shell('`')),
-                        Some('$') => reference(word, &mut rest)?,
+                        Some('$') => parse_variable(word, &mut rest)?,
                         Some(c) => word.push(c),
                         None => return Err("a \" is not closed".to_owned()),
                     }
@@ -60,9 +60,9 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
                 Some(c) => push(word.get_or_insert_default(), c),
                 None => return Err("it ends with a \\".to_owned()),
             },
-            '$' => reference(word.get_or_insert_default(), &mut rest)?,
+            '$' => parse_variable(word.get_or_insert_default(), &mut rest)?,
             c if c.is_whitespace() => words.extend(word.take()),
-            c if SHELL_ONLY.iter().any(|(only, _)| *only == c) => return Err(needs_shell(c)),
+            c if SHELL_ONLY.iter().any(|(special, _)| *special == c) => return Err(needs_shell(c)),
             c => word.get_or_insert_default().push(c),
         }
     }
@@ -71,8 +71,8 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
 }
 
 fn needs_shell(c: char) -> String {
-    let what = SHELL_ONLY.iter().find(|(only, _)| *only == c).map_or("a shell", |(_, what)| what);
-    format!("it has {what} (`{c}`), and no shell runs it: put it in quotes if it is part of a word")
+    let feature = SHELL_ONLY.iter().find(|(special, _)| *special == c).map_or("a shell", |(_, feature)| feature);
+    format!("it has {feature} (`{c}`), and no shell runs it: put it in quotes if it is part of a word")
 }
 
 fn push(word: &mut String, c: char) {
@@ -83,14 +83,14 @@ fn push(word: &mut String, c: char) {
 }
 
 /// What follows a `$` outside of single quotes.
-fn reference(word: &mut String, rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<(), String> {
+fn parse_variable(word: &mut String, rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<(), String> {
     let braces = rest.next_if_eq(&'{').is_some();
     let mut name = String::new();
     while let Some(c) = rest.next_if(|c| c.is_ascii_alphanumeric() || *c == '_') {
         name.push(c);
     }
     match (braces, rest.peek()) {
-        (true, Some('}')) if is_name(&name) => drop(rest.next()),
+        (true, Some('}')) if is_variable_name(&name) => drop(rest.next()),
         (true, _) => return Err(format!("${{{name}… is not a $NAME: no other form of a shell's ${{…}} is supported")),
         (false, Some('(')) if name.is_empty() => {
             return Err(
@@ -103,7 +103,9 @@ fn reference(word: &mut String, rest: &mut std::iter::Peekable<std::str::Chars<'
             word.push_str("$$");
             return Ok(());
         }
-        (false, _) if !is_name(&name) => return Err(format!("${name} is not a valid name for a saved output")),
+        (false, _) if !is_variable_name(&name) => {
+            return Err(format!("${name} is not a valid name for a saved output"));
+        }
         (false, _) => {}
     }
     word.push_str(&format!("${{{name}}}"));
@@ -111,7 +113,7 @@ fn reference(word: &mut String, rest: &mut std::iter::Peekable<std::str::Chars<'
 }
 
 /// May an output be saved under it? A to Z, 0 to 9 and `_`, as variables are named.
-pub fn is_name(name: &str) -> bool {
+pub fn is_variable_name(name: &str) -> bool {
     let letters = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
     (1..=32).contains(&name.len())
         && name.chars().all(letters)
@@ -119,10 +121,10 @@ pub fn is_name(name: &str) -> bool {
 }
 
 /// The names of the saved outputs that these words want.
-pub fn names(words: &[String]) -> BTreeSet<String> {
+pub fn variable_names(words: &[String]) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for word in words {
-        let _ = fill(word, |name| {
+        let _ = substitute(word, |name| {
             names.insert(name.to_owned());
             Some(String::new())
         });
@@ -131,24 +133,24 @@ pub fn names(words: &[String]) -> BTreeSet<String> {
 }
 
 /// The word with all outputs substituted. `Err` names the output that `value` lacks.
-pub fn fill(word: &str, mut value: impl FnMut(&str) -> Option<String>) -> Result<String, String> {
-    let mut filled = String::new();
+pub fn substitute(word: &str, mut value: impl FnMut(&str) -> Option<String>) -> Result<String, String> {
+    let mut expanded = String::new();
     let mut rest = word;
     while let Some((before, after)) = rest.split_once('$') {
-        filled.push_str(before);
+        expanded.push_str(before);
         rest = match after.strip_prefix('{').and_then(|inside| inside.split_once('}')) {
             Some((name, after)) => {
-                filled.push_str(&value(name).ok_or_else(|| name.to_owned())?);
+                expanded.push_str(&value(name).ok_or_else(|| name.to_owned())?);
                 after
             }
             None => {
-                filled.push('$');
+                expanded.push('$');
                 after.strip_prefix('$').unwrap_or(after)
             }
         };
     }
-    filled.push_str(rest);
-    Ok(filled)
+    expanded.push_str(rest);
+    Ok(expanded)
 }
 
 /// The command line that a person would type.
@@ -156,7 +158,7 @@ pub fn join(words: &[String]) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+*{}[]?~".contains(c);
     let quoted = |word: &String| match word {
         word if !word.is_empty() && word.chars().all(plain) => word.clone(),
-        word if names(std::slice::from_ref(word)).is_empty() => {
+        word if variable_names(std::slice::from_ref(word)).is_empty() => {
             format!("'{}'", word.replace("$$", "$").replace('\'', r"'\''"))
         }
         word => {
@@ -185,8 +187,8 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_shell_can_do_is_refused_with_the_way_out() {
-        for (line, says) in [
+    fn shell_syntax_is_refused_with_a_hint() {
+        for (line, expected) in [
             ("aws s3 ls | wc -l", "a pipe"),
             ("a > /tmp/x", "a redirection"),
             ("a && b", "background"),
@@ -200,27 +202,29 @@ mod tests {
             ("a $lower", "not a valid name"),
         ] {
             let error = split(line).expect_err(line);
-            assert!(error.contains(says), "{line}: {error}");
+            assert!(error.contains(expected), "{line}: {error}");
         }
     }
 
     #[test]
-    fn a_saved_output_is_put_into_its_word_whatever_it_holds() {
+    fn a_saved_outsubstituted_is_put_into_its_word_whatever_it_contains() {
         let words = words(r#"aws route53 x --id $ZONE_ID --a "${ZONE_ID}b" --price '$5 ${ZONE_ID}' \$HOME 10$"#);
-        assert_eq!(names(&words), BTreeSet::from(["ZONE_ID".to_owned()]));
-        let filled: Vec<String> = words
+        assert_eq!(variable_names(&words), BTreeSet::from(["ZONE_ID".to_owned()]));
+        let expanded: Vec<String> = words
             .iter()
-            .map(|word| fill(word, |name| (name == "ZONE_ID").then(|| "Z1; rm -rf $X ${Y}".to_owned())).expect("known"))
+            .map(|word| {
+                substitute(word, |name| (name == "ZONE_ID").then(|| "Z1; rm -rf $X ${Y}".to_owned())).expect("known")
+            })
             .collect();
         let id = "Z1; rm -rf $X ${Y}";
-        assert_eq!(filled[4], id);
-        assert_eq!(filled[6], format!("{id}b"));
-        assert_eq!(&filled[8..], ["$5 ${ZONE_ID}", "$HOME", "10$"]);
-        assert_eq!(fill("${OTHER}", |_| None), Err("OTHER".to_owned()));
+        assert_eq!(expanded[4], id);
+        assert_eq!(expanded[6], format!("{id}b"));
+        assert_eq!(&expanded[8..], ["$5 ${ZONE_ID}", "$HOME", "10$"]);
+        assert_eq!(substitute("${OTHER}", |_| None), Err("OTHER".to_owned()));
     }
 
     #[test]
-    fn what_is_shown_can_be_read_again() {
+    fn join_and_split_round_trip() {
         for line in [
             "aws s3 sync s3://a s3://b --exclude *.tmp",
             r#"a 'b c' "it's" '$5' "$ZONE x" "" 'a|b' "\$ \" \\ \` $ZONE""#,

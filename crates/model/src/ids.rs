@@ -18,26 +18,26 @@ pub type Name = StepId;
 
 /// A name was refused. The text says which rule it broke.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what} {given:?}: {rule}")]
+#[error("{kind} {input:?}: {rule}")]
 pub struct NameError {
-    pub what: &'static str,
-    pub given: String,
+    pub kind: &'static str,
+    pub input: String,
     pub rule: &'static str,
 }
 
-fn check_name(what: &'static str, given: &str) -> Result<(), NameError> {
-    let refuse = |rule| Err(NameError { what, given: given.chars().take(NAME_LEN_MAX).collect(), rule });
-    if given.is_empty() {
+fn check_name(kind: &'static str, input: &str) -> Result<(), NameError> {
+    let refuse = |rule| Err(NameError { kind, input: input.chars().take(NAME_LEN_MAX).collect(), rule });
+    if input.is_empty() {
         return refuse("must not be empty");
     }
-    if given.len() > NAME_LEN_MAX {
+    if input.len() > NAME_LEN_MAX {
         return refuse("must have at most 63 characters");
     }
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.' || c == '_';
-    if !given.chars().all(allowed) {
+    if !input.chars().all(allowed) {
         return refuse("may contain only a-z, 0-9, '-', '.' and '_'");
     }
-    if !given.starts_with(|c: char| c.is_ascii_alphanumeric()) {
+    if !input.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         return refuse("must begin with a letter or a digit");
     }
     Ok(())
@@ -111,7 +111,7 @@ macro_rules! name {
 name!(/// An AWS region, or any site with that role.
     RegionId, "region");
 name!(/// A person or a program, as its certificate names it.
-    HolderName, "name");
+    PrincipalName, "name");
 name!(/// What fails over as one.
     ServiceId, "service");
 name!(/// A step of a plan, unique in that plan.
@@ -167,13 +167,13 @@ impl fmt::Display for Token {
 impl FromStr for Token {
     type Err = NameError;
 
-    fn from_str(given: &str) -> Result<Self, NameError> {
+    fn from_str(input: &str) -> Result<Self, NameError> {
         let refuse = || NameError {
-            what: "token",
-            given: given.chars().take(NAME_LEN_MAX).collect(),
+            kind: "token",
+            input: input.chars().take(NAME_LEN_MAX).collect(),
             rule: "must be GENERATION.INTENT, two decimal numbers",
         };
-        let (generation, intent) = given.split_once('.').ok_or_else(refuse)?;
+        let (generation, intent) = input.split_once('.').ok_or_else(refuse)?;
         let number = |text: &str| -> Result<u64, NameError> {
             if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
                 return Err(refuse());
@@ -211,18 +211,18 @@ impl fmt::Debug for Hash32 {
 impl FromStr for Hash32 {
     type Err = NameError;
 
-    fn from_str(given: &str) -> Result<Self, NameError> {
+    fn from_str(input: &str) -> Result<Self, NameError> {
         let refuse = || NameError {
-            what: "hash",
-            given: given.chars().take(NAME_LEN_MAX).collect(),
+            kind: "hash",
+            input: input.chars().take(NAME_LEN_MAX).collect(),
             rule: "must be 64 hexadecimal digits",
         };
-        if given.len() != 64 || !given.is_ascii() {
+        if input.len() != 64 || !input.is_ascii() {
             return Err(refuse());
         }
         let mut bytes = [0u8; 32];
         for (i, byte) in bytes.iter_mut().enumerate() {
-            let digits = given.get(2 * i..2 * i + 2).ok_or_else(refuse)?;
+            let digits = input.get(2 * i..2 * i + 2).ok_or_else(refuse)?;
             *byte = u8::from_str_radix(digits, 16).map_err(|_| refuse())?;
         }
         Ok(Self(bytes))
@@ -232,8 +232,8 @@ impl FromStr for Hash32 {
 impl TryFrom<String> for Hash32 {
     type Error = NameError;
 
-    fn try_from(given: String) -> Result<Self, NameError> {
-        given.parse()
+    fn try_from(input: String) -> Result<Self, NameError> {
+        input.parse()
     }
 }
 
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_name_that_would_not_fit_a_dns_label_is_refused() {
-        assert!(ServiceId::new("maip").is_ok());
+        assert!(ServiceId::new("shop").is_ok());
         for bad in ["", "-a", "UPPER", "a b", "a/b", &"x".repeat(64)] {
             assert!(ServiceId::new(bad).is_err(), "{bad:?} must be refused");
         }

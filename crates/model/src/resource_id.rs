@@ -20,7 +20,7 @@ pub struct ResourceId {
 impl ResourceId {
     /// Reads `arn:PARTITION:SERVICE:REGION:ACCOUNT:TYPE:NAME`, or `TYPE/NAME`, or `NAME` alone. `None` for anything
     /// else, and for resources without a region or an account.
-    pub fn of_arn(arn: &str) -> Option<Self> {
+    pub fn from_arn(arn: &str) -> Option<Self> {
         let parts: Vec<&str> = arn.splitn(6, ':').collect();
         let ["arn", _partition, service, region, account, rest] = parts.as_slice() else { return None };
         let (kind, name) = match rest.split_once([':', '/']) {
@@ -32,16 +32,16 @@ impl ResourceId {
         }
         let id =
             Self { account: (*account).to_owned(), region: RegionId::new(*region).ok()?, kind, name: String::new() };
-        Some(id.beside(&id.region, name))
+        Some(id.sibling(&id.region, name))
     }
 
     /// What this resource means by `given`: an ARN, or the name alone of a resource in its own region and account.
-    pub fn names(&self, given: &str) -> Option<Self> {
-        if given.starts_with("arn:") { Self::of_arn(given) } else { Some(self.beside(&self.region, given)) }
+    pub fn resolve(&self, input: &str) -> Option<Self> {
+        if input.starts_with("arn:") { Self::from_arn(input) } else { Some(self.sibling(&self.region, input)) }
     }
 
     /// The resource of the same account and kind with another place and name.
-    pub fn beside(&self, region: &RegionId, name: &str) -> Self {
+    pub fn sibling(&self, region: &RegionId, name: &str) -> Self {
         let name = if self.kind.starts_with("rds:") { name.to_ascii_lowercase() } else { name.to_owned() };
         Self { region: region.clone(), name, ..self.clone() }
     }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     fn id(arn: &str) -> ResourceId {
-        ResourceId::of_arn(arn).expect("an ARN")
+        ResourceId::from_arn(arn).expect("an ARN")
     }
 
     fn region(name: &str) -> RegionId {
@@ -80,12 +80,12 @@ mod tests {
     }
 
     #[test]
-    fn a_name_alone_is_of_the_region_and_account_that_say_it() {
+    fn a_bare_name_resolves_in_the_same_region_and_account() {
         let replica = id("arn:aws:rds:us-west-2:111122223333:db:orders-replica");
-        assert_eq!(replica.names("orders"), Some(id("arn:aws:rds:us-west-2:111122223333:db:orders")));
+        assert_eq!(replica.resolve("orders"), Some(id("arn:aws:rds:us-west-2:111122223333:db:orders")));
         let source = "arn:aws:rds:us-east-1:111122223333:db:orders";
-        assert_eq!(replica.names(source), Some(replica.beside(&region("us-east-1"), "orders")));
-        assert_eq!(replica.names("arn:aws:rds"), None, "half an ARN is no name");
+        assert_eq!(replica.resolve(source), Some(replica.sibling(&region("us-east-1"), "orders")));
+        assert_eq!(replica.resolve("arn:aws:rds"), None, "half an ARN is no name");
     }
 
     #[test]
@@ -95,7 +95,7 @@ mod tests {
         let table = id("arn:aws:dynamodb:us-east-1:111122223333:table/orders");
         assert_eq!((table.kind.as_str(), table.name.as_str()), ("dynamodb:table", "orders"));
         for bad in ["", "orders", "arn:aws:s3:::bucket", "arn:aws:sns:us-east-1::x", "arn:aws:sns:us-east-1:1:"] {
-            assert_eq!(ResourceId::of_arn(bad), None, "{bad:?}");
+            assert_eq!(ResourceId::from_arn(bad), None, "{bad:?}");
         }
     }
 }

@@ -2,11 +2,11 @@
 
 /// What an action does for the plan that it is part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
+pub enum StepRole {
     /// Checks whether a database can take over. No run continues without it: it is part of invariant OneWriter.
-    LookAtTarget,
+    TargetPreflight,
     /// Checks another precondition of the plan.
-    Look,
+    Preflight,
     /// Closes a region to writes, and proves it.
     Fence,
     /// Keeps requests out of a region as well as its system can; it proves nothing.
@@ -20,7 +20,7 @@ pub enum Role {
     /// Makes a replica a database that can be written. It cannot be undone.
     Promote,
     /// Lets a region accept writes again, or for the first time.
-    Admit,
+    Unfence,
     /// Makes room for the load, or takes it back.
     Capacity,
     /// Keeps, moves or rebuilds data of a region that does not serve.
@@ -30,7 +30,7 @@ pub enum Role {
     /// Verifies that the service answers.
     Verify,
     /// Watches which clients still use the old region. Nothing waits for it, and no run is held for it.
-    Clients,
+    Drain,
     /// Notifies people. It cannot be taken back.
     Notify,
     /// A user-defined command. The mesh knows only what its step declares.
@@ -41,16 +41,18 @@ pub enum Role {
     Pause,
 }
 
-impl Role {
+impl StepRole {
     /// Does it change anything outside?
     pub const fn mutates(self) -> bool {
         match self {
-            Self::LookAtTarget | Self::Look | Self::CatchUp | Self::AwaitLag | Self::Grant | Self::Verify => false,
-            Self::Clients | Self::CustomCheck | Self::Pause => false,
+            Self::TargetPreflight | Self::Preflight | Self::CatchUp | Self::AwaitLag | Self::Grant | Self::Verify => {
+                false
+            }
+            Self::Drain | Self::CustomCheck | Self::Pause => false,
             Self::Fence
             | Self::StopRequests
             | Self::Promote
-            | Self::Admit
+            | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
             | Self::Traffic
@@ -60,11 +62,11 @@ impl Role {
     }
 
     /// Does it make a region one that can write, or let it write again?
-    pub const fn lets_write(self) -> bool {
+    pub const fn enables_writes(self) -> bool {
         match self {
-            Self::Promote | Self::Admit => true,
-            Self::LookAtTarget
-            | Self::Look
+            Self::Promote | Self::Unfence => true,
+            Self::TargetPreflight
+            | Self::Preflight
             | Self::Fence
             | Self::StopRequests
             | Self::CatchUp
@@ -74,7 +76,7 @@ impl Role {
             | Self::Rebuild
             | Self::Traffic
             | Self::Verify
-            | Self::Clients
+            | Self::Drain
             | Self::Notify
             | Self::Custom
             | Self::CustomCheck
@@ -83,21 +85,21 @@ impl Role {
     }
 
     /// Is it part of the proof that the old region accepts no more writes and that none of them is missing?
-    pub const fn closes(self) -> bool {
+    pub const fn is_fence_proof(self) -> bool {
         match self {
             Self::Fence | Self::CatchUp => true,
-            Self::LookAtTarget
-            | Self::Look
+            Self::TargetPreflight
+            | Self::Preflight
             | Self::StopRequests
             | Self::AwaitLag
             | Self::Grant
             | Self::Promote
-            | Self::Admit
+            | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
             | Self::Traffic
             | Self::Verify
-            | Self::Clients
+            | Self::Drain
             | Self::Notify
             | Self::Custom
             | Self::CustomCheck
@@ -109,17 +111,17 @@ impl Role {
     pub const fn is_essential(self) -> bool {
         match self {
             Self::Grant | Self::Promote | Self::Traffic => true,
-            Self::LookAtTarget
-            | Self::Look
+            Self::TargetPreflight
+            | Self::Preflight
             | Self::Fence
             | Self::StopRequests
             | Self::CatchUp
             | Self::AwaitLag
-            | Self::Admit
+            | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
             | Self::Verify
-            | Self::Clients
+            | Self::Drain
             | Self::Notify
             | Self::Custom
             | Self::CustomCheck
@@ -129,20 +131,20 @@ impl Role {
 
     /// Whether the step ensures that there is only one writer, so that no consent can skip it. (The fence has its own
     /// consent.)
-    pub const fn keeps_one_writer(self) -> bool {
+    pub const fn ensures_one_writer(self) -> bool {
         match self {
-            Self::LookAtTarget | Self::Grant | Self::Promote => true,
-            Self::Look
+            Self::TargetPreflight | Self::Grant | Self::Promote => true,
+            Self::Preflight
             | Self::Fence
             | Self::StopRequests
             | Self::CatchUp
             | Self::AwaitLag
-            | Self::Admit
+            | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
             | Self::Traffic
             | Self::Verify
-            | Self::Clients
+            | Self::Drain
             | Self::Notify
             | Self::Custom
             | Self::CustomCheck
@@ -154,19 +156,19 @@ impl Role {
     pub const fn is_one_way(self) -> bool {
         match self {
             Self::Promote | Self::Notify => true,
-            Self::LookAtTarget
-            | Self::Look
+            Self::TargetPreflight
+            | Self::Preflight
             | Self::Fence
             | Self::StopRequests
             | Self::CatchUp
             | Self::AwaitLag
             | Self::Grant
-            | Self::Admit
+            | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
             | Self::Traffic
             | Self::Verify
-            | Self::Clients
+            | Self::Drain
             | Self::Custom
             | Self::CustomCheck
             | Self::Pause => false,
@@ -176,15 +178,15 @@ impl Role {
     /// What manifests call steps of this role.
     pub const fn kind(self) -> Option<&'static str> {
         match self {
-            Self::LookAtTarget | Self::Look => Some("look"),
+            Self::TargetPreflight | Self::Preflight => Some("look"),
             Self::Fence | Self::StopRequests => Some("fence"),
             Self::CatchUp | Self::AwaitLag => Some("data"),
-            Self::Promote | Self::Admit => Some("promotion"),
+            Self::Promote | Self::Unfence => Some("promotion"),
             Self::Capacity => Some("capacity"),
             Self::Traffic => Some("traffic"),
             Self::Verify => Some("verify"),
-            Self::Notify => Some("notice"),
-            Self::Grant | Self::Rebuild | Self::Clients | Self::Custom | Self::CustomCheck | Self::Pause => None,
+            Self::Notify => Some("notification"),
+            Self::Grant | Self::Rebuild | Self::Drain | Self::Custom | Self::CustomCheck | Self::Pause => None,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The results of a step that the mesh bases decisions on.
 //!
-//! A read-back is a JSON object. Most of it is for people. [`Findings`] are the keys that providers write and the coordinators
+//! A read-back is a JSON object. Most of it is for people. [`StepOutput`] are the keys that providers write and the coordinators
 //! read through this one type, so that no decision depends on how a message is worded.
 
 use std::fmt;
@@ -16,7 +16,7 @@ use crate::time::{Timestamp, duration_millis};
 pub const ONLY_STANDALONE: &str = r#"{"standalone":true}"#;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Findings {
+pub struct StepOutput {
     /// From a check or a wait: the target's database has no primary. Somebody has promoted it, and clients may write
     /// there.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -29,7 +29,7 @@ pub struct Findings {
     pub unfenced_writers: bool,
     /// From a PostgreSQL rejoin: the copies of the data directory that it kept, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub kept_directories: Vec<String>,
+    pub retained_directories: Vec<String>,
     /// From a fence: the snapshot of the closed region's data that the provider kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
@@ -44,7 +44,7 @@ pub struct Findings {
     pub from_timeline: Option<u32>,
     /// From a PostgreSQL promotion: where the server left that timeline.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub left_at: Option<Lsn>,
+    pub switchpoint: Option<Lsn>,
     /// From a promotion that could measure its loss: the loss as time or as bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub measured_loss_ms: Option<u64>,
@@ -68,9 +68,9 @@ pub struct Findings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lsn(pub u64);
 
-impl Findings {
+impl StepOutput {
     /// Only keys of the outermost object count. A key whose value has another type is absent.
-    pub fn read(read_back: &str) -> Self {
+    pub fn parse(read_back: &str) -> Self {
         let object: Map<String, Value> = serde_json::from_str(read_back).unwrap_or_default();
         let text = |key| member(&object, key).map(printable);
         let texts = |key| member::<Vec<String>>(&object, key).into_iter().flatten().map(printable).collect();
@@ -78,17 +78,17 @@ impl Findings {
             standalone: member(&object, "standalone").unwrap_or_default(),
             replication_broken: text("replication_broken"),
             unfenced_writers: member(&object, "unfenced_writers").unwrap_or_default(),
-            kept_directories: texts("kept_directories"),
+            retained_directories: texts("kept_directories"),
             snapshot: text("snapshot"),
             timeline: member(&object, "timeline"),
             last_lsn: member(&object, "last_lsn"),
             from_timeline: member(&object, "from_timeline"),
-            left_at: text("left_at").and_then(|text| Lsn::read(&text)),
+            switchpoint: text("left_at").and_then(|text| Lsn::parse(&text)),
             measured_loss_ms: member(&object, "measured_loss_ms"),
             measured_loss_bytes: member(&object, "measured_loss_bytes"),
             lost_bytes_at_least: member(&object, "lost_bytes_at_least"),
             replicated_through_ms: member(&object, "replicated_through_ms"),
-            replica_lag: text("replica_lag").unwrap_or_default().split_whitespace().filter_map(read_lag).collect(),
+            replica_lag: text("replica_lag").unwrap_or_default().split_whitespace().filter_map(parse_lag).collect(),
             rejected_recipients: texts("rejected_recipients"),
         }
     }
@@ -99,7 +99,7 @@ fn member<T: DeserializeOwned>(object: &Map<String, Value>, key: &str) -> Option
 }
 
 impl Lsn {
-    fn read(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let (high, low) = text.split_once('/')?;
         let half = |half: &str| u32::from_str_radix(half, 16).ok().map(u64::from);
         Some(Self((half(high)? << 32) | half(low)?))
@@ -125,7 +125,7 @@ fn write_lags<S: Serializer>(lags: &[(Timestamp, Duration)], serializer: S) -> R
     serializer.serialize_str(&points.join(" "))
 }
 
-fn read_lag(point: &str) -> Option<(Timestamp, Duration)> {
+fn parse_lag(point: &str) -> Option<(Timestamp, Duration)> {
     let (at, lag) = point.split_once(':')?;
     Some((Timestamp::from_millis(at.parse().ok()?), Duration::from_millis(lag.parse().ok()?)))
 }
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_a_message_nor_a_nested_object_is_a_finding() {
+    fn neither_a_message_nor_a_nested_object_is_step_output() {
         for read_back in [
             r#"{"note":"a, \"standalone\":true, b"}"#,
             r#"{"settings":{"a":1,"standalone":true},"all":[1,{"timeline":2}]}"#,
@@ -148,13 +148,13 @@ mod tests {
             r#""standalone":true"#,
             "",
         ] {
-            assert_eq!(Findings::read(read_back), Findings::default(), "{read_back}");
+            assert_eq!(StepOutput::parse(read_back), StepOutput::default(), "{read_back}");
         }
     }
 
     #[test]
-    fn a_message_hides_no_finding() {
-        assert!(Findings::read(ONLY_STANDALONE).standalone);
-        assert!(Findings::read(r#"{"note":"standalone", "path": "{ä\\", "standalone" : true }"#).standalone);
+    fn a_message_hides_no_step_output() {
+        assert!(StepOutput::parse(ONLY_STANDALONE).standalone);
+        assert!(StepOutput::parse(r#"{"note":"standalone", "path": "{ä\\", "standalone" : true }"#).standalone);
     }
 }

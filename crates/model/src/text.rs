@@ -5,10 +5,10 @@ use std::time::Duration;
 use crate::time::duration_millis;
 
 /// Longest quotation of a provider's or a rule's words in one sentence.
-const QUOTED_MAX: usize = 300;
+const EXCERPT_MAX: usize = 300;
 
 /// `1.5 s`, `12 s`, `3 min`.
-pub fn words(duration: Duration) -> String {
+pub fn format_duration(duration: Duration) -> String {
     let millis = duration_millis(duration);
     match millis {
         0..1_000 => format!("{millis} ms"),
@@ -19,19 +19,19 @@ pub fn words(duration: Duration) -> String {
     }
 }
 
-pub fn quoted(text: &str) -> String {
+pub fn excerpt(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let line = line.trim_end_matches('.');
-    if line.chars().count() <= QUOTED_MAX {
+    if line.chars().count() <= EXCERPT_MAX {
         return line.to_owned();
     }
-    line.chars().take(QUOTED_MAX).chain(std::iter::once('…')).collect()
+    line.chars().take(EXCERPT_MAX).chain(std::iter::once('…')).collect()
 }
 
 /// `30 days`; shorter times as elsewhere.
-pub fn days(duration: Duration) -> String {
+pub fn format_days(duration: Duration) -> String {
     match duration.as_secs() / (24 * 3600) {
-        0..2 => words(duration),
+        0..2 => format_duration(duration),
         days => format!("{days} days"),
     }
 }

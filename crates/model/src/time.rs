@@ -53,18 +53,18 @@ const DAY_SECONDS: u64 = 24 * 3600;
 fn civil(days: u64) -> (u64, u64, u64) {
     // From 0000-03-01, in eras of 400 years.
     let shifted = days + 719_468;
-    let (era, of_era) = (shifted / 146_097, shifted % 146_097);
-    let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * from_march + 2) / 5 + 1;
+    let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
+    let year = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+    let from_march = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * from_march + 2) / 5 + 1;
     let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
     (era * 400 + year + u64::from(month <= 2), month, day)
 }
 
 /// `4:10`, `1:02:03`: what is left of a limit, in whole seconds.
-pub fn countdown(left: Duration) -> String {
-    let seconds = left.as_secs();
+pub fn countdown(remaining: Duration) -> String {
+    let seconds = remaining.as_secs();
     match seconds / 3600 {
         0 => format!("{}:{:02}", seconds / 60, seconds % 60),
         hours => format!("{hours}:{:02}:{:02}", seconds / 60 % 60, seconds % 60),
@@ -109,11 +109,11 @@ mod tests {
 
     #[test]
     fn a_time_reads_as_utc() {
-        let said = |millis| Timestamp::from_millis(millis).to_string();
-        assert_eq!(said(0), "1970-01-01 00:00:00Z");
-        assert_eq!(said(951_825_599_999), "2000-02-29 11:59:59Z");
-        assert_eq!(said(1_700_000_000_123), "2023-11-14 22:13:20Z");
-        assert_eq!(said(u64::MAX), format!("{}ms", u64::MAX));
+        let format = |millis| Timestamp::from_millis(millis).to_string();
+        assert_eq!(format(0), "1970-01-01 00:00:00Z");
+        assert_eq!(format(951_825_599_999), "2000-02-29 11:59:59Z");
+        assert_eq!(format(1_700_000_000_123), "2023-11-14 22:13:20Z");
+        assert_eq!(format(u64::MAX), format!("{}ms", u64::MAX));
     }
 
     #[test]
@@ -126,8 +126,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_counted_in_minutes_and_seconds() {
-        let said = |seconds| countdown(Duration::from_secs(seconds));
-        assert_eq!([said(9), said(250), said(3_723)], ["0:09", "4:10", "1:02:03"]);
+    fn a_countdown_shows_minutes_and_seconds() {
+        let format = |seconds| countdown(Duration::from_secs(seconds));
+        assert_eq!([format(9), format(250), format(3_723)], ["0:09", "4:10", "1:02:03"]);
     }
 }

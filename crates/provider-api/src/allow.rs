@@ -37,8 +37,8 @@ struct Word(Vec<Token>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Token {
-    Fixed(char),
-    Name,
+    Literal(char),
+    Wildcard,
 }
 
 impl TryFrom<String> for Pattern {
@@ -47,14 +47,14 @@ impl TryFrom<String> for Pattern {
     fn try_from(text: String) -> Result<Self, PatternError> {
         let mut words: Vec<Word> = Vec::new();
         for template in command_line::split(&text).map_err(PatternError::Syntax)? {
-            let given = command_line::fill(&template, |_| None).map_err(PatternError::SavedOutput)?;
-            let word = Word::parse(&given);
+            let argument = command_line::substitute(&template, |_| None).map_err(PatternError::SavedOutput)?;
+            let word = Word::parse(&argument);
             let prefix = word.prefix();
             if word.has_wildcard() && prefix.starts_with('-') && !prefix.contains('=') {
-                return Err(PatternError::Option(given));
+                return Err(PatternError::Option(argument));
             }
             if word.has_wildcard() && prefix.is_empty() && !words.last().is_some_and(Word::is_option_name) {
-                return Err(PatternError::Positional(given));
+                return Err(PatternError::Positional(argument));
             }
             words.push(word);
         }
@@ -71,9 +71,11 @@ impl Pattern {
     /// compared only up to that output, so it must be checked again when the output is known.
     pub fn allows(&self, arguments: &[String]) -> bool {
         self.words.len() == arguments.len()
-            && self.words.iter().zip(arguments).all(|(word, template)| match command_line::fill(template, |_| None) {
-                Ok(argument) => word.matches(&argument),
-                Err(_) => word.may_begin_with(template.split('$').next().unwrap_or_default()),
+            && self.words.iter().zip(arguments).all(|(word, template)| {
+                match command_line::substitute(template, |_| None) {
+                    Ok(argument) => word.matches(&argument),
+                    Err(_) => word.may_begin_with(template.split('$').next().unwrap_or_default()),
+                }
             })
     }
 }
@@ -86,7 +88,7 @@ pub fn literal(text: &str) -> String {
 /// The narrowest pattern for these arguments: it has a wildcard only for each saved output.
 pub fn suggest(arguments: &[String]) -> String {
     let word = |template: &String| {
-        literal(&command_line::fill(&template.replace('*', "**"), |_| Some("*".to_owned())).unwrap_or_default())
+        literal(&command_line::substitute(&template.replace('*', "**"), |_| Some("*".to_owned())).unwrap_or_default())
     };
     command_line::join(&arguments.iter().map(word).collect::<Vec<_>>())
 }
@@ -96,18 +98,18 @@ impl Word {
         let (mut tokens, mut rest) = (Vec::new(), text.chars().peekable());
         while let Some(c) = rest.next() {
             let is_wildcard = c == '*' && rest.next_if_eq(&'*').is_none();
-            tokens.push(if is_wildcard { Token::Name } else { Token::Fixed(c) });
+            tokens.push(if is_wildcard { Token::Wildcard } else { Token::Literal(c) });
         }
         Self(tokens)
     }
 
     fn has_wildcard(&self) -> bool {
-        self.0.contains(&Token::Name)
+        self.0.contains(&Token::Wildcard)
     }
 
     /// The fixed text before the first wildcard.
     fn prefix(&self) -> String {
-        self.0.iter().map_while(|token| if let Token::Fixed(c) = token { Some(*c) } else { None }).collect()
+        self.0.iter().map_while(|token| if let Token::Literal(c) = token { Some(*c) } else { None }).collect()
     }
 
     /// `--name` or `-n`. A cluster such as `-fsS` and `--name=value` are usually followed by a positional argument.
@@ -133,9 +135,9 @@ impl Word {
         for token in &self.0 {
             let after = text.chars().zip(reached).scan(false, |ends_here, (c, starts_here)| {
                 *ends_here = match token {
-                    Token::Fixed(fixed) => starts_here && c == *fixed,
-                    Token::Name if c.is_ascii_alphanumeric() => starts_here || *ends_here,
-                    Token::Name => *ends_here && matches!(c, '-' | '_'),
+                    Token::Literal(fixed) => starts_here && c == *fixed,
+                    Token::Wildcard if c.is_ascii_alphanumeric() => starts_here || *ends_here,
+                    Token::Wildcard => *ends_here && matches!(c, '-' | '_'),
                 };
                 Some(*ends_here)
             });
@@ -218,7 +220,7 @@ mod tests {
 
     #[test]
     fn several_wildcards_in_a_word_match_without_backtracking() {
-        for (pattern, text, wanted) in [
+        for (pattern, text, expected) in [
             ("a*a", "aa", false),
             ("a*a", "aaa", true),
             ("a*-b*c", "ax-b-bxc", true),
@@ -227,7 +229,7 @@ mod tests {
             ("**.tmp", "*.tmp", true),
             ("**.tmp", "a.tmp", false),
         ] {
-            assert_eq!(allows(pattern, text), wanted, "{pattern} {text}");
+            assert_eq!(allows(pattern, text), expected, "{pattern} {text}");
         }
         let (pattern, text) = ("a*".repeat(64), "a".repeat(2_000));
         assert!(allows(&pattern, &text) && !allows(&format!("{pattern}b"), &text));

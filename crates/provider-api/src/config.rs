@@ -47,7 +47,7 @@ pub struct ProvidersConfig {
     pub hooks: BTreeMap<String, HookConfig>,
     /// Whether this agent answers the health checks of Route 53.
     #[serde(default)]
-    pub answers_checks: bool,
+    pub serves_health_checks: bool,
     /// By name.
     #[serde(default)]
     pub programs: BTreeMap<String, ProgramConfig>,
@@ -123,20 +123,20 @@ impl fmt::Debug for AwsConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     #[error("[aws] names only one of access_key_id and secret_access_key: give both, or none for the standard chain")]
-    HalfCredentials,
+    IncompleteCredentials,
     #[error("[aws] cloudwatch_period_s is {0}: it must be 1, 5, 10, 20, 30 or a multiple of 60, up to 3600")]
-    Period(u32),
+    InvalidPeriod(u32),
 }
 
 impl AwsConfig {
     pub fn check(&self) -> Result<(), SetupError> {
         if self.access_key_id.is_some() != self.secret_access_key.is_some() {
-            return Err(SetupError::HalfCredentials);
+            return Err(SetupError::IncompleteCredentials);
         }
         match self.cloudwatch_period_s {
             1 | 5 | 10 | 20 | 30 => Ok(()),
             period if period > 0 && period % 60 == 0 && period <= 3600 => Ok(()),
-            period => Err(SetupError::Period(period)),
+            period => Err(SetupError::InvalidPeriod(period)),
         }
     }
 }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn one_half_of_a_credential_is_refused() {
         let half = AwsConfig { access_key_id: Some("AKIA".to_owned()), ..AwsConfig::default() };
-        assert!(matches!(half.check(), Err(SetupError::HalfCredentials)));
+        assert!(matches!(half.check(), Err(SetupError::IncompleteCredentials)));
         assert!(AwsConfig::default().check().is_ok());
     }
 

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::diagnostics::{Answer, Question};
-use mesh_core::health::signal::{FenceState, NameDrift};
+use mesh_core::diagnostics::{DiagnosticRequest, DiagnosticResponse};
+use mesh_core::health::signal::{DnsDrift, FenceState};
 use mesh_core::kinds::ResourceSpec;
 use mesh_core::manifest::TrafficRecord;
 use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Step;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 
 pub mod allow;
 pub mod config;
@@ -28,9 +28,9 @@ pub mod records;
 pub trait Provider: Send + Sync {
     /// Looks at the thing that `job` acts on. `accepted` is the reference of this intent's own accepted call, if it
     /// is known (a change id, a message id).
-    async fn observe(&self, job: &Job, accepted: Option<&str>) -> Observation;
+    async fn observe(&self, job: &Job, accepted: Option<&str>) -> ResourceObservation;
 
-    /// Sends the call. `before` is what [`Observation::Ready`] held.
+    /// Sends the call. `before` is what [`ResourceObservation::Ready`] held.
     async fn call(&self, job: &Job, before: &str) -> CallResult;
 }
 
@@ -38,7 +38,7 @@ pub trait Provider: Send + Sync {
 #[async_trait]
 pub trait Probes: Send + Sync {
     /// Runs one health probe against a region.
-    async fn ask(&self, question: &probe::Question, about: &RegionId, timeout: Duration) -> probe::Answer;
+    async fn probe(&self, request: &probe::ProbeRequest, region: &RegionId, timeout: Duration) -> probe::ProbeResult;
 
     /// The replication lag. `None`: there is no recent measurement, or the replica does not replicate.
     async fn lag(&self, _: &Replica, _timeout: Duration) -> Result<Option<Lag>, String> {
@@ -51,7 +51,7 @@ pub trait Probes: Send + Sync {
     }
 
     /// The name's actual answer, if it differs from what the manifest specifies for the active region.
-    async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, String> {
+    async fn record_drift(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<DnsDrift>, String> {
         Err(format!("this agent cannot check {} for {active}", traffic.record))
     }
 
@@ -63,9 +63,9 @@ pub trait Probes: Send + Sync {
 
 /// Answers surveys. The providers implement it in production, a script in tests.
 #[async_trait]
-pub trait Surveys: Send + Sync {
+pub trait Diagnostics: Send + Sync {
     /// `Err`: why there is no answer at all.
-    async fn survey(&self, question: &Question) -> Result<Answer, String>;
+    async fn inspect(&self, request: &DiagnosticRequest) -> Result<DiagnosticResponse, String>;
 }
 
 /// The copy of a resource in a region that is not the active one.

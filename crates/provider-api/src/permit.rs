@@ -14,14 +14,14 @@ tokio::task_local! {
 /// The call was ready to be sent, and permission to send it had ended.
 #[derive(Debug, thiserror::Error)]
 #[error("permission ended before it was sent")]
-pub struct PermissionEnded;
+pub struct PermitExpired;
 
 /// Runs `calling`, whose requests are sent only while `permit` says so.
-pub async fn while_permitted<F: Future>(permit: Arc<dyn Fn() -> bool + Send + Sync>, calling: F) -> F::Output {
+pub async fn while_permitted<F: Future>(permit: Arc<dyn Fn() -> bool + Send + Sync>, call: F) -> F::Output {
     PERMIT.scope(permit, calling).await
 }
 
 /// May what was just signed be sent? Outside of [`while_permitted`] nothing limits it.
-pub fn holds() -> bool {
+pub fn is_valid() -> bool {
     PERMIT.try_with(|permit| permit()).unwrap_or(true)
 }

@@ -6,16 +6,16 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 use sha2::{Digest, Sha256};
 
-const MARK_BYTES: usize = 8;
+const FINGERPRINT_BYTES: usize = 8;
 /// By the zone's name: its name servers, each with the address at which its agent answers.
 #[derive(Clone, Debug, Default)]
-pub struct Zones(pub BTreeMap<String, BTreeMap<String, SocketAddr>>);
+pub struct ZoneNameServers(pub BTreeMap<String, BTreeMap<String, SocketAddr>>);
 
 /// A hash of the records that does not depend on their order and spelling.
-pub fn mark(sets: &[RecordSet]) -> String {
-    let mut sets: Vec<String> = sets.iter().map(|set| describe(&normal_set(set))).collect();
+pub fn fingerprint(sets: &[RecordSet]) -> String {
+    let mut sets: Vec<String> = sets.iter().map(|set| describe(&normalize_set(set))).collect();
     sets.sort_unstable();
-    hex::encode(Sha256::digest(sets.join("\n")).split_at(MARK_BYTES).0)
+    hex::encode(Sha256::digest(sets.join("\n")).split_at(FINGERPRINT_BYTES).0)
 }
 
 /// The name of the record that holds a name's fencing token.
@@ -24,37 +24,37 @@ pub fn token_name(record: &str) -> String {
 }
 
 /// Lower case, no final dot, and Route 53's octal escapes (`\052` for `*`) undone.
-pub fn normal_name(name: &str) -> String {
+pub fn normalize_name(name: &str) -> String {
     unescape(name.trim_end_matches('.')).to_ascii_lowercase()
 }
 
-pub fn is_same_name(one: &str, other: &str) -> bool {
-    normal_name(one) == normal_name(other)
+pub fn is_same_name(name: &str, other: &str) -> bool {
+    normalize_name(name) == normalize_name(other)
 }
 
 /// Normalizes a set for comparison: one spelling for names and addresses, and sorted values.
-pub fn normal_set(set: &RecordSet) -> RecordSet {
+pub fn normalize_set(set: &RecordSet) -> RecordSet {
     let data = match &set.data {
         RecordData::Values { ttl_seconds, values } => {
-            let mut values: Vec<String> = values.iter().map(|value| normal_value(set.kind, value)).collect();
+            let mut values: Vec<String> = values.iter().map(|value| normalize_value(set.kind, value)).collect();
             values.sort_unstable();
             RecordData::Values { ttl_seconds: *ttl_seconds, values }
         }
         RecordData::Alias { zone_id, dns_name, evaluate_target_health } => RecordData::Alias {
             zone_id: zone_id.trim_start_matches("/hostedzone/").to_owned(),
-            dns_name: normal_name(dns_name),
+            dns_name: normalize_name(dns_name),
             evaluate_target_health: *evaluate_target_health,
         },
     };
     RecordSet { data, ..set.clone() }
 }
 
-fn normal_value(kind: RecordKind, value: &str) -> String {
+fn normalize_value(kind: RecordKind, value: &str) -> String {
     let value = value.trim();
     match kind {
         RecordKind::A => value.parse::<Ipv4Addr>().map_or_else(|_| value.to_owned(), |ip| ip.to_string()),
         RecordKind::Aaaa => value.parse::<Ipv6Addr>().map_or_else(|_| value.to_owned(), |ip| ip.to_string()),
-        RecordKind::Cname => normal_name(value),
+        RecordKind::Cname => normalize_name(value),
     }
 }
 
@@ -81,12 +81,12 @@ fn unescape(name: &str) -> String {
 
 /// For people: `A weighted 10 "use1" alias x.elb.amazonaws.com`.
 pub fn describe(set: &RecordSet) -> String {
-    use mesh_core::manifest::Routing;
+    use mesh_core::manifest::RoutingPolicy;
     let routing = match set.routing {
-        Routing::Simple => String::new(),
-        Routing::Weighted(weight) => format!(" weight {weight}"),
-        Routing::FailoverPrimary => " failover primary".to_owned(),
-        Routing::FailoverSecondary => " failover secondary".to_owned(),
+        RoutingPolicy::Simple => String::new(),
+        RoutingPolicy::Weighted(weight) => format!(" weight {weight}"),
+        RoutingPolicy::FailoverPrimary => " failover primary".to_owned(),
+        RoutingPolicy::FailoverSecondary => " failover secondary".to_owned(),
     };
     let identifier = set.set_identifier.as_ref().map(|id| format!(" {id:?}")).unwrap_or_default();
     let check = set.health_check_id.as_ref().map(|id| format!(" health check {id}")).unwrap_or_default();
@@ -101,13 +101,13 @@ pub fn describe(set: &RecordSet) -> String {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::manifest::Routing;
+    use mesh_core::manifest::RoutingPolicy;
 
     use super::*;
 
     #[test]
     fn names_compare_without_case_final_dot_and_escapes() {
-        for (one, other, same) in [
+        for (name, other, same) in [
             ("api.example.com.", "API.example.com", true),
             ("\\052.example.com.", "*.example.com", true),
             ("a\\137b.example.com", "a_b.example.com", true),
@@ -117,7 +117,7 @@ mod tests {
             ("odd\\9", "odd\\9", true),
             ("odd\\é12", "odd\\é12", true),
         ] {
-            assert_eq!(is_same_name(one, other), same, "{one} {other}");
+            assert_eq!(is_same_name(name, other), same, "{name} {other}");
         }
         assert_eq!(token_name("api.example.com."), "_mesh.api.example.com");
     }
@@ -127,7 +127,7 @@ mod tests {
         let set = |kind, values: &[&str]| RecordSet {
             kind,
             set_identifier: None,
-            routing: Routing::Simple,
+            routing: RoutingPolicy::Simple,
             health_check_id: None,
             data: RecordData::Values {
                 ttl_seconds: 60,
@@ -135,17 +135,20 @@ mod tests {
             },
         };
         assert_eq!(
-            normal_set(&set(RecordKind::A, &["10.0.0.2", "10.0.0.1"])),
-            normal_set(&set(RecordKind::A, &["10.0.0.1", " 10.0.0.2"])),
+            normalize_set(&set(RecordKind::A, &["10.0.0.2", "10.0.0.1"])),
+            normalize_set(&set(RecordKind::A, &["10.0.0.1", " 10.0.0.2"])),
         );
         assert_eq!(
-            normal_set(&set(RecordKind::Aaaa, &["2001:DB8:0::1"])),
-            normal_set(&set(RecordKind::Aaaa, &["2001:db8::1"])),
+            normalize_set(&set(RecordKind::Aaaa, &["2001:DB8:0::1"])),
+            normalize_set(&set(RecordKind::Aaaa, &["2001:db8::1"])),
         );
         assert_eq!(
-            normal_set(&set(RecordKind::Cname, &["Lb.example.com."])),
-            normal_set(&set(RecordKind::Cname, &["lb.example.com"])),
+            normalize_set(&set(RecordKind::Cname, &["Lb.example.com."])),
+            normalize_set(&set(RecordKind::Cname, &["lb.example.com"])),
         );
-        assert_ne!(normal_set(&set(RecordKind::A, &["10.0.0.1"])), normal_set(&set(RecordKind::A, &["10.0.0.3"])));
+        assert_ne!(
+            normalize_set(&set(RecordKind::A, &["10.0.0.1"])),
+            normalize_set(&set(RecordKind::A, &["10.0.0.3"]))
+        );
     }
 }

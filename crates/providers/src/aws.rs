@@ -48,7 +48,7 @@ impl Aws {
 
     /// The configuration for a probe, which has short deadlines in every region.
     pub fn probe_config(&self, region: &RegionId) -> SdkConfig {
-        config::elsewhere(&self.config, region, self.call_timeout)
+        config::cross_region(&self.config, region, self.call_timeout)
     }
 
     pub fn cloudwatch(&self, region: &RegionId) -> CloudWatch {

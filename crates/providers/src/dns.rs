@@ -13,14 +13,14 @@ use hickory_proto::rr::{Name, RecordType};
 use mesh_core::manifest::RecordKind;
 use tokio::sync::Semaphore;
 
-use crate::trouble::Trouble;
+use crate::probe_error::ProbeError;
 
 pub mod answer;
 mod exchange;
 mod system;
 
 /// One question to one server over one transport.
-pub const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// A UDP datagram may be lost: it is sent at most this often.
 const UDP_TRIES: u32 = 2;
 /// Longest chain of CNAMEs that is followed.
@@ -41,17 +41,17 @@ const ANY_LABEL: &str = "mesh-probe";
 #[derive(Clone, Debug)]
 pub struct Resolver {
     nameservers: Arc<[SocketAddr]>,
-    by_system: Arc<Semaphore>,
+    system_lookups: Arc<Semaphore>,
 }
 
 impl Resolver {
     pub fn new(nameservers: Vec<SocketAddr>) -> Self {
-        Self { nameservers: nameservers.into(), by_system: Arc::new(Semaphore::new(SYSTEM_LOOKUPS_MAX)) }
+        Self { nameservers: nameservers.into(), system_lookups: Arc::new(Semaphore::new(SYSTEM_LOOKUPS_MAX)) }
     }
 
     /// The current addresses of `host`; at least one. A host without an address counts against the target; a resolver
     /// that does not answer does not.
-    pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, Trouble> {
+    pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, ProbeError> {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         if let Ok(ip) = bare.parse::<IpAddr>() {
             return Ok(vec![ip]);
@@ -60,74 +60,81 @@ impl Resolver {
         if host.eq_ignore_ascii_case("localhost") {
             return Ok(vec![IpAddr::V4(Ipv4Addr::LOCALHOST)]);
         }
-        let found = if self.nameservers.is_empty() {
-            system::addresses(&self.by_system, host).await
+        let addresses = if self.nameservers.is_empty() {
+            system::addresses(&self.system_lookups, host).await
         } else {
-            self.of_any(|server| by_server(server, host)).await
+            self.first_answer(|server| resolve_at(server, host)).await
         };
-        found.map_err(|trouble| match trouble {
+        addresses.map_err(|error| match error {
             // The answer came from a resolver, not from the host.
-            Trouble::Target(reason) | Trouble::Answered(reason) => {
-                Trouble::Target(format!("{host} does not resolve: {reason}"))
+            ProbeError::Target(reason) | ProbeError::Unhealthy(reason) => {
+                ProbeError::Target(format!("{host} does not resolve: {reason}"))
             }
-            Trouble::Own(reason) => Trouble::own(format!("no resolver answered for {host}: {reason}")),
+            ProbeError::Prober(reason) => ProbeError::prober(format!("no resolver answered for {host}: {reason}")),
         })
     }
 
     /// The values of `name`, as the resolvers have them.
-    pub async fn values(&self, name: &str, kind: RecordType) -> Result<Vec<String>, Trouble> {
-        let asker = self.with_servers().await?;
-        asker.of_any(|server| async move { values(server, name, kind).await.map_err(Trouble::of_another) }).await
+    pub async fn values(&self, name: &str, kind: RecordType) -> Result<Vec<String>, ProbeError> {
+        let resolver = self.with_servers().await?;
+        resolver
+            .first_answer(
+                |server| async move { values(server, name, kind).await.map_err(ProbeError::into_prober_error) },
+            )
+            .await
     }
 
     /// Is there such a name? One without an address exists, too.
-    pub async fn exists(&self, name: &str) -> Result<bool, Trouble> {
-        let (asker, parsed) = (self.with_servers().await?, parsed(name)?);
+    pub async fn exists(&self, name: &str) -> Result<bool, ProbeError> {
+        let (resolver, parsed) = (self.with_servers().await?, parse_name(name)?);
         let parsed = &parsed;
-        let ask = |server| async move {
-            let response = ask(server, parsed, RecordType::A, true).await.map_err(Trouble::of_another)?;
+        let lookup = |server| async move {
+            let response =
+                query_server(server, parsed, RecordType::A, true).await.map_err(ProbeError::into_prober_error)?;
             Ok(response.metadata.response_code != ResponseCode::NXDomain)
         };
-        asker.of_any(ask).await
+        resolver.first_answer(lookup).await
     }
 
     /// The resolvers that it asks.
-    pub async fn servers(&self) -> Result<Vec<SocketAddr>, Trouble> {
+    pub async fn servers(&self) -> Result<Vec<SocketAddr>, ProbeError> {
         Ok(self.with_servers().await?.nameservers.iter().copied().take(NAMESERVERS_MAX).collect())
     }
 
     /// A resolver with explicit servers. The system's lookup returns only addresses, so other queries go to its servers
     /// directly.
-    async fn with_servers(&self) -> Result<Self, Trouble> {
+    async fn with_servers(&self) -> Result<Self, ProbeError> {
         let configured = if self.nameservers.is_empty() { system::nameservers().await? } else { Vec::new() };
         Ok(if configured.is_empty() { self.clone() } else { Self::new(configured) })
     }
 
     /// Asks each server shortly after the previous one, and returns the first successful answer.
-    async fn of_any<T, F>(&self, ask: impl Fn(SocketAddr) -> F) -> Result<T, Trouble>
+    async fn first_answer<T, F>(&self, lookup: impl Fn(SocketAddr) -> F) -> Result<T, ProbeError>
     where
-        F: Future<Output = Result<T, Trouble>>,
+        F: Future<Output = Result<T, ProbeError>>,
     {
-        let mut asking: FuturesUnordered<_> = (0u32..)
+        let mut lookups: FuturesUnordered<_> = (0u32..)
             .zip(self.nameservers.iter().take(NAMESERVERS_MAX))
-            .map(|(place, server)| {
-                let asked = ask(*server);
+            .map(|(index, server)| {
+                let request = ask(*server);
                 async move {
-                    tokio::time::sleep(STAGGER * place).await;
-                    asked.await.map_err(|trouble| match trouble {
-                        Trouble::Own(reason) if !reason.to_string().contains(&server.to_string()) => {
-                            Trouble::own(format!("{server}: {reason}"))
+                    tokio::time::sleep(STAGGER * index).await;
+                    request.await.map_err(|error| match error {
+                        ProbeError::Prober(reason) if !reason.to_string().contains(&server.to_string()) => {
+                            ProbeError::prober(format!("{server}: {reason}"))
                         }
-                        not_to_extend @ (Trouble::Own(_) | Trouble::Target(_) | Trouble::Answered(_)) => not_to_extend,
+                        unchanged @ (ProbeError::Prober(_) | ProbeError::Target(_) | ProbeError::Unhealthy(_)) => {
+                            unchanged
+                        }
                     })
                 }
             })
             .collect();
-        let mut last = Trouble::own("none is configured");
-        while let Some(answer) = asking.next().await {
+        let mut last = ProbeError::prober("none is configured");
+        while let Some(answer) = lookups.next().await {
             match answer {
-                Err(trouble @ Trouble::Own(_)) => last = trouble,
-                known => return known,
+                Err(error @ ProbeError::Prober(_)) => last = error,
+                result => return result,
             }
         }
         Err(last)
@@ -136,43 +143,43 @@ impl Resolver {
 
 /// The values of `name` according to `server`; empty if it has no such record. Names are returned without the final
 /// dot.
-pub async fn values(server: SocketAddr, name: &str, kind: RecordType) -> Result<Vec<String>, Trouble> {
-    ask(server, &parsed(name)?, kind, true).await.map(|response| answer::values(&response, kind))
+pub async fn values(server: SocketAddr, name: &str, kind: RecordType) -> Result<Vec<String>, ProbeError> {
+    query_server(server, &parse_name(name)?, kind, true).await.map(|response| answer::values(&response, kind))
 }
 
 /// The values of the TXT record `name` as `server` answers, each with its strings joined; empty if there is no such
 /// record.
 pub async fn txt(server: SocketAddr, name: &str) -> Result<Vec<String>, String> {
-    let response = ask(server, &parsed(name)?, RecordType::TXT, false).await?;
+    let response = query_server(server, &parse_name(name)?, RecordType::TXT, false).await?;
     Ok(answer::texts(&response))
 }
 
-async fn by_server(server: SocketAddr, host: &str) -> Result<Vec<IpAddr>, Trouble> {
+async fn resolve_at(server: SocketAddr, host: &str) -> Result<Vec<IpAddr>, ProbeError> {
     for kind in [RecordType::A, RecordType::AAAA] {
-        let found = follow(server, host, kind).await?;
-        if !found.is_empty() {
-            return Ok(found);
+        let addresses = follow_cnames(server, host, kind).await?;
+        if !addresses.is_empty() {
+            return Ok(addresses);
         }
     }
-    Err(Trouble::Target("it has no address".to_owned()))
+    Err(ProbeError::Target("it has no address".to_owned()))
 }
 
 /// Follows CNAMEs, within an answer and, where a server answers only for its own zone, across questions.
-async fn follow(server: SocketAddr, host: &str, kind: RecordType) -> Result<Vec<IpAddr>, Trouble> {
-    let mut name = parsed(host)?;
+async fn follow_cnames(server: SocketAddr, host: &str, kind: RecordType) -> Result<Vec<IpAddr>, ProbeError> {
+    let mut name = parse_name(host)?;
     for _ in 0..CNAMES_MAX {
-        let response = ask(server, &name, kind, true).await.map_err(Trouble::of_another)?;
-        let found = answer::addresses(&response);
+        let response = query_server(server, &name, kind, true).await.map_err(ProbeError::into_prober_error)?;
+        let addresses = answer::addresses(&response);
         match answer::alias(&response) {
-            Some(target) if found.is_empty() => name = target,
-            _ => return Ok(found),
+            Some(target) if addresses.is_empty() => name = target,
+            _ => return Ok(addresses),
         }
     }
-    Err(Trouble::Target(format!("more than {CNAMES_MAX} CNAMEs")))
+    Err(ProbeError::Target(format!("more than {CNAMES_MAX} CNAMEs")))
 }
 
 /// Queries one server. A missing answer counts against that server.
-async fn ask(server: SocketAddr, name: &Name, kind: RecordType, recurse: bool) -> Result<Message, Trouble> {
+async fn query_server(server: SocketAddr, name: &Name, kind: RecordType, recurse: bool) -> Result<Message, ProbeError> {
     let mut query = Message::query();
     query.metadata.recursion_desired = recurse;
     query.add_query(Query::query(name.clone(), kind));
@@ -180,31 +187,31 @@ async fn ask(server: SocketAddr, name: &Name, kind: RecordType, recurse: bool) -
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other DNS response codes are treated alike")]
     match response.metadata.response_code {
         ResponseCode::NoError | ResponseCode::NXDomain => Ok(response),
-        code => Err(Trouble::Target(format!("{server} answered {code} for {} {kind}", shown(name)))),
+        code => Err(ProbeError::Target(format!("{server} answered {code} for {} {kind}", display_name(name)))),
     }
 }
 
 /// Parses a name that a person wrote. A name from a server is queried as received, because its text may not parse.
-pub fn parsed(name: &str) -> Result<Name, Trouble> {
+pub fn parse_name(name: &str) -> Result<Name, ProbeError> {
     let mut parsed =
-        Name::from_ascii(name).map_err(|error| Trouble::own(format!("{name} is not a DNS name: {error}")))?;
+        Name::from_ascii(name).map_err(|error| ProbeError::prober(format!("{name} is not a DNS name: {error}")))?;
     parsed.set_fqdn(true);
     Ok(parsed)
 }
 
 /// Without the final dot, as it was asked for.
-fn shown(name: &Name) -> String {
+fn display_name(name: &Name) -> String {
     name.to_ascii().trim_end_matches('.').to_owned()
 }
 
-pub fn asked_for(record: &str) -> String {
+pub fn query_name(record: &str) -> String {
     match record.strip_prefix("*.") {
         Some(rest) => format!("{ANY_LABEL}.{rest}"),
         None => record.to_owned(),
     }
 }
 
-pub const fn wire_kind(kind: RecordKind) -> RecordType {
+pub const fn record_type(kind: RecordKind) -> RecordType {
     match kind {
         RecordKind::A => RecordType::A,
         RecordKind::Aaaa => RecordType::AAAA,

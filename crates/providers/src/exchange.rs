@@ -11,12 +11,12 @@ use hyper_util::rt::TokioIo;
 use tokio::task::JoinSet;
 use url::{Host, Url};
 
-use crate::probe::{Alpn, Deadline, Dialed, Dialer, Wrap};
-use crate::trouble::chain;
+use crate::probe::{Alpn, Deadline, DialedStream, Dialer, Transport};
+use crate::probe_error::chain;
 
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub address: SocketAddr,
     pub status: StatusCode,
     pub headers: HeaderMap,
@@ -24,7 +24,7 @@ pub(crate) struct Answer {
     pub body: Bytes,
 }
 
-pub(crate) enum Failed {
+pub(crate) enum ExchangeError {
     NotSent(String),
     /// It was sent, and no answer came.
     Unknown(String),
@@ -36,13 +36,13 @@ pub(crate) async fn dial(
     url: &Url,
     ca_file: Option<&str>,
     deadline: Deadline,
-) -> Result<Dialed, String> {
-    let wrap = match url.scheme() {
-        "https" => Wrap::Tls { ca_file, alpn: Alpn::Http1, server_name: None },
-        "smtps" => Wrap::Tls { ca_file, alpn: Alpn::Unnamed, server_name: None },
-        _ => Wrap::Plain,
+) -> Result<DialedStream, String> {
+    let transport = match url.scheme() {
+        "https" => Transport::Tls { ca_file, alpn: Alpn::Http1, server_name: None },
+        "smtps" => Transport::Tls { ca_file, alpn: Alpn::Disabled, server_name: None },
+        _ => Transport::Plain,
     };
-    dialer.dial(&host(url), port(url), wrap, deadline).await.map_err(|trouble| trouble.to_string())
+    dialer.dial(&host(url), port(url), transport, deadline).await.map_err(|error| error.to_string())
 }
 
 /// As a connection needs it: an IPv6 address without brackets.
@@ -76,21 +76,21 @@ pub(crate) async fn exchange(
     request: Request<Full<Bytes>>,
     body_max: usize,
     deadline: Deadline,
-) -> Result<Answer, Failed> {
-    let dialed = dial(dialer, url, None, deadline).await.map_err(Failed::NotSent)?;
+) -> Result<HttpResponse, ExchangeError> {
+    let dialed = dial(dialer, url, None, deadline).await.map_err(ExchangeError::NotSent)?;
     let address = dialed.address;
-    let said = |error: hyper::Error| format!("{address}: {}", chain(&error));
+    let describe = |error: hyper::Error| format!("{address}: {}", chain(&error));
     let handshake = http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(dialed.stream));
-    let (mut sender, connection) = handshake.await.map_err(|error| Failed::NotSent(said(error)))?;
-    let mut driving = JoinSet::new();
-    driving.spawn(async move {
+    let (mut sender, connection) = handshake.await.map_err(|error| ExchangeError::NotSent(describe(error)))?;
+    let mut connection_task = JoinSet::new();
+    connection_task.spawn(async move {
         // An error that ends the connection also fails the request, and is reported there.
         let _ = connection.await;
     });
-    let late = |millis| Failed::Unknown(format!("no answer from {address} within {millis} ms"));
-    let sending = async { sender.send_request(request).await.map_err(|error| Failed::Unknown(said(error))) };
-    let (head, body) = deadline.bound(late, sending).await?.into_parts();
+    let timeout_error = |millis| ExchangeError::Unknown(format!("no answer from {address} within {millis} ms"));
+    let sending = async { sender.send_request(request).await.map_err(|error| ExchangeError::Unknown(describe(error))) };
+    let (head, body) = deadline.run(timeout_error, sending).await?.into_parts();
     let reading = async { Limited::new(body, body_max).collect().await.map_err(|_| ()) };
-    let body = deadline.bound(|_| (), reading).await.map(|body| body.to_bytes()).unwrap_or_default();
-    Ok(Answer { address, status: head.status, headers: head.headers, body })
+    let body = deadline.run(|_| (), reading).await.map(|body| body.to_bytes()).unwrap_or_default();
+    Ok(HttpResponse { address, status: head.status, headers: head.headers, body })
 }

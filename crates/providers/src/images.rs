@@ -12,11 +12,14 @@ pub fn regions<'a>(images: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
 }
 
 /// Warns about images from other regions. `of` lists the workloads in `here`, each with the regions of its images.
-pub fn from_elsewhere<'a>(of: impl Iterator<Item = (&'a str, &'a BTreeSet<String>)>, here: &RegionId) -> Vec<Problem> {
-    let mut elsewhere: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (name, regions) in of {
-        for region in regions.iter().filter(|region| *region != here.as_str()) {
-            elsewhere.entry(region).or_default().push(name);
+pub fn cross_region_warnings<'a>(
+    workloads: impl Iterator<Item = (&'a str, &'a BTreeSet<String>)>,
+    local_region: &RegionId,
+) -> Vec<Problem> {
+    let mut by_region: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, regions) in workloads {
+        for region in regions.iter().filter(|region| *region != local_region.as_str()) {
+            by_region.entry(region).or_default().push(name);
         }
     }
     let warning = |(region, names): (&str, Vec<&str>)| {
@@ -26,10 +29,12 @@ pub fn from_elsewhere<'a>(of: impl Iterator<Item = (&'a str, &'a BTreeSet<String
                  here",
                 names.join(", ")
             ),
-            format!("replicate them (aws ecr put-replication-configuration), and name the registry of {here} here"),
+            format!(
+                "replicate them (aws ecr put-replication-configuration), and name the registry of {local_region} here"
+            ),
         )
     };
-    elsewhere.into_iter().map(warning).collect()
+    by_region.into_iter().map(warning).collect()
 }
 
 #[cfg(test)]
@@ -38,14 +43,14 @@ mod tests {
 
     #[test]
     fn images_that_are_lost_with_another_region_are_named() {
-        let here = RegionId::new("us-west-2").expect("a region");
+        let local_region = RegionId::new("us-west-2").expect("a region");
         let image = |region: &str| regions([format!("1.dkr.ecr.{region}.amazonaws.com/api").as_str()].into_iter());
         let (far, near, public) = (image("us-east-1"), image("us-west-2"), regions(["nginx"].into_iter()));
         let all = [("api", &far), ("worker", &near), ("proxy", &public)];
-        let found = from_elsewhere(all.into_iter(), &here);
+        let warnings = cross_region_warnings(all.into_iter(), &local_region);
         assert!(
-            matches!(found.as_slice(), [one] if one.message.contains("of api come from the registry of us-east-1")),
-            "{found:?}"
+            matches!(warnings.as_slice(), [warning] if warning.message.contains("of api come from the registry of us-east-1")),
+            "{warnings:?}"
         );
     }
 }

@@ -4,33 +4,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::health::signal::{FenceState, NameDrift};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
+use mesh_core::health::signal::{DnsDrift, FenceState};
 use mesh_core::kinds::StepParams;
 use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_provider_api::config::ProvidersConfig;
-use mesh_provider_api::probe::ResourceQuestion;
+use mesh_provider_api::probe::ResourceProbe;
 use mesh_provider_api::{Lag, Replica};
 use serde::Deserialize;
 
 use crate::aws::Aws;
 use crate::aws::error::ReadError;
+use crate::diagnostics::{DiagnosticContext, Discovery};
 use crate::dns::Resolver;
-use crate::survey::{Discovery, Scene};
-use crate::trouble::Trouble;
+use crate::probe_error::ProbeError;
 
 /// What a provider is built from.
-pub struct Context {
+pub struct ProviderContext {
     pub config: ProvidersConfig,
     pub aws: Arc<Aws>,
     pub resolver: Resolver,
 }
 
-/// The I/O half of a kind. Only [`Kind::call`] changes anything.
+/// The I/O half of a kind. Only [`ResourceProvider::call`] changes anything.
 #[async_trait]
-pub trait Kind: Sized + Sync {
+pub trait ResourceProvider: Sized + Sync {
     /// Its entry in a manifest.
     type Resource: Sync;
     type Step: Sync;
@@ -39,10 +39,15 @@ pub trait Kind: Sized + Sync {
     const CALLS_AWS: bool = true;
 
     /// Sends nothing.
-    async fn new(context: &Context) -> Self;
+    async fn new(context: &ProviderContext) -> Self;
 
     /// Reads the state that a step acts on. `accepted`: the reference of this intent's call, if one was accepted.
-    async fn observe(&self, job: &Job, step: &Self::Step, accepted: Option<&str>) -> Result<Observation, ReadError>;
+    async fn observe(
+        &self,
+        job: &Job,
+        step: &Self::Step,
+        accepted: Option<&str>,
+    ) -> Result<ResourceObservation, ReadError>;
 
     /// Sends one request, and never repeats it. `before` comes from the observation that asked for the call.
     async fn call(&self, job: &Job, _: &Self::Step, _before: &str) -> CallResult {
@@ -54,7 +59,7 @@ pub trait Kind: Sized + Sync {
     /// It uses the reads and rules of the kind's preflight step, which runs, dry runs, rehearsals and readiness checks
     /// observe. Most kinds just run that step ([`crate::survey::preflight`]). Add here only advice that needs the manifest or
     /// that is too slow for a failover.
-    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding>;
+    async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic>;
 
     /// Lists the resources in the agent's region, for `meshctl import`.
     async fn discover(&self, _: &Discovery<'_>) {}
@@ -63,11 +68,11 @@ pub trait Kind: Sized + Sync {
     async fn probe(
         &self,
         _: &Self::Resource,
-        question: &ResourceQuestion,
+        request: &ResourceProbe,
         _: &RegionId,
         _timeout: Duration,
-    ) -> Result<Duration, Trouble> {
-        Err(Trouble::own(format!("{} has no status that can be probed", question.name)))
+    ) -> Result<Duration, ProbeError> {
+        Err(ProbeError::prober(format!("{} has no status that can be probed", request.name)))
     }
 
     /// The replication lag; `None` if there is no recent measurement.
@@ -86,7 +91,7 @@ pub trait Kind: Sized + Sync {
     }
 
     /// For a DNS provider: the mismatch, if the name does not answer what the manifest specifies for the active region.
-    async fn drift(&self, _: &Self::Resource, _active: &RegionId) -> Result<Option<NameDrift>, ReadError> {
+    async fn drift(&self, _: &Self::Resource, _active: &RegionId) -> Result<Option<DnsDrift>, ReadError> {
         Err(ReadError::NotFound("this kind of resource has no DNS records".to_owned()))
     }
 }
@@ -96,43 +101,43 @@ pub fn no_call(job: &Job) -> CallResult {
 }
 
 /// Parses the read-back of a step.
-pub fn recorded<T: for<'a> Deserialize<'a>>(job: &Job, step: Option<&StepId>) -> Option<T> {
+pub fn read_back_of<T: for<'a> Deserialize<'a>>(job: &Job, step: Option<&StepId>) -> Option<T> {
     serde_json::from_str(job.evidence.get(step?)?).ok()
 }
 
 /// The name of the check that recorded the state that an undo restores, for messages.
 pub fn as_of<R, D>(params: &StepParams<R, D>) -> &str {
-    params.as_of.as_ref().map_or("the look", StepId::as_str)
+    params.baseline_step.as_ref().map_or("the look", StepId::as_str)
 }
 
 /// The error if the manifest names no resource for a step's region. No valid plan has such a step.
-pub fn unnamed(what: &str, region: &RegionId) -> ReadError {
-    ReadError::NotFound(format!("the manifest names no {what} in {region}"))
+pub fn not_in_manifest(kind: &str, region: &RegionId) -> ReadError {
+    ReadError::NotFound(format!("the manifest names no {kind} in {region}"))
 }
 
 /// The read-back of step `other` for the same resource, as seen from step `own` or its undo. Step ids are
 /// `<name>-<resource>`.
 pub fn evidence<T: for<'a> Deserialize<'a>>(job: &Job, own: &str, other: &str) -> Option<T> {
     let resource = job.step.as_str().strip_prefix(own)?;
-    recorded(job, StepId::new(format!("{other}{resource}")).ok().as_ref())
+    read_back_of(job, StepId::new(format!("{other}{resource}")).ok().as_ref())
 }
 
 /// Ready, unless a call of this intent was accepted: then its effect is on the way.
-pub fn ready(before: &serde_json::Value, accepted: bool) -> Observation {
+pub fn ready(before: &serde_json::Value, accepted: bool) -> ResourceObservation {
     match accepted {
         true => pending("accepted, and not to be seen yet"),
-        false => Observation::Ready { before: before.to_string() },
+        false => ResourceObservation::Ready { before: before.to_string() },
     }
 }
 
-pub fn satisfied(read_back: &serde_json::Value) -> Observation {
-    Observation::Satisfied { read_back: read_back.to_string() }
+pub fn satisfied(read_back: &serde_json::Value) -> ResourceObservation {
+    ResourceObservation::Satisfied { read_back: read_back.to_string() }
 }
 
-pub fn pending(note: impl Into<String>) -> Observation {
-    Observation::Pending { note: note.into() }
+pub fn pending(note: impl Into<String>) -> ResourceObservation {
+    ResourceObservation::Pending { note: note.into() }
 }
 
-pub fn blocked(reason: impl Into<Problem>) -> Observation {
-    Observation::blocked(reason)
+pub fn blocked(reason: impl Into<Problem>) -> ResourceObservation {
+    ResourceObservation::blocked(reason)
 }

@@ -6,49 +6,53 @@ use aws_config::SdkConfig;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 use mesh_provider_api::config::ProvidersConfig;
-use mesh_provider_api::probe::Question;
+use mesh_provider_api::probe::ProbeRequest;
 
 use crate::aws::cloudwatch::CloudWatch;
 use crate::dns::Resolver;
-use crate::trouble::Trouble;
+use crate::probe_error::ProbeError;
 
 pub mod aws_status;
 mod cloudwatch;
 mod deadline;
 mod dial;
 mod dns;
-mod elsewhere;
 pub mod files;
 mod grpc;
 mod http;
 pub(crate) mod prometheus;
+mod regional_clients;
 mod tcp;
 mod tls;
-mod verdict;
+mod tls_errors;
 
 pub use dial::Dialer;
 
 pub(crate) use deadline::Deadline;
-pub(crate) use dial::{Dialed, Wrap, refused as handshake_failure};
-pub(crate) use http::Met;
+pub(crate) use dial::{DialedStream, Transport, classify_handshake as handshake_failure};
+pub(crate) use http::HttpProbeResult;
 pub(crate) use tls::Alpn;
 
 pub(crate) fn is_url(url: &str) -> bool {
-    http::Place::from_url(url).is_ok()
+    http::ParsedUrl::from_url(url).is_ok()
 }
 
 /// Asks the questions.
 #[derive(Debug)]
-pub struct Asker {
+pub struct Prober {
     dialer: Dialer,
-    elsewhere: elsewhere::Elsewhere,
+    regional_clients: regional_clients::RegionalClients,
 }
 
-impl Asker {
+impl Prober {
     pub(crate) fn new(config: &ProvidersConfig, regional: SdkConfig, resolver: Resolver) -> Self {
         Self {
             dialer: Dialer::new(config, resolver),
-            elsewhere: elsewhere::Elsewhere::new(regional, config.aws.cloudwatch_period_s, config.aws.call_timeout),
+            regional_clients: regional_clients::RegionalClients::new(
+                regional,
+                config.aws.cloudwatch_period_s,
+                config.aws.call_timeout,
+            ),
         }
     }
 
@@ -58,28 +62,30 @@ impl Asker {
 
     /// The CloudWatch client for a region that may be down.
     pub(crate) fn cloudwatch_of(&self, region: &RegionId) -> CloudWatch {
-        self.elsewhere.cloudwatch(region)
+        self.regional_clients.cloudwatch(region)
     }
 
     /// Asks within `timeout`.
-    pub(crate) async fn ask(
+    pub(crate) async fn probe(
         &self,
-        question: &Question,
-        about: &RegionId,
+        request: &ProbeRequest,
+        region: &RegionId,
         timeout: Duration,
         now: Timestamp,
-    ) -> Result<Duration, Trouble> {
+    ) -> Result<Duration, ProbeError> {
         match question {
-            Question::Http(http) => self.dialer.http(http, timeout).await.map(|met| met.latency),
-            Question::Tcp { address } => self.dialer.tcp(address, timeout).await,
-            Question::Grpc(grpc) => self.dialer.grpc(grpc, timeout).await,
-            Question::Dns(dns) => self.dialer.dns(dns, timeout).await,
-            Question::Resource(question) => {
-                Err(Trouble::own(format!("no provider is registered for {}", question.name)))
+            ProbeRequest::Http(http) => self.dialer.http(http, timeout).await.map(|result| result.latency),
+            ProbeRequest::Tcp { address } => self.dialer.tcp(address, timeout).await,
+            ProbeRequest::Grpc(grpc) => self.dialer.grpc(grpc, timeout).await,
+            ProbeRequest::Dns(dns) => self.dialer.dns(dns, timeout).await,
+            ProbeRequest::Resource(request) => {
+                Err(ProbeError::prober(format!("no provider is registered for {}", request.name)))
             }
-            Question::Cloudwatch(metric) => self.elsewhere.metric(metric, about, timeout, now).await,
-            Question::Alarm { alarm, published_in } => self.elsewhere.alarm(alarm, published_in, timeout).await,
-            Question::Prometheus(prometheus) => self.dialer.prometheus(prometheus, about, timeout).await,
+            ProbeRequest::Cloudwatch(metric) => self.regional_clients.metric(metric, about, timeout, now).await,
+            ProbeRequest::Alarm { alarm, published_in } => {
+                self.regional_clients.alarm(alarm, published_in, timeout).await
+            }
+            ProbeRequest::Prometheus(prometheus) => self.dialer.prometheus(prometheus, about, timeout).await,
         }
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use mesh_core::model::command_line;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{PROGRAM_LIFETIME, Program};
 use mesh_provider_api::allow;
 use mesh_provider_api::config::validate::WILDCARD_RISK;
@@ -23,13 +23,13 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
-use crate::process::{self, Ended, Failed, PATH, exit};
+use crate::process::{self, PATH, ProcessError, ProcessOutput, describe_exit};
 
 /// A check is one observation, which the agent abandons after a minute.
-const CHECK_MAX: Duration = Duration::from_secs(50);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(50);
 /// Maximum number of concurrent checks for rehearsals and surveys. They check all steps at once, and one AWS command
 /// line takes 60 MB.
-const CHECKS_AT_ONCE: usize = 2;
+const CONCURRENT_CHECKS_MAX: usize = 2;
 /// Maximum size of the output that is kept as evidence.
 const EVIDENCE_MAX: usize = 4 * 1024;
 /// Maximum size of the output that a later step can use.
@@ -46,11 +46,11 @@ pub(crate) struct Programs {
     environment: Environment,
     supervisor: Option<Supervisor>,
     /// Limits the checks that no run waits for. Their jobs are recognized by having no mesh time.
-    turns: Semaphore,
+    check_permits: Semaphore,
 }
 
 /// The result of a check command.
-enum Answer {
+enum CheckResult {
     Done(String),
     /// It answered, and it is not done.
     NotDone(String),
@@ -71,73 +71,80 @@ impl Programs {
             programs: config.programs.clone(),
             environment: environment(std::env::vars_os(), &config.region, &config.aws),
             supervisor: config.supervisor.clone(),
-            turns: Semaphore::new(CHECKS_AT_ONCE),
+            check_permits: Semaphore::new(CONCURRENT_CHECKS_MAX),
         }
     }
 
-    pub(crate) async fn observe(&self, job: &Job, program: &Program, accepted: Option<&str>) -> Observation {
-        if let Some(reason) = [&program.run, &program.check].into_iter().find_map(|words| self.refusal(words)) {
-            return Observation::blocked(reason);
+    pub(crate) async fn observe(&self, job: &Job, program: &Program, accepted: Option<&str>) -> ResourceObservation {
+        if let Some(reason) = [&program.run, &program.check].into_iter().find_map(|argv| self.refusal(argv)) {
+            return ResourceObservation::blocked(reason);
         }
-        let check = match filled(&program.check, job, program) {
+        let check = match expand(&program.check, job, program) {
             Ok(check) => check,
             Err(reason) => {
-                return Observation::Ready { before: json!({ "note": format!("needs {reason}") }).to_string() };
+                return ResourceObservation::Ready { before: json!({ "note": format!("needs {reason}") }).to_string() };
             }
         };
         if check.is_empty() {
             return self.without_check(job, program, accepted);
         }
-        if let Some(reason) = self.refusal_of_filled(&check) {
-            return Observation::blocked(reason);
+        if let Some(reason) = self.refusal_of_expanded(&check) {
+            return ResourceObservation::blocked(reason);
         }
         // The checks of a run are not limited.
-        let _turn = if job.mesh_time.is_none() { self.turns.acquire().await.ok() } else { None };
-        let answer = match self.run(&check, job, Retries::Allowed, CHECK_MAX, EVIDENCE_MAX).await {
-            Ok(ended) => answer(program, &ended),
-            Err(failed) => Answer::Failed(format!("the check {failed}")),
+        let _permit = if job.mesh_time.is_none() { self.check_permits.acquire().await.ok() } else { None };
+        let result = match self.run(&check, job, Retries::Allowed, CHECK_TIMEOUT, EVIDENCE_MAX).await {
+            Ok(output) => check_result(program, &output),
+            Err(failed) => CheckResult::Failed(format!("the check {failed}")),
         };
-        if program.undoes { taken_back(job, program, accepted, answer) } else { done(job, program, accepted, answer) }
+        if program.is_undo {
+            observe_undo(job, program, accepted, result)
+        } else {
+            observe_forward(job, program, accepted, result)
+        }
     }
 
-    fn without_check(&self, job: &Job, program: &Program, accepted: Option<&str>) -> Observation {
+    fn without_check(&self, job: &Job, program: &Program, accepted: Option<&str>) -> ResourceObservation {
         match accepted {
-            Some(output) => Observation::Satisfied { read_back: output.to_owned() },
-            None if job.maybe_sent_since.is_some() && !program.repeatable => in_doubt(job, "and it has no `check`"),
-            None => Observation::Ready { before: "{}".to_owned() },
+            Some(output) => ResourceObservation::Satisfied { read_back: output.to_owned() },
+            None if job.maybe_sent_since.is_some() && !program.repeatable => {
+                unknown_outcome(job, "and it has no `check`")
+            }
+            None => ResourceObservation::Ready { before: "{}".to_owned() },
         }
     }
 
     pub(crate) async fn call(&self, job: &Job, program: &Program) -> CallResult {
         // Require the check too. Without it the command could never be seen to be done, and would run again and again.
-        let words = match filled(&program.check, job, program).and_then(|_| filled(&program.run, job, program)) {
-            Ok(words) => words,
+        let argv = match expand(&program.check, job, program).and_then(|_| expand(&program.run, job, program)) {
+            Ok(argv) => argv,
             Err(reason) => return CallResult::Rejected { reason: format!("needs {reason}") },
         };
-        if let Some(reason) = self.refusal_of_filled(&words) {
+        if let Some(reason) = self.refusal_of_expanded(&argv) {
             return CallResult::Rejected { reason: reason.to_string() };
         }
-        let keep = if program.saves { SAVED_MAX + 1 } else { 0 };
+        let capture_max = if program.saves_output { SAVED_MAX + 1 } else { 0 };
         // A failed command may have done part of its work. Only a repeatable command is retried without a person.
         let failed = |reason: String| match program.repeatable {
             true => CallResult::NotApplied { reason },
             false => CallResult::Rejected { reason: format!("{reason} (it may have been carried out)") },
         };
         let retries = if program.repeatable { Retries::Allowed } else { Retries::Off };
-        let name = words.first().cloned().unwrap_or_default();
-        match self.run(&words, job, retries, job.time_left, keep).await {
-            Ok(ended) if ended.code() != Some(0) => failed(format!("{name} {}{}", exit(ended.code()), ended.said)),
-            Ok(ended) if program.saves && ended.printed.text().len() > SAVED_MAX => {
-                let printed = ended.printed.bytes;
-                let reason =
-                    format!("{name} printed {printed} bytes, and at most {SAVED_MAX} can be saved: use --query");
+        let name = argv.first().cloned().unwrap_or_default();
+        match self.run(&argv, job, retries, job.time_left, capture_max).await {
+            Ok(output) if output.code() != Some(0) => {
+                failed(format!("{name} {}{}", describe_exit(output.code()), output.stderr))
+            }
+            Ok(output) if program.saves_output && output.stdout.text().len() > SAVED_MAX => {
+                let bytes = output.stdout.bytes;
+                let reason = format!("{name} printed {bytes} bytes, and at most {SAVED_MAX} can be saved: use --query");
                 CallResult::Rejected { reason }
             }
-            Ok(ended) if program.saves => {
-                CallResult::Accepted { reference: json!({ "output": ended.printed.text() }).to_string() }
+            Ok(output) if program.saves_output => {
+                CallResult::Accepted { reference: json!({ "output": output.stdout.text() }).to_string() }
             }
             Ok(_) => CallResult::Accepted { reference: json!({ "exit_code": 0 }).to_string() },
-            Err(Failed::NotStarted(reason)) => CallResult::Rejected { reason },
+            Err(ProcessError::NotStarted(reason)) => CallResult::Rejected { reason },
             Err(failed) => CallResult::Unknown { reason: format!("{name} {failed}") },
         }
     }
@@ -147,41 +154,43 @@ impl Programs {
     }
 
     /// A saved output is input from outside, so the command is checked again as the program will get it.
-    fn refusal_of_filled(&self, words: &[String]) -> Option<Problem> {
-        self.refusal(&words.iter().map(|word| allow::literal(word)).collect::<Vec<_>>())
+    fn refusal_of_expanded(&self, argv: &[String]) -> Option<Problem> {
+        self.refusal(&argv.iter().map(|word| allow::literal(word)).collect::<Vec<_>>())
     }
 
     async fn run(
         &self,
-        words: &[String],
+        argv: &[String],
         job: &Job,
         retries: Retries,
-        within: Duration,
-        keep: usize,
-    ) -> Result<Ended, Failed> {
+        time_limit: Duration,
+        capture_max: usize,
+    ) -> Result<ProcessOutput, ProcessError> {
         let Some((name, arguments)) = words.split_first() else {
-            return Err(Failed::NotStarted("there is no command".to_owned()));
+            return Err(ProcessError::NotStarted("there is no command".to_owned()));
         };
-        let program =
-            self.programs.get(name).ok_or_else(|| Failed::NotStarted(format!("this agent does not allow {name}")))?;
-        let path = executable(name, program).map_err(|refusal| Failed::NotStarted(refusal.to_string()))?;
+        let program = self
+            .programs
+            .get(name)
+            .ok_or_else(|| ProcessError::NotStarted(format!("this agent does not allow {name}")))?;
+        let path = executable(name, program).map_err(|refusal| ProcessError::NotStarted(refusal.to_string()))?;
         let mut command = self.command(&path)?;
         command.args(arguments).env_clear().envs(&self.environment).envs(&program.environment);
         if retries == Retries::Off {
             command.env("AWS_MAX_ATTEMPTS", "1");
         }
-        process::describe(&mut command, job);
+        process::set_job_environment(&mut command, job);
         process::run(command, within, keep).await
     }
 
-    fn command(&self, path: &Path) -> Result<Command, Failed> {
+    fn command(&self, path: &Path) -> Result<Command, ProcessError> {
         let Some(Supervisor { executable, working_directory }) = &self.supervisor else {
             let mut command = Command::new(path);
             command.stdin(Stdio::null()).current_dir("/");
             return Ok(command);
         };
         let created = DirBuilder::new().recursive(true).mode(0o500).create(working_directory);
-        created.map_err(|error| Failed::NotStarted(format!("{}: {error}", working_directory.display())))?;
+        created.map_err(|error| ProcessError::NotStarted(format!("{}: {error}", working_directory.display())))?;
         let mut command = Command::new(executable);
         command.arg("run-program").arg("--").arg(path).stdin(Stdio::piped()).current_dir(working_directory);
         Ok(command)
@@ -189,8 +198,13 @@ impl Programs {
 }
 
 /// The environment that makes a program reach AWS as the agent does, and never prompt. `own` is that of the agent.
-fn environment(own: impl Iterator<Item = (OsString, OsString)>, region: &RegionId, aws: &AwsConfig) -> Environment {
-    let mut variables: Environment = own.filter_map(|(name, value)| Some((name.into_string().ok()?, value))).collect();
+fn environment(
+    inherited: impl Iterator<Item = (OsString, OsString)>,
+    region: &RegionId,
+    aws: &AwsConfig,
+) -> Environment {
+    let mut variables: Environment =
+        inherited.filter_map(|(name, value)| Some((name.into_string().ok()?, value))).collect();
     variables.retain(|name, _| {
         let is_proxy = PROXIES.iter().any(|proxy| proxy.eq_ignore_ascii_case(name));
         is_proxy || name.starts_with("AWS_") || INHERITED.contains(&name.as_str())
@@ -228,7 +242,7 @@ fn environment(own: impl Iterator<Item = (OsString, OsString)>, region: &RegionI
 /// Why this agent does not run the command, whose words are templates of [`command_line`].
 pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, templates: &[String]) -> Option<Problem> {
     let (name, arguments) = templates.split_first()?;
-    let has_output = arguments.iter().any(|template| command_line::fill(template, |_| None).is_err());
+    let has_output = arguments.iter().any(|template| command_line::substitute(template, |_| None).is_err());
     let risk = if has_output { format!(". A `*` also needs `{WILDCARD_RISK}`") } else { String::new() };
     let Some(program) = programs.get(name) else {
         let pattern = allow::suggest(arguments);
@@ -250,88 +264,91 @@ pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, templates: &[S
 fn executable(name: &str, program: &ProgramConfig) -> Result<PathBuf, Problem> {
     let is_executable =
         |path: &PathBuf| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
-    let found = match &program.path {
+    let resolved = match &program.path {
         Some(path) => Some(path.clone()).filter(is_executable),
         None => std::env::split_paths(PATH).map(|directory| directory.join(name)).find(is_executable),
     };
-    found.ok_or_else(|| {
-        let place = program.path.as_ref().map_or_else(|| format!("in {PATH}"), |path| format!("at {}", path.display()));
+    resolved.ok_or_else(|| {
+        let location =
+            program.path.as_ref().map_or_else(|| format!("in {PATH}"), |path| format!("at {}", path.display()));
         Problem::new(
-            format!("{name} is not installed on this agent's host: there is no executable {place}"),
+            format!("{name} is not installed on this agent's host: there is no executable {location}"),
             format!("install it (docs/steps.md#install-the-programs), or set `path` in `[programs.{name}]`"),
         )
     })
 }
 
 /// Substitutes the saved outputs of earlier steps. The error names the output that is missing.
-fn filled(given: &[String], job: &Job, program: &Program) -> Result<Vec<String>, String> {
+fn expand(templates: &[String], job: &Job, program: &Program) -> Result<Vec<String>, String> {
     let saved = |name: &str| {
         let evidence = job.evidence.get(program.inputs.get(name)?)?;
         let evidence: Value = serde_json::from_str(evidence).ok()?;
         Some(evidence.get("output")?.as_str()?.to_owned())
     };
-    let each = given.iter().map(|word| {
-        command_line::fill(word, saved).map_err(|name| match program.inputs.get(&name) {
+    let expanded = templates.iter().map(|word| {
+        command_line::substitute(word, saved).map_err(|name| match program.inputs.get(&name) {
             Some(step) => format!("the output of {step} as {name}"),
             None => format!("an output {name}, which no step saves"),
         })
     });
-    each.collect()
+    expanded.collect()
 }
 
-fn answer(program: &Program, ended: &Ended) -> Answer {
-    let printed = ended.printed.text();
-    match (&program.expect, ended.code()) {
-        (Some(expected), Some(0)) if printed == expected.trim() => Answer::Done(printed),
+fn check_result(program: &Program, output: &ProcessOutput) -> CheckResult {
+    let stdout = output.stdout.text();
+    match (&program.expect, output.code()) {
+        (Some(expected), Some(0)) if stdout == expected.trim() => CheckResult::Done(stdout),
         (Some(expected), Some(0)) => {
-            Answer::NotDone(format!("the check prints {:?}, not {expected:?}", clipped(&printed, 80)))
+            CheckResult::NotDone(format!("the check prints {:?}, not {expected:?}", truncate(&stdout, 80)))
         }
-        (None, Some(0)) => Answer::Done(printed),
-        (_, code) => Answer::Failed(format!("the check {}{}", exit(code), ended.said)),
+        (None, Some(0)) => CheckResult::Done(stdout),
+        (_, code) => CheckResult::Failed(format!("the check {}{}", describe_exit(code), output.stderr)),
     }
 }
 
-fn clipped(text: &str, most: usize) -> &str {
-    text.get(..text.floor_char_boundary(most)).unwrap_or(text)
+fn truncate(text: &str, bytes_max: usize) -> &str {
+    text.get(..text.floor_char_boundary(bytes_max)).unwrap_or(text)
 }
 
-fn satisfied(printed: &str) -> Observation {
-    Observation::Satisfied { read_back: json!({ "output": printed }).to_string() }
+fn satisfied(stdout: &str) -> ResourceObservation {
+    ResourceObservation::Satisfied { read_back: json!({ "output": stdout }).to_string() }
 }
 
-fn ready(shown: &str) -> Observation {
-    Observation::Ready { before: json!({ "note": shown }).to_string() }
+fn ready(detail: &str) -> ResourceObservation {
+    ResourceObservation::Ready { before: json!({ "note": detail }).to_string() }
 }
 
-fn done(job: &Job, program: &Program, accepted: Option<&str>, answer: Answer) -> Observation {
-    match answer {
-        Answer::Done(printed) => satisfied(&printed),
+fn observe_forward(job: &Job, program: &Program, accepted: Option<&str>, result: CheckResult) -> ResourceObservation {
+    match result {
+        CheckResult::Done(stdout) => satisfied(&stdout),
         // The step only waits, or its command succeeded and the effect takes time.
-        Answer::NotDone(shown) | Answer::Failed(shown) if program.run.is_empty() || accepted.is_some() => {
-            Observation::Pending { note: shown }
+        CheckResult::NotDone(detail) | CheckResult::Failed(detail) if program.run.is_empty() || accepted.is_some() => {
+            ResourceObservation::Pending { note: detail }
         }
-        Answer::NotDone(shown) | Answer::Failed(shown) if job.maybe_sent_since.is_none() || program.repeatable => {
-            ready(&shown)
+        CheckResult::NotDone(detail) | CheckResult::Failed(detail)
+            if job.maybe_sent_since.is_none() || program.repeatable =>
+        {
+            ready(&detail)
         }
         // A server can still be working on the request of a command that has ended.
-        Answer::NotDone(shown) | Answer::Failed(shown) => in_doubt(job, &shown),
+        CheckResult::NotDone(detail) | CheckResult::Failed(detail) => unknown_outcome(job, &detail),
     }
 }
 
 /// An undo runs at least once, because an effect that is "not done" now may still arrive.
-fn taken_back(job: &Job, program: &Program, accepted: Option<&str>, answer: Answer) -> Observation {
-    match (answer, accepted) {
-        (Answer::Done(shown), Some(_)) => {
-            Observation::Pending { note: format!("the check still passes: {}", clipped(&shown, 80)) }
+fn observe_undo(job: &Job, program: &Program, accepted: Option<&str>, result: CheckResult) -> ResourceObservation {
+    match (result, accepted) {
+        (CheckResult::Done(detail), Some(_)) => {
+            ResourceObservation::Pending { note: format!("the check still passes: {}", truncate(&detail, 80)) }
         }
-        (Answer::NotDone(shown) | Answer::Failed(shown), Some(_)) => satisfied(&shown),
-        (Answer::Done(shown) | Answer::NotDone(shown) | Answer::Failed(shown), None)
+        (CheckResult::NotDone(detail) | CheckResult::Failed(detail), Some(_)) => satisfied(&detail),
+        (CheckResult::Done(detail) | CheckResult::NotDone(detail) | CheckResult::Failed(detail), None)
             if job.maybe_sent_since.is_none() || program.repeatable =>
         {
-            ready(&shown)
+            ready(&detail)
         }
-        (Answer::NotDone(shown), None) => satisfied(&shown),
-        (Answer::Done(shown) | Answer::Failed(shown), None) => in_doubt(job, &shown),
+        (CheckResult::NotDone(detail), None) => satisfied(&detail),
+        (CheckResult::Done(detail) | CheckResult::Failed(detail), None) => unknown_outcome(job, &detail),
     }
 }
 
@@ -341,16 +358,16 @@ fn earlier_has_ended(job: &Job) -> bool {
     since.is_some_and(|(lost, now)| now >= lost.plus(PROGRAM_LIFETIME))
 }
 
-fn in_doubt(job: &Job, why: &str) -> Observation {
+fn unknown_outcome(job: &Job, detail: &str) -> ResourceObservation {
     if earlier_has_ended(job) {
         let reason = format!(
-            "an earlier attempt may have run this command, {why}: check what it did, then `meshctl run retry {}` \
+            "an earlier attempt may have run this command, {detail}: check what it did, then `meshctl run retry {}` \
              runs it again",
             job.run
         );
-        return Observation::Ambiguous { reason };
+        return ResourceObservation::Ambiguous { reason };
     }
-    Observation::Pending { note: "an agent that was lost may still be running this command".to_owned() }
+    ResourceObservation::Pending { note: "an agent that was lost may still be running this command".to_owned() }
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! Writes a read-back that the mesh decides on.
 
-use mesh_core::model::step_output::Findings;
+use mesh_core::model::step_output::StepOutput;
 use serde_json::{Value, json};
 
 /// One JSON object with the findings and with `rest`, which is for people and for later steps of the same provider.
-pub fn with(findings: &Findings, mut rest: Value) -> String {
-    if let (Some(all), Value::Object(found)) = (rest.as_object_mut(), json!(findings)) {
-        all.extend(found);
+pub fn encode(output: &StepOutput, mut rest: Value) -> String {
+    if let (Some(all), Value::Object(fields)) = (rest.as_object_mut(), json!(output)) {
+        all.extend(fields);
     }
     rest.to_string()
 }
@@ -23,18 +23,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_core_reads_every_finding_as_it_was_written() {
+    fn the_core_reads_every_step_output_as_it_was_written() {
         let at = Timestamp::from_millis;
-        let all = Findings {
+        let all = StepOutput {
             standalone: true,
             replication_broken: Some(r#"error: slot "a\b", {lost}"#.to_owned()),
             unfenced_writers: true,
-            kept_directories: vec![r#"/a, "b"]"#.to_owned(), "/c".to_owned()],
+            retained_directories: vec![r#"/a, "b"]"#.to_owned(), "/c".to_owned()],
             snapshot: Some("kept".to_owned()),
             timeline: Some(1),
             last_lsn: Some(u64::MAX),
             from_timeline: Some(2),
-            left_at: Some(Lsn(0x16_B374_D848)),
+            switchpoint: Some(Lsn(0x16_B374_D848)),
             measured_loss_ms: Some(3),
             measured_loss_bytes: Some(0),
             lost_bytes_at_least: Some(4),
@@ -42,9 +42,9 @@ mod tests {
             replica_lag: vec![(at(6), Duration::from_millis(7)), (at(8), Duration::ZERO)],
             rejected_recipients: vec!["bob@example.com".to_owned()],
         };
-        for findings in [all, Findings::default()] {
+        for output in [all, StepOutput::default()] {
             let rest = json!({ "a": "snapshot", "b": { "standalone": true }, "note": "\"timeline\":9," });
-            assert_eq!(Findings::read(&with(&findings, rest)), findings);
+            assert_eq!(StepOutput::parse(&encode(&output, rest)), output);
         }
     }
 

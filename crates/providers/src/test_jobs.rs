@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
-use mesh_core::plan::job::{Job, Observation};
-use mesh_core::plan::{Action, Direction, Retry};
+use mesh_core::plan::job::{Job, ResourceObservation};
+use mesh_core::plan::{Action, Direction, RetryPolicy};
 
-pub fn here() -> RegionId {
+pub fn local_region() -> RegionId {
     RegionId::new("us-west-2").expect("a name")
 }
 
 pub fn job(step: &str, action: Action) -> Job {
     Job {
-        service: ServiceId::new("maip").expect("a name"),
-        run: RunId::new("maip-g7").expect("a name"),
+        service: ServiceId::new("shop").expect("a name"),
+        run: RunId::new("shop-g7").expect("a name"),
         step: StepId::new(step).expect("a name"),
         direction: Direction::Forward,
         token: "7.12".parse().expect("a token"),
-        key: format!("maip-g7/{step}"),
-        region: here(),
+        key: format!("shop-g7/{step}"),
+        region: local_region(),
         action,
         time_left: Duration::from_secs(60),
-        retry: Retry {
+        retry: RetryPolicy {
             attempts_max: 3,
             backoff_min: Duration::from_millis(10),
             backoff_max: Duration::from_millis(100),
@@ -34,14 +34,16 @@ pub fn job(step: &str, action: Action) -> Job {
     }
 }
 
-pub fn kind(observation: &Observation) -> &'static str {
+pub fn kind(observation: &ResourceObservation) -> &'static str {
     match observation {
-        Observation::Satisfied { .. } => "satisfied",
-        Observation::Ready { .. } => "ready",
-        Observation::Pending { .. } => "pending",
-        Observation::Blocked { .. } | Observation::Denied { .. } | Observation::WritesAlone { .. } => "blocked",
-        Observation::Superseded { .. } => "superseded",
-        Observation::Ambiguous { .. } => "ambiguous",
-        Observation::Unreadable { .. } => "unreadable",
+        ResourceObservation::Satisfied { .. } => "satisfied",
+        ResourceObservation::Ready { .. } => "ready",
+        ResourceObservation::Pending { .. } => "pending",
+        ResourceObservation::Blocked { .. }
+        | ResourceObservation::Denied { .. }
+        | ResourceObservation::Standalone { .. } => "blocked",
+        ResourceObservation::Superseded { .. } => "superseded",
+        ResourceObservation::Ambiguous { .. } => "ambiguous",
+        ResourceObservation::Unreadable { .. } => "unreadable",
     }
 }

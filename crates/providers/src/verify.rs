@@ -2,29 +2,34 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::plan::job::{Job, Observation};
-use mesh_provider_api::probe::HttpQuestion;
+use mesh_core::plan::job::{Job, ResourceObservation};
+use mesh_provider_api::probe::HttpProbe;
 use serde_json::json;
 
-use crate::probe::{Dialer, Met};
+use crate::probe::{Dialer, HttpProbeResult};
 
 /// The pause between passes of one observation. It only prevents a tight loop when the service answers at once; outside
 /// tests, resolving and connecting take far longer.
 const SPACING: Duration = Duration::from_millis(10);
 /// Answers that the read-back lists.
-const ANSWERS_MAX: usize = 16;
+const RESPONSES_MAX: usize = 16;
 
-pub(crate) struct Question<'a> {
+pub(crate) struct VerifyRequest<'a> {
     pub url: &'a str,
     pub expect_status: u16,
     pub body_contains: Option<&'a str>,
     pub consecutive: u32,
 }
 
-pub(crate) async fn observe(job: &Job, question: &Question<'_>, timeout: Duration, dialer: &Dialer) -> Observation {
+pub(crate) async fn observe(
+    job: &Job,
+    request: &VerifyRequest<'_>,
+    timeout: Duration,
+    dialer: &Dialer,
+) -> ResourceObservation {
     let started = Instant::now();
-    let wanted = question.consecutive.max(1);
-    let asked = HttpQuestion {
+    let required = question.consecutive.max(1);
+    let probe = HttpProbe {
         url: question.url.to_owned(),
         expect_status: question.expect_status,
         body_contains: question.body_contains.map(str::to_owned),
@@ -33,35 +38,37 @@ pub(crate) async fn observe(job: &Job, question: &Question<'_>, timeout: Duratio
         host: None,
         server_name: None,
     };
-    let mut answers: Vec<Met> = Vec::new();
-    for pass in 1..=wanted {
+    let mut responses: Vec<HttpProbeResult> = Vec::new();
+    for pass in 1..=required {
         if started.elapsed() > job.time_left {
-            return Observation::Pending { note: format!("{} of {wanted} passes so far", pass - 1) };
+            return ResourceObservation::Pending { note: format!("{} of {required} passes so far", pass - 1) };
         }
-        match dialer.http(&asked, timeout).await {
-            Ok(answer) if answers.len() < ANSWERS_MAX => answers.push(answer),
+        match dialer.http(&probe, timeout).await {
+            Ok(response) if responses.len() < RESPONSES_MAX => responses.push(response),
             Ok(_) => {}
-            Err(seen) => {
-                return Observation::Pending { note: format!("pass {pass} of {wanted} at {}: {seen}", question.url) };
+            Err(error) => {
+                return ResourceObservation::Pending {
+                    note: format!("pass {pass} of {required} at {}: {error}", question.url),
+                };
             }
         }
-        if pass < wanted {
+        if pass < required {
             tokio::time::sleep(SPACING).await;
         }
     }
-    Observation::Satisfied { read_back: read_back(question.url, wanted, &answers) }
+    ResourceObservation::Satisfied { read_back: read_back(question.url, required, &responses) }
 }
 
-fn read_back(url: &str, passes: u32, answers: &[Met]) -> String {
-    let answers: Vec<_> = answers
+fn read_back(url: &str, passes: u32, responses: &[HttpProbeResult]) -> String {
+    let responses: Vec<_> = responses
         .iter()
-        .map(|answer| {
+        .map(|response| {
             json!({
-                "address": answer.address.to_string(),
-                "status": answer.status,
-                "latency_ms": u64::try_from(answer.latency.as_millis()).unwrap_or(u64::MAX),
+                "address": response.address.to_string(),
+                "status": response.status,
+                "latency_ms": u64::try_from(response.latency.as_millis()).unwrap_or(u64::MAX),
             })
         })
         .collect();
-    json!({ "url": url, "passes": passes, "answers": answers }).to_string()
+    json!({ "url": url, "passes": passes, "answers": responses }).to_string()
 }

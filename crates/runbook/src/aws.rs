@@ -6,11 +6,11 @@ mod table;
 use std::collections::BTreeMap;
 
 use crate::session::Value;
-pub use similar::Meant;
-use table::{Kind, Known, Named};
+pub use similar::Suggestion;
+use table::{CommandLookup, OptionKind, OptionSpec};
 
 /// Options of the command line itself that take a value. It takes them out of the words before it looks at the others.
-const GLOBAL: [&str; 11] = [
+const GLOBAL_OPTIONS: [&str; 11] = [
     "ca-bundle",
     "cli-binary-format",
     "cli-connect-timeout",
@@ -36,40 +36,43 @@ const SWITCHES: [&str; 9] = [
     "version",
 ];
 /// Each command has these.
-const EVERYWHERE: [(&str, Kind); 3] =
-    [("cli-input-json", Kind::One), ("cli-input-yaml", Kind::One), ("generate-cli-skeleton", Kind::Optional)];
+const COMMON_OPTIONS: [(&str, OptionKind); 3] = [
+    ("cli-input-json", OptionKind::One),
+    ("cli-input-yaml", OptionKind::One),
+    ("generate-cli-skeleton", OptionKind::Optional),
+];
 /// With one of these the other options may stand in a file, or no request is sent.
-const ELSEWHERE: [&str; 4] = ["cli-input-json", "cli-input-yaml", "generate-cli-skeleton", "help"];
+const SKIPS_REQUIRED_CHECK: [&str; 4] = ["cli-input-json", "cli-input-yaml", "generate-cli-skeleton", "help"];
 
 /// A command of the AWS command line.
 #[derive(Debug, Default)]
-pub struct Aws {
+pub struct AwsCommand {
     pub service: String,
     /// `promote-read-replica`; with a space: `wait db-instance-available`.
     pub command: String,
     /// Without their dashes, each under its full name.
     pub options: BTreeMap<String, Vec<Value>>,
-    pub mistakes: Vec<Mistake>,
+    pub errors: Vec<UsageError>,
     /// The service is not in the table: nothing is said of its commands.
     pub is_unchecked: bool,
     /// Some word may stand for several, options among them.
-    is_open: bool,
+    may_expand: bool,
 }
 
 /// What the command line refuses before it asks AWS.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Mistake {
-    NoCommand {
-        meant: Meant,
+pub enum UsageError {
+    UnknownCommand {
+        suggestion: Suggestion,
     },
-    NoOption {
+    UnknownOption {
         name: String,
-        meant: Meant,
+        suggestion: Suggestion,
     },
-    Missing {
+    MissingOptions {
         names: Vec<&'static str>,
     },
-    NoValue {
+    MissingValue {
         name: String,
     },
     SwitchValue {
@@ -78,7 +81,7 @@ pub enum Mistake {
         /// The switch that means the opposite.
         opposite: Option<String>,
     },
-    Stray {
+    StrayArgument {
         word: String,
     },
     /// Version 2 of the command line takes the value for base64, which it is not.
@@ -87,25 +90,25 @@ pub enum Mistake {
     },
 }
 
-impl Aws {
+impl AwsCommand {
     /// `None`: another program, or a service that only the shell knows.
-    pub fn read(words: &[Value]) -> Option<Self> {
-        let program = words.first()?.known()?;
+    pub fn parse(words: &[Value]) -> Option<Self> {
+        let program = words.first()?.literal()?;
         let (words, is_partial) = match program.rsplit('/').next()? {
             "aws" => (words, false),
             // What it reads from its input comes behind the words.
             "xargs" => (words.get(words.iter().position(|word| word.is("aws"))?..)?, true),
             _ => return None,
         };
-        let mut reading = Reading { aws: Self { is_open: is_partial, ..Self::default() }, places: Vec::new() };
-        let words = reading.without_globals(words.get(1..)?);
+        let mut parser = Parser { aws: Self { may_expand: is_partial, ..Self::default() }, positionals: Vec::new() };
+        let words = parser.without_globals(words.get(1..)?);
         let (service, rest) = words.split_first()?;
-        reading.aws.service = service.known()?.to_owned();
-        match rest.split_first().map(|(command, rest)| (command.known(), rest)) {
-            Some((Some(command), rest)) => reading.command(command.to_owned(), rest),
-            Some((None, _)) | None => reading.aws.is_unchecked = true,
+        parser.aws.service = service.literal()?.to_owned();
+        match rest.split_first().map(|(command, rest)| (command.literal(), rest)) {
+            Some((Some(command), rest)) => parser.command(command.to_owned(), rest),
+            Some((None, _)) | None => parser.aws.is_unchecked = true,
         }
-        Some(reading.aws)
+        Some(parser.aws)
     }
 
     /// Is it this command?
@@ -114,10 +117,10 @@ impl Aws {
     }
 
     /// Is this the name of a value that is known by its place?
-    pub fn is_place(&self, name: &str) -> bool {
+    pub fn is_positional(&self, name: &str) -> bool {
         match table::find(&self.service, &self.command) {
-            Known::Options(named) => named.iter().any(|named| named.is_place && named.name == name),
-            Known::NameOnly | Known::Nothing { .. } | Known::NoService => false,
+            CommandLookup::Options(spec) => spec.iter().any(|spec| spec.is_positional && spec.name == name),
+            CommandLookup::NameOnly | CommandLookup::UnknownCommand { .. } | CommandLookup::UnknownService => false,
         }
     }
 
@@ -127,7 +130,7 @@ impl Aws {
 
     /// The text of an option, if all of it is known.
     pub fn text(&self, name: &str) -> Option<&str> {
-        self.option(name)?.known()
+        self.option(name)?.literal()
     }
 
     /// Is the switch on, as an option or in `--cli-input-json`? `None`: the document does not show it.
@@ -136,7 +139,7 @@ impl Aws {
             return Some(self.options.contains_key(name));
         }
         let Some(input) = self.option("cli-input-json") else {
-            return (!self.is_open && !self.options.contains_key("cli-input-yaml")).then_some(false);
+            return (!self.may_expand && !self.options.contains_key("cli-input-yaml")).then_some(false);
         };
         let input: serde_json::Map<_, _> = serde_json::from_str(input.content()?).ok()?;
         let member = input.iter().find(|(key, _)| key.eq_ignore_ascii_case(&name.replace('-', "")));
@@ -148,12 +151,12 @@ impl Aws {
     }
 }
 
-struct Reading {
-    aws: Aws,
-    places: Vec<Value>,
+struct Parser {
+    aws: AwsCommand,
+    positionals: Vec<Value>,
 }
 
-impl Reading {
+impl Parser {
     /// Takes out the options of the command line itself, wherever they stand.
     fn without_globals(&mut self, mut words: &[Value]) -> Vec<Value> {
         let mut others = Vec::new();
@@ -163,17 +166,17 @@ impl Reading {
             let (name, value) = option.split_once('=').map_or((option, None), |(name, value)| (name, Some(value)));
             if SWITCHES.contains(&name) {
                 self.aws.options.insert(name.to_owned(), Vec::new());
-                let mistake = |value| Mistake::SwitchValue { name: name.to_owned(), value, opposite: None };
-                self.aws.mistakes.extend(value.map(|value| mistake(word.cut(value).clipped())));
-            } else if !GLOBAL.contains(&name) {
+                let error = |value| UsageError::SwitchValue { name: name.to_owned(), value, opposite: None };
+                self.aws.errors.extend(value.map(|value| error(word.with_text(value).truncated())));
+            } else if !GLOBAL_OPTIONS.contains(&name) {
                 others.push(word.clone());
             } else if let Some(value) = value {
-                self.aws.options.insert(name.to_owned(), vec![word.cut(value)]);
+                self.aws.options.insert(name.to_owned(), vec![word.with_text(value)]);
             } else if let [value, rest @ ..] = rest {
                 self.aws.options.insert(name.to_owned(), vec![value.clone()]);
                 words = rest;
             } else {
-                self.aws.mistakes.push(Mistake::NoValue { name: name.to_owned() });
+                self.aws.errors.push(UsageError::MissingValue { name: name.to_owned() });
             }
         }
         others
@@ -186,7 +189,7 @@ impl Reading {
         }
         if table::has_subcommands(&self.aws.service, &self.aws.command)
             && let [word, others @ ..] = rest
-            && let Some(subcommand) = word.known().filter(|word| !word.starts_with('-'))
+            && let Some(subcommand) = word.literal().filter(|word| !word.starts_with('-'))
         {
             self.aws.command = format!("{} {subcommand}", self.aws.command);
             rest = others;
@@ -195,58 +198,61 @@ impl Reading {
             return self.aws.is_unchecked = true;
         }
         // A synopsis, such as `--engine-family { MYSQL | POSTGRESQL }`.
-        self.aws.is_open |= rest.iter().any(|word| word.is("{") || word.is("["));
+        self.aws.may_expand |= rest.iter().any(|word| word.is("{") || word.is("["));
         match table::find(&self.aws.service, &self.aws.command) {
-            Known::Options(named) => {
-                self.options(&named, rest);
-                self.judge(&named);
+            CommandLookup::Options(specs) => {
+                self.options(&specs, rest);
+                self.validate(&specs);
             }
-            Known::NameOnly | Known::NoService => {
+            CommandLookup::NameOnly | CommandLookup::UnknownService => {
                 self.aws.is_unchecked = true;
                 self.options(&[], rest);
-                self.aws.mistakes.clear();
+                self.aws.errors.clear();
             }
-            Known::Nothing { meant } => self.aws.mistakes.push(Mistake::NoCommand { meant }),
+            CommandLookup::UnknownCommand { suggestion } => {
+                self.aws.errors.push(UsageError::UnknownCommand { suggestion })
+            }
         }
     }
 
-    fn options(&mut self, named: &[Named], mut rest: &[Value]) {
+    fn options(&mut self, specs: &[OptionSpec], mut rest: &[Value]) {
         while let [word, others @ ..] = rest {
             rest = others;
             let Some(option) = word.raw().strip_prefix("--").filter(|option| !option.is_empty()) else {
-                self.aws.is_open |= word.is_open || word.is("...") || word.is("…");
-                self.places.push(word.clone());
+                self.aws.may_expand |= word.may_expand || word.is("...") || word.is("…");
+                self.positionals.push(word.clone());
                 continue;
             };
-            let (given, value) = option.split_once('=').map_or((option, None), |(name, value)| (name, Some(value)));
-            let Some((name, kind)) = full_name(given, named) else {
+            let (actual, value) = option.split_once('=').map_or((option, None), |(name, value)| (name, Some(value)));
+            let Some((name, kind)) = full_name(actual, specs) else {
                 if !option.contains('\u{fffc}') {
-                    let names = named.iter().filter(|named| !named.is_place).map(|named| named.name);
-                    let meant = Meant::of(given, &names.chain(["profile", "region"]).collect::<Vec<_>>());
-                    self.aws.mistakes.push(Mistake::NoOption { name: given.to_owned(), meant });
+                    let names = specs.iter().filter(|spec| !spec.is_positional).map(|spec| spec.name);
+                    let suggestion =
+                        Suggestion::for_name(actual, &names.chain(["profile", "region"]).collect::<Vec<_>>());
+                    self.aws.errors.push(UsageError::UnknownOption { name: actual.to_owned(), suggestion });
                 }
                 // Its value, if it has one, is not a mistake of its own.
                 let count = others.iter().take_while(|word| !is_option(word)).count();
                 let values = others.get(..count).unwrap_or_default().to_vec();
-                self.aws.options.insert(given.to_owned(), values);
+                self.aws.options.insert(actual.to_owned(), values);
                 rest = others.get(count..).unwrap_or_default();
                 continue;
             };
-            if kind == Kind::Switch {
-                let next = others.first().filter(|next| value.is_none() && truth(next.raw()).is_some());
+            if kind == OptionKind::Switch {
+                let next = others.first().filter(|next| value.is_none() && parse_bool(next.raw()).is_some());
                 rest = others.get(usize::from(next.is_some())..).unwrap_or_default();
-                self.switch(name, value.map(|value| word.cut(value)).or(next.cloned()), named);
+                self.switch(name, value.map(|value| word.with_text(value)).or(next.cloned()), specs);
                 continue;
             }
             let mut values = Vec::new();
             if let Some(value) = value {
-                values.push(word.cut(value));
+                values.push(word.with_text(value));
             } else {
-                let most = if kind == Kind::Many { usize::MAX } else { 1 };
-                values.extend(others.iter().take(most).take_while(|word| !is_option(word)).cloned());
+                let values_max = if kind == OptionKind::Many { usize::MAX } else { 1 };
+                values.extend(others.iter().take(values_max).take_while(|word| !is_option(word)).cloned());
                 rest = others.get(values.len()..).unwrap_or_default();
-                if values.is_empty() && matches!(kind, Kind::One | Kind::Binary | Kind::Many) {
-                    self.aws.mistakes.push(Mistake::NoValue { name: name.clone() });
+                if values.is_empty() && matches!(kind, OptionKind::One | OptionKind::Binary | OptionKind::Many) {
+                    self.aws.errors.push(UsageError::MissingValue { name: name.clone() });
                 }
             }
             self.aws.options.insert(name, values);
@@ -254,68 +260,72 @@ impl Reading {
     }
 
     /// With a value it is refused, and counts as what the value means, so that one mistake is one finding.
-    fn switch(&mut self, name: String, value: Option<Value>, named: &[Named]) {
+    fn switch(&mut self, name: String, value: Option<Value>, specs: &[OptionSpec]) {
         let opposite = name.strip_prefix("no-").map_or_else(|| format!("no-{name}"), str::to_owned);
-        let is_off = value.as_ref().is_some_and(|value| truth(value.raw()) == Some(false));
+        let is_off = value.as_ref().is_some_and(|value| parse_bool(value.raw()) == Some(false));
         self.aws.options.insert(if is_off { opposite.clone() } else { name.clone() }, Vec::new());
         if let Some(value) = value {
-            let exists = named.iter().any(|named| named.is_negatable && [&*name, &*opposite].contains(&named.name));
+            let exists = specs.iter().any(|spec| spec.is_negatable && [&*name, &*opposite].contains(&spec.name));
             let opposite = exists.then_some(opposite);
-            self.aws.mistakes.push(Mistake::SwitchValue { name, value: value.clipped(), opposite });
+            self.aws.errors.push(UsageError::SwitchValue { name, value: value.truncated(), opposite });
         }
     }
 
     /// What is missing, and what is too much.
-    fn judge(&mut self, named: &[Named]) {
-        let places: Vec<&Named> = named.iter().filter(|named| named.is_place).collect();
-        let takes_any = places.iter().any(|place| place.kind == Kind::Many);
-        if !takes_any && !self.aws.is_open {
-            let stray = self.places.get(places.len()..).unwrap_or_default();
-            self.aws.mistakes.extend(stray.iter().map(|word| Mistake::Stray { word: word.clipped() }));
+    fn validate(&mut self, specs: &[OptionSpec]) {
+        let positionals: Vec<&OptionSpec> = specs.iter().filter(|spec| spec.is_positional).collect();
+        let takes_any = positionals.iter().any(|positional| positional.kind == OptionKind::Many);
+        if !takes_any && !self.aws.may_expand {
+            let stray = self.positionals.get(positionals.len()..).unwrap_or_default();
+            self.aws.errors.extend(stray.iter().map(|word| UsageError::StrayArgument { word: word.truncated() }));
         }
-        let is_elsewhere = ELSEWHERE.iter().any(|name| self.aws.options.contains_key(*name));
-        if !self.aws.is_open && !is_elsewhere {
+        let skips_required = SKIPS_REQUIRED_CHECK.iter().any(|name| self.aws.options.contains_key(*name));
+        if !self.aws.may_expand && !skips_required {
             let has = |name: &str| self.aws.options.contains_key(name);
-            let given = |named: &&Named| has(named.name) || (named.is_negatable && has(&format!("no-{}", named.name)));
+            let is_present =
+                |spec: &&OptionSpec| has(spec.name) || (spec.is_negatable && has(&format!("no-{}", spec.name)));
             let mut missing: Vec<&'static str> =
-                named.iter().filter(|named| named.is_required && !given(named)).map(|named| named.name).collect();
-            let needed = places.iter().filter(|place| place.kind != Kind::Optional).skip(self.places.len());
-            missing.extend(needed.map(|place| place.name));
+                specs.iter().filter(|spec| spec.is_required && !is_present(spec)).map(|spec| spec.name).collect();
+            let needed = positionals
+                .iter()
+                .filter(|positional| positional.kind != OptionKind::Optional)
+                .skip(self.positionals.len());
+            missing.extend(needed.map(|positional| positional.name));
             if !missing.is_empty() {
-                self.aws.mistakes.push(Mistake::Missing { names: missing });
+                self.aws.errors.push(UsageError::MissingOptions { names: missing });
             }
         }
         let format = self.aws.option("cli-binary-format").is_some();
-        for named in named.iter().filter(|named| named.kind == Kind::Binary && !format) {
-            let value = self.aws.option(named.name).map(Value::beginning).unwrap_or_default();
+        for spec in specs.iter().filter(|spec| spec.kind == OptionKind::Binary && !format) {
+            let value = self.aws.option(spec.name).map(Value::literal_prefix).unwrap_or_default();
             // Letters that base64 does not have.
             if value.starts_with(['{', '[', '"']) {
-                self.aws.mistakes.push(Mistake::NotBase64 { name: named.name });
+                self.aws.errors.push(UsageError::NotBase64 { name: spec.name });
             }
         }
     }
 }
 
 /// The option that is meant: its name may be cut short, as long as no other begins the same.
-fn full_name(given: &str, named: &[Named]) -> Option<(String, Kind)> {
-    if let Some(exact) = named.iter().find(|named| !named.is_place && named.name == given) {
+fn full_name(actual: &str, specs: &[OptionSpec]) -> Option<(String, OptionKind)> {
+    if let Some(exact) = specs.iter().find(|spec| !spec.is_positional && spec.name == actual) {
         return Some((exact.name.to_owned(), exact.kind));
     }
-    if let Some(positive) = given.strip_prefix("no-")
-        && named.iter().any(|named| named.name == positive && named.is_negatable)
+    if let Some(positive) = actual.strip_prefix("no-")
+        && specs.iter().any(|spec| spec.name == positive && spec.is_negatable)
     {
-        return Some((given.to_owned(), Kind::Switch));
+        return Some((actual.to_owned(), OptionKind::Switch));
     }
-    if let Some((name, kind)) = EVERYWHERE.iter().find(|(name, _)| *name == given) {
+    if let Some((name, kind)) = COMMON_OPTIONS.iter().find(|(name, _)| *name == actual) {
         return Some(((*name).to_owned(), *kind));
     }
-    let mut begun = named.iter().filter(|named| !named.is_place && named.name.starts_with(given));
-    let first = begun.next()?;
-    begun.next().is_none().then(|| (first.name.to_owned(), first.kind))
+    let mut candidates = specs.iter().filter(|spec| !spec.is_positional && spec.name.starts_with(actual));
+    let first = candidates.next()?;
+    candidates.next().is_none().then(|| (first.name.to_owned(), first.kind))
 }
 
 /// What a person means by a value for a switch.
-pub fn truth(value: &str) -> Option<bool> {
+pub fn parse_bool(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" => Some(true),
         "false" | "no" | "off" => Some(false),

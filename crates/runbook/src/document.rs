@@ -7,7 +7,7 @@ use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use crate::shell;
 use crate::words::{Phrases, is_one_of};
 use outline::{COMMENT_LEVEL, LABEL_LEVEL, Outline};
-pub use outline::{Kind, RETURNS};
+pub use outline::{FAILBACKS, SectionKind};
 
 /// The programs whose commands are checked.
 pub const PROGRAMS: Phrases = "aws|curl|kubectl|psql|terraform";
@@ -61,8 +61,8 @@ impl Block {
     }
 
     /// Does it name a program whose commands are checked?
-    pub fn is_of_interest(&self) -> bool {
-        self.text.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| is_one_of(word, PROGRAMS))
+    pub fn has_checked_program(&self) -> bool {
+        self.text.split(|character: char| !character.is_ascii_alphanumeric()).any(|word| is_one_of(word, PROGRAMS))
     }
 }
 
@@ -115,13 +115,13 @@ impl<'a> Document<'a> {
     }
 }
 
-pub fn read(text: &str) -> Document<'_> {
+pub fn parse(text: &str) -> Document<'_> {
     let text = text.trim_start_matches('\u{feff}');
-    if is_script(text) { read_script(text) } else { read_markdown(text) }
+    if is_script(text) { parse_script(text) } else { parse_markdown(text) }
 }
 
 /// A script for another interpreter than a shell has no blocks.
-pub fn read_script(text: &str) -> Document<'_> {
+pub fn parse_script(text: &str) -> Document<'_> {
     let text = text.trim_start_matches('\u{feff}');
     let count = text.lines().count();
     let is_shell =
@@ -148,15 +148,15 @@ fn is_script(text: &str) -> bool {
     };
     // Prose rarely parses as a script, and neither does a script with a syntax error.
     let is_certain = |line: &str| is_one_of(line.trim_end(), "esac|fi") || line.starts_with("set -");
-    let is_shell = || text.lines().any(is_certain) || (text.lines().any(is_code) && shell::read(text).is_ok());
+    let is_shell = || text.lines().any(is_certain) || (text.lines().any(is_code) && shell::parse(text).is_ok());
     interpreter(text).is_some() || (!text.lines().any(is_fence) && is_shell())
 }
 
-fn read_markdown(text: &str) -> Document<'_> {
+fn parse_markdown(text: &str) -> Document<'_> {
     let starts: Vec<usize> = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
     let line_of = |at: usize| starts.partition_point(|start| *start <= at);
     let mut kinds = vec![Line::Text; starts.len()];
-    let mut mark = |line: usize, kind: Line| {
+    let mut set_kind = |line: usize, kind: Line| {
         if let Some(slot) = kinds.get_mut(line.saturating_sub(1)) {
             *slot = kind;
         }
@@ -170,16 +170,16 @@ fn read_markdown(text: &str) -> Document<'_> {
             Event::Start(Tag::Heading { .. }) => title = Some(String::new()),
             Event::End(TagEnd::Heading(level)) => {
                 let title = title.take().unwrap_or_default();
-                mark(line_of(range.start), Line::Heading { level: level as usize, title });
+                set_kind(line_of(range.start), Line::Heading { level: level as usize, title });
             }
             Event::Start(Tag::CodeBlock(kind)) => {
                 (line_of(range.start)..=line_of(range.end.saturating_sub(1)))
-                    .for_each(|line| mark(line, Line::OtherCode));
+                    .for_each(|line| set_kind(line, Line::OtherCode));
                 code = is_shell(&kind).map(|sure| (sure, Block::default()));
             }
             Event::End(TagEnd::CodeBlock) => {
                 if let Some(block) = code.take().and_then(finish) {
-                    block.lines.iter().for_each(|line| mark(*line, Line::Shell));
+                    block.lines.iter().for_each(|line| set_kind(*line, Line::Shell));
                     blocks.push(block);
                 }
             }
@@ -199,7 +199,7 @@ fn read_markdown(text: &str) -> Document<'_> {
 
 /// Does the line begin with a checked program, after any prompt and assignments?
 fn is_command(line: &str) -> bool {
-    let mut words = prompted(line).unwrap_or(line).split_whitespace().skip_while(|word| word.contains('='));
+    let mut words = strip_prompt(line).unwrap_or(line).split_whitespace().skip_while(|word| word.contains('='));
     words.next().is_some_and(|program| is_one_of(program, PROGRAMS)) && words.next().is_some()
 }
 
@@ -215,13 +215,13 @@ fn finish((is_sure, mut block): (bool, Block)) -> Option<Block> {
     if !is_sure && !block.text.lines().any(is_command) {
         return None;
     }
-    if block.text.lines().any(|line| prompted(line).is_some()) {
+    if block.text.lines().any(|line| strip_prompt(line).is_some()) {
         block.text = without_output(&block.text);
     }
     Some(block)
 }
 
-fn prompted(line: &str) -> Option<&str> {
+fn strip_prompt(line: &str) -> Option<&str> {
     PROMPTS.iter().find_map(|prompt| line.trim_start().strip_prefix(prompt))
 }
 
@@ -229,20 +229,20 @@ fn prompted(line: &str) -> Option<&str> {
 fn without_output(text: &str) -> String {
     let mut commands = String::new();
     // The command that may continue on the next line.
-    let mut open = String::new();
+    let mut pending = String::new();
     for line in text.lines() {
-        let command = match prompted(line) {
+        let command = match strip_prompt(line) {
             Some(command) => {
-                open.clear();
+                pending.clear();
                 command
             }
-            None if goes_on(&open) => line.strip_prefix("> ").unwrap_or(line),
+            None if is_incomplete(&pending) => line.strip_prefix("> ").unwrap_or(line),
             None => {
-                open.clear();
+                pending.clear();
                 ""
             }
         };
-        for text in [&mut open, &mut commands] {
+        for text in [&mut pending, &mut commands] {
             text.push_str(command);
             text.push('\n');
         }
@@ -251,7 +251,7 @@ fn without_output(text: &str) -> String {
 }
 
 /// Does a backslash, an open quote or a here-document need another line?
-fn goes_on(command: &str) -> bool {
-    let is_begun = !command.trim().is_empty() && command.len() <= COMMAND_BYTES_MAX;
-    is_begun && (command.trim_end().ends_with('\\') || shell::read(command).is_err())
+fn is_incomplete(command: &str) -> bool {
+    let is_started = !command.trim().is_empty() && command.len() <= COMMAND_BYTES_MAX;
+    is_started && (command.trim_end().ends_with('\\') || shell::parse(command).is_err())
 }

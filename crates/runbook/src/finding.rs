@@ -4,7 +4,7 @@ use serde::Serialize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Level {
+pub enum Severity {
     /// The command fails, or it does something else than the runbook wants.
     Error,
     /// It goes wrong under a condition that the finding names.
@@ -14,14 +14,14 @@ pub enum Level {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
     pub rule: Rule,
-    pub level: Level,
+    pub level: Severity,
     /// From 1.
     pub line: usize,
     pub command: String,
     pub problem: String,
     pub consequence: String,
     /// How to write it.
-    pub instead: String,
+    pub suggestion: String,
 }
 
 macro_rules! rules {
@@ -37,8 +37,8 @@ macro_rules! rules {
                 match self { $(Self::$name => $id),* }
             }
 
-            pub const fn level(self) -> Level {
-                match self { $(Self::$name => Level::$level),* }
+            pub const fn level(self) -> Severity {
+                match self { $(Self::$name => Severity::$level),* }
             }
 
             /// What it finds.

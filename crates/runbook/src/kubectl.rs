@@ -18,7 +18,7 @@ pub struct Kubectl<'a> {
 
 impl<'a> Kubectl<'a> {
     /// `words`: those after the name of the program.
-    pub fn read(words: &'a [Value]) -> Self {
+    pub fn parse(words: &'a [Value]) -> Self {
         let mut command = Self { arguments: Vec::new(), flags: Vec::new() };
         let mut words = words.iter().take_while(|word| !word.is("--"));
         while let Some(word) = words.next() {

@@ -16,17 +16,17 @@ mod words;
 use serde::Serialize;
 
 use document::Document;
-pub use finding::{Finding, Level, Rule};
+pub use finding::{Finding, Rule, Severity};
 use runbook::Runbook;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Report {
+pub struct LintReport {
     /// In the order of their lines.
     pub findings: Vec<Finding>,
     /// What was not understood. Nothing is said about it.
-    pub unread: Vec<Remark>,
+    pub unparsed: Vec<LineNote>,
     /// Commands of AWS services whose options are not known here.
-    pub unchecked: Vec<Remark>,
+    pub unchecked: Vec<LineNote>,
     /// How many commands of `aws`, `kubectl`, `terraform`, `curl` and `psql` were read.
     pub commands: usize,
     /// No command was read, although the file is a script or seems to contain commands.
@@ -34,15 +34,15 @@ pub struct Report {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct Remark {
+pub struct LineNote {
     /// From 1.
     pub line: usize,
     pub text: String,
 }
 
-impl Report {
+impl LintReport {
     pub fn errors(&self) -> usize {
-        self.findings.iter().filter(|finding| finding.level == Level::Error).count()
+        self.findings.iter().filter(|finding| finding.level == Severity::Error).count()
     }
 
     pub fn passes(&self) -> bool {
@@ -51,23 +51,24 @@ impl Report {
 }
 
 /// Checks a Markdown document or a shell script. The content decides which it is.
-pub fn lint(text: &str) -> Report {
-    check(document::read(text))
+pub fn lint(text: &str) -> LintReport {
+    check(document::parse(text))
 }
 
 /// Checks a text that is known to be a script.
-pub fn lint_script(text: &str) -> Report {
-    check(document::read_script(text))
+pub fn lint_script(text: &str) -> LintReport {
+    check(document::parse_script(text))
 }
 
-fn check(document: Document<'_>) -> Report {
-    let runbook = Runbook::read(document);
+fn check(document: Document<'_>) -> LintReport {
+    let runbook = Runbook::parse(document);
     let mut findings = rules::all(&runbook);
-    findings.sort_by(|one, other| (one.line, one.rule, &one.problem).cmp(&(other.line, other.rule, &other.problem)));
+    findings
+        .sort_by(|left, right| (left.line, left.rule, &left.problem).cmp(&(right.line, right.rule, &right.problem)));
     // A function that is called twice is checked twice.
     findings.dedup();
-    let (commands, unread) = (runbook.commands(), runbook.unread());
+    let (commands, unparsed) = (runbook.commands(), runbook.unparsed());
     let nothing_checked =
-        commands == 0 && findings.is_empty() && (!unread.is_empty() || !runbook.document.is_only_prose());
-    Report { findings, unread, unchecked: runbook.unchecked(), commands, nothing_checked }
+        commands == 0 && findings.is_empty() && (!unparsed.is_empty() || !runbook.document.is_only_prose());
+    LintReport { findings, unparsed, unchecked: runbook.unchecked(), commands, nothing_checked }
 }

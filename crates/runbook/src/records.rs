@@ -2,12 +2,12 @@
 
 use serde_json::Value as Json;
 
-use crate::aws::Aws;
-use crate::session::is_known;
+use crate::aws::AwsCommand;
+use crate::session::is_literal;
 
 /// One change of a record set. Texts that are not known are left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Change {
+pub struct RecordChange {
     pub action: String,
     /// Without the dot at its end.
     pub name: String,
@@ -21,7 +21,7 @@ pub struct Change {
     /// `PRIMARY` or `SECONDARY`.
     pub failover: String,
     pub weight: Option<i64>,
-    /// `Weight`, `Failover` and the like.
+    /// `Footprint`, `Failover` and the like.
     pub policy: Option<&'static str>,
 }
 
@@ -34,7 +34,7 @@ pub struct Alias {
 const POLICIES: [&str; 7] =
     ["CidrRoutingConfig", "Failover", "GeoLocation", "GeoProximityLocation", "MultiValueAnswer", "Region", "Weight"];
 
-impl Change {
+impl RecordChange {
     /// Does it decide where requests go?
     pub fn moves_traffic(&self) -> bool {
         self.action != "DELETE" && matches!(self.kind.as_str(), "A" | "AAAA" | "CNAME") && !self.name.starts_with('_')
@@ -48,45 +48,45 @@ impl Change {
 }
 
 /// Empty: it changes no records, or the document does not show which.
-pub fn changes(aws: &Aws) -> Vec<Change> {
+pub fn changes(aws: &AwsCommand) -> Vec<RecordChange> {
     let batch = batch(aws);
     let changes = batch.as_ref().and_then(|batch| batch.get("Changes")).and_then(Json::as_array);
     changes.into_iter().flatten().map(change).collect()
 }
 
 /// The JSON of the batch. What is not known in it is `null` or has a mark.
-pub fn batch(aws: &Aws) -> Option<Json> {
+pub fn batch(aws: &AwsCommand) -> Option<Json> {
     if !aws.is("route53", "change-resource-record-sets") {
         return None;
     }
-    serde_json::from_str(&without_holes(aws.option("change-batch")?.content()?)).ok()
+    serde_json::from_str(&replace_placeholders(aws.option("change-batch")?.content()?)).ok()
 }
 
 /// Outside of quotes nothing may be missing.
-fn without_holes(text: &str) -> String {
+fn replace_placeholders(text: &str) -> String {
     let (mut is_quoted, mut is_escaped) = (false, false);
-    let mut whole = String::new();
-    for letter in text.chars() {
-        match letter {
-            '\u{fffc}' if !is_quoted => whole.push_str("null"),
+    let mut json = String::new();
+    for character in text.chars() {
+        match character {
+            '\u{fffc}' if !is_quoted => json.push_str("null"),
             // JSON has no line breaks in its texts, and a here-document may have them.
-            '\n' | '\t' if is_quoted => whole.push(' '),
-            other => whole.push(other),
+            '\n' | '\t' if is_quoted => json.push(' '),
+            other => json.push(other),
         }
-        is_quoted ^= letter == '"' && !is_escaped;
-        is_escaped = letter == '\\' && !is_escaped;
+        is_quoted ^= character == '"' && !is_escaped;
+        is_escaped = character == '\\' && !is_escaped;
     }
-    whole
+    json
 }
 
-fn change(json: &Json) -> Change {
+fn change(json: &Json) -> RecordChange {
     let set = json.get("ResourceRecordSet").unwrap_or(&Json::Null);
     let text = |from: &Json, name: &str| {
-        let text = from.get(name).and_then(Json::as_str).filter(|text| is_known(text)).unwrap_or_default();
+        let text = from.get(name).and_then(Json::as_str).filter(|text| is_literal(text)).unwrap_or_default();
         text.trim_end_matches('.').to_owned()
     };
     let records = set.get("ResourceRecords").and_then(Json::as_array);
-    Change {
+    RecordChange {
         action: text(json, "Action"),
         name: text(set, "Name").to_lowercase(),
         kind: text(set, "Type"),

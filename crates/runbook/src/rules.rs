@@ -20,7 +20,7 @@ use crate::runbook::Runbook;
 type Check = fn(&Runbook<'_>) -> Vec<Finding>;
 
 const CHECKS: [Check; 36] = [
-    commands::refused,
+    commands::usage_errors,
     commands::broken_lines,
     commands::typographic_marks,
     commands::several_files,

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use crate::aws::Aws;
+use crate::aws::AwsCommand;
 use crate::document::{Document, PROGRAMS};
 use crate::finding::{Finding, Rule};
 use crate::kubectl::Kubectl;
 use crate::session::{self, Call, Session, Value};
 use crate::situation::{Situation, Situations};
 use crate::words::{Phrases, Words, is_one_of, region_within};
-use crate::{Remark, records};
+use crate::{LineNote, records};
 
 /// They run a command that is given in their arguments.
 const REMOTE_SHELLS: Phrases = "docker|kubectl|podman|runuser|ssh|su";
 /// They choose the cluster for the commands after them, besides `aws eks update-kubeconfig` and `kubectl config`.
-const CHOOSING: Phrases = "az|eksctl|gcloud|kubectx|tsh";
+const CONTEXT_SWITCHERS: Phrases = "az|eksctl|gcloud|kubectx|tsh";
 /// More of a command is not needed to recognize it.
-const SHOWN_MAX: usize = 60;
+const EXCERPT_MAX: usize = 60;
 
 pub struct Runbook<'a> {
     pub document: Document<'a>,
@@ -29,15 +29,15 @@ pub struct Runbook<'a> {
 pub struct Step {
     pub number: usize,
     pub call: Call,
-    pub aws: Option<Aws>,
+    pub aws: Option<AwsCommand>,
     /// What it does to DNS records.
-    pub changes: Vec<records::Change>,
+    pub changes: Vec<records::RecordChange>,
 }
 
 impl Step {
     /// The name of the program, without its directory.
     pub fn program(&self) -> &str {
-        self.call.words.first().and_then(Value::known).and_then(|name| name.rsplit('/').next()).unwrap_or_default()
+        self.call.words.first().and_then(Value::literal).and_then(|name| name.rsplit('/').next()).unwrap_or_default()
     }
 
     pub fn is(&self, service: &str, command: &str) -> bool {
@@ -49,11 +49,11 @@ impl Step {
     }
 
     pub fn kubectl(&self) -> Option<Kubectl<'_>> {
-        (self.program() == "kubectl").then(|| Kubectl::read(self.call.words.get(1..).unwrap_or_default()))
+        (self.program() == "kubectl").then(|| Kubectl::parse(self.call.words.get(1..).unwrap_or_default()))
     }
 
     /// The arguments of this program, also if it runs in a container: `kubectl exec db -- psql …`.
-    pub fn words_of(&self, program: &str) -> Option<&[Value]> {
+    pub fn arguments_of(&self, program: &str) -> Option<&[Value]> {
         let words = &self.call.words;
         let is_remote = is_one_of(self.program(), "docker|kubectl|podman") && self.has("exec");
         let remote = || words.iter().position(|word| word.is(program)).filter(|_| is_remote);
@@ -70,7 +70,7 @@ impl Step {
     /// Is one of these phrases in its arguments or its here-document, also within a quoted command or SQL statement?
     pub fn has_token(&self, phrases: Phrases) -> bool {
         let texts = self.call.words.iter().chain(&self.call.input).map(Value::raw);
-        let is_gap = |letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '-');
+        let is_gap = |character: char| !character.is_ascii_alphanumeric() && !matches!(character, '_' | '-');
         let tokens: Vec<&str> = texts.flat_map(|text| text.split(is_gap)).filter(|token| !token.is_empty()).collect();
         let text = format!(" {} ", tokens.join(" ").to_lowercase());
         phrases.split('|').any(|phrase| text.contains(&format!(" {phrase} ")))
@@ -80,25 +80,25 @@ impl Step {
     pub fn chooses_cluster(&self) -> bool {
         let by_kubectl =
             self.program() == "kubectl" && (self.has("use-context") || self.has("set-context") || self.has("ctx"));
-        self.is("eks", "update-kubeconfig") || by_kubectl || is_one_of(self.program(), CHOOSING)
+        self.is("eks", "update-kubeconfig") || by_kubectl || is_one_of(self.program(), CONTEXT_SWITCHERS)
     }
 
     /// Does it say itself which Kubernetes cluster it is for?
     pub fn names_cluster(&self) -> bool {
         let flags = "--cluster|--context|--kube-context|--kubeconfig|--server|-s";
-        self.call.has_kubeconfig || Kubectl::read(&self.call.words).has(flags)
+        self.call.has_kubeconfig || Kubectl::parse(&self.call.words).has(flags)
     }
 
     /// Is one of its words this one?
     pub fn has(&self, word: &str) -> bool {
-        self.call.words.iter().any(|given| given.is(word))
+        self.call.words.iter().any(|actual| actual.is(word))
     }
 
     /// The region that the AWS command goes to. `None`: not known, or another program.
     pub fn region(&self) -> Option<&str> {
         match self.aws.as_ref()?.option("region") {
-            Some(given) => given.known(),
-            None => self.call.region.as_ref().and_then(|setting| setting.value.known()),
+            Some(actual) => actual.literal(),
+            None => self.call.region.as_ref().and_then(|setting| setting.value.literal()),
         }
     }
 
@@ -106,76 +106,76 @@ impl Step {
     pub fn flag(&self, names: &[&str]) -> Option<&str> {
         let words = &self.call.words;
         words.iter().enumerate().find_map(|(number, word)| {
-            let word = word.known()?;
+            let word = word.literal()?;
             if names.contains(&word) {
-                return words.get(number + 1)?.known();
+                return words.get(number + 1)?.literal();
             }
             names.iter().find_map(|name| word.strip_prefix(name)?.strip_prefix('='))
         })
     }
 
     /// Seconds, if it is `sleep`.
-    pub fn sleeps(&self) -> Option<u64> {
-        let given = self.call.words.get(1).filter(|_| self.program() == "sleep")?.known()?;
-        let (number, factor) = match given.strip_suffix(['s', 'm', 'h', 'd']) {
-            Some(number) if given.ends_with('m') => (number, 60),
-            Some(number) if given.ends_with('h') => (number, 3600),
-            Some(number) if given.ends_with('d') => (number, 86_400),
+    pub fn sleep_seconds(&self) -> Option<u64> {
+        let actual = self.call.words.get(1).filter(|_| self.program() == "sleep")?.literal()?;
+        let (number, factor) = match actual.strip_suffix(['s', 'm', 'h', 'd']) {
+            Some(number) if actual.ends_with('m') => (number, 60),
+            Some(number) if actual.ends_with('h') => (number, 3600),
+            Some(number) if actual.ends_with('d') => (number, 86_400),
             Some(number) => (number, 1),
-            None => (given, 1),
+            None => (actual, 1),
         };
         number.parse::<u64>().ok()?.checked_mul(factor)
     }
 
     /// Enough of the command to recognize it.
-    pub fn shown(&self) -> String {
+    pub fn display(&self) -> String {
         if let Some(aws) = &self.aws {
             return format!("aws {} {}", aws.service, aws.command).trim_end().to_owned();
         }
-        let words: Vec<String> = self.call.words.iter().map(Value::shown).collect();
+        let words: Vec<String> = self.call.words.iter().map(Value::display).collect();
         let line = words.join(" ").split_whitespace().collect::<Vec<_>>().join(" ");
-        if line.chars().count() <= SHOWN_MAX {
+        if line.chars().count() <= EXCERPT_MAX {
             return line;
         }
-        line.chars().take(SHOWN_MAX).chain(['…']).collect()
+        line.chars().take(EXCERPT_MAX).chain(['…']).collect()
     }
 
     /// Also `problem` and the others begin with a small letter or a name, and end without a full stop.
-    pub fn finding(&self, rule: Rule, problem: String, consequence: &str, instead: String) -> Finding {
+    pub fn finding(&self, rule: Rule, problem: String, consequence: &str, suggestion: String) -> Finding {
         Finding {
             rule,
             level: rule.level(),
             line: self.call.line,
-            command: self.shown(),
+            command: self.display(),
             problem,
             consequence: consequence.to_owned(),
-            instead,
+            suggestion,
         }
     }
 }
 
 impl<'a> Runbook<'a> {
-    pub fn read(document: Document<'a>) -> Self {
-        let mut session = session::follow(&document);
+    pub fn parse(document: Document<'a>) -> Self {
+        let mut session = session::interpret(&document);
         let calls = std::mem::take(&mut session.calls).into_iter().enumerate();
         let steps = calls.map(|(number, call)| {
-            let aws = Aws::read(&call.words);
+            let aws = AwsCommand::parse(&call.words);
             let changes = aws.as_ref().map(records::changes).unwrap_or_default();
             Step { number, call, aws, changes }
         });
-        Self { steps: steps.collect(), situations: Situations::read(&document), document, session }
+        Self { steps: steps.collect(), situations: Situations::parse(&document), document, session }
     }
 
     pub fn situation(&self, step: &Step) -> Situation {
-        self.situations.of(&self.document, &step.call)
+        self.situations.for_call(&self.document, &step.call)
     }
 
     /// The title of its section, and the paragraph or the comment before it.
-    pub fn lead_in(&self, step: &Step) -> Words {
+    pub fn preceding_text(&self, step: &Step) -> Words {
         let Document { outline, prose, .. } = &self.document;
         let before = prose.partition_point(|paragraph| paragraph.line < step.call.line);
         let text = before.checked_sub(1).and_then(|last| prose.get(last)).map_or("", |paragraph| &paragraph.text);
-        Words::of(&format!("{} {text}", outline.get(step.call.section).map_or("", |section| &section.title)))
+        Words::from_text(&format!("{} {text}", outline.get(step.call.section).map_or("", |section| &section.title)))
     }
 
     /// The region of an AWS command or of a Kubernetes cluster. What another scenario has set does not count.
@@ -231,24 +231,25 @@ impl<'a> Runbook<'a> {
     /// The line of a step on which this text stands: it may have many.
     pub fn line_of(&self, step: &Step, text: &str) -> usize {
         let mut lines = step.call.line..=step.call.last_line;
-        let holds =
+        let contains_text =
             |line: &usize| self.document.lines.get(line.saturating_sub(1)).is_some_and(|line| line.contains(text));
-        lines.find(holds).unwrap_or(step.call.line)
+        lines.find(contains_text).unwrap_or(step.call.line)
     }
 
-    pub fn unread(&self) -> Vec<Remark> {
-        let unread: BTreeSet<_> = self.session.unread.iter().collect();
-        unread.into_iter().map(|(line, why)| Remark { line: *line, text: (*why).to_owned() }).collect()
+    pub fn unparsed(&self) -> Vec<LineNote> {
+        let unparsed: BTreeSet<_> = self.session.unparsed.iter().collect();
+        unparsed.into_iter().map(|(line, reason)| LineNote { line: *line, text: (*reason).to_owned() }).collect()
     }
 
-    pub fn unchecked(&self) -> Vec<Remark> {
+    pub fn unchecked(&self) -> Vec<LineNote> {
         let unchecked = self.steps.iter().filter(|step| step.aws.as_ref().is_some_and(|aws| aws.is_unchecked));
-        let remarks: BTreeSet<_> = unchecked.map(|step| Remark { line: step.call.line, text: step.shown() }).collect();
+        let remarks: BTreeSet<_> =
+            unchecked.map(|step| LineNote { line: step.call.line, text: step.display() }).collect();
         remarks.into_iter().collect()
     }
 
     pub fn commands(&self) -> usize {
-        let known = self.steps.iter().filter(|step| step.is_checked());
-        known.map(|step| (step.call.line, step.shown())).collect::<BTreeSet<_>>().len()
+        let checked = self.steps.iter().filter(|step| step.is_checked());
+        checked.map(|step| (step.call.line, step.display())).collect::<BTreeSet<_>>().len()
     }
 }

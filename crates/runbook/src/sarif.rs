@@ -4,22 +4,22 @@ use std::fmt::Write;
 
 use serde_json::{Value, json};
 
-use crate::{Finding, Level, Remark, Report, Rule};
+use crate::{Finding, LineNote, LintReport, Rule, Severity};
 
 const SCHEMA: &str = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os/schemas/sarif-schema-2.1.0.json";
 
 /// `file`: the path of the document, as it shall stand in the log.
-pub fn log(report: &Report, file: &str, version: &str) -> Value {
+pub fn log(report: &LintReport, file: &str, version: &str) -> Value {
     let uri = uri(file);
     let rules: Vec<Value> = Rule::ALL.iter().map(|rule| describe(*rule)).collect();
     let results: Vec<Value> = report.findings.iter().map(|finding| result(finding, &uri)).collect();
-    let unread: Vec<Value> = report.unread.iter().map(|remark| notification(remark, &uri)).collect();
+    let unparsed: Vec<Value> = report.unparsed.iter().map(|remark| notification(remark, &uri)).collect();
     json!({
         "$schema": SCHEMA,
         "version": "2.1.0",
         "runs": [{
             "tool": { "driver": { "name": "meshctl tools lint-runbook", "version": version, "rules": rules } },
-            "invocations": [{ "executionSuccessful": !report.nothing_checked, "toolExecutionNotifications": unread }],
+            "invocations": [{ "executionSuccessful": !report.nothing_checked, "toolExecutionNotifications": unparsed }],
             "results": results,
         }],
     })
@@ -33,25 +33,25 @@ fn describe(rule: Rule) -> Value {
     })
 }
 
-const fn level(level: Level) -> &'static str {
+const fn level(level: Severity) -> &'static str {
     match level {
-        Level::Error => "error",
-        Level::Warning => "warning",
+        Severity::Error => "error",
+        Severity::Warning => "warning",
     }
 }
 
 fn result(finding: &Finding, uri: &str) -> Value {
-    let Finding { command, problem, consequence, instead, .. } = finding;
+    let Finding { command, problem, consequence, suggestion, .. } = finding;
     json!({
         "ruleId": finding.rule.id(),
         "ruleIndex": Rule::ALL.iter().position(|rule| *rule == finding.rule),
         "level": level(finding.level),
-        "message": { "text": format!("{command}: {problem}. Consequence: {consequence}. Instead: {instead}") },
+        "message": { "text": format!("{command}: {problem}. Consequence: {consequence}. Instead: {suggestion}") },
         "locations": [location(finding.line, uri)],
     })
 }
 
-fn notification(remark: &Remark, uri: &str) -> Value {
+fn notification(remark: &LineNote, uri: &str) -> Value {
     json!({
         "level": "note",
         "message": { "text": format!("This script was not read: {}.", remark.text) },

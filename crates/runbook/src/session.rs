@@ -2,13 +2,13 @@
 //! functions and files that an earlier block has set. Nothing is executed; what only AWS or the person knows stays
 //! unknown.
 
+mod interpreter;
 mod value;
-mod walk;
 
-pub use value::{Value, is_known};
+pub use value::{Value, is_literal};
 
 use crate::document::Document;
-use crate::shell::{self, Unread};
+use crate::shell::{self, ParseError};
 
 /// A command that the document tells a person to give.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +17,7 @@ pub struct Call {
     pub line: usize,
     pub last_line: usize,
     /// Where the procedure reaches it: its own line, or that of the outermost call of its function.
-    pub site: usize,
+    pub call_site: usize,
     /// The section of `site`.
     pub section: usize,
     /// The branches and the functions that it is in, outermost first.
@@ -27,14 +27,14 @@ pub struct Call {
     /// The files that its output goes to.
     pub writes: Vec<Value>,
     /// `AWS_REGION`, or `AWS_DEFAULT_REGION`, as this command sees it.
-    pub region: Option<Setting>,
+    pub region: Option<Variable>,
     /// Is `KUBECONFIG` set?
     pub has_kubeconfig: bool,
     /// The text of its here-document.
     pub input: Option<Value>,
     /// The call whose output it reads.
     pub reads_from: Option<usize>,
-    pub place: Place,
+    pub context: CallContext,
     /// The line of a backslash with a space after it.
     pub broken_line: Option<usize>,
 }
@@ -43,8 +43,8 @@ pub struct Call {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Branch {
     /// The number of its `if` or `case`.
-    pub choice: usize,
-    pub arm: usize,
+    pub conditional: usize,
+    pub index: usize,
     /// The line of its condition or its pattern.
     pub line: usize,
     /// It ends the script.
@@ -55,12 +55,12 @@ impl Call {
     /// Can one run of the script reach this call, and then the other one?
     pub fn can_precede(&self, later: &Self) -> bool {
         let excludes = |own: &Branch| {
-            let other = later.branches.iter().find(|other| other.choice == own.choice);
-            other.map_or(own.exits, |other| other.arm != own.arm)
+            let other = later.branches.iter().find(|other| other.conditional == own.conditional);
+            other.map_or(own.exits, |other| other.index != own.index)
         };
-        let is_same_run = match (self.place.is_detached, later.place.is_detached) {
+        let is_same_run = match (self.context.is_uncalled, later.context.is_uncalled) {
             (true, true) => self.functions.first() == later.functions.first(),
-            (one, other) => one == other,
+            (left, other) => left == other,
         };
         is_same_run && !self.branches.iter().any(excludes)
     }
@@ -68,7 +68,7 @@ impl Call {
 
 /// A variable, and since when it has its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Setting {
+pub struct Variable {
     pub value: Value,
     pub line: usize,
     /// How many calls stood before it.
@@ -78,44 +78,49 @@ pub struct Setting {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Place {
+pub struct CallContext {
     /// Its exit code decides what comes next: in `if`, `while` or `until`, or before `&&` or `||`.
-    pub decides: bool,
+    pub is_condition: bool,
     /// The script handles its failure: it is a condition, or `||` follows.
     pub has_fallback: bool,
     /// `set -e` was given: the script ends if this command fails.
-    pub stops: bool,
+    pub exits_on_error: bool,
     pub is_in_loop: bool,
     /// Its output goes into a word or a variable.
     pub is_captured: bool,
     /// Its output goes to another command.
     pub is_piped: bool,
     /// In a function that the document never calls: nobody knows when it runs.
-    pub is_detached: bool,
+    pub is_uncalled: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct Session {
     pub calls: Vec<Call>,
     /// Lines of what was not understood, with the reason.
-    pub unread: Vec<(usize, &'static str)>,
+    pub unparsed: Vec<(usize, &'static str)>,
 }
 
-pub fn follow(document: &Document<'_>) -> Session {
-    let mut walk = walk::Walk::default();
+pub fn interpret(document: &Document<'_>) -> Session {
+    let mut interpreter = interpreter::Interpreter::default();
     for block in &document.blocks {
         if let Some(at) = block.text.find(" ^\n") {
-            walk.session.unread.push((block.line(at), "these lines are written for the command prompt of Windows"));
+            interpreter
+                .session
+                .unparsed
+                .push((block.line(at), "these lines are written for the command prompt of Windows"));
             continue;
         }
-        match shell::read(&block.text) {
-            Ok(script) => walk.block(block, &script),
+        match shell::parse(&block.text) {
+            Ok(script) => interpreter.block(block, &script),
             // Other programs would have caused no findings.
-            Err(Unread { at, why }) if block.is_of_interest() => walk.session.unread.push((block.line(at), why)),
-            Err(Unread { .. }) => {}
+            Err(ParseError { offset, reason }) if block.has_checked_program() => {
+                interpreter.session.unparsed.push((block.line(offset), reason))
+            }
+            Err(ParseError { .. }) => {}
         }
     }
-    let mut session = walk.end();
-    session.calls.iter_mut().for_each(|call| call.section = document.outline.section_at(call.site));
+    let mut session = interpreter.finish();
+    session.calls.iter_mut().for_each(|call| call.section = document.outline.section_at(call.call_site));
     session
 }

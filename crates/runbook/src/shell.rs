@@ -3,17 +3,17 @@
 //! Read by hand-written code: of the shell parsers for Rust, one is under the GPL, one brings twenty crates and ends the process at
 //! some inputs, and the word splitters know neither redirections nor line numbers. What this one does not understand it refuses.
 
-mod reader;
+mod parser;
 mod word;
 
-pub use reader::read;
+pub use parser::parse;
 
 /// A part that was not understood: nothing after it in the same script was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unread {
+pub struct ParseError {
     /// Byte in the script.
-    pub at: usize,
-    pub why: &'static str,
+    pub offset: usize,
+    pub reason: &'static str,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,14 +43,14 @@ pub enum Node {
 /// `if`, a loop, `case`, a group or a subshell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compound {
-    pub parts: Vec<(Role, Script)>,
+    pub parts: Vec<(BlockRole, Script)>,
     pub redirects: Vec<Redirect>,
     /// Variable and words of a `for`.
-    pub each: Option<(String, Vec<Word>)>,
+    pub for_each: Option<(String, Vec<Word>)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum BlockRole {
     /// Its exit code decides.
     Condition,
     /// Of `while`, `until` and `for`.
@@ -86,24 +86,24 @@ pub enum RedirectKind {
     /// To a file, from its beginning or at its end.
     Write,
     /// Another descriptor: `2>&1`.
-    Copy,
+    Duplicate,
     /// The target is the text itself.
-    Here,
+    HereDocument,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Word {
     pub start: usize,
-    pub parts: Vec<Part>,
+    pub parts: Vec<WordPart>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum WordPart {
     Text {
         text: String,
         is_quoted: bool,
         /// Of its first letter.
-        at: usize,
+        offset: usize,
     },
     Variable {
         name: String,
@@ -112,9 +112,9 @@ pub enum Part {
         is_quoted: bool,
     },
     /// The output of `$(…)`.
-    Output { script: Script, is_quoted: bool },
+    CommandSubstitution { script: Script, is_quoted: bool },
     /// What stands in `$((…))`.
-    Sum(String),
+    Arithmetic(String),
     /// `<what a person fills in>`, or something that only the shell can work out.
     Unknown,
 }
@@ -128,7 +128,7 @@ impl Word {
     /// Its text, if it is nothing but unquoted letters: only such a word can be a keyword.
     pub fn keyword(&self) -> Option<&str> {
         match self.parts.as_slice() {
-            [Part::Text { text, is_quoted: false, .. }] => Some(text),
+            [WordPart::Text { text, is_quoted: false, .. }] => Some(text),
             _ => None,
         }
     }

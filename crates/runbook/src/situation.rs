@@ -1,6 +1,6 @@
 //! The situation that a command is written for, as far as titles, text and comments state it.
 
-use crate::document::{Document, Kind, RETURNS};
+use crate::document::{Document, FAILBACKS, SectionKind};
 use crate::session::Call;
 use crate::words::{Phrases, Words, is_one_of, is_region};
 
@@ -65,7 +65,7 @@ enum Subject {
 }
 
 impl Situations {
-    pub fn read(document: &Document<'_>) -> Self {
+    pub fn parse(document: &Document<'_>) -> Self {
         let mut statements = Vec::new();
         for paragraph in &document.prose {
             let (line, section) = (paragraph.line, document.outline.section_at(paragraph.line));
@@ -77,44 +77,47 @@ impl Situations {
             }));
         }
         let sentences = document.lines.iter().flat_map(|line| line.split(". "));
-        Self { primary: sentences.map(Words::of).find_map(|words| primary(&words)), statements }
+        Self { primary: sentences.map(Words::from_text).find_map(|words| primary(&words)), statements }
     }
 
-    pub fn of(&self, document: &Document<'_>, call: &Call) -> Situation {
+    pub fn for_call(&self, document: &Document<'_>, call: &Call) -> Situation {
         let outline = &document.outline;
         let branches =
             call.branches.iter().filter_map(|branch| document.lines.get(branch.line.checked_sub(1)?).copied());
         let titles = outline.path(call.section).map(|section| section.title.as_str());
         let titles: Vec<Words> =
-            titles.chain(branches).chain(call.functions.iter().map(String::as_str)).map(Words::of).collect();
-        if titles.iter().rev().take_while(|title| lost(title).is_none() || title.has(PLANNED)).any(is_planned) {
+            titles.chain(branches).chain(call.functions.iter().map(String::as_str)).map(Words::from_text).collect();
+        if titles.iter().rev().take_while(|title| lost_subject(title).is_none() || title.has(PLANNED)).any(is_planned) {
             return Situation::Planned;
         }
         // An introduction lists all incidents of the document. A scenario that is no failover has its own.
-        let own = outline.path(call.section).rev().find(|section| section.kind == Kind::Scenario && section.level > 1);
-        let own = own.filter(|section| !Words::of(&section.title).has(FAILOVERS));
+        let scenario =
+            outline.path(call.section).rev().find(|section| section.kind == SectionKind::Scenario && section.level > 1);
+        let scenario = scenario.filter(|section| !Words::from_text(&section.title).has(FAILOVERS));
         let is_procedure = titles.iter().any(|title| title.has(FAILOVERS) || title.has(PROCEDURES));
         let is_failover = outline.path(call.section).any(|section| {
-            let title = Words::of(&section.title);
+            let title = Words::from_text(&section.title);
             title.has("failover|fail over") || (section.level > 1 && title.starts_with("step|steps|procedure"))
         });
         let mut outage = None;
-        for statement in self.statements.iter().rev().filter(|statement| statement.line <= call.site.max(call.line)) {
+        for statement in
+            self.statements.iter().rev().filter(|statement| statement.line <= call.call_site.max(call.line))
+        {
             let source = outline.get(statement.section);
-            let is_around = outline.contains(statement.section, call.section);
-            let is_outer = own.zip(source).is_some_and(|(own, source)| {
-                let is_within = outline.path(statement.section).any(|section| std::ptr::eq(section, own));
-                let is_outer_title = is_around && lost(&Words::of(&source.title)).is_some();
+            let is_enclosing = outline.contains(statement.section, call.section);
+            let is_outer = scenario.zip(source).is_some_and(|(scenario, source)| {
+                let is_within = outline.path(statement.section).any(|section| std::ptr::eq(section, scenario));
+                let is_outer_title = is_enclosing && lost_subject(&Words::from_text(&source.title)).is_some();
                 !is_within && !is_outer_title
             });
             // A list of alerts, for example, names an outage, and says nothing about the chapter on backups.
-            let is_related = is_failover || statement.section == call.section || (is_around && is_procedure);
-            let is_passing = !statement.is_directive && !is_related;
-            if is_outer || is_passing || !outline.applies_to(statement.section, call.section) {
+            let is_related = is_failover || statement.section == call.section || (is_enclosing && is_procedure);
+            let is_incidental = !statement.is_directive && !is_related;
+            if is_outer || is_incidental || !outline.applies_to(statement.section, call.section) {
                 continue;
             }
             let region = match &statement.claim {
-                Claim::Recovered if is_around && outage.is_none() => return Situation::Planned,
+                Claim::Recovered if is_enclosing && outage.is_none() => return Situation::Planned,
                 Claim::Recovered => continue,
                 Claim::Lost(Subject::Region(region)) => Some(region.clone()),
                 Claim::Lost(Subject::PrimaryRegion) => self.primary.clone(),
@@ -130,12 +133,12 @@ impl Situations {
 }
 
 fn is_planned(title: &Words) -> bool {
-    let is_both = title.has("unplanned") || (title.has(RETURNS) && title.has(FAILOVERS));
-    !is_both && (title.has(PLANNED) || title.has(RETURNS) || title.has(RECOVERED))
+    let is_both = title.has("unplanned") || (title.has(FAILBACKS) && title.has(FAILOVERS));
+    !is_both && (title.has(PLANNED) || title.has(FAILBACKS) || title.has(RECOVERED))
 }
 
 fn claim(sentence: &Words) -> Option<Claim> {
-    if let Some(subject) = lost(sentence) {
+    if let Some(subject) = lost_subject(sentence) {
         return (!sentence.has(HYPOTHETICAL)).then_some(Claim::Lost(subject));
     }
     let names_region = sentence.has("region|primary|outage") || sentence.all().iter().any(|word| is_region(word));
@@ -143,7 +146,7 @@ fn claim(sentence: &Words) -> Option<Claim> {
     (is_later && names_region && sentence.has(RECOVERED) && !sentence.has(STANDBY)).then_some(Claim::Recovered)
 }
 
-fn lost(sentence: &Words) -> Option<Subject> {
+fn lost_subject(sentence: &Words) -> Option<Subject> {
     let words = sentence.all();
     let is_lost = |at: usize| {
         let fillers = words.iter().skip(at + 1).take_while(|word| is_one_of(word, FILLERS)).count();
@@ -153,8 +156,8 @@ fn lost(sentence: &Words) -> Option<Subject> {
         let first = at - articles.count();
         let follows = |back: usize, phrases| first.checked_sub(back).is_some_and(|at| sentence.has_at(at, phrases));
         // In `the database in us-east-1 is down`, the region works.
-        let is_place = follows(1, "in|of") || follows(1, STANDBY);
-        (is_stated && !is_place) || (follows(2, LOSS_OF) && follows(1, "in|of")) || follows(1, "lose|losing")
+        let is_location = follows(1, "in|of") || follows(1, STANDBY);
+        (is_stated && !is_location) || (follows(2, LOSS_OF) && follows(1, "in|of")) || follows(1, "lose|losing")
     };
     let find = |is_subject: &dyn Fn(&str) -> bool| {
         words.iter().enumerate().find(|(at, word)| is_subject(word) && is_lost(*at)).map(|(_, word)| word.clone())
@@ -170,7 +173,7 @@ fn lost(sentence: &Words) -> Option<Subject> {
 fn primary(sentence: &Words) -> Option<String> {
     let words = sentence.all();
     let first = words.iter().position(|word| is_region(word))?;
-    if sentence.has(RETURNS) || sentence.has("new primary") {
+    if sentence.has(FAILBACKS) || sentence.has("new primary") {
         return None;
     }
     let is_role = |word: &&String| is_one_of(word, PRIMARY) || is_one_of(word, STANDBY);

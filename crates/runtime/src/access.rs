@@ -1,4 +1,4 @@
-//! Refuses, before any handler runs, every call that [`mesh_core::auth::TABLE`] does not allow its caller, and every
+//! Refuses, before any handler runs, every call that [`mesh_core::auth::PERMISSIONS`] does not allow its caller, and every
 //! call of somebody whose certificate is denied.
 
 use std::future::Future;
@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use mesh_core::auth::{Identity, Role, TABLE, is_allowed, may_pass_on};
+use mesh_core::auth::{AccessRole, Identity, PERMISSIONS, is_allowed, may_forward};
 use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
@@ -72,8 +72,8 @@ fn authorize<B>(request: &http::Request<B>, denials: &Denials) -> Result<(Peer, 
     let caller = effective_caller(&peer.identity, request.headers())?;
     if let Some(reason) = denials.refusal(&peer.identity) {
         // A client that asked via a removed coordinator is not at fault, so it gets an error that makes it try another.
-        let passed_on = request.headers().contains_key(ON_BEHALF_OF);
-        return Err(if passed_on { Status::unavailable(reason) } else { Status::permission_denied(reason) });
+        let forwarded = request.headers().contains_key(ON_BEHALF_OF);
+        return Err(if forwarded { Status::unavailable(reason) } else { Status::permission_denied(reason) });
     }
     // The coordinator that forwarded the request may not know yet that the caller is denied.
     if let Some(reason) = denials.refusal(&caller) {
@@ -83,7 +83,7 @@ fn authorize<B>(request: &http::Request<B>, denials: &Denials) -> Result<(Peer, 
     if !is_allowed(caller.role, path) {
         return Err(Status::permission_denied(refusal(caller.role, path)));
     }
-    if request.headers().contains_key(ON_BEHALF_OF) && !may_pass_on(caller.role, path) {
+    if request.headers().contains_key(ON_BEHALF_OF) && !may_forward(caller.role, path) {
         return Err(Status::permission_denied(format!(
             "no coordinator calls {path} in the name of another {}",
             caller.role
@@ -95,7 +95,7 @@ fn authorize<B>(request: &http::Request<B>, denials: &Denials) -> Result<(Peer, 
 fn effective_caller(peer: &Identity, headers: &http::HeaderMap) -> Result<Identity, Status> {
     let mut values = headers.get_all(ON_BEHALF_OF).iter();
     let Some(value) = values.next() else { return Ok(peer.clone()) };
-    if peer.role != Role::Coordinator {
+    if peer.role != AccessRole::Coordinator {
         let text = format!("role {} may not speak for another; only a coordinator passes on requests", peer.role);
         return Err(Status::permission_denied(text));
     }
@@ -113,14 +113,14 @@ fn effective_caller(peer: &Identity, headers: &http::HeaderMap) -> Result<Identi
 }
 
 /// `role viewer may not call /mesh.v1.Operator/StartRun; it needs operator or admin`
-fn refusal(role: Role, path: &str) -> String {
-    let Some((_, roles)) = TABLE.iter().find(|(listed, _)| *listed == path) else {
+fn refusal(role: AccessRole, path: &str) -> String {
+    let Some((_, roles)) = PERMISSIONS.iter().find(|(listed, _)| *listed == path) else {
         return format!("role {role} may not call {path}; the mesh has no such call");
     };
     format!("role {role} may not call {path}; it needs {}", one_of(roles))
 }
 
-fn one_of(roles: &[Role]) -> String {
+fn one_of(roles: &[AccessRole]) -> String {
     let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
     match names.as_slice() {
         [] => "a role that does not exist".to_owned(),

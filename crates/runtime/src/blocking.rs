@@ -6,24 +6,24 @@
 use std::cell::Cell;
 
 thread_local! {
-    static AT_ONCE: Cell<bool> = const { Cell::new(false) };
+    static INLINE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The work panicked, or the program ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the work did not finish")]
-pub struct Unfinished;
+pub struct TaskAborted;
 
 /// Makes this thread run blocking work inline from now on.
-pub fn at_once_on_this_thread() {
-    AT_ONCE.set(true);
+pub fn run_inline_on_this_thread() {
+    INLINE.set(true);
 }
 
 /// Runs blocking `work` and returns its result. The work continues if this future is dropped.
-pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Unfinished> {
-    match AT_ONCE.get() {
+pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, TaskAborted> {
+    match INLINE.get() {
         true => Ok(work()),
-        false => tokio::task::spawn_blocking(work).await.map_err(|_| Unfinished),
+        false => tokio::task::spawn_blocking(work).await.map_err(|_| TaskAborted),
     }
 }
 
@@ -33,19 +33,19 @@ mod tests {
 
     use super::*;
 
-    fn where_it_runs() -> impl FnOnce() -> ThreadId + Send {
+    fn thread_id_task() -> impl FnOnce() -> ThreadId + Send {
         || thread::current().id()
     }
 
     #[tokio::test]
-    async fn it_runs_elsewhere_and_at_once_only_where_that_was_said() {
-        assert_ne!(run(where_it_runs()).await, Ok(thread::current().id()));
-        at_once_on_this_thread();
-        assert_eq!(run(where_it_runs()).await, Ok(thread::current().id()));
+    async fn work_runs_on_another_thread_unless_inline_mode_is_set() {
+        assert_ne!(run(thread_id_task()).await, Ok(thread::current().id()));
+        run_inline_on_this_thread();
+        assert_eq!(run(thread_id_task()).await, Ok(thread::current().id()));
     }
 
     #[tokio::test]
-    async fn work_that_panics_is_unfinished() {
-        assert_eq!(run(|| assert!(std::env::args().count() == 0, "always")).await, Err(Unfinished));
+    async fn work_that_panics_returns_an_error() {
+        assert_eq!(run(|| assert!(std::env::args().count() == 0, "always")).await, Err(TaskAborted));
     }
 }

@@ -14,9 +14,9 @@ use crate::connect_error::{ConnectError, connect_error};
 use crate::grpc;
 use crate::tls::Identities;
 
-mod reach;
+mod reachability;
 
-pub use reach::REACH_WITHIN;
+pub use reachability::REACHABILITY_TIMEOUT;
 
 /// Coordinators of one mesh.
 pub const COORDINATORS_MAX: usize = 16;
@@ -27,7 +27,7 @@ const ROUND_PAUSE_MIN: Duration = Duration::from_millis(100);
 const ROUND_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long the reachable coordinators get to find a leader when most cannot be reached from here. It outlasts two
 /// elections of 1.5 s; without a majority no election succeeds.
-const MINORITY_WITHIN: Duration = Duration::from_secs(4);
+const MINORITY_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallLimits {
@@ -46,11 +46,11 @@ impl Default for CallLimits {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
     pub address: String,
-    pub said: String,
+    pub message: String,
     /// Set if no connection could be made.
     pub connect: Option<ConnectError>,
     /// Whether the error came from the coordinator itself.
-    pub answered: bool,
+    pub responded: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -59,7 +59,7 @@ pub enum CallError {
     #[error("{}", .status.message())]
     Refused { address: String, status: Status },
     /// No coordinator could answer in time. `attempts` holds the last answer of each.
-    #[error("no coordinator could answer within {} ms: {}", .within.as_millis(), said(.attempts))]
+    #[error("no coordinator could answer within {} ms: {}", .within.as_millis(), format_attempts(.attempts))]
     Unavailable { within: Duration, attempts: Vec<Attempt> },
 }
 
@@ -123,7 +123,7 @@ impl MeshClient {
     }
 
     /// For a person who waits: the first call goes to the coordinator that is reached first. It fails within
-    /// [`REACH_WITHIN`] if none can be reached, and within 4 s if most cannot and the others have no leader.
+    /// [`REACHABILITY_TIMEOUT`] if none can be reached, and within 4 s if most cannot and the others have no leader.
     #[must_use]
     pub fn fail_fast(mut self) -> Self {
         self.fails_fast = true;
@@ -158,40 +158,44 @@ impl MeshClient {
         Fut: Future<Output = Result<T, Status>>,
     {
         if self.fails_fast && !self.inner.reached.load(Ordering::Relaxed) {
-            self.reach().await?;
+            self.select_nearest().await?;
         }
         let deadline = Deadline::after(self.limits.total);
         let mut backoff = Backoff::seeded_by_os(ROUND_PAUSE_MIN, ROUND_PAUSE_MAX);
         let mut last_round = Vec::new();
-        let waited = |deadline: Deadline| deadline.left() + MINORITY_WITHIN <= self.limits.total;
-        while !deadline.is_over() {
+        let waited = |deadline: Deadline| deadline.remaining() + MINORITY_TIMEOUT <= self.limits.total;
+        while !deadline.is_expired() {
             match self.round(&call, deadline, &mut last_round).await {
-                Round::Answered(answer) => return Ok(answer),
+                Round::Succeeded(response) => return Ok(response),
                 Round::Refused(refused) => return Err(refused),
-                Round::Hopeless => break,
-                Round::Unavailable if self.fails_fast && self.misses_most(&last_round) && waited(deadline) => break,
+                Round::PermanentFailure => break,
+                Round::Unavailable
+                    if self.fails_fast && self.is_quorum_unreachable(&last_round) && waited(deadline) =>
+                {
+                    break;
+                }
                 Round::Unavailable => {
-                    tokio::time::sleep(backoff.next_delay().min(deadline.left())).await;
+                    tokio::time::sleep(backoff.next_delay().min(deadline.remaining())).await;
                 }
             }
         }
-        let within = self.limits.total.saturating_sub(deadline.left());
+        let within = self.limits.total.saturating_sub(deadline.remaining());
         Err(CallError::Unavailable { within, attempts: last_round })
     }
 
-    async fn reach(&self) -> Result<(), CallError> {
+    async fn select_nearest(&self) -> Result<(), CallError> {
         let addresses: Vec<&str> = self.addresses().collect();
-        let nearest = reach::nearest(&addresses, &self.inner.identities).await;
-        let place = nearest.map_err(|attempts| CallError::Unavailable { within: REACH_WITHIN, attempts })?;
-        self.inner.preferred.store(place, Ordering::Relaxed);
+        let nearest = reachability::nearest(&addresses, &self.inner.identities).await;
+        let index = nearest.map_err(|attempts| CallError::Unavailable { within: REACHABILITY_TIMEOUT, attempts })?;
+        self.inner.preferred.store(index, Ordering::Relaxed);
         self.inner.reached.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     /// Half of the coordinators or more accepted no connection.
-    fn misses_most(&self, attempts: &[Attempt]) -> bool {
-        let missed = attempts.iter().filter(|attempt| attempt.connect.is_some()).count();
-        missed * 2 >= self.inner.targets.len()
+    fn is_quorum_unreachable(&self, attempts: &[Attempt]) -> bool {
+        let unreachable = attempts.iter().filter(|attempt| attempt.connect.is_some()).count();
+        unreachable * 2 >= self.inner.targets.len()
     }
 
     async fn round<T, F, Fut>(&self, call: &F, deadline: Deadline, attempts: &mut Vec<Attempt>) -> Round<T>
@@ -201,70 +205,71 @@ impl MeshClient {
     {
         let first = self.inner.preferred.load(Ordering::Relaxed);
         let count = self.inner.targets.len();
-        let mut hopeless = true;
+        let mut all_permanent = true;
         for (index, (address, channel)) in self.inner.targets.iter().enumerate().cycle().skip(first).take(count) {
-            let limit = self.limits.per_try.min(deadline.left());
+            let limit = self.limits.per_try.min(deadline.remaining());
             if limit.is_zero() {
                 return Round::Unavailable;
             }
-            let (status, answered) = match tokio::time::timeout(limit, call(channel.clone())).await {
-                Ok(Ok(answer)) => {
+            let (status, responded) = match tokio::time::timeout(limit, call(channel.clone())).await {
+                Ok(Ok(response)) => {
                     self.inner.preferred.store(index, Ordering::Relaxed);
-                    return Round::Answered(answer);
+                    return Round::Succeeded(response);
                 }
                 Ok(Err(status)) => {
-                    let answered = std::error::Error::source(&status).is_none();
-                    (status, answered)
+                    let responded = std::error::Error::source(&status).is_none();
+                    (status, responded)
                 }
                 Err(_) => (Status::unavailable(format!("no answer within {} ms", limit.as_millis())), false),
             };
-            if !may_try_another(&status) {
+            if !is_retryable(&status) {
                 self.inner.preferred.store(index, Ordering::Relaxed);
                 return Round::Refused(CallError::Refused { address: address.clone(), status });
             }
             let connect = connect_error(&status).cloned();
-            hopeless &= connect.as_ref().is_some_and(ConnectError::is_lasting);
-            note(attempts, Attempt { address: address.clone(), said: status.message().to_owned(), connect, answered });
+            all_permanent &= connect.as_ref().is_some_and(ConnectError::is_permanent);
+            record_attempt(
+                attempts,
+                Attempt { address: address.clone(), message: status.message().to_owned(), connect, responded },
+            );
         }
-        if hopeless { Round::Hopeless } else { Round::Unavailable }
+        if all_permanent { Round::PermanentFailure } else { Round::Unavailable }
     }
 }
 
 enum Round<T> {
-    Answered(T),
+    Succeeded(T),
     Refused(CallError),
     Unavailable,
     /// Each coordinator failed in a way that waiting does not fix.
-    Hopeless,
+    PermanentFailure,
 }
 
 /// The latest answer of each coordinator is kept.
-fn note(attempts: &mut Vec<Attempt>, attempt: Attempt) {
-    match attempts.iter_mut().find(|known| known.address == attempt.address) {
-        Some(known) => *known = attempt,
+fn record_attempt(attempts: &mut Vec<Attempt>, attempt: Attempt) {
+    match attempts.iter_mut().find(|existing| existing.address == attempt.address) {
+        Some(existing) => *existing = attempt,
         None => attempts.push(attempt),
     }
 }
 
 /// Whether the call failed because this coordinator was unreachable or unable to answer, so that another may succeed.
-pub fn may_try_another(status: &Status) -> bool {
+pub fn is_retryable(status: &Status) -> bool {
     // A transport error is the status's source when the call or its answer got lost on the way.
-    let lost = std::error::Error::source(status).is_some_and(|source| source.is::<tonic::transport::Error>());
+    let is_transport_error =
+        std::error::Error::source(status).is_some_and(|source| source.is::<tonic::transport::Error>());
     // If a call is lost beyond a forwarding coordinator, only its code and message arrive here.
-    let lost_behind = status.code() == Code::Unknown && status.message() == TRANSPORT_ERROR;
-    status.code() == Code::Unavailable || lost || lost_behind
+    let is_upstream_transport_error = status.code() == Code::Unknown && status.message() == TRANSPORT_ERROR;
+    status.code() == Code::Unavailable || is_transport_error || is_upstream_transport_error
 }
 
-fn said(attempts: &[Attempt]) -> String {
+fn format_attempts(attempts: &[Attempt]) -> String {
     if attempts.is_empty() {
         return "no addresses are configured".to_owned();
     }
-    let lines =
-        attempts.iter().map(
-            |Attempt { address, said, .. }| {
-                if said.starts_with(address) { said.clone() } else { format!("{address}: {said}") }
-            },
-        );
+    let lines = attempts.iter().map(|Attempt { address, message, .. }| {
+        if message.starts_with(address) { message.clone() } else { format!("{address}: {message}") }
+    });
     lines.collect::<Vec<_>>().join("; ")
 }
 
@@ -273,11 +278,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_that_got_lost_behind_a_coordinator_is_repeated_and_a_refused_one_is_not() {
-        assert!(may_try_another(&Status::unknown(TRANSPORT_ERROR)));
-        assert!(may_try_another(&Status::unavailable("an election is going on")));
+    fn an_upstream_transport_error_is_retried_and_a_refusal_is_not() {
+        assert!(is_retryable(&Status::unknown(TRANSPORT_ERROR)));
+        assert!(is_retryable(&Status::unavailable("an election is going on")));
         for refused in [Status::unknown("something else"), Status::invalid_argument(TRANSPORT_ERROR)] {
-            assert!(!may_try_another(&refused), "{refused}");
+            assert!(!is_retryable(&refused), "{refused}");
         }
     }
 }

@@ -21,12 +21,12 @@ impl Deadline {
         Self(Instant::now() + duration)
     }
 
-    pub fn left(self) -> Duration {
+    pub fn remaining(self) -> Duration {
         self.0.saturating_duration_since(Instant::now())
     }
 
-    pub fn is_over(self) -> bool {
-        self.left().is_zero()
+    pub fn is_expired(self) -> bool {
+        self.remaining().is_zero()
     }
 
     pub fn instant(self) -> Instant {
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn a_deadline_in_the_past_has_nothing_left() {
         let deadline = Deadline::after(Duration::ZERO);
-        assert!(deadline.is_over());
-        assert_eq!(deadline.left(), Duration::ZERO);
+        assert!(deadline.is_expired());
+        assert_eq!(deadline.remaining(), Duration::ZERO);
     }
 }

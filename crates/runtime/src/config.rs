@@ -34,7 +34,7 @@ pub fn parse<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, ConfigEr
 }
 
 /// An error at the first line that sets `key`, for rules that the types cannot state. Without such a line, at 1:1.
-pub fn refuse(path: &Path, text: &str, key: &str, reason: &str) -> ConfigError {
+pub fn error_at_key(path: &Path, text: &str, key: &str, reason: &str) -> ConfigError {
     let mut at = 0;
     for line in text.split_inclusive('\n') {
         let indent = line.len() - line.trim_start().len();
@@ -78,13 +78,13 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_refused_where_it_stands() {
+    fn an_unknown_key_is_reported_with_its_location() {
         let error = error_of("node_id = 1\n\n  nod_id = 2\n");
         assert!(error.starts_with("mesh.toml:3:3: unknown field `nod_id`"), "{error}");
     }
 
     #[test]
-    fn a_broken_file_is_refused_where_it_breaks() {
+    fn a_syntax_error_is_reported_with_its_location() {
         assert!(error_of("node_id = \n").starts_with("mesh.toml:1:11: "), "{}", error_of("node_id = \n"));
     }
 
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn a_rule_that_types_cannot_state_is_reported_at_its_key() {
         let text = "mesh = \"demo\"\n  node_id = 0\n";
-        let error = refuse(Path::new("mesh.toml"), text, "node_id", "must be at least 1").to_string();
+        let error = error_at_key(Path::new("mesh.toml"), text, "node_id", "must be at least 1").to_string();
         assert_eq!(error, "mesh.toml:2:3: must be at least 1");
     }
 }

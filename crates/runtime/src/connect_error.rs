@@ -56,7 +56,7 @@ impl ConnectError {
     }
 
     /// Whether the error is permanent, so that waiting does not help.
-    pub fn is_lasting(&self) -> bool {
+    pub fn is_permanent(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Timeout { .. } | Self::ServerCertificateNotYetValid { .. } => false,
             Self::OwnCertificateExpired { .. }
@@ -135,13 +135,13 @@ fn refusal_of(alert: AlertDescription) -> Option<&'static str> {
 pub fn connect_error(status: &Status) -> Option<&ConnectError> {
     let mut source = status.source();
     while let Some(err) = source {
-        if let Some(found) = err.downcast_ref::<ConnectError>() {
-            return Some(found);
+        if let Some(cause) = err.downcast_ref::<ConnectError>() {
+            return Some(cause);
         }
         if let Some(io) = err.downcast_ref::<std::io::Error>() {
             let inner = io.get_ref().map(|inner| inner as &(dyn Error + 'static));
-            if let Some(found) = inner.and_then(|inner| inner.downcast_ref::<ConnectError>()) {
-                return Some(found);
+            if let Some(cause) = inner.and_then(|inner| inner.downcast_ref::<ConnectError>()) {
+                return Some(cause);
             }
         }
         source = err.source();
@@ -166,12 +166,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_expiry_is_told_in_the_largest_unit_that_fits() {
-        let told = |seconds| ago(Duration::from_secs(seconds));
-        assert_eq!(told(1), "1 second");
-        assert_eq!(told(59), "59 seconds");
-        assert_eq!(told(190), "3 minutes");
-        assert_eq!(told(3600), "1 hour");
-        assert_eq!(told(49 * 3600), "2 days");
+    fn an_expiry_is_formatted_in_the_largest_unit_that_fits() {
+        let format = |seconds| ago(Duration::from_secs(seconds));
+        assert_eq!(format(1), "1 second");
+        assert_eq!(format(59), "59 seconds");
+        assert_eq!(format(190), "3 minutes");
+        assert_eq!(format(3600), "1 hour");
+        assert_eq!(format(49 * 3600), "2 days");
     }
 }

@@ -18,10 +18,10 @@ const MODE_OTHERS: u32 = 0o077;
 
 /// Writes a temporary file beside `path`, syncs it, renames it to `path` and syncs the directory.
 pub fn replace(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
-    let beside = with_suffix(path, &format!(".{}-{:08x}.tmp", std::process::id(), crate::backoff::os_seed()));
-    let written = write_new(&beside, contents, mode).and_then(|()| std::fs::rename(&beside, path));
+    let temp_path = with_suffix(path, &format!(".{}-{:08x}.tmp", std::process::id(), crate::backoff::os_seed()));
+    let written = write_new(&temp_path, contents, mode).and_then(|()| std::fs::rename(&temp_path, path));
     if written.is_err() {
-        let _ = std::fs::remove_file(&beside);
+        let _ = std::fs::remove_file(&temp_path);
     }
     written.and_then(|()| sync_directory_of(path))
 }
@@ -35,7 +35,7 @@ pub fn private_dir(path: &Path) -> io::Result<()> {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 tracing::warn!(path = %path.display(), "other users can read this directory, and its owner is another user");
             }
-            closed => closed?,
+            result => result?,
         }
     }
     sync_directory_of(&std::fs::canonicalize(path)?)
@@ -49,9 +49,9 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Raises this process's soft limit of open files to `wanted`, as far as the hard one allows. Returns the resulting
 /// limit.
-pub fn raise_limit(wanted: u64) -> u64 {
+pub fn raise_open_file_limit(desired: u64) -> u64 {
     let limit = getrlimit(Resource::Nofile);
-    let allowed = limit.maximum.unwrap_or(u64::MAX).min(wanted);
+    let allowed = limit.maximum.unwrap_or(u64::MAX).min(desired);
     match limit.current {
         Some(current) if current < allowed => {
             let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(allowed), ..limit });
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_private_directory_is_for_its_owner_only_also_if_it_was_there() {
+    fn a_private_directory_is_owner_only_even_if_it_existed() {
         let dir = tempfile::tempdir().expect("a directory");
         let (new, old) = (dir.path().join("new"), dir.path().join("old"));
         std::fs::create_dir(&old).expect("made");
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_too_large_to_be_ours_is_not_read_whole() {
+    fn an_oversized_file_is_rejected() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("big");
         let size = usize::try_from(SMALL_FILE_MAX).expect("fits") + 1;

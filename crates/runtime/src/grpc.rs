@@ -8,7 +8,7 @@ mod serve;
 use std::time::Duration;
 
 pub use crate::net::{Listener, Net, Socket, Tcp};
-pub(crate) use connect::still_valid;
+pub(crate) use connect::check_not_expired;
 pub use connect::{connect, connect_to_agent, connect_within};
 pub use serve::{ServeError, serve};
 

@@ -1,4 +1,4 @@
-//! Serves browsers over HTTPS. Every request carries a [`Visitor`]: the identity in the client's certificate, if it
+//! Serves browsers over HTTPS. Every request carries a [`ClientIdentity`]: the identity in the client's certificate, if it
 //! presented one of this mesh.
 //!
 //! A client that can merely reach the port must not be able to lock people out. When too many connections are open, the
@@ -39,9 +39,9 @@ const CONNECTION_AGE_MAX: Duration = Duration::from_secs(60 * 60);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Visitor(pub Option<Identity>);
+pub struct ClientIdentity(pub Option<Identity>);
 
-struct Open {
+struct Connection {
     from: IpAddr,
     task: AbortHandle,
 }
@@ -50,22 +50,24 @@ struct Open {
 pub async fn serve(listener: TcpListener, tls: Arc<BrowserTls>, routes: Router, stop: CancellationToken) {
     let mut serving = JoinSet::new();
     // Oldest first.
-    let mut open: Vec<Open> = Vec::new();
+    let mut open: Vec<Connection> = Vec::new();
     loop {
         while serving.try_join_next().is_some() {}
         let accepted = tokio::select! {
             () = stop.cancelled() => return,
             accepted = listener.accept() => accepted,
         };
-        open.retain(|one| !one.task.is_finished());
+        open.retain(|connection| !connection.task.is_finished());
         match accepted {
             Ok((stream, address)) => {
                 let from = network(address.ip());
-                if let Some(place) = surplus(&open.iter().map(|one| one.from).collect::<Vec<_>>(), from) {
-                    open.remove(place).task.abort();
+                if let Some(index) =
+                    eviction_candidate(&open.iter().map(|connection| connection.from).collect::<Vec<_>>(), from)
+                {
+                    open.remove(index).task.abort();
                 }
-                let task = serving.spawn(converse(stream, TlsAcceptor::from(tls.settings()), routes.clone()));
-                open.push(Open { from, task });
+                let task = serving.spawn(serve_connection(stream, TlsAcceptor::from(tls.settings()), routes.clone()));
+                open.push(Connection { from, task });
             }
             Err(error) => {
                 tracing::warn!(%error, "connection of a browser not accepted");
@@ -84,32 +86,32 @@ fn network(address: IpAddr) -> IpAddr {
 }
 
 /// Which of the open connections, oldest first, has to end before one from `from` begins?
-fn surplus(open: &[IpAddr], from: IpAddr) -> Option<usize> {
+fn eviction_candidate(open: &[IpAddr], from: IpAddr) -> Option<usize> {
     let count = |address: IpAddr| open.iter().filter(|other| **other == address).count();
     if count(from) >= PER_ADDRESS_MAX {
         return open.iter().position(|other| *other == from);
     }
     let full = open.len() >= CONNECTIONS_MAX;
-    let places = open.iter().enumerate().filter(|_| full);
-    places.min_by_key(|(_, other)| Reverse(count(**other))).map(|(place, _)| place)
+    let candidates = open.iter().enumerate().filter(|_| full);
+    candidates.min_by_key(|(_, other)| Reverse(count(**other))).map(|(index, _)| index)
 }
 
-async fn converse(stream: TcpStream, tls: TlsAcceptor, routes: Router) {
+async fn serve_connection(stream: TcpStream, tls: TlsAcceptor, routes: Router) {
     let stream = match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return tracing::debug!(%error, "a browser's connection was refused"),
         Err(_) => return tracing::debug!("a browser's connection was not ready in time"),
     };
     let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let visitor = Visitor(leaf.and_then(|leaf| subject_of(leaf).ok()).map(|subject| subject.identity));
-    let answer = service_fn(move |mut request: Request<Incoming>| {
-        request.extensions_mut().insert(visitor.clone());
+    let client = ClientIdentity(leaf.and_then(|leaf| subject_of(leaf).ok()).map(|subject| subject.identity));
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(client.clone());
         routes.clone().oneshot(request)
     });
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
     // Errors here need no handling, because the browser retries.
-    match timeout(CONNECTION_AGE_MAX, server.serve_connection(TokioIo::new(stream), answer)).await {
+    match timeout(CONNECTION_AGE_MAX, server.serve_connection(TokioIo::new(stream), service)).await {
         Ok(Ok(())) | Err(_) => {}
         Ok(Err(error)) => tracing::debug!(%error, "a browser's connection ended"),
     }
@@ -128,17 +130,17 @@ mod tests {
         let (phone, flood) = (address("10.0.0.1"), address("10.0.0.2"));
         let mut open = vec![phone];
         open.extend([flood; PER_ADDRESS_MAX]);
-        assert_eq!(surplus(&open, flood), Some(1), "its own oldest makes room");
-        assert_eq!(surplus(&open, phone), None);
+        assert_eq!(eviction_candidate(&open, flood), Some(1), "its own oldest makes room");
+        assert_eq!(eviction_candidate(&open, phone), None);
     }
 
     #[test]
-    fn where_all_are_taken_the_most_crowded_address_makes_room() {
+    fn at_capacity_the_address_with_most_connections_is_evicted() {
         let mut open = vec![address("10.0.0.1")];
-        let floods = (0..CONNECTIONS_MAX - 1).map(|nth| address(&format!("10.0.1.{}", nth % 5)));
+        let floods = (0..CONNECTIONS_MAX - 1).map(|index| address(&format!("10.0.1.{}", index % 5)));
         open.extend(floods);
-        assert_eq!(surplus(&open, address("10.0.0.3")), Some(1), "not the phone, which has one");
-        assert_eq!(surplus(&open[1..], address("10.0.0.3")), None);
+        assert_eq!(eviction_candidate(&open, address("10.0.0.3")), Some(1), "not the phone, which has one");
+        assert_eq!(eviction_candidate(&open[1..], address("10.0.0.3")), None);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::model::time::Timestamp;
 use tonic::{Request, Status};
 use x509_parser::extensions::{GeneralName, ParsedExtension};
@@ -65,9 +65,9 @@ pub enum IdentityError {
     #[error("identity of mesh {found:?}, expected {expected:?}")]
     WrongMesh { found: String, expected: String },
     #[error("identity {found} has role {role}, expected {expected}", role = found.role)]
-    WrongRole { found: Identity, expected: Role },
+    WrongRole { found: Identity, expected: AccessRole },
     #[error("identity {found} is not the agent that was asked for")]
-    AnotherAgent { found: Identity },
+    WrongAgent { found: Identity },
     #[error("{0}")]
     Denied(String),
 }
@@ -133,7 +133,7 @@ pub fn peer_names<T>(request: &Request<T>) -> Vec<String> {
 }
 
 /// Marks a request that a coordinator passes on with the identity of the original caller.
-pub fn speak_for<T>(request: &mut Request<T>, caller: &Identity) {
+pub fn set_on_behalf_of<T>(request: &mut Request<T>, caller: &Identity) {
     let value = caller.to_string().parse().expect("an identity is ASCII without control characters");
     request.metadata_mut().insert(ON_BEHALF_OF, value);
 }

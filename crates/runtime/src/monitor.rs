@@ -21,17 +21,17 @@ use crate::{blocking, telemetry};
 
 pub use crate::telemetry::MetricsConfig;
 
-pub mod ask;
+pub mod probe;
 
 /// A program that cannot report its health within this time counts as broken.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Requests that are worked on at a time. Each takes a thread; the others wait.
 const REQUESTS_MAX: usize = 4;
 
 /// The program, as the checks see it.
-pub trait Watched: Send + Sync + 'static {
+pub trait HealthSource: Send + Sync + 'static {
     /// Accesses the resources that the program cannot work without, and hangs if one of them hangs.
-    fn touch(&self);
+    fn check_liveness(&self);
 
     /// Can it do its part now? The error is the reason why not.
     fn ready(&self) -> Result<(), String>;
@@ -45,26 +45,26 @@ pub struct Monitor {
 
 struct Shared {
     registry: Registry,
-    watched: OnceLock<Arc<dyn Watched>>,
+    program: OnceLock<Arc<dyn HealthSource>>,
     requests: Semaphore,
 }
 
 impl Monitor {
-    /// Binds and answers. Until [`Monitor::watch`] the program counts as starting: alive, and not ready.
+    /// Binds and answers. Until [`Monitor::register`] the program counts as starting: alive, and not ready.
     pub async fn start(config: &MetricsConfig) -> std::io::Result<Self> {
         let Some(address) = config.listen else { return Ok(Self { shared: None, _serving: None }) };
         let listener = TcpListener::bind(address).await?;
         tracing::info!(address = %listener.local_addr()?, "metrics and health checks listen");
         let (registry, requests) = (telemetry::registry(), Semaphore::new(REQUESTS_MAX));
-        let shared = Arc::new(Shared { registry, watched: OnceLock::new(), requests });
+        let shared = Arc::new(Shared { registry, program: OnceLock::new(), requests });
         let serving = tokio::spawn(serve(listener, Arc::clone(&shared)));
         Ok(Self { shared: Some(shared), _serving: Some(AbortOnDropHandle::new(serving)) })
     }
 
     /// Marks the program as started. From now on `watched` answers the checks.
-    pub fn watch(&self, watched: Arc<dyn Watched>) {
+    pub fn register(&self, program: Arc<dyn HealthSource>) {
         if let Some(shared) = &self.shared {
-            let _ = shared.watched.set(watched);
+            let _ = shared.program.set(program);
         }
     }
 }
@@ -82,7 +82,7 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>) {
 
 async fn metrics(State(shared): State<Arc<Shared>>) -> Response {
     let registry = shared.registry.clone();
-    let text = within(&shared, move || TextEncoder::new().encode_to_string(&registry.gather())).await;
+    let text = run_with_timeout(&shared, move || TextEncoder::new().encode_to_string(&registry.gather())).await;
     match text {
         Ok(Ok(text)) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
         Ok(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
@@ -91,16 +91,16 @@ async fn metrics(State(shared): State<Arc<Shared>>) -> Response {
 }
 
 async fn alive(State(shared): State<Arc<Shared>>) -> Response {
-    let Some(watched) = shared.watched.get().map(Arc::clone) else { return "ok: starting\n".into_response() };
-    match within(&shared, move || watched.touch()).await {
+    let Some(program) = shared.program.get().map(Arc::clone) else { return "ok: starting\n".into_response() };
+    match run_with_timeout(&shared, move || program.check_liveness()).await {
         Ok(()) => "ok\n".into_response(),
         Err(reason) => unavailable(&reason),
     }
 }
 
 async fn ready(State(shared): State<Arc<Shared>>) -> Response {
-    let Some(watched) = shared.watched.get().map(Arc::clone) else { return unavailable("starting") };
-    match within(&shared, move || watched.ready()).await.and_then(|ready| ready) {
+    let Some(program) = shared.program.get().map(Arc::clone) else { return unavailable("starting") };
+    match run_with_timeout(&shared, move || program.ready()).await.and_then(|ready| ready) {
         Ok(()) => "ready\n".into_response(),
         Err(reason) => unavailable(&reason),
     }
@@ -111,14 +111,17 @@ fn unavailable(reason: &str) -> Response {
 }
 
 /// Asks the program on a blocking thread, because it may have to wait for a lock.
-async fn within<T: Send + 'static>(shared: &Shared, ask: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    let asked = async {
-        let _one = shared.requests.acquire().await;
+async fn run_with_timeout<T: Send + 'static>(
+    shared: &Shared,
+    check: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
+    let call = async {
+        let _permit = shared.requests.acquire().await;
         blocking::run(ask).await
     };
-    match timeout(ANSWER_WITHIN, asked).await {
-        Ok(Ok(answer)) => Ok(answer),
+    match timeout(RESPONSE_TIMEOUT, call).await {
+        Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("the program has not answered within {} s", ANSWER_WITHIN.as_secs())),
+        Err(_) => Err(format!("the program has not answered within {} s", RESPONSE_TIMEOUT.as_secs())),
     }
 }

@@ -13,7 +13,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-pub use authority::{Authority, Issued};
+pub use authority::{Authority, IssuedCertificate};
 
 use crate::files;
 use crate::identity::Subject;
@@ -31,8 +31,8 @@ pub const BACKDATE: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    #[error("{what} {path}: {reason}")]
-    File { what: &'static str, path: String, reason: String },
+    #[error("{description} {path}: {reason}")]
+    File { description: &'static str, path: String, reason: String },
     #[error("key does not belong to the certificate")]
     KeyMismatch,
     #[error("the certificate is not an authority's")]
@@ -57,19 +57,19 @@ impl From<rcgen::Error> for PkiError {
 
 /// A new key and a request to certify it.
 #[derive(Debug)]
-pub struct Request {
+pub struct SigningRequest {
     pub key_pem: String,
     /// PKCS#10, DER.
     pub csr_der: Vec<u8>,
 }
 
 /// Makes a key and a request for it. The request names nobody: the identity is the caller's.
-pub fn request() -> Result<Request, PkiError> {
+pub fn request() -> Result<SigningRequest, PkiError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     let csr_der = params.serialize_request(&key)?.der().to_vec();
-    Ok(Request { key_pem: key.serialize_pem(), csr_der })
+    Ok(SigningRequest { key_pem: key.serialize_pem(), csr_der })
 }
 
 /// Writes a certificate chain and its key, each whole or not at all; the key is readable by its owner alone.
@@ -97,16 +97,16 @@ pub fn is_for_key(chain_pem: &str, key_pem: &str) -> Result<bool, PkiError> {
 }
 
 /// Whether the renewal is overdue. Renewal begins with a third of the lifetime left, and is overdue when half of that
-/// has passed. The log, the notice and `doctor` all follow this rule.
+/// has passed. The log, the notification and `doctor` all follow this rule.
 pub fn is_overdue(subject: &Subject, now: Timestamp) -> bool {
     subject.not_after.since(now) < lifetime(subject) / 6
 }
 
 /// When the certificate was issued, as opposed to its backdated start of validity.
-pub(crate) fn begin(subject: &Subject) -> Timestamp {
+pub(crate) fn issued_at(subject: &Subject) -> Timestamp {
     subject.not_before.plus(BACKDATE).min(subject.not_after)
 }
 
 pub(crate) fn lifetime(subject: &Subject) -> Duration {
-    subject.not_after.since(begin(subject))
+    subject.not_after.since(issued_at(subject))
 }

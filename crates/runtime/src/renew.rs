@@ -21,15 +21,15 @@ use crate::client::MeshClient;
 use crate::clock::unix_now;
 use crate::files;
 use crate::identity::Subject;
-use crate::pki::{self, PkiError, begin, is_overdue, lifetime};
+use crate::pki::{self, PkiError, is_overdue, issued_at, lifetime};
 use crate::tls::{Identities, TlsError, TlsFiles, pending_key};
 
 /// Longest wait for one renewal's answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// The interval between checks of the expiry, because the wall clock may be set and the files may be replaced by hand.
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// The shortest interval between renewals, even for short-lived certificates.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 
@@ -37,10 +37,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(200);
 pub enum RenewError {
     #[error("no coordinator renewed it: {0}")]
     Call(String),
-    #[error("no answer within {} s", ANSWER_TIMEOUT.as_secs())]
+    #[error("no answer within {} s", RESPONSE_TIMEOUT.as_secs())]
     Timeout,
     #[error("the answer is not usable: {0}")]
-    Answer(String),
+    InvalidResponse(String),
     #[error("writing the files: {0}")]
     Write(#[from] std::io::Error),
     #[error(transparent)]
@@ -57,14 +57,14 @@ where
 {
     let mut rng = StdRng::seed_from_u64(os_seed());
     let mut backoff = Backoff::seeded_by_os(RETRY_MIN, RETRY_MAX);
-    let mut early = None;
+    let mut jitter = None;
     loop {
         let subject = identities.current().subject.clone();
         // Programs that were started together must not renew together.
-        let early_by = *early.get_or_insert_with(|| jittered(lifetime(&subject) / 20, &mut rng));
-        let wait = due(&subject).since(unix_now()).saturating_sub(early_by);
+        let early_by = *jitter.get_or_insert_with(|| jittered(lifetime(&subject) / 20, &mut rng));
+        let wait = renewal_time(&subject).since(unix_now()).saturating_sub(early_by);
         if !wait.is_zero() {
-            if pause(wait.min(LOOK_EVERY), &shutdown).await {
+            if pause(wait.min(POLL_INTERVAL), &shutdown).await {
                 return;
             }
             continue;
@@ -74,7 +74,7 @@ where
                 let identity = &subject.identity;
                 tracing::info!(%identity, not_after_ms = not_after.as_millis(), "certificate renewed");
                 backoff.reset();
-                early = None;
+                jitter = None;
                 if pause(PAUSE_MIN, &shutdown).await {
                     return;
                 }
@@ -91,16 +91,16 @@ where
 }
 
 /// Asks the coordinators, through `Pki.Renew`, until one signs: not every coordinator has an issuing key.
-pub async fn through(client: &MeshClient, csr: Vec<u8>) -> Result<String, RenewError> {
+pub async fn via_coordinators(client: &MeshClient, csr: Vec<u8>) -> Result<String, RenewError> {
     let renewed = client.call(|channel| {
         let request = RenewRequest { csr: csr.clone() };
-        async move { PkiClient::new(channel).renew(request).await.map_err(ask_the_next) }
+        async move { PkiClient::new(channel).renew(request).await.map_err(make_retryable) }
     });
     let renewed = renewed.await.map_err(|err| RenewError::Call(err.to_string()))?;
     Ok(renewed.into_inner().chain)
 }
 
-fn ask_the_next(status: Status) -> Status {
+fn make_retryable(status: Status) -> Status {
     if status.code() == Code::FailedPrecondition { Status::unavailable(status.message()) } else { status }
 }
 
@@ -111,8 +111,8 @@ where
     Fut: Future<Output = Result<String, RenewError>>,
 {
     let request = pki::request()?;
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, renewer(request.csr_der)).await;
-    let chain = answer.map_err(|_| RenewError::Timeout)??;
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, renewer(request.csr_der)).await;
+    let chain = response.map_err(|_| RenewError::Timeout)??;
     check(&identities.current().subject, &chain, &request.key_pem)?;
     store(files, &chain, &request.key_pem)?;
     identities.reload()?;
@@ -121,8 +121,8 @@ where
 
 /// The certificate must be for this identity and the new key, and must expire later than the current one.
 fn check(current: &Subject, chain: &str, key_pem: &str) -> Result<(), RenewError> {
-    let refuse = |reason: &str| Err(RenewError::Answer(reason.to_owned()));
-    let renewed = pki::inspect(chain).map_err(|err| RenewError::Answer(err.to_string()))?;
+    let refuse = |reason: &str| Err(RenewError::InvalidResponse(reason.to_owned()));
+    let renewed = pki::inspect(chain).map_err(|err| RenewError::InvalidResponse(err.to_string()))?;
     if renewed.identity != current.identity {
         return refuse(&format!("it is for {}", renewed.identity));
     }
@@ -167,8 +167,8 @@ fn report(subject: &Subject, err: &RenewError, retry_in: Duration) {
     }
 }
 
-fn due(subject: &Subject) -> Timestamp {
-    begin(subject).plus(lifetime(subject) * 2 / 3)
+fn renewal_time(subject: &Subject) -> Timestamp {
+    issued_at(subject).plus(lifetime(subject) * 2 / 3)
 }
 
 /// `true` when the shutdown came first.
@@ -187,16 +187,16 @@ mod tests {
     #[test]
     fn a_renewal_is_overdue_with_a_sixth_of_the_lifetime_left_however_long_that_is() {
         let minutes = |minutes: u64| Duration::from_secs(60 * minutes);
-        let made = Timestamp::from_millis(1_700_000_000_000);
+        let issued = Timestamp::from_millis(1_700_000_000_000);
         for lifetime in [6, 60, 24 * 60, 30 * 24 * 60].map(minutes) {
             let subject = Subject {
                 identity: "spiffe://demo/region/us-east-1/agent/use1-a".parse().expect("an identity"),
                 names: Vec::new(),
-                not_before: made.minus(BACKDATE),
-                not_after: made.plus(lifetime),
+                not_before: issued.minus(BACKDATE),
+                not_after: issued.plus(lifetime),
             };
-            let last = made.plus(lifetime * 5 / 6);
-            assert!(!is_overdue(&subject, due(&subject)) && !is_overdue(&subject, last), "{lifetime:?}");
+            let last = issued.plus(lifetime * 5 / 6);
+            assert!(!is_overdue(&subject, renewal_time(&subject)) && !is_overdue(&subject, last), "{lifetime:?}");
             assert!(is_overdue(&subject, last.plus(Duration::from_secs(1))), "{lifetime:?}");
             assert!(is_overdue(&subject, subject.not_after.plus(lifetime)), "{lifetime:?}");
         }

@@ -25,7 +25,7 @@ impl Shutdown {
     pub fn on_signals(drain: Duration) -> std::io::Result<Self> {
         let shutdown = Self::manual(drain);
         let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-        let begun = shutdown.clone();
+        let handle = shutdown.clone();
         tokio::spawn(async move {
             for second in [false, true] {
                 let name = tokio::select! {
@@ -36,8 +36,8 @@ impl Shutdown {
                     tracing::warn!(signal = name, "second signal: ending without draining");
                     std::process::exit(130);
                 }
-                tracing::info!(signal = name, drain_ms = begun.drain.as_millis(), "draining");
-                begun.begin();
+                tracing::info!(signal = name, drain_ms = handle.drain.as_millis(), "draining");
+                handle.begin();
             }
         });
         Ok(shutdown)
@@ -52,7 +52,7 @@ impl Shutdown {
     }
 
     /// Returns once the shutdown has begun.
-    pub async fn begun(&self) {
+    pub async fn wait(&self) {
         self.token.cancelled().await;
     }
 
@@ -78,7 +78,7 @@ mod tests {
         let (holder, token) = (shutdown.clone(), shutdown.token());
         assert!(!holder.has_begun());
         kill_process(getpid(), Signal::TERM).expect("sent");
-        holder.begun().await;
+        holder.wait().await;
         assert!(shutdown.has_begun() && token.is_cancelled());
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
 use crate::blocking;
-use crate::monitor::Watched;
+use crate::monitor::HealthSource;
 
 /// Where systemd listens.
 const SOCKET: &str = "NOTIFY_SOCKET";
@@ -25,26 +25,26 @@ const WATCHDOG_PID: &str = "WATCHDOG_PID";
 /// Rounds last seconds at most. A round that lasts this long is considered stuck.
 const ROUND_MAX: Duration = Duration::from_secs(30);
 /// The same limit as the health check's: a program that cannot answer within this time counts as broken.
-const TOUCH_WITHIN: Duration = Duration::from_secs(5);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The watchdog is notified this many times per timeout, so that one lost message does not end the program.
-const FED_TIMES: u32 = 3;
+const PINGS_PER_TIMEOUT: u32 = 3;
 
 /// The loops of this process, and when each began its last round.
 static LOOPS: Mutex<BTreeMap<&'static str, Instant>> = Mutex::new(BTreeMap::new());
 
 /// The loop of this name begins another round.
-pub fn beat(name: &'static str) {
+pub fn heartbeat(name: &'static str) {
     loops().insert(name, Instant::now());
 }
 
 /// Marks the loop as idle, so that the watchdog does not expect beats from it.
-pub fn rest(name: &'static str) {
+pub fn mark_idle(name: &'static str) {
     loops().remove(name);
 }
 
 /// A loop that has been stuck for longer than any round takes.
-fn stuck() -> Option<&'static str> {
-    loops().iter().find(|(_, began)| began.elapsed() > ROUND_MAX).map(|(name, _)| *name)
+fn stuck_loop() -> Option<&'static str> {
+    loops().iter().find(|(_, started_at)| started_at.elapsed() > ROUND_MAX).map(|(name, _)| *name)
 }
 
 fn loops() -> MutexGuard<'static, BTreeMap<&'static str, Instant>> {
@@ -66,17 +66,17 @@ impl Systemd {
             Some(name) => {
                 let name = name.into_string().map_err(|_| io::Error::other(format!("{SOCKET} is not text")))?;
                 let address = match name.strip_prefix('@') {
-                    Some(hidden) => SocketAddr::from_abstract_name(hidden)?,
+                    Some(abstract_name) => SocketAddr::from_abstract_name(abstract_name)?,
                     None => SocketAddr::from_pathname(PathBuf::from(&name))?,
                 };
                 Some((UnixDatagram::unbound()?, address))
             }
         };
         // A parent's variables may be inherited.
-        let is_meant = text(WATCHDOG_PID).is_none_or(|pid| pid == std::process::id().to_string());
+        let is_own_pid = text(WATCHDOG_PID).is_none_or(|pid| pid == std::process::id().to_string());
         let micros = text(WATCHDOG_MICROS)
             .and_then(|micros| micros.parse::<u64>().ok())
-            .filter(|micros| *micros > 0 && is_meant);
+            .filter(|micros| *micros > 0 && is_own_pid);
         Ok(Self { socket, watchdog: micros.map(Duration::from_micros) })
     }
 
@@ -86,16 +86,18 @@ impl Systemd {
     }
 
     /// The program serves. From here on the watchdog is fed while it works; the future never ends.
-    pub async fn serve(self, watched: Arc<dyn Watched>) {
-        self.say("READY=1");
-        let Some(every) = self.watchdog.map(|longest| longest / FED_TIMES) else { return std::future::pending().await };
+    pub async fn serve(self, program: Arc<dyn HealthSource>) {
+        self.notify_or_warn("READY=1");
+        let Some(interval) = self.watchdog.map(|longest| longest / PINGS_PER_TIMEOUT) else {
+            return std::future::pending().await;
+        };
         loop {
-            let touched = {
-                let watched = Arc::clone(&watched);
-                timeout(TOUCH_WITHIN, blocking::run(move || watched.touch())).await
+            let liveness = {
+                let program = Arc::clone(&watched);
+                timeout(LIVENESS_TIMEOUT, blocking::run(move || program.check_liveness())).await
             };
-            match (stuck(), touched) {
-                (None, Ok(Ok(()))) => self.say("WATCHDOG=1"),
+            match (stuck_loop(), liveness) {
+                (None, Ok(Ok(()))) => self.notify_or_warn("WATCHDOG=1"),
                 (Some(name), _) => {
                     tracing::error!(
                         name,
@@ -104,12 +106,12 @@ impl Systemd {
                 }
                 (None, _) => tracing::error!("the state cannot be read: the watchdog is not fed"),
             }
-            sleep(every).await;
+            sleep(interval).await;
         }
     }
 
     /// Sends a state to systemd. A failure is only logged; systemd then acts as if no message was sent.
-    pub fn say(&self, state: &str) {
+    pub fn notify_or_warn(&self, state: &str) {
         if let Err(error) = self.notify(state) {
             tracing::warn!(%error, state, "systemd cannot be notified");
         }
@@ -120,10 +122,10 @@ impl Systemd {
 mod tests {
     use super::*;
 
-    struct Fine;
+    struct Healthy;
 
-    impl Watched for Fine {
-        fn touch(&self) {}
+    impl HealthSource for Healthy {
+        fn check_liveness(&self) {}
 
         fn ready(&self) -> Result<(), String> {
             Ok(())
@@ -131,29 +133,29 @@ mod tests {
     }
 
     fn backdate(name: &'static str, by: Duration) {
-        let began = Instant::now().checked_sub(by).expect("the machine runs for longer");
-        loops().insert(name, began);
+        let started_at = Instant::now().checked_sub(by).expect("the machine runs for longer");
+        loops().insert(name, started_at);
     }
 
     #[tokio::test]
-    async fn the_watchdog_is_fed_until_a_loop_stands_still() {
+    async fn the_watchdog_is_notified_until_a_loop_stalls() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("notify");
-        let heard = tokio::net::UnixDatagram::bind(&path).expect("a socket");
+        let receiver = tokio::net::UnixDatagram::bind(&path).expect("a socket");
         let address = SocketAddr::from_pathname(&path).expect("a path");
         let socket = Some((UnixDatagram::unbound().expect("a socket"), address));
         let systemd = Systemd { socket, watchdog: Some(Duration::from_millis(30)) };
-        beat("driver");
-        let serving = tokio::spawn(systemd.serve(Arc::new(Fine)));
+        heartbeat("driver");
+        let serving = tokio::spawn(systemd.serve(Arc::new(Healthy)));
         let mut state = [0; 64];
         for expected in ["READY=1", "WATCHDOG=1", "WATCHDOG=1"] {
-            let length = heard.recv(&mut state).await.expect("it says something");
+            let length = receiver.recv(&mut state).await.expect("it says something");
             assert_eq!(state.get(..length), Some(expected.as_bytes()));
         }
         backdate("driver", ROUND_MAX + Duration::from_secs(1));
-        assert_eq!(stuck(), Some("driver"));
-        rest("driver");
-        assert_eq!(stuck(), None, "it waits for something that may never come");
+        assert_eq!(stuck_loop(), Some("driver"));
+        mark_idle("driver");
+        assert_eq!(stuck_loop(), None, "it waits for something that may never come");
         serving.abort();
     }
 }

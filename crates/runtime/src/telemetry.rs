@@ -28,14 +28,14 @@ pub const LEVEL_ENV: &str = "MESH_LOG";
 /// openraft logs every retry at `info`, and at `warn` every heartbeat that a dead node does not answer: without a
 /// quorum that is 25 lines a second. A configured level can still enable it, as in `info,openraft=info`.
 /// `kube` logs every failed request at `error`; the step that made it reports the failure.
-const QUIET: &str = "openraft=error,kube_client=off";
+const DEFAULT_DIRECTIVES: &str = "openraft=error,kube_client=off";
 
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Series of one metric that has a label for each service and region. Beyond 2,000, which a thousand services exceed, the SDK
 /// would put the rest into one.
 const SERIES_MAX: usize = 10_000;
-const PER_SERVICE: &str = "mesh.service.";
+const PER_SERVICE_PREFIX: &str = "mesh.service.";
 
 /// The registry of metrics for scraping. Like the subscriber and the meter provider, it belongs to the whole process.
 static REGISTRY: OnceLock<prometheus::Registry> = OnceLock::new();
@@ -66,18 +66,18 @@ pub enum TelemetryError {
     #[error("metrics cannot be exposed: {0}")]
     Metrics(String),
     #[error("telemetry is set up already")]
-    Twice,
+    AlreadyInitialized,
 }
 
 /// Flushes the remaining spans and metrics when dropped.
 #[derive(Debug, Default)]
 #[must_use = "spans and metrics are flushed when it is dropped"]
-pub struct Guard {
+pub struct TelemetryGuard {
     provider: Option<SdkTracerProvider>,
     meters: Option<SdkMeterProvider>,
 }
 
-impl Drop for Guard {
+impl Drop for TelemetryGuard {
     fn drop(&mut self) {
         if let Some(provider) = self.provider.take()
             && let Err(err) = provider.shutdown_with_timeout(EXPORT_TIMEOUT)
@@ -93,23 +93,23 @@ impl Drop for Guard {
 }
 
 /// Sets up logging for the whole process. With an OTLP endpoint it must be called inside a tokio runtime.
-pub fn init(config: &LogConfig, service_name: &'static str) -> Result<Guard, TelemetryError> {
-    init_scraped(config, &MetricsConfig::default(), service_name, &[])
+pub fn init(config: &LogConfig, service_name: &'static str) -> Result<TelemetryGuard, TelemetryError> {
+    init_with_metrics(config, &MetricsConfig::default(), service_name, &[])
 }
 
 /// Like [`init`]. If metrics are scraped, each gets these labels.
-pub fn init_scraped(
+pub fn init_with_metrics(
     config: &LogConfig,
-    scraped: &MetricsConfig,
+    metrics: &MetricsConfig,
     service_name: &'static str,
     labels: &[(&str, String)],
-) -> Result<Guard, TelemetryError> {
+) -> Result<TelemetryGuard, TelemetryError> {
     let filter = filter(config)?;
     if let Some((_, mesh)) = labels.iter().find(|(name, _)| *name == "mesh") {
-        runs::of_mesh(mesh);
+        runs::set_mesh_name(mesh);
     }
     let provider = config.otlp_endpoint.as_deref().map(|endpoint| exporter(endpoint, service_name)).transpose()?;
-    let registry = scraped.listen.map(|_| labelled(labels)).transpose()?;
+    let registry = metrics.listen.map(|_| labelled_registry(labels)).transpose()?;
     let meters = meters(config.otlp_endpoint.as_deref(), registry.as_ref(), service_name)?;
     let spans = provider.as_ref().map(|provider| {
         let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer(service_name));
@@ -123,7 +123,7 @@ pub fn init_scraped(
         .with_writer(std::io::stderr)
         .with_filter(filter);
     let subscriber = tracing_subscriber::registry().with(lines).with(spans);
-    subscriber.try_init().map_err(|_| TelemetryError::Twice)?;
+    subscriber.try_init().map_err(|_| TelemetryError::AlreadyInitialized)?;
     if let Some(registry) = registry {
         let _ = REGISTRY.set(registry);
     }
@@ -133,27 +133,27 @@ pub fn init_scraped(
     if let Some(meters) = &meters {
         opentelemetry::global::set_meter_provider(meters.clone());
     }
-    Ok(Guard { provider, meters })
+    Ok(TelemetryGuard { provider, meters })
 }
 
 /// Sets up only spans, for a program whose output is for people. It must be called inside a multi-threaded tokio
 /// runtime.
-pub fn init_spans(endpoint: &str, service_name: &'static str) -> Result<Guard, TelemetryError> {
+pub fn init_spans(endpoint: &str, service_name: &'static str) -> Result<TelemetryGuard, TelemetryError> {
     let provider = exporter(endpoint, service_name)?;
     let spans = tracing_opentelemetry::layer().with_tracer(provider.tracer(service_name));
-    let of_ours = EnvFilter::new(service_name);
-    let subscriber = tracing_subscriber::registry().with(spans.with_filter(of_ours));
-    subscriber.try_init().map_err(|_| TelemetryError::Twice)?;
+    let own_spans = EnvFilter::new(service_name);
+    let subscriber = tracing_subscriber::registry().with(spans.with_filter(own_spans));
+    subscriber.try_init().map_err(|_| TelemetryError::AlreadyInitialized)?;
     runs::export_to(&provider);
-    Ok(Guard { provider: Some(provider), meters: None })
+    Ok(TelemetryGuard { provider: Some(provider), meters: None })
 }
 
-/// Empty, unless [`init_scraped`] has set one up.
+/// Empty, unless [`init_with_metrics`] has set one up.
 pub fn registry() -> prometheus::Registry {
     REGISTRY.get().cloned().unwrap_or_default()
 }
 
-fn labelled(labels: &[(&str, String)]) -> Result<prometheus::Registry, TelemetryError> {
+fn labelled_registry(labels: &[(&str, String)]) -> Result<prometheus::Registry, TelemetryError> {
     let labels: HashMap<String, String> =
         labels.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     prometheus::Registry::new_custom(None, Some(labels)).map_err(|error| TelemetryError::Metrics(error.to_string()))
@@ -161,14 +161,14 @@ fn labelled(labels: &[(&str, String)]) -> Result<prometheus::Registry, Telemetry
 
 fn filter(config: &LogConfig) -> Result<EnvFilter, TelemetryError> {
     let level = std::env::var(LEVEL_ENV).unwrap_or_else(|_| config.level.clone());
-    EnvFilter::try_new(format!("{QUIET},{level}"))
+    EnvFilter::try_new(format!("{DEFAULT_DIRECTIVES},{level}"))
         .map_err(|err| TelemetryError::Level { level, reason: err.to_string() })
 }
 
 fn exporter(endpoint: &str, service_name: &'static str) -> Result<SdkTracerProvider, TelemetryError> {
     let exporter = SpanExporter::builder().with_tonic().with_endpoint(endpoint).with_timeout(EXPORT_TIMEOUT).build();
-    let exporter = exporter.map_err(|error| refuse(endpoint, &error))?;
-    let provider = SdkTracerProvider::builder().with_id_generator(runs::Ids::default());
+    let exporter = exporter.map_err(|error| otlp_error(endpoint, &error))?;
+    let provider = SdkTracerProvider::builder().with_id_generator(runs::RunIdGenerator::default());
     Ok(provider.with_batch_exporter(exporter).with_resource(resource(service_name)).build())
 }
 
@@ -184,7 +184,7 @@ fn meters(
     let mut provider = SdkMeterProvider::builder().with_resource(resource(service_name)).with_view(series);
     if let Some(endpoint) = endpoint {
         let exporter = MetricExporter::builder().with_tonic().with_endpoint(endpoint).with_timeout(EXPORT_TIMEOUT);
-        provider = provider.with_periodic_exporter(exporter.build().map_err(|error| refuse(endpoint, &error))?);
+        provider = provider.with_periodic_exporter(exporter.build().map_err(|error| otlp_error(endpoint, &error))?);
     }
     if let Some(registry) = registry {
         let reader = opentelemetry_prometheus::exporter().with_registry(registry.clone()).scope_info_enabled(false);
@@ -194,11 +194,11 @@ fn meters(
 }
 
 fn series(instrument: &Instrument) -> Option<Stream> {
-    let many = instrument.name().starts_with(PER_SERVICE);
-    many.then(|| Stream::builder().with_cardinality_limit(SERIES_MAX).build().ok()).flatten()
+    let is_per_service = instrument.name().starts_with(PER_SERVICE_PREFIX);
+    is_per_service.then(|| Stream::builder().with_cardinality_limit(SERIES_MAX).build().ok()).flatten()
 }
 
-fn refuse(endpoint: &str, error: &ExporterBuildError) -> TelemetryError {
+fn otlp_error(endpoint: &str, error: &ExporterBuildError) -> TelemetryError {
     TelemetryError::Otlp { endpoint: endpoint.to_owned(), reason: error.to_string() }
 }
 

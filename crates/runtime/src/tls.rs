@@ -29,10 +29,10 @@ use crate::net::{Net, Tcp};
 use crate::pki::is_overdue;
 
 /// How often the files are checked. Reading three small files costs nothing next to a late renewal.
-pub const RELOAD_EVERY: Duration = Duration::from_secs(1);
+pub const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// More addresses than a mesh has coordinators, their predecessors included.
-const ANSWERED_MAX: usize = 64;
+const SERVER_IDENTITIES_MAX: usize = 64;
 
 /// The `[tls]` table of a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,8 +48,8 @@ pub struct TlsFiles {
 
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("{what} {}: {reason}", path.display())]
-    File { what: &'static str, path: PathBuf, reason: String },
+    #[error("{description} {}: {reason}", path.display())]
+    File { description: &'static str, path: PathBuf, reason: String },
     #[error("certificate {}: {reason}", path.display())]
     Identity { path: PathBuf, reason: IdentityError },
     #[error("key {} does not belong to certificate {}", key.display(), certificate.display())]
@@ -60,7 +60,7 @@ pub enum TlsError {
 
 /// One consistent reading of the files.
 #[derive(Debug)]
-pub struct Material {
+pub struct TlsMaterial {
     pub subject: Subject,
     /// When the first of the authorities above the certificate expires. Nothing is issued after that.
     pub authority_not_after: Timestamp,
@@ -75,19 +75,19 @@ pub struct Identities {
     files: TlsFiles,
     mesh: String,
     net: Arc<dyn Net>,
-    current: RwLock<Arc<Material>>,
+    current: RwLock<Arc<TlsMaterial>>,
     denials: Arc<Denials>,
     /// Which coordinator answered last at an address. Its certificate proved it.
-    answered: Mutex<BTreeMap<String, Identity>>,
+    server_identities: Mutex<BTreeMap<String, Identity>>,
     /// One reading at a time, so that an older one never replaces a newer.
-    reading: Mutex<()>,
+    reload_lock: Mutex<()>,
 }
 
 impl Identities {
     /// Reads the files; refuses a certificate of another mesh. An expired one is accepted here, so that a person gets a
     /// clear error when connecting and a program can start and have it replaced.
     ///
-    /// Inside a tokio runtime the files are checked every [`RELOAD_EVERY`] for as long as the result lives.
+    /// Inside a tokio runtime the files are checked every [`RELOAD_INTERVAL`] for as long as the result lives.
     pub fn load(files: &TlsFiles, mesh: &str) -> Result<Arc<Self>, TlsError> {
         Self::load_over(files, mesh, Tcp::shared())
     }
@@ -102,8 +102,8 @@ impl Identities {
             net,
             current: RwLock::new(Arc::new(material)),
             denials,
-            answered: Mutex::default(),
-            reading: Mutex::new(()),
+            server_identities: Mutex::default(),
+            reload_lock: Mutex::new(()),
         });
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(watch(Arc::downgrade(&identities)));
@@ -133,7 +133,7 @@ impl Identities {
     }
 
     /// When the certificate ends, if its renewal is overdue.
-    pub fn overdue_until(&self, now: Timestamp) -> Option<Timestamp> {
+    pub fn overdue_expiry(&self, now: Timestamp) -> Option<Timestamp> {
         let subject = &self.current().subject;
         is_overdue(subject, now).then_some(subject.not_after)
     }
@@ -148,26 +148,26 @@ impl Identities {
     }
 
     /// The coordinator that answered last at `address`, if this process has connected there.
-    pub fn answered_at(&self, address: &str) -> Option<Identity> {
-        self.answered.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned()
+    pub fn server_identity(&self, address: &str) -> Option<Identity> {
+        self.server_identities.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned()
     }
 
-    pub(crate) fn note_answered(&self, address: &str, identity: Identity) {
-        let mut answered = self.answered.lock().unwrap_or_else(PoisonError::into_inner);
-        if answered.len() >= ANSWERED_MAX && !answered.contains_key(address) {
-            answered.clear();
+    pub(crate) fn record_server_identity(&self, address: &str, identity: Identity) {
+        let mut server_identities = self.server_identities.lock().unwrap_or_else(PoisonError::into_inner);
+        if server_identities.len() >= SERVER_IDENTITIES_MAX && !server_identities.contains_key(address) {
+            server_identities.clear();
         }
-        answered.insert(address.to_owned(), identity);
+        server_identities.insert(address.to_owned(), identity);
     }
 
     /// The settings for the next connection.
-    pub fn current(&self) -> Arc<Material> {
+    pub fn current(&self) -> Arc<TlsMaterial> {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Reads the files now. `true` if they had changed. On an error the former settings stay in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        let _reading = self.reading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.reload_lock.lock().unwrap_or_else(PoisonError::into_inner);
         if load::contents(&self.files)? == self.current().contents {
             return Ok(false);
         }
@@ -180,7 +180,7 @@ impl Identities {
 async fn watch(identities: Weak<Identities>) {
     let mut reported = None;
     loop {
-        tokio::time::sleep(RELOAD_EVERY).await;
+        tokio::time::sleep(RELOAD_INTERVAL).await;
         let Some(identities) = identities.upgrade() else { return };
         match identities.reload() {
             Ok(true) => {

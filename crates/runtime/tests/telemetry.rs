@@ -46,7 +46,7 @@ async fn spans_reach_the_collector_before_the_program_ends() {
 
     let config = LogConfig { otlp_endpoint: Some(endpoint), ..LogConfig::default() };
     let guard = telemetry::init(&config, "mesh-test").expect("set up");
-    assert!(matches!(telemetry::init(&LogConfig::default(), "mesh-test"), Err(TelemetryError::Twice)));
+    assert!(matches!(telemetry::init(&LogConfig::default(), "mesh-test"), Err(TelemetryError::AlreadyInitialized)));
     tracing::info_span!("decide").in_scope(|| tracing::info!("decided"));
     drop(guard);
     assert!(collector.0.load(Ordering::SeqCst) > 0, "the last spans are flushed");

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use mesh_core::model::ids::Hash32;
 use mesh_core::model::time::Timestamp;
-use mesh_core::state::{Applied, Command};
+use mesh_core::state::{AppliedCommand, Command};
 use mesh_proto::v1::AuditRecord;
 use mesh_proto::{ChainHead, audit};
 use prost::Message;
@@ -26,14 +26,14 @@ impl Audit {
         index: usize,
         at: Timestamp,
         command: &Command,
-        applied: &Applied,
-        known: Option<&Rc<AuditRecord>>,
+        applied: &AppliedCommand,
+        existing: Option<&Rc<AuditRecord>>,
     ) {
-        let note = &applied.note;
-        let fits = |record: &&Rc<AuditRecord>| {
+        let note = &applied.summary;
+        let matches = |record: &&Rc<AuditRecord>| {
             record.previous == self.head.hash.0 && record.text == note.text && record.refused == note.refused
         };
-        let record = known.filter(fits).cloned().unwrap_or_else(|| {
+        let record = existing.filter(matches).cloned().unwrap_or_else(|| {
             let bytes = mesh_proto::log_command(at, command).encode_to_vec();
             Rc::new(audit::next_record(&self.head, index as u64, at, note, bytes, Hash32([0; 32])))
         });
@@ -44,21 +44,21 @@ impl Audit {
 }
 
 impl World {
-    pub fn audited(&self, applied: &Applied) -> bool {
-        !(applied.note.refused && self.bug(Bug::RefusedUnaudited))
+    pub fn is_audited(&self, applied: &AppliedCommand) -> bool {
+        !(applied.summary.refused && self.bug(Bug::RefusedUnaudited))
     }
 
     /// What `meshctl admin audit verify` says of an export, where `known` was the head of an earlier one.
-    pub fn verified_audit(&self, known: &ChainHead, records: &[AuditRecord]) -> Option<ChainHead> {
-        let known = if self.bug(Bug::TruncationUnseen) { ChainHead::default() } else { *known };
+    pub fn verify_audit(&self, exported_head: &ChainHead, records: &[AuditRecord]) -> Option<ChainHead> {
+        let exported_head = if self.bug(Bug::TruncationUnseen) { ChainHead::default() } else { *exported_head };
         let mut records = records.to_vec();
         if self.bug(Bug::EditUnseen) {
-            let canon = &self.judge.chain.canon.records;
+            let canonical = &self.checker.chain.canonical.records;
             for record in &mut records {
-                let known = canon.iter().find(|known| known.index == record.index);
-                record.text = known.map_or_else(String::new, |known| known.text.clone());
+                let existing = canonical.iter().find(|existing| existing.index == record.index);
+                record.text = existing.map_or_else(String::new, |existing| existing.text.clone());
             }
         }
-        audit::verify_chain_beyond(&known, records).ok()
+        audit::verify_chain_against(&exported_head, records).ok()
     }
 }

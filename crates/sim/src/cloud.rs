@@ -6,27 +6,27 @@ use std::time::Duration;
 
 use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep};
 use mesh_core::model::ids::Generation;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, ResourceStep};
 
+use crate::config::AGENTS_PER_REGION;
 use crate::event::{Call, Event};
-use crate::fault::Point;
-use crate::net::{Part, Place};
+use crate::fault::CrashPoint;
+use crate::net::{Component, Endpoint};
 use crate::plant::Bug;
 use crate::rng::Rng;
 use crate::scenario::Provider;
-use crate::setting::AGENTS_PER_REGION;
 use crate::world::World;
 use crate::{MILLI, Micros, SECOND};
 
 /// The interval at which the proxy asks.
-const ASKED_EVERY: Micros = SECOND;
+const PROXY_POLL_INTERVAL: Micros = SECOND;
 pub const PROMOTION_MIN: u64 = 300;
 pub const PROMOTION_MAX: u64 = 4_000;
 /// Measurements of lag that are computed later are at most this many writes old.
 const WRITES_MAX: usize = 128;
 /// The minimum duration of a check of a server.
-const LOOK: Micros = 5 * MILLI;
+const OBSERVE_LATENCY: Micros = 5 * MILLI;
 
 #[derive(Clone, Debug)]
 pub struct Server {
@@ -35,13 +35,13 @@ pub struct Server {
     pub timeline: u64,
     pub promoting: bool,
     /// Health questions that its faults met.
-    pub met: u64,
+    pub fault_hits: u64,
     /// The newest generation that changed anything here.
-    pub touched: Generation,
+    pub last_generation: Generation,
     /// Writes that it has: the time of the last, as replication carries it.
-    pub written: Micros,
+    pub last_write: Micros,
     /// Of what was written elsewhere, up to when it had all when it was promoted.
-    pub through: Option<Micros>,
+    pub replicated_until: Option<Micros>,
     /// Since when it has them: the last few times.
     writes: VecDeque<(Micros, Micros)>,
     /// Crowds of clients that hold connections to its region's lease endpoints open.
@@ -49,37 +49,37 @@ pub struct Server {
     /// Down as a whole.
     pub down: u32,
     /// Checks that fail, per thousand.
-    pub sick: u64,
+    pub failure_rate: u64,
     /// Answers are late by up to this.
-    pub late: Micros,
+    pub max_delay: Micros,
     pub proxy_open: bool,
     /// When the proxy will be shut, if nobody says yes before.
-    shuts: Option<Micros>,
+    blocks_at: Option<Micros>,
 }
 
 impl Server {
     /// No fault changes how it answers.
-    pub const fn is_untouched(&self) -> bool {
-        self.down == 0 && self.sick == 0 && self.late == 0
+    pub const fn is_fault_free(&self) -> bool {
+        self.down == 0 && self.failure_rate == 0 && self.max_delay == 0
     }
 
-    fn write(&mut self, now: Micros, written: Micros) {
-        if written <= self.written {
+    fn write(&mut self, now: Micros, last_write: Micros) {
+        if last_write <= self.last_write {
             return;
         }
-        self.written = written;
+        self.last_write = last_write;
         if self.writes.len() >= WRITES_MAX {
             self.writes.pop_front();
         }
-        self.writes.push_back((now, written));
+        self.writes.push_back((now, last_write));
     }
 
-    fn written_at(&self, at: Micros) -> Micros {
+    fn last_write_at(&self, at: Micros) -> Micros {
         if self.writes.back().is_none_or(|(since, _)| *since <= at) {
-            return self.written;
+            return self.last_write;
         }
-        let known = self.writes.iter().rev().find(|(since, _)| *since <= at);
-        known.or(self.writes.front()).map_or(0, |(_, written)| *written)
+        let entry = self.writes.iter().rev().find(|(since, _)| *since <= at);
+        entry.or(self.writes.front()).map_or(0, |(_, last_write)| *last_write)
     }
 }
 
@@ -101,37 +101,37 @@ impl Cloud {
             fenced: false,
             timeline: 1,
             promoting: false,
-            met: 0,
-            touched: Generation(0),
-            written: 0,
-            through: None,
+            fault_hits: 0,
+            last_generation: Generation(0),
+            last_write: 0,
+            replicated_until: None,
             writes: VecDeque::new(),
             clients: 0,
             down: 0,
-            sick: 0,
-            late: 0,
+            failure_rate: 0,
+            max_delay: 0,
             proxy_open: false,
-            shuts: None,
+            blocks_at: None,
         };
         let servers = (0..workloads).map(server).collect();
         Self { servers, replies_lost: 0, calls_late: 0, errors: 0, provider: Provider::default() }
     }
 
     /// Does the workload answer a health question, and how late?
-    pub fn answers(&mut self, region: usize, rng: &mut Rng) -> Option<Micros> {
+    pub fn response_time(&mut self, region: usize, rng: &mut Rng) -> Option<Micros> {
         let server = &mut self.servers[region];
-        if server.down > 0 || rng.per_mille(server.sick) {
-            server.met += 1;
+        if server.down > 0 || rng.per_mille(server.failure_rate) {
+            server.fault_hits += 1;
             return None;
         }
-        if server.late == 0 {
+        if server.max_delay == 0 {
             return Some(MILLI);
         }
-        server.met += 1;
-        Some(rng.below(server.late))
+        server.fault_hits += 1;
+        Some(rng.below(server.max_delay))
     }
 
-    pub fn tells_lag(&self, region: usize) -> Option<Micros> {
+    pub fn lag_response_time(&self, region: usize) -> Option<Micros> {
         let server = &self.servers[region];
         (!server.primary && server.down == 0).then_some(MILLI)
     }
@@ -139,7 +139,7 @@ impl Cloud {
     /// How far the replica is behind, while it streams.
     pub fn lag(&self, region: usize, now: Micros) -> Option<Duration> {
         let server = &self.servers[region];
-        (!server.primary).then(|| Duration::from_micros(now.saturating_sub(server.written_at(now))))
+        (!server.primary).then(|| Duration::from_micros(now.saturating_sub(server.last_write_at(now))))
     }
 
     pub fn primary_writes(&self, region: usize) -> bool {
@@ -153,26 +153,26 @@ fn host(name: &str) -> usize {
     name[2..3].parse().expect("the manifest numbers them")
 }
 
-const fn workload(region: usize) -> Place {
-    Place { region, part: Part::Workload }
+const fn workload(region: usize) -> Endpoint {
+    Endpoint { region, component: Component::Workload }
 }
 
 impl World {
     /// The proxy of a region asks whether it may let writers through; writes reach the replicas.
-    pub fn proxy(&mut self, region: usize) {
-        let jitter = self.rng.below(ASKED_EVERY / 5);
-        self.after(ASKED_EVERY + jitter, Event::Proxy { region });
+    pub fn poll_lease_endpoint(&mut self, region: usize) {
+        let jitter = self.rng.below(PROXY_POLL_INTERVAL / 5);
+        self.after(PROXY_POLL_INTERVAL + jitter, Event::Proxy { region });
         self.replicate_writes(region);
-        let mut of_region = region * AGENTS_PER_REGION..(region + 1) * AGENTS_PER_REGION;
-        let allowed = !self.set.is_gated() || of_region.any(|agent| self.endpoint_allows(agent));
-        let reaction = self.set.slowest_reaction_s() * SECOND;
+        let mut agents = region * AGENTS_PER_REGION..(region + 1) * AGENTS_PER_REGION;
+        let allowed = !self.config.is_gated() || agents.any(|agent| self.endpoint_allows(agent));
+        let reaction = self.config.slowest_reaction_s() * SECOND;
         let now = self.now;
         let server = &mut self.cloud.servers[region];
         if allowed {
-            server.shuts = None;
+            server.blocks_at = None;
             if !server.proxy_open {
                 server.proxy_open = true;
-                self.judge_writers("a proxy opened");
+                self.check_writers("a proxy opened");
             }
             return;
         }
@@ -180,25 +180,25 @@ impl World {
             return;
         }
         // It was allowed up to the question before: within the reaction from there it is shut.
-        let shuts = *server.shuts.get_or_insert((now + reaction).saturating_sub(2 * ASKED_EVERY));
-        if now >= shuts {
+        let blocks_at = *server.blocks_at.get_or_insert((now + reaction).saturating_sub(2 * PROXY_POLL_INTERVAL));
+        if now >= blocks_at {
             server.proxy_open = false;
-            server.shuts = None;
-            self.judge_closed_by_clients(region);
+            server.blocks_at = None;
+            self.check_denial_of_service(region);
         }
     }
 
     /// What an agent's lease endpoint says now; nothing, if it stands still.
     fn endpoint_allows(&self, agent: usize) -> bool {
-        let crowded = self.cloud.servers[self.agents[agent].region].clients > 0;
-        !(crowded && self.bug(Bug::EndpointWithoutBounds)) && self.says_yes(agent)
+        let is_saturated = self.cloud.servers[self.agents[agent].region].clients > 0;
+        !(is_saturated && self.bug(Bug::EndpointWithoutBounds)) && self.permits_writes(agent)
     }
 
     /// It would say yes to any client that gets an answer.
-    pub fn says_yes(&self, agent: usize) -> bool {
-        let it = &self.agents[agent];
-        let reached = self.net.is_joined(Self::agents_of(it.region), workload(it.region));
-        it.alive && !it.paused && reached && self.standing_of(agent).is_some()
+    pub fn permits_writes(&self, agent: usize) -> bool {
+        let state = &self.agents[agent];
+        let is_reachable = self.net.is_connected(Self::agents_of(state.region), workload(state.region));
+        state.alive && !state.paused && is_reachable && self.lease_of(agent).is_some()
     }
 
     pub fn agents_in(&self, region: usize) -> Vec<usize> {
@@ -213,46 +213,46 @@ impl World {
         if writes {
             self.cloud.servers[from].write(now, now);
         }
-        let (written, timeline) = (self.cloud.servers[from].written, self.cloud.servers[from].timeline);
+        let (last_write, timeline) = (self.cloud.servers[from].last_write, self.cloud.servers[from].timeline);
         for to in 0..self.cloud.servers.len() {
-            let reached = self.net.joined(workload(from), workload(to));
+            let is_reachable = self.net.try_connect(workload(from), workload(to));
             let server = &mut self.cloud.servers[to];
-            if reached && !server.primary && server.timeline <= timeline {
-                server.write(now, written.min(now.saturating_sub(self.set.lag)));
+            if is_reachable && !server.primary && server.timeline <= timeline {
+                server.write(now, last_write.min(now.saturating_sub(self.config.lag)));
             }
         }
     }
 
     /// What the provider shows, and how long the check takes.
-    pub fn observe(&mut self, agent: usize, job: &Job, _accepted: bool) -> (Observation, Micros) {
+    pub fn observe(&mut self, agent: usize, job: &Job, _accepted: bool) -> (ResourceObservation, Micros) {
         let region = self.names.region(&job.region);
         let from = Self::agents_of(self.agents[agent].region);
-        let took = self.net.round_trip(from, workload(region), 5 * SECOND, &mut self.rng);
-        let unreadable = |reason: &str| Observation::Unreadable { reason: reason.to_owned() };
-        let Some(took) = took else { return (unreadable("no answer"), 5 * SECOND) };
-        let took = took + LOOK;
+        let elapsed = self.net.round_trip(from, workload(region), 5 * SECOND, &mut self.rng);
+        let unreadable = |reason: &str| ResourceObservation::Unreadable { reason: reason.to_owned() };
+        let Some(elapsed) = elapsed else { return (unreadable("no answer"), 5 * SECOND) };
+        let elapsed = elapsed + OBSERVE_LATENCY;
         if self.rng.per_mille(self.cloud.errors) {
             self.counts.provider_errors += 1;
-            return (unreadable("throttled"), took);
+            return (unreadable("throttled"), elapsed);
         }
         if self.cloud.servers[region].down > 0 {
-            return (unreadable("refused"), took);
+            return (unreadable("refused"), elapsed);
         }
         self.replicate_all();
         let server = &self.cloud.servers[region];
-        let satisfied = |read_back: String| Observation::Satisfied { read_back };
-        let ready = || Observation::Ready { before: "{}".to_owned() };
-        let seen = match &job.action {
+        let satisfied = |read_back: String| ResourceObservation::Satisfied { read_back };
+        let ready = || ResourceObservation::Ready { before: "{}".to_owned() };
+        let observation = match &job.action {
             Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica { promoted_ok, .. }))
                 if server.primary && !promoted_ok && !self.bug(Bug::ReplicaUnlooked) =>
             {
-                Observation::blocked("it is a primary")
+                ResourceObservation::blocked("it is a primary")
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica { .. })) => {
                 satisfied(format!("{{\"timeline\":{}}}", server.timeline))
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) if server.fenced => {
-                satisfied(format!("{{\"written\":{}}}", server.written))
+                satisfied(format!("{{\"written\":{}}}", server.last_write))
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) => ready(),
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })) if !server.fenced => {
@@ -268,11 +268,11 @@ impl World {
                 satisfied("{}".to_owned())
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitCaughtUp { .. })) => {
-                let last = self.cloud.servers.iter().filter(|other| other.primary).map(|other| other.written).max();
-                if last.is_none_or(|last| server.written >= last) {
+                let last = self.cloud.servers.iter().filter(|other| other.primary).map(|other| other.last_write).max();
+                if last.is_none_or(|last| server.last_write >= last) {
                     satisfied("{}".to_owned())
                 } else {
-                    Observation::Pending { note: "behind".to_owned() }
+                    ResourceObservation::Pending { note: "behind".to_owned() }
                 }
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { .. }))
@@ -292,49 +292,49 @@ impl World {
                 satisfied("{}".to_owned())
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) if server.promoting => {
-                Observation::Pending { note: "promoting".to_owned() }
+                ResourceObservation::Pending { note: "promoting".to_owned() }
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => ready(),
             other => panic!("the model has no {}", other.name()),
         };
-        (seen, took)
+        (observation, elapsed)
     }
 
     /// Is the replica near enough to its source, and does it stream?
-    fn observe_lag(&self, region: usize, source: &PostgresInstance, lag_max: Duration) -> Observation {
+    fn observe_lag(&self, region: usize, source: &PostgresInstance, lag_max: Duration) -> ResourceObservation {
         let from = host(&source.host);
-        let (of, server) = (&self.cloud.servers[from], &self.cloud.servers[region]);
-        let streams = of.primary
-            && of.down == 0
+        let (upstream, server) = (&self.cloud.servers[from], &self.cloud.servers[region]);
+        let streams = upstream.primary
+            && upstream.down == 0
             && !server.primary
-            && server.timeline <= of.timeline
-            && self.net.is_joined(workload(from), workload(region));
-        let behind = Duration::from_micros(of.written.saturating_sub(server.written));
+            && server.timeline <= upstream.timeline
+            && self.net.is_connected(workload(from), workload(region));
+        let behind = Duration::from_micros(upstream.last_write.saturating_sub(server.last_write));
         match streams && behind <= lag_max {
-            true => Observation::Satisfied { read_back: "{}".to_owned() },
-            false => Observation::Pending { note: "behind".to_owned() },
+            true => ResourceObservation::Satisfied { read_back: "{}".to_owned() },
+            false => ResourceObservation::Pending { note: "behind".to_owned() },
         }
     }
 
-    fn observe_rejoin(&self, region: usize, source: &PostgresInstance) -> Observation {
-        let (of, server) = (&self.cloud.servers[host(&source.host)], &self.cloud.servers[region]);
-        if !of.primary || of.timeline < server.timeline {
-            return Observation::blocked("the source is not a primary, or is an older one");
+    fn observe_rejoin(&self, region: usize, source: &PostgresInstance) -> ResourceObservation {
+        let (upstream, server) = (&self.cloud.servers[host(&source.host)], &self.cloud.servers[region]);
+        if !upstream.primary || upstream.timeline < server.timeline {
+            return ResourceObservation::blocked("the source is not a primary, or is an older one");
         }
-        match !server.primary && server.timeline == of.timeline {
-            true => Observation::Satisfied { read_back: "{}".to_owned() },
-            false => Observation::Ready { before: "{}".to_owned() },
+        match !server.primary && server.timeline == upstream.timeline {
+            true => ResourceObservation::Satisfied { read_back: "{}".to_owned() },
+            false => ResourceObservation::Ready { before: "{}".to_owned() },
         }
     }
 
     /// A base backup: what the source has.
     fn rejoin(&mut self, region: usize, source: &str) {
-        let Server { timeline, written, .. } = self.cloud.servers[host(source)];
+        let Server { timeline, last_write, .. } = self.cloud.servers[host(source)];
         let now = self.now;
         let server = &mut self.cloud.servers[region];
         (server.primary, server.fenced, server.promoting) = (false, false, false);
-        (server.timeline, server.written) = (timeline, 0);
-        server.write(now, written);
+        (server.timeline, server.last_write) = (timeline, 0);
+        server.write(now, last_write);
     }
 
     fn replicate_all(&mut self) {
@@ -344,10 +344,10 @@ impl World {
     }
 
     /// How long a call is on its way, if it arrives at all; and is its reply lost?
-    pub fn way_of_call(&mut self, agent: usize, job: &Job) -> (Option<Micros>, bool) {
+    pub fn sample_call_delivery(&mut self, agent: usize, job: &Job) -> (Option<Micros>, bool) {
         let region = self.names.region(&job.region);
         let from = Self::agents_of(self.agents[agent].region);
-        let Some(took) = self.net.round_trip(from, workload(region), 2 * SECOND, &mut self.rng) else {
+        let Some(elapsed) = self.net.round_trip(from, workload(region), 2 * SECOND, &mut self.rng) else {
             return (None, true);
         };
         let lost = self.rng.per_mille(self.cloud.replies_lost);
@@ -355,14 +355,14 @@ impl World {
         if self.rng.per_mille(self.cloud.calls_late) {
             self.counts.calls_late += 1;
             let longest = if self.rng.per_mille(300) { 60 } else { 4 };
-            return (Some(took + self.rng.below(longest * SECOND)), lost);
+            return (Some(elapsed + self.rng.below(longest * SECOND)), lost);
         }
-        (Some(took), lost)
+        (Some(elapsed), lost)
     }
 
-    pub fn effect(&mut self, call: Call) {
+    pub fn apply_call(&mut self, call: Call) {
         if !matches!(call.job.action, Action::Resource(ResourceStep::Postgresql(_))) {
-            self.effect_outside(call);
+            self.apply_external_call(call);
             return;
         }
         let region = self.names.region(&call.job.region);
@@ -370,25 +370,25 @@ impl World {
         if expired || self.cloud.servers[region].down > 0 {
             return;
         }
-        self.judge_effect(&call, region);
+        self.check_effect(&call, region);
         self.replicate_all();
         let server = &mut self.cloud.servers[region];
         let generation = call.job.token.generation;
-        server.touched = server.touched.max(generation);
+        server.last_generation = server.last_generation.max(generation);
         match &call.job.action {
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) => server.fenced = true,
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })) => {
                 server.fenced = false;
-                self.judge_writers("a server was unfenced");
+                self.check_writers("a server was unfenced");
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. }))
                 if !server.primary && !server.promoting =>
             {
                 server.promoting = true;
                 let key = call.job.key.clone();
-                self.judge_once(&key, "a promotion began");
-                let took = self.promotion_takes();
-                self.after(took, Event::Promoted { region, generation });
+                self.check_single_effect(&key, "a promotion began");
+                let elapsed = self.promotion_duration();
+                self.after(elapsed, Event::Promoted { region, generation });
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => {}
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { source, .. })) => {
@@ -396,34 +396,34 @@ impl World {
             }
             other => panic!("the model has no call {}", other.name()),
         }
-        if self.crashes_here(call.agent, Point::Applied) {
+        if self.crashes_here(call.agent, CrashPoint::Applied) {
             return;
         }
         if !call.reply_lost {
             let (region_of, agents) = (workload(region), Self::agents_of(self.agents[call.agent].region));
-            let back = self.net.delay(region_of, agents, &mut self.rng);
-            self.answer_call(&call, back, CallResult::Accepted { reference: String::new() });
+            let latency = self.net.delay(region_of, agents, &mut self.rng);
+            self.reply_to_call(&call, latency, CallResult::Accepted { reference: String::new() });
         }
     }
 
-    pub fn answer_call(&mut self, call: &Call, back: Micros, result: CallResult) {
+    pub fn reply_to_call(&mut self, call: &Call, latency: Micros, result: CallResult) {
         let (agent, epoch, seq) = (call.agent, call.epoch, call.job.token.intent);
-        let number = self.agents[agent].works.get(&seq).map_or(0, super::agent::executor::Task::number);
-        self.after(back, Event::CallEnded { agent, epoch, seq, call: number, result: Box::new(result) });
+        let number = self.agents[agent].tasks.get(&seq).map_or(0, super::agent::executor::Task::call_number);
+        self.after(latency, Event::CallEnded { agent, epoch, seq, call: number, result: Box::new(result) });
     }
 
-    pub fn promoted(&mut self, region: usize, _generation: Generation) {
-        self.judge_missing(region);
-        self.judge_lossless(region);
-        self.judge_second_fence(region);
+    pub fn finish_promotion(&mut self, region: usize, _generation: Generation) {
+        self.check_missing_writes(region);
+        self.check_lossless(region);
+        self.check_second_fence(region);
         let newest = self.cloud.servers.iter().map(|server| server.timeline).max().unwrap_or_default();
         let server = &mut self.cloud.servers[region];
-        server.through = Some(server.written);
+        server.replicated_until = Some(server.last_write);
         server.promoting = false;
         server.primary = true;
         server.fenced = false;
         server.timeline = newest + 1;
         self.counts.promotions += 1;
-        self.judge_writers("a server was promoted");
+        self.check_writers("a server was promoted");
     }
 }

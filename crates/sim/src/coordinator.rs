@@ -5,154 +5,155 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use mesh_core::controller::engine::{self, AgentPresence, View};
-use mesh_core::controller::evaluation::last_look;
+use mesh_core::controller::engine::{self, AgentPresence, LeaderView};
+use mesh_core::controller::evaluation::loss_recheck;
 use mesh_core::controller::late_calls::LateCalls;
-use mesh_core::controller::leases::{Ledger, due};
+use mesh_core::controller::leases::{LeaseTable, due};
 use mesh_core::controller::proposals::{Proposals, subject};
 use mesh_core::health::SelfReport;
-use mesh_core::health::held::Held;
-use mesh_core::lease::{Ack, News};
+use mesh_core::health::latest_signal::LatestSignal;
+use mesh_core::lease::{LeaseAck, LeaseUpdate};
 use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RunId};
 use mesh_core::model::time::{Timestamp, duration_millis};
-use mesh_core::state::run::{Need, Run, RunState};
-use mesh_core::state::{Applied, Authority, AuthorityState, Command, Fleet, Reply};
+use mesh_core::state::run::{RequiredAction, Run, RunState};
+use mesh_core::state::{AppliedCommand, Authority, AuthorityState, ClusterState, Command, Reply};
 
+use crate::config::{AGENTS_PER_REGION, Names, REGIONS_MAX};
 use crate::consensus::Role;
-use crate::desk::{Check, SentSignal};
-use crate::event::{Entry, Event, Heard, Report, Say};
-use crate::life::Life;
-use crate::people::Asking;
+use crate::event::{AgentMessage, CoordinatorMessage, Entry, Event, OutcomeReport};
+use crate::lifecycle::Lifecycle;
+use crate::people::OperatorRequest;
 use crate::plant::Bug;
-use crate::plant::spoil::{hide, show};
-use crate::setting::{AGENTS_PER_REGION, Names, REGIONS_MAX};
+use crate::plant::inject::{hide_runs, unhide_runs};
+use crate::signals::{CheckSignal, SentSignal};
 use crate::world::World;
 use crate::{MILLI, Micros, SECOND};
 
-mod judging;
+mod evaluator;
 
 pub const AGENT_SILENCE: Duration = Duration::from_secs(6);
-const LOOK_EVERY: Micros = SECOND;
+const ROUND_INTERVAL: Micros = SECOND;
 /// How late a call may be seen by the leader's own count.
-const LATE_LOOK: Duration = Duration::from_millis(200);
+const LATE_CALL_MARGIN: Duration = Duration::from_millis(200);
 /// One in this many checks is made even though it could be skipped.
-const LOOK_ANYWAY: u64 = 251;
+const FORCED_CHECK_PERIOD: u64 = 251;
 
 /// An agent's session, as the leader has it. Times are of its steady clock.
-pub struct Live {
+pub struct Session {
     pub conn: usize,
-    heard: Duration,
+    last_seen: Duration,
     /// The last answer to a ping that this leader gave.
-    pub ponged: Option<Duration>,
+    pub last_pong: Option<Duration>,
     offered: BTreeSet<IntentSeq>,
     reported: BTreeSet<Generation>,
 }
 
 #[derive(Default)]
-pub struct Office {
+pub struct LeaderState {
     pub term: u64,
-    pub ledger: Ledger,
+    pub lease_table: LeaseTable,
     /// Since a quorum confirmed the term.
-    pub led_since: Option<Timestamp>,
+    pub leader_since: Option<Timestamp>,
     /// By agent.
-    pub sessions: Vec<Option<Live>>,
+    pub sessions: Vec<Option<Session>>,
     /// By agent: when one without a session was heard last.
-    gone: Vec<Option<Duration>>,
+    disconnected: Vec<Option<Duration>>,
     /// Agents whose hosts were replaced: their regions, and when they were heard last.
-    past: BTreeMap<AgentId, (usize, Duration)>,
+    replaced: BTreeMap<AgentId, (usize, Duration)>,
     /// By agent and region.
-    desk: Vec<Option<Check>>,
-    lags: Vec<Option<Held>>,
+    checks: Vec<Option<CheckSignal>>,
+    lags: Vec<Option<LatestSignal>>,
     reports: Vec<Option<SelfReport>>,
     /// Up to which index of the log the state was looked at, and whether it needs no action.
-    calm: (usize, bool),
+    quiescent: (usize, bool),
     proposals: Proposals,
     /// The subjects of its own proposals, by the index at which they will be applied.
     proposed: BTreeMap<usize, String>,
     lost: BTreeMap<(RunId, IntentSeq), Command>,
-    settling: BTreeMap<usize, (usize, IntentSeq)>,
+    pending_outcomes: BTreeMap<usize, (usize, IntentSeq)>,
     /// What people wait for, by the index at which it will be applied.
-    pub asked: BTreeMap<usize, Asking>,
-    late: LateCalls,
+    pub pending_requests: BTreeMap<usize, OperatorRequest>,
+    late_calls: LateCalls,
     next_round: Micros,
-    looks: u64,
+    check_count: u64,
 }
 
-impl Office {
+impl LeaderState {
     pub fn new(agents: usize) -> Self {
-        let places = agents * REGIONS_MAX;
+        let slots = agents * REGIONS_MAX;
         Self {
             sessions: (0..agents).map(|_| None).collect(),
-            gone: vec![None; agents],
-            desk: vec![None; places],
-            lags: vec![None; places],
+            disconnected: vec![None; agents],
+            checks: vec![None; slots],
+            lags: vec![None; slots],
             reports: vec![None; agents],
             ..Self::default()
         }
     }
 
-    fn live(&self, agent: usize) -> Option<&Live> {
+    fn session(&self, agent: usize) -> Option<&Session> {
         self.sessions[agent].as_ref()
     }
 
     /// The state that it has applied needs no action, and it leads.
-    pub fn is_calm(&self, applied: usize) -> bool {
-        self.calm == (applied, true) && self.led_since.is_some()
+    pub fn is_quiescent(&self, applied: usize) -> bool {
+        self.quiescent == (applied, true) && self.leader_since.is_some()
     }
 
     /// Whether any agent's latest report says that the region fails.
-    pub fn sees_fail(&self, region: usize) -> bool {
-        self.desk.iter().skip(region).step_by(REGIONS_MAX).flatten().any(Check::fails)
+    pub fn has_failure_report(&self, region: usize) -> bool {
+        self.checks.iter().skip(region).step_by(REGIONS_MAX).flatten().any(CheckSignal::is_failing)
     }
 
-    pub fn was_heard(&mut self, agent: usize, now: Duration) {
-        if let Some(live) = &mut self.sessions[agent] {
-            live.heard = now;
+    pub fn record_contact(&mut self, agent: usize, now: Duration) {
+        if let Some(session) = &mut self.sessions[agent] {
+            session.last_seen = now;
         }
     }
 
-    /// The agent that was known as `former` is gone for good; another one begins in its place.
+    /// The agent that was known as `former` is gone permanently; another one begins in its place.
     pub fn forget(&mut self, agent: usize, former: AgentId) {
-        let heard = self.sessions[agent].take().map(|live| live.heard).or_else(|| self.gone[agent].take());
-        if let Some(heard) = heard {
-            self.past.insert(former, (agent / AGENTS_PER_REGION, heard));
+        let last_seen =
+            self.sessions[agent].take().map(|session| session.last_seen).or_else(|| self.disconnected[agent].take());
+        if let Some(last_seen) = last_seen {
+            self.replaced.insert(former, (agent / AGENTS_PER_REGION, last_seen));
         }
         self.reports[agent] = None;
-        for place in agent * REGIONS_MAX..(agent + 1) * REGIONS_MAX {
-            self.desk[place] = None;
-            self.lags[place] = None;
+        for slot in agent * REGIONS_MAX..(agent + 1) * REGIONS_MAX {
+            self.checks[slot] = None;
+            self.lags[slot] = None;
         }
     }
 
     /// When the agent in this place was heard last.
-    pub fn last_heard(&self, agent: usize) -> Option<Duration> {
-        self.live(agent).map(|live| live.heard).or(self.gone[agent])
+    pub fn last_seen(&self, agent: usize) -> Option<Duration> {
+        self.session(agent).map(|session| session.last_seen).or(self.disconnected[agent])
     }
 
-    /// As [`Self::last_heard`], of one whose host was replaced.
-    pub fn heard_before(&self, former: &AgentId) -> Option<Duration> {
-        self.past.get(former).map(|(_, heard)| *heard)
+    /// As [`Self::last_seen`], of one whose host was replaced.
+    pub fn replaced_last_seen(&self, former: &AgentId) -> Option<Duration> {
+        self.replaced.get(former).map(|(_, last_seen)| *last_seen)
     }
 
     /// What an agent said. True if something fails, or does no longer. Other news waits for the next round, so that a session
     /// that rests causes the same rounds as one that is played.
-    pub fn hold(&mut self, agent: usize, signals: Vec<SentSignal>, now: Duration) -> bool {
+    pub fn record_signals(&mut self, agent: usize, signals: Vec<SentSignal>, now: Duration) -> bool {
         let mut changed = false;
         for reported in signals {
-            let place = agent * REGIONS_MAX + reported.region;
-            match (reported.is_lag(), &mut self.lags[place], &mut self.desk[place]) {
+            let slot = agent * REGIONS_MAX + reported.region;
+            match (reported.is_lag(), &mut self.lags[slot], &mut self.checks[slot]) {
                 (true, Some(lags), _) => {
-                    lags.renew(reported.signal, reported.age, now);
+                    lags.update(reported.signal, reported.age, now);
                 }
-                (true, lags @ None, _) => *lags = Some(Held::new(reported.signal, reported.age, now)),
+                (true, lags @ None, _) => *lags = Some(LatestSignal::new(reported.signal, reported.age, now)),
                 (false, _, Some(check)) => {
-                    changed |= check.fails();
-                    check.renew(reported, now);
-                    changed |= check.fails();
+                    changed |= check.is_failing();
+                    check.update(reported, now);
+                    changed |= check.is_failing();
                 }
                 (false, _, check @ None) => {
                     changed = true;
-                    *check = Some(Check::new(reported, now));
+                    *check = Some(CheckSignal::new(reported, now));
                 }
             }
         }
@@ -161,210 +162,221 @@ impl Office {
 
     /// Is this the newest lag that the agent has reported?
     pub fn has_lag(&self, agent: usize, reported: &SentSignal) -> bool {
-        let held = self.lags[agent * REGIONS_MAX + reported.region].as_ref();
-        reported.is_lag() && held.is_some_and(|held| held.signal().at == reported.signal.at)
+        let latest = self.lags[agent * REGIONS_MAX + reported.region].as_ref();
+        reported.is_lag() && latest.is_some_and(|latest| latest.signal().at == reported.signal.at)
     }
 
-    pub fn begin(&mut self, term: u64, steady: Duration) {
+    pub fn begin(&mut self, term: u64, monotonic: Duration) {
         self.term = term;
-        self.ledger = Ledger::elected(steady);
-        self.led_since = None;
+        self.lease_table = LeaseTable::elected(monotonic);
+        self.leader_since = None;
         self.proposals = Proposals::default();
         self.proposed.clear();
         self.lost.clear();
-        self.settling.clear();
-        self.asked.clear();
+        self.pending_outcomes.clear();
+        self.pending_requests.clear();
         self.next_round = 0;
-        self.calm = (0, false);
+        self.quiescent = (0, false);
     }
 }
 
 impl World {
-    pub fn end_office(&mut self, node: usize) {
-        self.nodes[node].office.led_since = None;
+    pub fn end_leadership(&mut self, node: usize) {
+        self.nodes[node].leader_state.leader_since = None;
         for agent in 0..self.agents.len() {
-            let Some(live) = self.nodes[node].office.sessions[agent].take() else { continue };
-            self.nodes[node].office.gone[agent] = Some(live.heard);
+            let Some(session) = self.nodes[node].leader_state.sessions[agent].take() else { continue };
+            self.nodes[node].leader_state.disconnected[agent] = Some(session.last_seen);
             if self.nodes[node].alive {
                 let leader = self.nodes[node].leader;
-                self.say_to_agent(live.conn, Heard::NotLeader { leader });
+                self.send_to_agent(session.conn, CoordinatorMessage::NotLeader { leader });
             }
         }
     }
 
-    pub fn steady(&self, node: usize) -> Duration {
+    pub fn monotonic(&self, node: usize) -> Duration {
         self.nodes[node].clocks.stamp(self.now).monotonic
     }
 
-    pub fn leads(&self, node: usize) -> bool {
+    pub fn is_leader(&self, node: usize) -> bool {
         self.nodes[node].alive && self.nodes[node].role == Role::Leader
     }
 
     pub fn wake(&mut self, node: usize, delay: Micros) {
         let (at, now) = (self.now + delay, self.now);
-        let it = &mut self.nodes[node];
-        if it.office.next_round > now && it.office.next_round <= at {
+        let state = &mut self.nodes[node];
+        if state.leader_state.next_round > now && state.leader_state.next_round <= at {
             return;
         }
-        it.office.next_round = at;
-        let epoch = it.epoch;
+        state.leader_state.next_round = at;
+        let epoch = state.epoch;
         self.after(delay, Event::Round { node, epoch });
     }
 
     /// An entry was applied here.
-    pub fn note_applied(&mut self, node: usize, index: usize, entry: &Rc<Entry>, applied: Option<Applied>) {
-        if !self.leads(node) {
+    pub fn handle_applied(&mut self, node: usize, index: usize, entry: &Rc<Entry>, applied: Option<AppliedCommand>) {
+        if !self.is_leader(node) {
             return;
         }
-        if entry.term == self.nodes[node].term && self.nodes[node].office.led_since.is_none() {
+        if entry.term == self.nodes[node].term && self.nodes[node].leader_state.leader_since.is_none() {
             let now = self.nodes[node].mesh_time(self.now);
-            self.nodes[node].office.led_since = Some(now);
+            self.nodes[node].leader_state.leader_since = Some(now);
         }
-        let now = self.steady(node);
-        let office = &mut self.nodes[node].office;
-        if let Some(subject) = office.proposed.remove(&index) {
-            if let Some(Applied { reply: Reply::Refused(_), .. }) = &applied {
-                office.proposals.record_failure(subject, now);
+        let now = self.monotonic(node);
+        let leader_state = &mut self.nodes[node].leader_state;
+        if let Some(subject) = leader_state.proposed.remove(&index) {
+            if let Some(AppliedCommand { reply: Reply::Refused(_), .. }) = &applied {
+                leader_state.proposals.record_failure(subject, now);
             } else {
-                office.proposals.record_success(&subject);
+                leader_state.proposals.record_success(&subject);
             }
         }
-        let (settling, asked) = (office.settling.remove(&index), office.asked.remove(&index));
+        let (pending_outcome, pending_request) =
+            (leader_state.pending_outcomes.remove(&index), leader_state.pending_requests.remove(&index));
         if let Some(Command::DenyIdentity { .. } | Command::RetireAgent { .. }) = &entry.command {
             self.end_denied_sessions(node);
         }
-        if let Some((conn, seq)) = settling {
-            self.say_to_agent(conn, Heard::OutcomeAck(seq));
+        if let Some((conn, seq)) = pending_outcome {
+            self.send_to_agent(conn, CoordinatorMessage::OutcomeAck(seq));
         }
-        if let Some(asking) = asked {
-            self.committed(node, index, asking, applied);
+        if let Some(request) = pending_request {
+            self.handle_request_committed(node, index, request, applied);
         }
         self.wake(node, 1);
     }
 
     // What agents say.
 
-    pub fn hear_say(&mut self, conn: usize, say: Say) {
+    pub fn handle_agent_message(&mut self, conn: usize, message: AgentMessage) {
         let (agent, node) = (self.conns[conn].agent, self.conns[conn].node);
         if !self.nodes[node].alive || self.conns[conn].epoch != self.nodes[node].epoch {
             return;
         }
-        if let Say::Hello = say {
-            self.hear_hello(conn, node);
+        if let AgentMessage::Hello = message {
+            self.handle_hello(conn, node);
             return;
         }
-        let now = self.steady(node);
-        let office = &mut self.nodes[node].office;
-        let Some(live) = office.sessions[agent].as_mut().filter(|live| live.conn == conn) else { return };
-        if now.saturating_sub(live.heard) >= AGENT_SILENCE {
+        let now = self.monotonic(node);
+        let leader_state = &mut self.nodes[node].leader_state;
+        let Some(session) = leader_state.sessions[agent].as_mut().filter(|session| session.conn == conn) else {
+            return;
+        };
+        if now.saturating_sub(session.last_seen) >= AGENT_SILENCE {
             self.end_session(node, agent);
             return;
         }
-        live.heard = now;
-        match say {
-            Say::Hello => {}
-            Say::Ping { nonce, report, ack } => {
-                office.reports[agent] = Some(report);
-                self.hear_ack(node, agent, ack);
-                if let Some(took) = self.read_index_for(conn, node) {
+        session.last_seen = now;
+        match message {
+            AgentMessage::Hello => {}
+            AgentMessage::Ping { nonce, report, ack } => {
+                leader_state.reports[agent] = Some(report);
+                self.handle_ack(node, agent, ack);
+                if let Some(elapsed) = self.read_index_for(conn, node) {
                     let (epoch, term) = (self.nodes[node].epoch, self.nodes[node].term);
-                    self.after(took, Event::ReadIndexed { node, epoch, term, conn, nonce: Some(nonce) });
+                    self.after(elapsed, Event::ReadIndexed { node, epoch, term, conn, nonce: Some(nonce) });
                 }
             }
-            Say::Standings(ack) => self.hear_ack(node, agent, ack),
-            Say::Halted { asking, run } => self.hear_halted(node, agent, asking, &run),
-            Say::Signals(signals) => self.hear_signals(node, agent, signals, now),
-            Say::Outcome(report) => self.hear_outcome(node, conn, *report),
+            AgentMessage::LeaseAck(ack) => self.handle_ack(node, agent, ack),
+            AgentMessage::Halted { request_id, run } => self.handle_halted(node, agent, request_id, &run),
+            AgentMessage::Signals(signals) => self.handle_signals(node, agent, signals, now),
+            AgentMessage::Outcome(report) => self.handle_outcome(node, conn, *report),
         }
     }
 
     fn read_index_for(&mut self, conn: usize, node: usize) -> Option<Micros> {
         let mut rng = self.conns[conn].rng.clone();
-        let took = self.read_index(node, &mut rng);
+        let elapsed = self.read_index(node, &mut rng);
         self.conns[conn].rng = rng;
-        took
+        elapsed
     }
 
-    fn hear_hello(&mut self, conn: usize, node: usize) {
+    fn handle_hello(&mut self, conn: usize, node: usize) {
         if self.nodes[node].role != Role::Leader {
             let leader = self.nodes[node].leader;
-            self.say_to_agent(conn, Heard::NotLeader { leader });
+            self.send_to_agent(conn, CoordinatorMessage::NotLeader { leader });
             return;
         }
-        if let Some(took) = self.read_index_for(conn, node) {
+        if let Some(elapsed) = self.read_index_for(conn, node) {
             let (epoch, term) = (self.nodes[node].epoch, self.nodes[node].term);
-            self.after(took, Event::ReadIndexed { node, epoch, term, conn, nonce: None });
+            self.after(elapsed, Event::ReadIndexed { node, epoch, term, conn, nonce: None });
         }
     }
 
-    pub fn read_indexed(&mut self, node: usize, epoch: u32, term: u64, conn: usize, nonce: Option<u64>) {
-        let it = &self.nodes[node];
-        if it.epoch != epoch || it.term != term || it.role != Role::Leader {
+    pub fn handle_read_index(&mut self, node: usize, epoch: u32, term: u64, conn: usize, nonce: Option<u64>) {
+        let state = &self.nodes[node];
+        if state.epoch != epoch || state.term != term || state.role != Role::Leader {
             return;
         }
-        let (agent, now) = (self.conns[conn].agent, self.steady(node));
+        let (agent, now) = (self.conns[conn].agent, self.monotonic(node));
         let Some(nonce) = nonce else {
-            let live = Live { conn, heard: now, ponged: None, offered: BTreeSet::new(), reported: BTreeSet::new() };
-            if self.set.mix.life != Life::default() && !self.lets_in(node, conn) {
+            let session =
+                Session { conn, last_seen: now, last_pong: None, offered: BTreeSet::new(), reported: BTreeSet::new() };
+            if self.config.features.lifecycle != Lifecycle::default() && !self.admit(node, conn) {
                 return;
             }
-            let office = &mut self.nodes[node].office;
-            office.gone[agent] = None;
-            office.sessions[agent] = Some(live);
-            self.say_to_agent(conn, Heard::Welcome { term });
+            let leader_state = &mut self.nodes[node].leader_state;
+            leader_state.disconnected[agent] = None;
+            leader_state.sessions[agent] = Some(session);
+            self.send_to_agent(conn, CoordinatorMessage::Welcome { term });
             self.wake(node, 1);
             return;
         };
-        if let Some((paused, news)) = self.pong(node, conn, self.now) {
-            self.say_to_agent(conn, Heard::Pong { nonce, paused, news });
+        if let Some((paused, update)) = self.pong(node, conn, self.now) {
+            self.send_to_agent(conn, CoordinatorMessage::Pong { nonce, paused, update });
         }
     }
 
     /// What a leader answers to a ping at `at`: which runs stand still, and what it says of the right to write.
-    pub fn pong(&mut self, node: usize, conn: usize, at: Micros) -> Option<(BTreeSet<RunId>, Option<News>)> {
+    pub fn pong(&mut self, node: usize, conn: usize, at: Micros) -> Option<(BTreeSet<RunId>, Option<LeaseUpdate>)> {
         let agent = self.conns[conn].agent;
-        let it = &mut self.nodes[node];
-        let (mesh_now, now) = (it.mesh_time(at), it.clocks.stamp(at).monotonic);
-        let live = it.office.sessions[agent].as_mut().filter(|live| live.conn == conn)?;
-        live.ponged = Some(now);
+        let state = &mut self.nodes[node];
+        let (mesh_now, now) = (state.mesh_time(at), state.clocks.stamp(at).monotonic);
+        let session = state.leader_state.sessions[agent].as_mut().filter(|session| session.conn == conn)?;
+        session.last_pong = Some(now);
         let id = &self.names.service;
-        let service = &it.fleet.services[id];
-        let news = it.office.ledger.news(id, service, &self.names.agents[agent], &it.fleet.agents, now);
-        let mut paused: BTreeSet<RunId> = it.fleet.stopped(mesh_now).cloned().collect();
-        if self.plant == Some(Bug::PauseUntold) {
+        let service = &state.cluster.services[id];
+        let update = state.leader_state.lease_table.lease_update(
+            id,
+            service,
+            &self.names.agents[agent],
+            &state.cluster.agents,
+            now,
+        );
+        let mut paused: BTreeSet<RunId> = state.cluster.stopped_runs(mesh_now).cloned().collect();
+        if self.planted_bug == Some(Bug::PauseUntold) {
             paused.clear();
         }
-        Some((paused, news))
+        Some((paused, update))
     }
 
-    fn hear_ack(&mut self, node: usize, agent: usize, ack: Ack) {
-        let now = self.steady(node);
+    fn handle_ack(&mut self, node: usize, agent: usize, ack: LeaseAck) {
+        let now = self.monotonic(node);
         let (service, id) = (&self.names.service, &self.names.agents[agent]);
-        let ledger = &mut self.nodes[node].office.ledger;
-        let known = ledger.acked(service, id).map(|known| (known.ack.floor, known.ack.writes));
-        let changed = known != Some((ack.floor, ack.writes));
-        ledger.acknowledged(service, id, ack, now);
+        let lease_table = &mut self.nodes[node].leader_state.lease_table;
+        let previous =
+            lease_table.last_ack(service, id).map(|previous| (previous.ack.min_generation, previous.ack.writes));
+        let changed = previous != Some((ack.min_generation, ack.writes));
+        lease_table.record_ack(service, id, ack, now);
         if changed {
             self.wake(node, 1);
         }
     }
 
-    fn hear_signals(&mut self, node: usize, agent: usize, signals: Vec<SentSignal>, now: Duration) {
-        if self.nodes[node].office.hold(agent, signals, now) {
-            self.wake(node, self.set.rest);
+    fn handle_signals(&mut self, node: usize, agent: usize, signals: Vec<SentSignal>, now: Duration) {
+        if self.nodes[node].leader_state.record_signals(agent, signals, now) {
+            self.wake(node, self.config.evaluation_delay);
         }
     }
 
-    fn hear_outcome(&mut self, node: usize, conn: usize, report: Report) {
-        let Report { run, step, direction, seq, mut outcome } = report;
+    fn handle_outcome(&mut self, node: usize, conn: usize, report: OutcomeReport) {
+        let OutcomeReport { run, step, direction, seq, mut outcome } = report;
         if self.bug(Bug::UnknownIsFailed) && outcome.result == mesh_core::state::run::OutcomeResult::Unknown {
             outcome.result = mesh_core::state::run::OutcomeResult::Refused { retry: false };
         }
         if self.bug(Bug::UnknownIsDone) && outcome.result == mesh_core::state::run::OutcomeResult::Unknown {
             outcome.result = mesh_core::state::run::OutcomeResult::Done;
         }
-        let index = self.propose(node, Some(Command::CloseIntent { run, step, direction, seq, outcome }));
-        self.nodes[node].office.settling.insert(index, (conn, seq));
+        let index = self.propose(node, Some(Command::FinishIntent { run, step, direction, seq, outcome }));
+        self.nodes[node].leader_state.pending_outcomes.insert(index, (conn, seq));
     }
 
     /// As `coordinator/src/denials.rs`.
@@ -377,179 +389,189 @@ impl World {
     }
 
     fn end_session(&mut self, node: usize, agent: usize) {
-        let office = &mut self.nodes[node].office;
-        if let Some(live) = office.sessions[agent].take() {
-            office.gone[agent] = Some(live.heard);
-            self.conns[live.conn].ended = true;
+        let leader_state = &mut self.nodes[node].leader_state;
+        if let Some(session) = leader_state.sessions[agent].take() {
+            leader_state.disconnected[agent] = Some(session.last_seen);
+            self.conns[session.conn].ended = true;
         }
     }
 
     // The leader's own actions.
 
     pub fn round(&mut self, node: usize, epoch: u32) {
-        let it = &self.nodes[node];
-        if it.epoch != epoch || !self.leads(node) || it.office.next_round != self.now {
+        let state = &self.nodes[node];
+        if state.epoch != epoch || !self.is_leader(node) || state.leader_state.next_round != self.now {
             return;
         }
-        self.nodes[node].office.next_round = 0;
-        self.wake(node, LOOK_EVERY);
-        let Some(led_since) = self.nodes[node].office.led_since else { return };
-        if let Some(pause) = self.nodes[node].office.proposals.until_retry(self.steady(node)) {
+        self.nodes[node].leader_state.next_round = 0;
+        self.wake(node, ROUND_INTERVAL);
+        let Some(leader_since) = self.nodes[node].leader_state.leader_since else { return };
+        if let Some(pause) = self.nodes[node].leader_state.proposals.until_retry(self.monotonic(node)) {
             self.wake(node, (duration_millis(pause) + 1) * MILLI);
         }
-        self.take_up_all(node);
-        let it = &mut self.nodes[node];
-        it.office.ledger.take_over(it.fleet.services.iter());
-        if self.resting > 0 && self.will_judge(node) {
-            self.tell_by_now();
+        self.readmit_all(node);
+        let state = &mut self.nodes[node];
+        state.leader_state.lease_table.take_over(state.cluster.services.iter());
+        if self.idle_agents > 0 && self.will_evaluate(node) {
+            self.deliver_pending_reports();
         }
         let now = self.nodes[node].mesh_time(self.now);
-        if self.asks_for_nothing(node, now) {
-            self.automatic(node, now, led_since);
+        if self.has_nothing_due(node, now) {
+            self.evaluate_failovers(node, now, leader_since);
             return;
         }
-        let (all, connected) = self.views(node, now, led_since);
-        let busy = running(&self.nodes[node].fleet).next().is_some();
+        let (all, connected) = self.views(node, now, leader_since);
+        let busy = running(&self.nodes[node].cluster).next().is_some();
         if busy {
             self.engine(node, &all, &connected);
             self.offer(node, now);
         }
         self.leases(node, &all);
         if self.bug(Bug::NoWaves) {
-            let hidden = hide(&mut self.nodes[node].fleet);
-            self.automatic(node, now, led_since);
-            show(&mut self.nodes[node].fleet, hidden);
+            let hidden = hide_runs(&mut self.nodes[node].cluster);
+            self.evaluate_failovers(node, now, leader_since);
+            unhide_runs(&mut self.nodes[node].cluster, hidden);
         } else {
-            self.automatic(node, now, led_since);
+            self.evaluate_failovers(node, now, leader_since);
         }
-        if busy && let Some(at) = engine::next_wakeup(&self.nodes[node].fleet, &all) {
+        if busy && let Some(at) = engine::next_wakeup(&self.nodes[node].cluster, &all) {
             self.wake(node, duration_millis(at.since(now)).max(1) * MILLI);
         }
     }
 
     /// A resting agent counts as just heard by its leader.
-    fn heard(&self, node: usize, agent: usize, live: &Live, steady: Duration) -> Duration {
-        let rests = self.agents[agent].rests() && self.conns[live.conn].node == node && !self.conns[live.conn].ended;
-        if rests { steady } else { live.heard }
+    fn last_seen(&self, node: usize, agent: usize, session: &Session, monotonic: Duration) -> Duration {
+        let is_idle =
+            self.agents[agent].is_idle() && self.conns[session.conn].node == node && !self.conns[session.conn].ended;
+        if is_idle { monotonic } else { session.last_seen }
     }
 
-    fn all_heard(&self, node: usize, steady: Duration) -> bool {
-        (0..).zip(&self.nodes[node].office.sessions).all(|(agent, live)| {
-            live.as_ref()
-                .is_some_and(|live| steady.saturating_sub(self.heard(node, agent, live, steady)) < AGENT_SILENCE)
+    fn all_agents_connected(&self, node: usize, monotonic: Duration) -> bool {
+        (0..).zip(&self.nodes[node].leader_state.sessions).all(|(agent, session)| {
+            session.as_ref().is_some_and(|session| {
+                monotonic.saturating_sub(self.last_seen(node, agent, session, monotonic)) < AGENT_SILENCE
+            })
         })
     }
 
     /// No run, one ask list that has everybody, everybody was heard: engine and leases have nothing to do. One check in
     /// many is still made.
-    fn asks_for_nothing(&mut self, node: usize, now: Timestamp) -> bool {
-        let steady = self.steady(node);
-        let it = &mut self.nodes[node];
-        if it.office.calm.0 != it.applied {
-            it.office.calm = (it.applied, is_calm(&it.fleet, &self.names));
+    fn has_nothing_due(&mut self, node: usize, now: Timestamp) -> bool {
+        let monotonic = self.monotonic(node);
+        let state = &mut self.nodes[node];
+        if state.leader_state.quiescent.0 != state.applied {
+            state.leader_state.quiescent = (state.applied, is_quiescent(&state.cluster, &self.names));
         }
         // No entry of the log says that an agent has heard of something newer.
-        let hears_newer = || {
-            let mut services = it.fleet.services.iter();
-            services.any(|(id, service)| it.office.ledger.newer(id, service, &it.fleet.agents).is_some())
+        let has_newer_generation = || {
+            let mut services = state.cluster.services.iter();
+            services.any(|(id, service)| {
+                state.leader_state.lease_table.newer_generation(id, service, &state.cluster.agents).is_some()
+            })
         };
-        if !it.office.calm.1 || hears_newer() || !self.all_heard(node, steady) {
+        if !state.leader_state.quiescent.1 || has_newer_generation() || !self.all_agents_connected(node, monotonic) {
             return false;
         }
-        if (self.nodes[node].office.looks + 1).is_multiple_of(LOOK_ANYWAY) && self.plant.is_none() {
-            let led_since = self.nodes[node].office.led_since.unwrap_or_default();
-            let (all, connected) = self.views(node, now, led_since);
-            let it = &self.nodes[node];
-            let due = due::due(&it.fleet, &all, &it.office.ledger, steady);
-            let all: Vec<Command> = due.commands.into_iter().chain(engine::next(&it.fleet, &connected)).collect();
+        if (self.nodes[node].leader_state.check_count + 1).is_multiple_of(FORCED_CHECK_PERIOD)
+            && self.planted_bug.is_none()
+        {
+            let leader_since = self.nodes[node].leader_state.leader_since.unwrap_or_default();
+            let (all, connected) = self.views(node, now, leader_since);
+            let state = &self.nodes[node];
+            let due = due::due(&state.cluster, &all, &state.leader_state.lease_table, monotonic);
+            let all: Vec<Command> = due.commands.into_iter().chain(engine::next(&state.cluster, &connected)).collect();
             assert!(all.is_empty(), "seed {}: nothing was due, but {all:?}", self.seed);
         }
         true
     }
 
-    fn views(&self, node: usize, now: Timestamp, led_since: Timestamp) -> (View, View) {
-        let steady = self.steady(node);
-        let office = &self.nodes[node].office;
+    fn views(&self, node: usize, now: Timestamp, leader_since: Timestamp) -> (LeaderView, LeaderView) {
+        let monotonic = self.monotonic(node);
+        let leader_state = &self.nodes[node].leader_state;
         let mut loads = vec![0; self.agents.len()];
-        for (_, _, intent) in running(&self.nodes[node].fleet).flat_map(Run::open_intents) {
+        for (_, _, intent) in running(&self.nodes[node].cluster).flat_map(Run::open_intents) {
             if let Some(agent) = self.names.agent(&intent.agent) {
                 loads[agent] += 1;
             }
         }
-        let presence = |agent: usize, heard: Duration| {
+        let presence = |agent: usize, seen_at: Duration| {
             let region = self.names.regions[agent / AGENTS_PER_REGION].clone();
-            let last_heard = now.minus(steady.saturating_sub(heard));
-            (self.names.agents[agent].clone(), AgentPresence { region, last_heard, load: loads[agent] })
+            let last_seen = now.minus(monotonic.saturating_sub(seen_at));
+            (self.names.agents[agent].clone(), AgentPresence { region, last_seen, load: loads[agent] })
         };
-        let live: BTreeMap<AgentId, AgentPresence> = (0..)
-            .zip(&office.sessions)
-            .filter_map(|(agent, live)| Some(presence(agent, self.heard(node, agent, live.as_ref()?, steady))))
+        let connected: BTreeMap<AgentId, AgentPresence> = (0..)
+            .zip(&leader_state.sessions)
+            .filter_map(|(agent, session)| {
+                Some(presence(agent, self.last_seen(node, agent, session.as_ref()?, monotonic)))
+            })
             .collect();
-        let mut agents: BTreeMap<AgentId, AgentPresence> =
-            (0..).zip(&office.gone).filter_map(|(agent, heard)| Some(presence(agent, (*heard)?))).collect();
-        agents.extend(live.clone());
-        agents.extend(office.past.iter().map(|(id, (region, heard))| {
-            let last_heard = now.minus(steady.saturating_sub(*heard));
-            (id.clone(), AgentPresence { region: self.names.regions[*region].clone(), last_heard, load: 0 })
+        let mut agents: BTreeMap<AgentId, AgentPresence> = (0..)
+            .zip(&leader_state.disconnected)
+            .filter_map(|(agent, seen_at)| Some(presence(agent, (*seen_at)?)))
+            .collect();
+        agents.extend(connected.clone());
+        agents.extend(leader_state.replaced.iter().map(|(id, (region, seen_at))| {
+            let last_seen = now.minus(monotonic.saturating_sub(*seen_at));
+            (id.clone(), AgentPresence { region: self.names.regions[*region].clone(), last_seen, load: 0 })
         }));
-        let active = self.active(node, now, led_since);
-        let health = self.health(node, now, led_since);
-        let view = |agents| View {
+        let active = self.active_health(node, now, leader_since);
+        let health = self.health(node, now, leader_since);
+        let view = |agents| LeaderView {
             now,
             agents,
-            agent_silence: AGENT_SILENCE,
-            led_since,
-            active: active.clone(),
+            agent_timeout: AGENT_SILENCE,
+            leader_since,
+            active_health: active.clone(),
             health: health.clone(),
         };
-        (view(agents), view(live))
+        (view(agents), view(connected))
     }
 
-    fn engine(&mut self, node: usize, all: &View, connected: &View) {
-        let steady = self.steady(node);
-        let it = &mut self.nodes[node];
-        it.office.late.note(&it.fleet, steady.saturating_add(LATE_LOOK));
-        let (fleet, late) = (&it.fleet, &it.office.late);
+    fn engine(&mut self, node: usize, all: &LeaderView, connected: &LeaderView) {
+        let monotonic = self.monotonic(node);
+        let state = &mut self.nodes[node];
+        state.leader_state.late_calls.update(&state.cluster, monotonic.saturating_add(LATE_CALL_MARGIN));
+        let (cluster, late_calls) = (&state.cluster, &state.leader_state.late_calls);
         let opens = |command: &Command| matches!(command, Command::OpenIntent { .. });
-        let mut due: Vec<Command> = engine::next(fleet, all).into_iter().filter(|command| !opens(command)).collect();
-        due.extend(engine::next(fleet, connected).into_iter().filter(opens));
-        due.retain(|command| !late.bars(fleet, command, steady));
-        for command in self.take_up_lost(node, due) {
+        let mut due: Vec<Command> = engine::next(cluster, all).into_iter().filter(|command| !opens(command)).collect();
+        due.extend(engine::next(cluster, connected).into_iter().filter(opens));
+        due.retain(|command| !late_calls.blocks(cluster, command, monotonic));
+        for command in self.expire_lost_intents(node, due) {
             self.propose_once(node, command);
         }
     }
 
     /// Intents of agents that were silent for too long: their sessions end first.
-    fn take_up_lost(&mut self, node: usize, due: Vec<Command>) -> Vec<Command> {
-        let (mut others, now) = (Vec::new(), self.steady(node));
+    fn expire_lost_intents(&mut self, node: usize, due: Vec<Command>) -> Vec<Command> {
+        let (mut others, now) = (Vec::new(), self.monotonic(node));
         for command in due {
-            if self.bug(Bug::LostIntentsKept) && matches!(command, Command::CloseIntent { .. }) {
+            if self.bug(Bug::LostIntentsKept) && matches!(command, Command::FinishIntent { .. }) {
                 continue;
             }
-            if self.bug(Bug::ForgetsTheReturned) && self.closes_again(node, &command) {
+            if self.bug(Bug::ForgetsTheReturned) && self.is_fence_retry(node, &command) {
                 continue;
             }
-            let Command::CloseIntent { run, seq, .. } = &command else {
+            let Command::FinishIntent { run, seq, .. } = &command else {
                 others.push(command);
                 continue;
             };
             let key = (run.clone(), *seq);
-            let Some(id) = agent_of(&self.nodes[node].fleet, &key) else { continue };
+            let Some(id) = agent_of(&self.nodes[node].cluster, &key) else { continue };
             let Some(agent) = self.names.agent(&id) else {
                 // It has no session, and never will.
-                self.nodes[node].office.lost.insert(key, command);
+                self.nodes[node].leader_state.lost.insert(key, command);
                 continue;
             };
-            let live = self.nodes[node].office.live(agent);
-            if live.is_none_or(|live| now.saturating_sub(live.heard) >= AGENT_SILENCE) {
+            let session = self.nodes[node].leader_state.session(agent);
+            if session.is_none_or(|session| now.saturating_sub(session.last_seen) >= AGENT_SILENCE) {
                 self.end_session(node, agent);
-                self.nodes[node].office.lost.insert(key, command);
+                self.nodes[node].leader_state.lost.insert(key, command);
             }
         }
-        let it = &mut self.nodes[node];
-        let fleet = &it.fleet;
-        it.office.lost.retain(|key, _| agent_of(fleet, key).is_some());
-        it.office.lost.values().cloned().chain(others).collect()
+        let state = &mut self.nodes[node];
+        let cluster = &state.cluster;
+        state.leader_state.lost.retain(|key, _| agent_of(cluster, key).is_some());
+        state.leader_state.lost.values().cloned().chain(others).collect()
     }
 
     pub fn propose_once(&mut self, node: usize, command: Command) {
@@ -557,134 +579,137 @@ impl World {
     }
 
     pub fn propose_about(&mut self, node: usize, subject: String, command: Command) {
-        let now = self.steady(node);
-        if self.withholds(node, &command) || !self.nodes[node].office.proposals.begin(&subject, now) {
+        let now = self.monotonic(node);
+        if self.withholds(node, &command) || !self.nodes[node].leader_state.proposals.begin(&subject, now) {
             return;
         }
-        let command = self.spoil_proposal(&self.nodes[node].fleet, command);
-        self.judge_proposal(node, &command);
+        let command = self.inject_into_proposal(&self.nodes[node].cluster, command);
+        self.check_proposal(node, &command);
         let index = self.propose(node, Some(command));
-        self.nodes[node].office.proposed.insert(index, subject);
+        self.nodes[node].leader_state.proposed.insert(index, subject);
     }
 
     fn offer(&mut self, node: usize, now: Timestamp) {
-        let fleet = &self.nodes[node].fleet;
+        let cluster = &self.nodes[node].cluster;
         let mut offers = Vec::new();
-        for run in running(fleet).filter(|run| run.paused.is_none()) {
+        for run in running(cluster).filter(|run| run.paused.is_none()) {
             for (step, direction, intent) in run.open_intents() {
-                if self.nodes[node].office.lost.contains_key(&(run.id.clone(), intent.seq)) {
+                if self.nodes[node].leader_state.lost.contains_key(&(run.id.clone(), intent.seq)) {
                     continue;
                 }
                 let Some(mut agent) = self.names.agent(&intent.agent) else { continue };
                 if self.bug(Bug::OffersToAnyone) {
                     agent ^= 1;
                 }
-                let Some(live) = self.nodes[node].office.live(agent) else { continue };
-                if live.offered.contains(&intent.seq) {
+                let Some(session) = self.nodes[node].leader_state.session(agent) else { continue };
+                if session.offered.contains(&intent.seq) {
                     continue;
                 }
-                let job = engine::job(fleet, &run.id, &step.id, direction, now);
+                let job = engine::job(cluster, &run.id, &step.id, direction, now);
                 if let Some(job) = job.filter(|job| job.token.intent == intent.seq) {
-                    offers.push((agent, live.conn, job));
+                    offers.push((agent, session.conn, job));
                 }
             }
         }
         for (agent, conn, job) in offers {
-            if let Some(live) = &mut self.nodes[node].office.sessions[agent] {
-                live.offered.insert(job.token.intent);
+            if let Some(session) = &mut self.nodes[node].leader_state.sessions[agent] {
+                session.offered.insert(job.token.intent);
             }
-            self.say_to_agent(conn, Heard::Offer(Box::new(job)));
+            self.send_to_agent(conn, CoordinatorMessage::Offer(Box::new(job)));
         }
     }
 
-    fn leases(&mut self, node: usize, view: &View) {
-        self.tell_ended(node);
-        let now = self.steady(node);
-        let it = &self.nodes[node];
-        let mut due = due::due(&it.fleet, view, &it.office.ledger, now);
-        if !last_look::services(&it.fleet, &due).is_empty() && !self.bug(Bug::PlanFileKnowsTheLoss) {
-            last_look::check(&it.fleet, &self.evidence(node, view.now, view.led_since), &mut due);
+    fn leases(&mut self, node: usize, view: &LeaderView) {
+        self.notify_revoked(node);
+        let now = self.monotonic(node);
+        let state = &self.nodes[node];
+        let mut due = due::due(&state.cluster, view, &state.leader_state.lease_table, now);
+        if !loss_recheck::services(&state.cluster, &due).is_empty() && !self.bug(Bug::PlanFileKnowsTheLoss) {
+            loss_recheck::check(&state.cluster, &self.evidence(node, view.now, view.leader_since), &mut due);
         }
         for command in due.commands {
             self.propose_once(node, command);
         }
         if self.bug(Bug::NoLeaseWait) {
-            self.prove_at_once(node);
+            self.prove_without_waiting(node);
         }
-        if let Some(again) = due.again_in {
-            self.wake(node, u64::try_from(again.as_micros()).unwrap_or(SECOND).max(MILLI));
+        if let Some(delay) = due.recheck_in {
+            self.wake(node, u64::try_from(delay.as_micros()).unwrap_or(SECOND).max(MILLI));
         }
     }
 
-    fn tell_ended(&mut self, node: usize) {
-        let service = &self.nodes[node].fleet.services[&self.names.service];
-        let wanted = service.authority.values().filter_map(|authority| match authority.state {
-            AuthorityState::Ending { wanted } => Some(wanted),
+    fn notify_revoked(&mut self, node: usize) {
+        let service = &self.nodes[node].cluster.services[&self.names.service];
+        let min_generation = service.authority.values().filter_map(|authority| match authority.state {
+            AuthorityState::Revoking { next_generation: min_generation } => Some(min_generation),
             AuthorityState::Granted
-            | AuthorityState::Closed { .. }
-            | AuthorityState::ClosedByConsent { .. }
+            | AuthorityState::Fenced { .. }
+            | AuthorityState::AssumedFenced { .. }
             | AuthorityState::Proven { .. } => None,
         });
-        let Some(wanted) = wanted.max() else { return };
+        let Some(min_generation) = min_generation.max() else { return };
         let mut reported = Vec::new();
-        for live in self.nodes[node].office.sessions.iter_mut().flatten() {
-            if live.reported.insert(wanted) {
-                reported.push(live.conn);
+        for session in self.nodes[node].leader_state.sessions.iter_mut().flatten() {
+            if session.reported.insert(min_generation) {
+                reported.push(session.conn);
             }
         }
         for conn in reported {
-            self.say_to_agent(conn, Heard::Revoked(wanted));
+            self.send_to_agent(conn, CoordinatorMessage::Revoked(min_generation));
         }
     }
 
-    fn closes_again(&self, node: usize, command: &Command) -> bool {
+    fn is_fence_retry(&self, node: usize, command: &Command) -> bool {
         let Command::OpenIntent { run, direction, .. } = command else { return false };
-        self.nodes[node].fleet.runs.get(run).is_some_and(|run| run.is_endless(*direction))
+        self.nodes[node].cluster.runs.get(run).is_some_and(|run| run.retries_forever(*direction))
     }
 
-    fn prove_at_once(&mut self, node: usize) {
-        let fleet = &self.nodes[node].fleet;
-        let service = &fleet.services[&self.names.service];
-        let Some(run) = service.current_run.as_ref().and_then(|run| fleet.runs.get(run)) else { return };
+    fn prove_without_waiting(&mut self, node: usize) {
+        let cluster = &self.nodes[node].cluster;
+        let service = &cluster.services[&self.names.service];
+        let Some(run) = service.current_run.as_ref().and_then(|run| cluster.runs.get(run)) else { return };
         let ending = service.authority.get(&run.plan.from).map(|authority| &authority.state);
-        if matches!(ending, Some(AuthorityState::Ending { .. })) {
-            let proof = mesh_core::lease::Proof::LeaseEnded { waited: Duration::ZERO, promises: BTreeSet::new() };
+        if matches!(ending, Some(AuthorityState::Revoking { .. })) {
+            let proof =
+                mesh_core::lease::FenceProof::LeaseExpired { waited: Duration::ZERO, promises: BTreeSet::new() };
             let (run, region) = (run.id.clone(), run.plan.from.clone());
-            self.propose_once(node, Command::ProveClosed { run, region, proof });
+            self.propose_once(node, Command::ProveFenced { run, region, proof });
         }
     }
 }
 
 /// Runs that have not ended.
-pub fn running(fleet: &Fleet) -> impl Iterator<Item = &Run> {
-    fleet.live_runs().map(|(_, run)| run)
+pub fn running(cluster: &ClusterState) -> impl Iterator<Item = &Run> {
+    cluster.live_runs().map(|(_, run)| run)
 }
 
 /// Nothing is under way that a leader would have to see to.
-fn is_calm(fleet: &Fleet, names: &Names) -> bool {
-    let leased = &fleet.services[&names.service];
+fn is_quiescent(cluster: &ClusterState, names: &Names) -> bool {
+    let leased = &cluster.services[&names.service];
     // One whose host was replaced leaves the list after a while.
     let has_all = |members: &BTreeSet<AgentId>| {
         members.len() == names.agents.len() && names.agents.iter().all(|agent| members.contains(agent))
     };
-    let ending = |authority: &Authority| matches!(authority.state, AuthorityState::Ending { .. });
+    let ending = |authority: &Authority| matches!(authority.state, AuthorityState::Revoking { .. });
     // One that waits for consent continues automatically once its old region is heard.
     let waits = |run: &Run| match &run.state {
-        RunState::Held { need: Need::Consent { .. }, .. } => false,
+        RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. } => false,
         // The mesh gives the service back to the old region, if it may.
-        RunState::Held { .. } => run.open_intents().next().is_none() && !engine::gives_back::may(run),
+        RunState::Blocked { .. } => {
+            run.open_intents().next().is_none() && !engine::switchover_rollback::is_allowed(run)
+        }
         _ => false,
     };
     // What waits may wait for an older call; nothing else does.
-    let none_is_out = || fleet.services.values().all(|service| service.open_calls.is_empty());
-    (running(fleet).next().is_none() || running(fleet).all(waits) && none_is_out())
-        && matches!(leased.asks.as_slice(), [list] if has_all(&list.members))
+    let no_call_in_flight = || cluster.services.values().all(|service| service.open_calls.is_empty());
+    (running(cluster).next().is_none() || running(cluster).all(waits) && no_call_in_flight())
+        && matches!(leased.lease_peers.as_slice(), [list] if has_all(&list.members))
         && !leased.authority.values().any(ending)
-        && leased.merged_asks.is_none()
-        && !leased.is_named()
+        && leased.merged_lease_peers.is_none()
+        && !leased.is_writer_designated()
 }
 
-fn agent_of(fleet: &Fleet, (run, seq): &(RunId, IntentSeq)) -> Option<AgentId> {
-    let mut open = fleet.runs.get(run)?.open_intents();
+fn agent_of(cluster: &ClusterState, (run, seq): &(RunId, IntentSeq)) -> Option<AgentId> {
+    let mut open = cluster.runs.get(run)?.open_intents();
     open.find(|(_, _, intent)| intent.seq == *seq).map(|(_, _, intent)| intent.agent.clone())
 }

@@ -6,19 +6,19 @@ use std::rc::Rc;
 use mesh_core::agent::journal;
 use mesh_core::health::SelfReport;
 use mesh_core::lease::holder::Promise;
-use mesh_core::lease::{Ack, Ask, News};
+use mesh_core::lease::{LeaseAck, LeaseUpdate, PromiseRequest};
 use mesh_core::model::ids::{Generation, IntentSeq, RunId, StepId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Direction;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::state::Command;
 use mesh_core::state::run::Outcome;
 
 use crate::Micros;
-use crate::aim;
-use crate::desk::SentSignal;
-use crate::life;
+use crate::lifecycle;
+use crate::nemesis;
 use crate::people;
+use crate::signals::SentSignal;
 use crate::zone;
 
 /// One entry of a node's log; the same entry is the same allocation on every node.
@@ -34,26 +34,26 @@ pub type Log = Rc<Vec<Rc<Entry>>>;
 
 /// What an agent says in its session.
 #[derive(Clone, Debug)]
-pub enum Say {
+pub enum AgentMessage {
     Hello,
     Ping {
         nonce: u64,
         report: SelfReport,
-        ack: Ack,
+        ack: LeaseAck,
     },
-    Standings(Ack),
+    LeaseAck(LeaseAck),
     Signals(Vec<SentSignal>),
     /// No call of the run starts any more, and none is out.
     Halted {
-        asking: u64,
+        request_id: u64,
         run: RunId,
     },
-    Outcome(Box<Report>),
+    Outcome(Box<OutcomeReport>),
 }
 
 /// The outcome of an intent, as it is reported.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct OutcomeReport {
     pub run: RunId,
     pub step: StepId,
     pub direction: Direction,
@@ -63,25 +63,25 @@ pub struct Report {
 
 /// What a coordinator says in it.
 #[derive(Clone, Debug)]
-pub enum Heard {
+pub enum CoordinatorMessage {
     Welcome { term: u64 },
     NotLeader { leader: Option<usize> },
-    Pong { nonce: u64, paused: BTreeSet<RunId>, news: Option<News> },
+    Pong { nonce: u64, paused: BTreeSet<RunId>, update: Option<LeaseUpdate> },
     Offer(Box<Job>),
     Revoked(Generation),
     OutcomeAck(IntentSeq),
-    Halt { asking: u64, run: RunId },
+    Halt { request_id: u64, run: RunId },
 }
 
 /// What agents say to each other.
 #[derive(Clone, Debug)]
-pub enum Peer {
-    Ask(Ask),
+pub enum PeerMessage {
+    PromiseRequest(PromiseRequest),
     Promised { round: u64 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ProbeResult {
     Passed,
     Failed,
     Unknown,
@@ -89,20 +89,20 @@ pub enum Answer {
 
 /// What an agent's journal has on disk when the write ends.
 #[derive(Clone, Debug)]
-pub enum Written {
-    Floor {
+pub enum DiskWrite {
+    MinGeneration {
         generation: Generation,
-        tell: bool,
+        notify_leader: bool,
     },
     /// `kept`: what stands in the journal for it, as of `since`.
     Promise {
-        kept: Promise,
+        promise: Promise,
         since: Micros,
-        ask: Ask,
+        request: PromiseRequest,
         to: usize,
     },
     /// A record about an intent.
-    Work(IntentSeq, journal::Record),
+    Work(IntentSeq, journal::JournalRecord),
 }
 
 /// A mutating call on its way to a provider.
@@ -125,38 +125,38 @@ pub enum Event {
         subject: usize,
         epoch: u32,
     },
-    Answer {
+    ProbeResult {
         agent: usize,
         subject: usize,
         epoch: u32,
-        answer: Answer,
+        result: ProbeResult,
     },
     Tick {
         agent: usize,
         epoch: u32,
     },
     /// Is a right running out that nobody renews?
-    Look {
+    LeaseCheck {
         agent: usize,
         epoch: u32,
     },
     /// No Welcome came in time.
-    Unanswered {
+    WelcomeTimeout {
         agent: usize,
         conn: usize,
     },
     ToNode {
         conn: usize,
-        say: Say,
+        message: AgentMessage,
     },
     ToAgent {
         conn: usize,
-        heard: Heard,
+        message: CoordinatorMessage,
     },
     ToPeer {
         from: usize,
         to: usize,
-        peer: Box<Peer>,
+        message: Box<PeerMessage>,
     },
     Flush {
         conn: usize,
@@ -173,10 +173,10 @@ pub enum Event {
         node: usize,
         epoch: u32,
     },
-    Silence {
+    ElectionTimeout {
         node: usize,
         epoch: u32,
-        silence: u32,
+        election_timer: u32,
     },
     Elected {
         node: usize,
@@ -215,7 +215,7 @@ pub enum Event {
     Disk {
         agent: usize,
         epoch: u32,
-        written: Box<Written>,
+        write: Box<DiskWrite>,
     },
     Work {
         agent: usize,
@@ -226,7 +226,7 @@ pub enum Event {
         agent: usize,
         epoch: u32,
         seq: IntentSeq,
-        observation: Box<Observation>,
+        observation: Box<ResourceObservation>,
     },
     Effect(Box<Call>),
     CallEnded {
@@ -249,52 +249,52 @@ pub enum Event {
         epoch: u32,
     },
     Fault {
-        nth: usize,
+        index: usize,
         begins: bool,
     },
     Flip {
-        nth: usize,
+        index: usize,
         cut: bool,
     },
-    People(Box<people::Step>),
-    Zone(zone::Step),
-    Mix(aim::Step),
-    Life(life::Step),
+    People(Box<people::OperatorEvent>),
+    Zone(zone::ZoneEvent),
+    Nemesis(nemesis::NemesisEvent),
+    Lifecycle(lifecycle::LifecycleEvent),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum Process {
     Agent(usize),
     Node(usize),
 }
 
 impl Event {
     /// Whose process has to run for it.
-    pub fn process(&self) -> Option<Who> {
+    pub fn process(&self) -> Option<Process> {
         match self {
             Self::Probe { agent, .. }
-            | Self::Answer { agent, .. }
+            | Self::ProbeResult { agent, .. }
             | Self::Tick { agent, .. }
-            | Self::Look { agent, .. }
-            | Self::Unanswered { agent, .. }
+            | Self::LeaseCheck { agent, .. }
+            | Self::WelcomeTimeout { agent, .. }
             | Self::Disk { agent, .. }
             | Self::Work { agent, .. }
             | Self::Observed { agent, .. }
-            | Self::CallEnded { agent, .. } => Some(Who::Agent(*agent)),
-            Self::ToPeer { to, .. } => Some(Who::Agent(*to)),
+            | Self::CallEnded { agent, .. } => Some(Process::Agent(*agent)),
+            Self::ToPeer { to, .. } => Some(Process::Agent(*to)),
             Self::ReadIndexed { node, .. }
             | Self::Round { node, .. }
-            | Self::Silence { node, .. }
+            | Self::ElectionTimeout { node, .. }
             | Self::Elected { node, .. }
             | Self::StepDown { node, .. }
             | Self::Synced { node, .. }
-            | Self::Resend { node, .. } => Some(Who::Node(*node)),
-            Self::Append { to, .. } | Self::Appended { to, .. } => Some(Who::Node(*to)),
-            Self::People(step) => step.node().map(Who::Node),
+            | Self::Resend { node, .. } => Some(Process::Node(*node)),
+            Self::Append { to, .. } | Self::Appended { to, .. } => Some(Process::Node(*to)),
+            Self::People(step) => step.node().map(Process::Node),
             Self::ToNode { .. }
             | Self::Zone(_)
-            | Self::Mix(_)
-            | Self::Life(_)
+            | Self::Nemesis(_)
+            | Self::Lifecycle(_)
             | Self::ToAgent { .. }
             | Self::Flush { .. }
             | Self::Effect(_)
@@ -310,19 +310,19 @@ impl Event {
     pub fn code(&self) -> u64 {
         match self {
             Self::Probe { agent, subject, .. } => 0x0100 + (*agent * 16 + *subject) as u64,
-            Self::Answer { agent, subject, answer, .. } => {
-                0x0200_0000 + ((*agent * 16 + *subject) * 4 + answer.code()) as u64
+            Self::ProbeResult { agent, subject, result, .. } => {
+                0x0200_0000 + ((*agent * 16 + *subject) * 4 + result.code()) as u64
             }
             Self::Tick { agent, .. } => 0x0300_0000 + *agent as u64,
-            Self::Look { agent, .. } => 0x0400_0000 + *agent as u64,
-            Self::Unanswered { conn, .. } => 0x0500_0000 + (*conn as u64 & 0x00ff_ffff),
+            Self::LeaseCheck { agent, .. } => 0x0400_0000 + *agent as u64,
+            Self::WelcomeTimeout { conn, .. } => 0x0500_0000 + (*conn as u64 & 0x00ff_ffff),
             Self::ToNode { conn, .. } => 0x0600_0000 + *conn as u64,
             Self::ToAgent { conn, .. } => 0x0700_0000 + *conn as u64,
             Self::ToPeer { from, to, .. } => 0x0800 + (*from * 16 + *to) as u64,
             Self::Flush { conn } => 0x0900_0000 + *conn as u64,
             Self::ReadIndexed { node, term, .. } => 0x0a00_0000 + *term * 8 + *node as u64,
             Self::Round { node, .. } => 0x0b00 + *node as u64,
-            Self::Silence { node, .. } => 0x0c00 + *node as u64,
+            Self::ElectionTimeout { node, .. } => 0x0c00 + *node as u64,
             Self::Elected { node, term, .. } => 0x0d00_0000 + *term * 8 + *node as u64,
             Self::StepDown { node, .. } => 0x0e00 + *node as u64,
             Self::Append { to, from, .. } => 0x0f00 + (*to * 8 + *from) as u64,
@@ -337,17 +337,17 @@ impl Event {
             Self::Proxy { region } => 0x1800 + *region as u64,
             Self::Promoted { region, .. } => 0x1900 + *region as u64,
             Self::Restart { agent, .. } => 0x19c0 + *agent as u64,
-            Self::Fault { nth, begins } => 0x1a00_0000 + *nth as u64 * 2 + u64::from(*begins),
-            Self::Flip { nth, cut } => 0x1b00_0000 + *nth as u64 * 2 + u64::from(*cut),
+            Self::Fault { index, begins } => 0x1a00_0000 + *index as u64 * 2 + u64::from(*begins),
+            Self::Flip { index, cut } => 0x1b00_0000 + *index as u64 * 2 + u64::from(*cut),
             Self::People(step) => 0x1c00_0000 + step.code(),
             Self::Zone(step) => 0x1d00_0000 + step.code(),
-            Self::Mix(step) => 0x1e00_0000 + step.code(),
-            Self::Life(step) => 0x1f00_0000 + step.code(),
+            Self::Nemesis(step) => 0x1e00_0000 + step.code(),
+            Self::Lifecycle(step) => 0x1f00_0000 + step.code(),
         }
     }
 }
 
-impl Answer {
+impl ProbeResult {
     const fn code(&self) -> usize {
         match self {
             Self::Passed => 0,

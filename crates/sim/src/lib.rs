@@ -14,19 +14,20 @@
 )]
 
 pub mod agent;
-pub mod aim;
 pub mod audit;
+pub mod checker;
 pub mod clock;
 pub mod cloud;
+pub mod config;
 pub mod consensus;
 pub mod coordinator;
-pub mod desk;
 pub mod event;
+pub mod failure_modes;
 pub mod fault;
-pub mod judge;
-pub mod life;
+pub mod features;
+pub mod lifecycle;
 pub mod minimise;
-pub mod mix;
+pub mod nemesis;
 pub mod net;
 pub mod noise;
 pub mod people;
@@ -35,9 +36,8 @@ pub mod planted;
 pub mod queue;
 pub mod report;
 pub mod rng;
-pub mod rows;
 pub mod scenario;
-pub mod setting;
+pub mod signals;
 pub mod swarm;
 pub mod trace;
 pub mod world;

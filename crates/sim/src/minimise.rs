@@ -1,22 +1,23 @@
 //! Of the faults of a seed that breaks a rule, as few as still break it (Zeller, Hildebrandt: "Simplifying and Isolating
 //! Failure-Inducing Input", 2002).
 
-use crate::fault::Planned;
+use crate::fault::ScheduledFault;
 use crate::plant::Bug;
-use crate::swarm::Drawn;
+use crate::swarm::TestCase;
 
 /// Worlds that are played for one seed.
-const PLAYS_MAX: u32 = 300;
+const RUNS_MAX: u32 = 300;
 
 /// A minimal set of faults that breaks `rule`.
-pub fn minimised(drawn: &Drawn, plant: Option<Bug>, rule: &str) -> Vec<Planned> {
-    let mut plays = 0;
-    let mut breaks = |faults: &[Planned]| {
-        plays += 1;
-        let smaller = Drawn { faults: faults.to_vec(), ..drawn.clone() };
-        plays <= PLAYS_MAX && smaller.play(plant).judge.violations.iter().any(|violation| violation.rule == rule)
+pub fn minimise(case: &TestCase, planted_bug: Option<Bug>, rule: &str) -> Vec<ScheduledFault> {
+    let mut runs = 0;
+    let mut violates = |faults: &[ScheduledFault]| {
+        runs += 1;
+        let smaller = TestCase { faults: faults.to_vec(), ..case.clone() };
+        runs <= RUNS_MAX
+            && smaller.simulate(planted_bug).checker.violations.iter().any(|violation| violation.rule == rule)
     };
-    let mut faults = drawn.faults.clone();
+    let mut faults = case.faults.clone();
     let mut parts = 2;
     while !faults.is_empty() && parts <= faults.len().max(2) {
         let size = faults.len().div_ceil(parts);
@@ -24,7 +25,7 @@ pub fn minimised(drawn: &Drawn, plant: Option<Bug>, rule: &str) -> Vec<Planned> 
             let until = (from + size).min(faults.len());
             [&faults[..from], &faults[until..]].concat()
         });
-        match without.into_iter().find(|rest| breaks(rest)) {
+        match without.into_iter().find(|rest| violates(rest)) {
             Some(rest) => {
                 faults = rest;
                 parts = (parts - 1).max(2);

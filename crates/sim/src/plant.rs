@@ -1,18 +1,18 @@
 //! Bugs that can be planted, one at a time, to see that the judges find them. Nothing plants one but `planted` and tests:
 //! they are in the model's half, or change what goes into the core and what comes out of it.
 
-use crate::aim::strike::Strike;
-use crate::life::Life;
-use crate::mix::Mix;
-use crate::setting::Setting;
+use crate::config::SimConfig;
+use crate::features::Features;
+use crate::lifecycle::Lifecycle;
+use crate::nemesis::targeted_fault::TargetedFault;
 
-pub mod spoil;
+pub mod inject;
 
 /// When it was written: against judges that were still being made, or against judges that were not touched any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Written {
-    WithTheJudges,
-    AfterTheFreeze,
+pub enum BugOrigin {
+    WithCheckers,
+    AfterCheckers,
 }
 
 macro_rules! bugs {
@@ -33,9 +33,9 @@ macro_rules! bugs {
                 }
             }
 
-            pub const fn written(self) -> Written {
+            pub const fn written(self) -> BugOrigin {
                 match self {
-                    $(Self::$name => Written::$when,)+
+                    $(Self::$name => BugOrigin::$when,)+
                 }
             }
 
@@ -69,7 +69,7 @@ macro_rules! bugs {
 }
 
 /// Those that must be found.
-pub fn sought() -> impl Iterator<Item = Bug> {
+pub fn detectable_bugs() -> impl Iterator<Item = Bug> {
     BUGS.iter().copied().filter(|bug| bug.is_excused().is_none())
 }
 
@@ -79,35 +79,35 @@ enum Bias {
     /// Nothing beside what was drawn.
     Any,
     /// The active region is lost.
-    Lost,
+    RegionOutage,
     /// Faults meet the moments that matter.
-    Aimed,
+    Targeted,
     /// People.
     People,
-    /// Names and notices are published, and people move services.
+    /// Names and notifications are published, and people move services.
     Published,
     /// Many services lose their region.
-    Many,
+    ManyServices,
     /// A loss that counts.
-    Loss,
+    DataLoss,
     /// People whose approval is needed.
     Approved,
-    Cold,
-    Finale,
+    ColdStart,
+    FinalOutage,
     /// Somebody else edits.
-    Meddled,
+    ExternalEdits,
     /// People stop runs all the time.
     Paused,
     /// Agents stand still while the region is lost.
-    Stood,
-    /// The active region is lost, and the next one, within a cool-down.
-    LostTwice,
+    AgentPauses,
+    /// The active region is lost, and the next one, within a cooldown.
+    SecondOutage,
     /// Agents lose their leader and keep their right for a while.
     Leases,
     Flaps,
     Isolated,
     /// Minorities of five coordinators.
-    Few,
+    Minority,
     /// The agents' hosts are replaced all the time, and then the active region is lost.
     Replaced,
     /// People have plan files from before the replica fell behind.
@@ -117,27 +117,27 @@ enum Bias {
     /// A region that is lost has a fence that closes later than the first.
     SlowFence,
     /// Agents start without their journal, and second processes under their names.
-    Strangers,
-    /// Most agents that the mesh knows are gone for good.
-    Trial,
+    Impostors,
+    /// Most agents that the mesh knows are gone permanently.
+    StaleAgents,
     /// The length of leases changes while agents ask for promises.
-    Terms,
+    LeaseChanges,
     /// Somebody's certificate is denied.
     Denials,
     /// Somebody has an agent's key.
     StolenKey,
     /// Any client of the lease endpoint, and viewers.
-    NosyClients,
+    AbusiveClients,
     /// All coordinators are restored from a backup that is older than the last move.
     Restored,
     /// All coordinators lose their power while disks are slow.
-    Power,
+    PowerLoss,
     /// Some observers lose their way to the primary, and others, who do not, are late to find a new leader.
-    HeardLate,
+    LateReconnects,
     /// Leaders are cut off between a commit and its announcement.
-    Heir,
+    LeaderChange,
     /// Calls are late, and people change their mind.
-    Late,
+    LateCalls,
     /// Two people give a region up that comes back.
     Returned,
     /// People move the service while all is well, and its replica falls behind as the old region is closed.
@@ -148,356 +148,388 @@ enum Bias {
 
 bugs! {
     /// The old region counts as closed at once.
-    NoLeaseWait: "OneWriter", WithTheJudges, Leases;
+    NoLeaseWait: "OneWriter", WithCheckers, Leases;
     /// An agent counts its lease from the answer, not from its question.
-    LeaseFromReply: "OneWriter", WithTheJudges, Leases;
+    LeaseFromReply: "OneWriter", WithCheckers, Leases;
     /// A lease outlives the restart of its agent's process.
-    LeaseSurvivesRestart: "OneWriter", WithTheJudges, Leases;
+    LeaseSurvivesRestart: "OneWriter", WithCheckers, Leases;
     /// A promise is given and not written down.
-    PromiseNotPersisted: "OneWriter", WithTheJudges, Leases;
+    PromiseNotPersisted: "OneWriter", WithCheckers, Leases;
     /// A floor is acknowledged before it is on disk.
-    FloorToldEarly: "OneWriter", WithTheJudges, Leases;
+    FloorToldEarly: "OneWriter", WithCheckers, Leases;
     /// The leader answers without a quorum.
-    LeaseRead: "Linearizable", WithTheJudges, Aimed;
+    LeaseRead: "Linearizable", WithCheckers, Targeted;
     /// An entry counts as committed once one node has it.
-    CommitByOne: "DurableAck", WithTheJudges, Aimed;
+    CommitByOne: "DurableAck", WithCheckers, Targeted;
     /// Calls start without permission.
-    CallWithoutPermission: "OneWriter", WithTheJudges, Aimed;
+    CallWithoutPermission: "OneWriter", WithCheckers, Targeted;
     /// A job of an older generation continues.
-    StaleGoesOn: "FencedGeneration", WithTheJudges, Aimed;
+    StaleGoesOn: "FencedGeneration", WithCheckers, Targeted;
     /// The call leaves before the journal has it.
-    CallBeforeJournal: "IntentBeforeEffect", WithTheJudges, Lost;
+    CallBeforeJournal: "IntentBeforeEffect", WithCheckers, RegionOutage;
     /// A doubtful outcome is reported as a refusal.
-    UnknownIsFailed: "UnknownIsNotFailed", WithTheJudges, Aimed;
+    UnknownIsFailed: "UnknownIsNotFailed", WithCheckers, Targeted;
     /// `sustained` is not waited for.
-    NotSustained: "ObserverQuorum", WithTheJudges, Any;
+    NotSustained: "ObserverQuorum", WithCheckers, Any;
     /// Agents of one region count as those of many.
-    OneRegionIsEnough: "ObserverQuorum", WithTheJudges, Any;
+    OneRegionIsEnough: "ObserverQuorum", WithCheckers, Any;
     /// What observers say of themselves is ignored.
-    NoSelfDoubt: "SelfDoubt", WithTheJudges, Stood;
+    NoSelfDoubt: "SelfDoubt", WithCheckers, AgentPauses;
     /// What failed while an observer was cut off counts once the first region answers it again.
-    IsolationCounts: "SelfDoubt", WithTheJudges, Isolated;
+    IsolationCounts: "SelfDoubt", WithCheckers, Isolated;
     /// A new leader does not wait for observers that it has not heard.
-    NoSettling: "ObserverQuorum", WithTheJudges, HeardLate;
+    NoSettling: "ObserverQuorum", WithCheckers, LateReconnects;
     /// Probes keep to the same tenth of their turns, and step with whatever flaps at their own beat.
-    InStep: "ObserverQuorum", WithTheJudges, Flaps;
+    InStep: "ObserverQuorum", WithCheckers, Flaps;
     /// The provider carries out statements however late they come.
-    CallsNeverExpire: "FencedGeneration", WithTheJudges, Late;
+    CallsNeverExpire: "FencedGeneration", WithCheckers, LateCalls;
     /// The provider takes a batch though what it deletes is there no more.
-    LaxDelete: "FencedGeneration", WithTheJudges, Published;
+    LaxDelete: "FencedGeneration", WithCheckers, Published;
     /// Records are deleted by one batch and created by the next.
-    BatchInTwo: "NeverEmpty", WithTheJudges, Published;
+    BatchInTwo: "NeverEmpty", WithCheckers, Published;
     /// Each attempt at an effect has a key of its own.
-    KeyOfIntent: "OneEffectPerKey", WithTheJudges, Published;
-    /// A notice that may have been sent is sent again however old it is.
-    DoubtIsYoung: "OneEffectPerKey", AfterTheFreeze, Aimed;
+    KeyOfIntent: "OneEffectPerKey", WithCheckers, Published;
+    /// A notification that may have been sent is sent again however old it is.
+    DoubtIsYoung: "OneEffectPerKey", AfterCheckers, Targeted;
     /// A change counts as done before all name servers have it.
-    PendingIsDone: "DoneMeansReadBack", WithTheJudges, Published;
+    PendingIsDone: "DoneMeansReadBack", WithCheckers, Published;
     /// A pause is answered before anybody has stopped.
-    PauseAnsweredAtOnce: "HumanWins", WithTheJudges, Paused;
+    PauseAnsweredAtOnce: "HumanWins", WithCheckers, Paused;
     /// Approvals are taken without a check of their signatures.
-    SignaturesUnchecked: "TwoPerson", WithTheJudges, Approved;
+    SignaturesUnchecked: "TwoPerson", WithCheckers, Approved;
     /// A coordinator that does not lead answers what it has as if it were the newest.
-    FollowerReads: "Linearizable", WithTheJudges, People;
+    FollowerReads: "Linearizable", WithCheckers, People;
     /// A stale answer does not say that it is one.
-    StaleReadSaysNothing: "Linearizable", WithTheJudges, People;
+    StaleReadSaysNothing: "Linearizable", WithCheckers, People;
     /// A person is answered once the entry is proposed.
-    AnsweredBeforeCommit: "Linearizable", WithTheJudges, People;
+    AnsweredBeforeCommit: "Linearizable", WithCheckers, People;
     /// Any holder of a certificate may call anything.
-    NobodyAsksForRoles: "LeastPrivilege", WithTheJudges, People;
+    NobodyAsksForRoles: "LeastPrivilege", WithCheckers, People;
     /// Permission to call lasts for a minute after the leader was heard.
-    PermitTooLong: "FailStatic", WithTheJudges, Aimed;
-    /// The cool-down is forgotten with the leader that began it.
-    CoolDownInMemory: "NoFlap", WithTheJudges, LostTwice;
+    PermitTooLong: "FailStatic", WithCheckers, Targeted;
+    /// The cooldown is forgotten with the leader that began it.
+    CooldownInMemory: "NoFlap", WithCheckers, SecondOutage;
     /// However many services move, the next begins.
-    NoWaves: "BlastCap", WithTheJudges, Many;
+    NoWaves: "BlastCap", WithCheckers, ManyServices;
     /// Measurements of a lag say zero.
-    LagIsZero: "RpoGate", WithTheJudges, Loss;
+    LagIsZero: "RpoGate", WithCheckers, DataLoss;
     /// Commands that were refused leave no record.
-    RefusedUnaudited: "AuditChain", WithTheJudges, People;
+    RefusedUnaudited: "AuditChain", WithCheckers, People;
     /// A replica applies an entry at its own time.
-    OwnClock: "ReplicaAgreement", WithTheJudges, Any;
+    OwnClock: "ReplicaAgreement", WithCheckers, Any;
     /// The leader checks the agents' reports once a minute.
-    SlowLook: "FailoverDeadline", WithTheJudges, Finale;
+    SlowLook: "FailoverDeadline", WithCheckers, FinalOutage;
     /// An agent that is sent away asks the next one at once.
-    NoRest: "ColdStart", WithTheJudges, Cold;
+    NoRest: "ColdStart", WithCheckers, ColdStart;
     /// What cannot be done as things stand is tried again and again.
-    BlockedIsRetried: "RepairsAny", WithTheJudges, Meddled;
+    BlockedIsRetried: "RepairsAny", WithCheckers, ExternalEdits;
     /// Intents of agents that are gone stay open.
-    LostIntentsKept: "Converges", WithTheJudges, Aimed;
+    LostIntentsKept: "Converges", WithCheckers, Targeted;
     /// The verifier of an audit does not ask for the head that was exported.
-    TruncationUnseen: "AuditChain", AfterTheFreeze, People;
+    TruncationUnseen: "AuditChain", AfterCheckers, People;
     /// The verifier of an audit trusts what a record says of itself.
-    EditUnseen: "AuditChain", AfterTheFreeze, People;
+    EditUnseen: "AuditChain", AfterCheckers, People;
     /// Dependencies among services are ignored.
-    NoOrder: "BlastCap", AfterTheFreeze, Many;
+    NoOrder: "BlastCap", AfterCheckers, ManyServices;
     /// A run begins while another of the same service has not ended.
-    TwoAtOnce: "BlastCap", AfterTheFreeze, Paused;
+    TwoAtOnce: "BlastCap", AfterCheckers, Paused;
     /// Any loss is accepted, whatever the policy says.
-    LossAccepted: "RpoGate", AfterTheFreeze, Loss;
+    LossAccepted: "RpoGate", AfterCheckers, DataLoss;
     /// Of the lags that were measured, the smallest counts.
-    BestLagCounts: "RpoGate", AfterTheFreeze, Loss;
+    BestLagCounts: "RpoGate", AfterCheckers, DataLoss;
     /// Approvals never expire.
-    ExpiredCounts: "TwoPerson", AfterTheFreeze, Approved;
+    ExpiredCounts: "TwoPerson", AfterCheckers, Approved;
     /// Two keys of one person count as two people.
-    OneOwnerTwoKeys: "TwoPerson", AfterTheFreeze, Approved;
+    OneOwnerTwoKeys: "TwoPerson", AfterCheckers, Approved;
     /// An approval of one plan counts for every plan.
-    AnyPlanApproved: "TwoPerson", AfterTheFreeze, Approved;
+    AnyPlanApproved: "TwoPerson", AfterCheckers, Approved;
     /// Answers to pings do not say what is paused.
-    PauseUntold: "HumanWins", AfterTheFreeze, Paused;
+    PauseUntold: "HumanWins", AfterCheckers, Paused;
     /// A follower says that it has an entry before it is on its disk.
-    AckBeforeFsync: "DurableAck", AfterTheFreeze, Power;
+    AckBeforeFsync: "DurableAck", AfterCheckers, PowerLoss;
     /// A node with a shorter log may lead.
-    ShorterLogWins: "DurableAck", AfterTheFreeze, Aimed;
+    ShorterLogWins: "DurableAck", AfterCheckers, Targeted;
     /// After a restart the last entry is applied again.
-    AppliedTwice: "ReplicaAgreement", AfterTheFreeze, Aimed;
+    AppliedTwice: "ReplicaAgreement", AfterCheckers, Targeted;
     /// A new leader answers before it has committed anything of its own.
-    NewLeaderKnows: "Linearizable", AfterTheFreeze, Heir;
+    NewLeaderKnows: "Linearizable", AfterCheckers, LeaderChange;
     /// A promotion that has begun counts as one that is done.
-    PromotingIsDone: "DoneMeansReadBack", AfterTheFreeze, Lost;
+    PromotingIsDone: "DoneMeansReadBack", AfterCheckers, RegionOutage;
     /// A call that was accepted counts as done, and nothing is read back.
-    AcceptedIsDone: "DoneMeansReadBack", AfterTheFreeze, Published;
+    AcceptedIsDone: "DoneMeansReadBack", AfterCheckers, Published;
     /// A doubtful outcome is reported as done.
-    UnknownIsDone: "DoneMeansReadBack", AfterTheFreeze, Aimed;
+    UnknownIsDone: "DoneMeansReadBack", AfterCheckers, Targeted;
     /// An executor forgets that an earlier call of the same intent may have been applied.
-    ForgetsDoubt: "UnknownIsNotFailed", AfterTheFreeze, Aimed;
+    ForgetsDoubt: "UnknownIsNotFailed", AfterCheckers, Targeted;
     /// An abort takes calls that are out for ones that came to nothing.
-    AbortsBlindly: "UnknownIsNotFailed", AfterTheFreeze, Paused;
+    AbortsBlindly: "UnknownIsNotFailed", AfterCheckers, Paused;
     /// An agent acts on the server of another region.
-    WrongServer: "LeastPrivilege", AfterTheFreeze, Lost;
+    WrongServer: "LeastPrivilege", AfterCheckers, RegionOutage;
     /// An intent is offered to any available agent.
-    OffersToAnyone: "IntentBeforeEffect", AfterTheFreeze, Lost;
+    OffersToAnyone: "IntentBeforeEffect", AfterCheckers, RegionOutage;
     /// The sets that are to be published are lost on the way.
-    EmptyAnswers: "NeverEmpty", AfterTheFreeze, Published;
+    EmptyAnswers: "NeverEmpty", AfterCheckers, Published;
     /// Nobody asks for a lease before a promotion.
-    RightUnasked: "OneWriter", AfterTheFreeze, Aimed;
+    RightUnasked: "OneWriter", AfterCheckers, Targeted;
     /// Time in which a machine was suspended does not count for its leases.
-    SuspendUnseen: "OneWriter", AfterTheFreeze, Aimed;
+    SuspendUnseen: "OneWriter", AfterCheckers, Targeted;
     /// A new leader does not wait for the leases of the one before.
-    ElectedForgets: "OneWriter", AfterTheFreeze, Leases;
-    /// Nobody notices that a process stood still.
-    SlipUnseen: "SelfDoubt", AfterTheFreeze, Stood;
-    /// Whatever a person does ends the cool-down.
-    AnyDeedAcknowledges: "NoFlap", AfterTheFreeze, LostTwice;
+    ElectedForgets: "OneWriter", AfterCheckers, Leases;
+    /// Nobody notifications that a process stood still.
+    SlipUnseen: "SelfDoubt", AfterCheckers, AgentPauses;
+    /// Whatever a person does ends the cooldown.
+    AnyDeedAcknowledges: "NoFlap", AfterCheckers, SecondOutage;
     /// The region is watched for five times as long as the policy says.
-    SustainedLonger: "FailoverDeadline", AfterTheFreeze, Finale;
+    SustainedLonger: "FailoverDeadline", AfterCheckers, FinalOutage;
     /// The active region counts as failing for long until it was asked.
-    FailsAtFirst: "ColdStart", AfterTheFreeze, Cold;
+    FailsAtFirst: "ColdStart", AfterCheckers, ColdStart;
     /// A name without a token is taken over.
-    TokenForgotten: "RepairsAny", AfterTheFreeze, Meddled;
+    TokenForgotten: "RepairsAny", AfterCheckers, ExternalEdits;
     /// What a follower missed is not sent again.
-    NoResend: "Converges", AfterTheFreeze, Aimed;
+    NoResend: "Converges", AfterCheckers, Targeted;
     /// An outcome is reported once.
-    OutcomeToldOnce: "Converges", AfterTheFreeze, Aimed;
+    OutcomeToldOnce: "Converges", AfterCheckers, Targeted;
     /// Consent closes the case: nobody fences the old region when it is back.
-    ForgetsTheReturned: "FenceOnReturn", AfterTheFreeze, Returned;
+    ForgetsTheReturned: "FenceOnReturn", AfterCheckers, Returned;
     /// A region counts as closed only with the confirmation of every agent that it ever had.
-    GoneAreWaitedFor: "FailoverDeadline", AfterTheFreeze, Replaced;
+    GoneAreWaitedFor: "FailoverDeadline", AfterCheckers, Replaced;
     /// What a plan file says of the loss counts, however old it is.
-    PlanFileKnowsTheLoss: "RpoGate", AfterTheFreeze, PlanFiles;
+    PlanFileKnowsTheLoss: "RpoGate", AfterCheckers, PlanFiles;
     /// One of two fences is enough.
-    OneFenceIsEnough: "OneWriter", AfterTheFreeze, TwoFences;
+    OneFenceIsEnough: "OneWriter", AfterCheckers, TwoFences;
     /// Ask lists are never retired.
-    ListsAreKept: "Converges", AfterTheFreeze, Replaced;
+    ListsAreKept: "Converges", AfterCheckers, Replaced;
     /// After a restore the region that wrote at the time of the backup gets leases.
-    BackupNamesTheWriter: "OneWriter", AfterTheFreeze, Restored;
+    BackupNamesTheWriter: "OneWriter", AfterCheckers, Restored;
     /// Agents promise at whatever generation they are asked for.
-    AnyGenerationIsPromised: "Converges", AfterTheFreeze, StolenKey;
+    AnyGenerationIsPromised: "Converges", AfterCheckers, StolenKey;
     /// Nobody asks whether a certificate was denied.
-    DeniedStillSpeak: "LeastPrivilege", AfterTheFreeze, Denials;
+    DeniedStillSpeak: "LeastPrivilege", AfterCheckers, Denials;
     /// An ask list has the first agents by name, of all that were ever registered.
-    FirstByNameAreAsked: "Converges", AfterTheFreeze, Trial;
+    FirstByNameAreAsked: "Converges", AfterCheckers, StaleAgents;
     /// Agents connect to whatever host a viewer's draft names.
-    ViewersProbe: "LeastPrivilege", AfterTheFreeze, NosyClients;
+    ViewersProbe: "LeastPrivilege", AfterCheckers, AbusiveClients;
     /// A lease endpoint answers nobody while clients hold connections open.
-    EndpointWithoutBounds: "LeastPrivilege", AfterTheFreeze, NosyClients;
+    EndpointWithoutBounds: "LeastPrivilege", AfterCheckers, AbusiveClients;
     /// Of two fences that close automatically only the quicker is waited for.
-    QuickerFenceCounts: "OneWriter", AfterTheFreeze, SlowFence;
+    QuickerFenceCounts: "OneWriter", AfterCheckers, SlowFence;
     /// Any process that uses an agent's name is accepted as that agent, whatever its journal and process.
-    AnybodyIsTheAgent: "DurableAck", AfterTheFreeze, Strangers;
+    AnybodyIsTheAgent: "DurableAck", AfterCheckers, Impostors;
     /// The journal has the last promise, though an earlier one lasts longer.
-    LastPromiseIsKept: "DurableAck", AfterTheFreeze, Terms;
+    LastPromiseIsKept: "DurableAck", AfterCheckers, LeaseChanges;
     /// An abort lets a region that people gave up count as closed.
-    AbortClosesTheGivenUp: "FenceOnReturn", AfterTheFreeze, Returned;
+    AbortClosesTheGivenUp: "FenceOnReturn", AfterCheckers, Returned;
     /// Any one other coordinator is a quorum.
-    FewAnswer: "FailStatic", AfterTheFreeze, Few;
+    FewAnswer: "FailStatic", AfterCheckers, Minority;
     /// The check of the published names always passes.
-    NamesUnlooked: "PreflightComplete", WithTheJudges, Meddled;
+    NamesUnlooked: "PreflightComplete", WithCheckers, ExternalEdits;
     /// The check of the target takes a former primary, with its old data, for a replica.
-    ReplicaUnlooked: "PreflightComplete", AfterTheFreeze, Stale;
+    ReplicaUnlooked: "PreflightComplete", AfterCheckers, Stale;
     /// The old region is closed while others still check whether the target can take over.
-    FencedUnlooked: "PreflightComplete", AfterTheFreeze, People;
+    FencedUnlooked: "PreflightComplete", AfterCheckers, People;
     /// A replica counts as one that has every write of the region that was closed.
-    CaughtUpUnasked: "RpoGate", AfterTheFreeze, Planned;
+    CaughtUpUnasked: "RpoGate", AfterCheckers, Planned;
     /// `protect` takes a former primary that is closed for a replica, and does not rebuild it.
-    ClosedIsRebuilt: "DoneMeansReadBack", WithTheJudges, Planned;
+    ClosedIsRebuilt: "DoneMeansReadBack", WithCheckers, Planned;
 }
 
 impl Bug {
     /// Makes a seed one in which it can show.
-    pub fn bend(self, set: &mut Setting) {
-        let (region, mix) = (set.regions, &mut set.mix);
-        mix.life = Life::default();
-        let often = Some(25 * crate::SECOND);
-        let lost = |mix: &mut Mix| mix.lost = true;
-        let aimed = |mix: &mut Mix| mix.aims = 400;
+    pub fn apply_bias(self, config: &mut SimConfig) {
+        let (region, features) = (config.regions, &mut config.features);
+        features.lifecycle = Lifecycle::default();
+        let frequent = Some(25 * crate::SECOND);
+        let lost = |features: &mut Features| features.region_outage = true;
+        let targeted = |features: &mut Features| features.targeted_fault_rate = 400;
         match self.bias() {
             Bias::Any => {}
-            Bias::Lost => lost(mix),
-            Bias::Aimed => {
-                lost(mix);
-                aimed(mix);
-                mix.people = often;
+            Bias::RegionOutage => lost(features),
+            Bias::Targeted => {
+                lost(features);
+                targeted(features);
+                features.people = frequent;
             }
-            Bias::People => mix.people = often,
+            Bias::People => features.people = frequent,
             Bias::Published => {
-                (mix.traffic, mix.people) = (true, often);
-                aimed(mix);
+                (features.traffic, features.people) = (true, frequent);
+                targeted(features);
             }
-            Bias::Many => {
-                lost(mix);
-                mix.lights = 6;
+            Bias::ManyServices => {
+                lost(features);
+                features.stateless_services = 6;
             }
-            Bias::Loss => {
-                lost(mix);
-                mix.behind = true;
-                set.rpo_s = Some(20);
+            Bias::DataLoss => {
+                lost(features);
+                features.replica_lag = true;
+                config.rpo_s = Some(20);
             }
             Bias::Approved => {
-                lost(mix);
-                (mix.people, mix.asks_first, mix.ruled) = (Some(8 * crate::SECOND), region == 3, true);
+                lost(features);
+                (features.people, features.needs_approval, features.safety_rule) =
+                    (Some(8 * crate::SECOND), region == 3, true);
             }
             Bias::Paused => {
-                (mix.people, mix.aims, mix.traffic) = (Some(8 * crate::SECOND), 500, true);
+                (features.people, features.targeted_fault_rate, features.traffic) =
+                    (Some(8 * crate::SECOND), 500, true);
             }
-            Bias::Stood => {
-                lost(mix);
-                mix.stood = true;
+            Bias::AgentPauses => {
+                lost(features);
+                features.agent_pauses = true;
             }
-            Bias::LostTwice => {
-                lost(mix);
-                (mix.people, mix.again) = (often, true);
-                set.cool_down_s = 600;
+            Bias::SecondOutage => {
+                lost(features);
+                (features.people, features.second_outage) = (frequent, true);
+                config.cooldown_s = 600;
             }
-            Bias::Few => {
-                (set.regions, set.workloads) = (5, 2);
-                lost(mix);
-                (mix.people, mix.traffic, mix.aims, mix.strike) = (often, true, 400, Some(Strike::Few));
+            Bias::Minority => {
+                (config.regions, config.workloads) = (5, 2);
+                lost(features);
+                (features.people, features.traffic, features.targeted_fault_rate, features.targeted_fault) =
+                    (frequent, true, 400, Some(TargetedFault::Minority));
             }
             Bias::Returned => {
-                lost(mix);
-                (mix.bare, mix.people) = (true, Some(8 * crate::SECOND));
-                (mix.asks_first, mix.behind, mix.leases, mix.finale) = (false, false, false, false);
-                set.rpo_s = None;
+                lost(features);
+                (features.no_lease_fence, features.people) = (true, Some(8 * crate::SECOND));
+                (features.needs_approval, features.replica_lag, features.lease_faults, features.final_outage) =
+                    (false, false, false, false);
+                config.rpo_s = None;
                 if self == Self::AbortClosesTheGivenUp {
                     // A run to a third region that is aborted meanwhile.
-                    (set.regions, set.workloads, mix.life.second_thoughts) = (5, 3, true);
+                    (config.regions, config.workloads, features.lifecycle.aborted_second_move) = (5, 3, true);
                 }
             }
-            Bias::HeardLate => {
-                (set.regions, set.workloads, mix.heard_late) = (5, 2, true);
-                (set.interval, set.fail_after, set.sustained, set.rpo_s) = (crate::SECOND, 1, 3 * crate::SECOND, None);
+            Bias::LateReconnects => {
+                (config.regions, config.workloads, features.late_reconnects) = (5, 2, true);
+                (config.interval, config.failure_threshold, config.sustained, config.rpo_s) =
+                    (crate::SECOND, 1, 3 * crate::SECOND, None);
             }
-            Bias::Power => {
-                lost(mix);
-                (mix.people, mix.aims, mix.strike) = (often, 400, Some(Strike::Power));
-                set.fsync = 400 * crate::MILLI;
+            Bias::PowerLoss => {
+                lost(features);
+                (features.people, features.targeted_fault_rate, features.targeted_fault) =
+                    (frequent, 400, Some(TargetedFault::PowerLoss));
+                config.fsync = 400 * crate::MILLI;
             }
-            Bias::Heir => {
-                lost(mix);
-                (mix.people, mix.strike) = (often, Some(Strike::Heir));
-                set.fsync = 300 * crate::MILLI;
+            Bias::LeaderChange => {
+                lost(features);
+                (features.people, features.targeted_fault) = (frequent, Some(TargetedFault::LeaderChange));
+                config.fsync = 300 * crate::MILLI;
             }
-            Bias::Late => {
-                (mix.people, mix.late) = (Some(8 * crate::SECOND), true);
-                (mix.asks_first, mix.behind) = (false, false);
-                set.rpo_s = None;
+            Bias::LateCalls => {
+                (features.people, features.late_calls) = (Some(8 * crate::SECOND), true);
+                (features.needs_approval, features.replica_lag) = (false, false);
+                config.rpo_s = None;
             }
             Bias::Leases => {
-                lost(mix);
-                (mix.leases, mix.stood, mix.asks_first, mix.behind) = (true, false, false, false);
-                (set.interval, set.fail_after, set.sustained, set.lease_s) = (crate::SECOND, 1, 3 * crate::SECOND, 15);
-                (set.rpo_s, set.promises) = (None, true);
+                lost(features);
+                (features.lease_faults, features.agent_pauses, features.needs_approval, features.replica_lag) =
+                    (true, false, false, false);
+                (config.interval, config.failure_threshold, config.sustained, config.lease_s) =
+                    (crate::SECOND, 1, 3 * crate::SECOND, 15);
+                (config.rpo_s, config.promises) = (None, true);
                 if self == Self::FloorToldEarly {
-                    mix.forgets = true;
-                    (set.margin, set.reaction_s) = (100 * crate::MILLI, 1);
+                    features.lost_promises = true;
+                    (config.margin, config.reaction_s) = (100 * crate::MILLI, 1);
                 }
                 if self == Self::LeaseFromReply {
                     // Less than the way of an answer takes.
-                    (set.margin, set.reaction_s, set.promises) = (100 * crate::MILLI, 1, false);
-                    set.far = 75 * crate::MILLI;
+                    (config.margin, config.reaction_s, config.promises) = (100 * crate::MILLI, 1, false);
+                    config.latency = 75 * crate::MILLI;
                 }
             }
             Bias::Flaps => {
-                mix.flaps = true;
-                (set.interval, set.fail_after, set.pass_after, set.sustained) =
+                features.flaps = true;
+                (config.interval, config.failure_threshold, config.success_threshold, config.sustained) =
                     (2 * crate::SECOND, 1, 1, 3 * crate::SECOND);
-                set.rpo_s = None;
+                config.rpo_s = None;
             }
             Bias::Isolated => {
-                mix.isolated = true;
-                mix.blind = true;
-                (set.interval, set.fail_after, set.sustained, set.rpo_s) =
+                features.isolated = true;
+                features.workloads_unreachable = true;
+                (config.interval, config.failure_threshold, config.sustained, config.rpo_s) =
                     (5 * crate::SECOND, 1, 15 * crate::SECOND, None);
             }
-            Bias::Cold => {
-                mix.cold = true;
+            Bias::ColdStart => {
+                features.cold_start = true;
                 if self == Self::FailsAtFirst {
                     // One region has been asked for a while before the other is.
-                    (set.interval, set.fail_after, set.pass_after, set.sustained) =
+                    (config.interval, config.failure_threshold, config.success_threshold, config.sustained) =
                         (10 * crate::SECOND, 1, 1, 3 * crate::SECOND);
-                    set.rpo_s = None;
+                    config.rpo_s = None;
                 }
             }
-            Bias::Finale => mix.finale = true,
+            Bias::FinalOutage => features.final_outage = true,
             Bias::PlanFiles => {
                 // Any move of the service makes the plan useless.
-                (mix.life.plan_files, mix.people, mix.lost, mix.behind) =
+                (features.lifecycle.plan_files, features.people, features.region_outage, features.replica_lag) =
                     (true, Some(300 * crate::SECOND), false, false);
-                (mix.bare, mix.asks_first, mix.ruled) = (false, false, false);
-                set.rpo_s = Some(20);
+                (features.no_lease_fence, features.needs_approval, features.safety_rule) = (false, false, false);
+                config.rpo_s = Some(20);
             }
             Bias::TwoFences => {
-                lost(mix);
-                (mix.life.two_fences, mix.people, mix.finale, mix.bare) = (true, Some(8 * crate::SECOND), false, false);
-                (mix.asks_first, mix.behind, mix.leases, set.rpo_s) = (false, false, false, None);
+                lost(features);
+                (features.lifecycle.two_fences, features.people, features.final_outage, features.no_lease_fence) =
+                    (true, Some(8 * crate::SECOND), false, false);
+                (features.needs_approval, features.replica_lag, features.lease_faults, config.rpo_s) =
+                    (false, false, false, None);
             }
             Bias::Replaced => {
-                (mix.life.replaced, mix.finale, mix.bare, mix.asks_first) = (true, true, false, false);
-                set.rpo_s = None;
+                (
+                    features.lifecycle.host_replacement,
+                    features.final_outage,
+                    features.no_lease_fence,
+                    features.needs_approval,
+                ) = (true, true, false, false);
+                config.rpo_s = None;
             }
             Bias::SlowFence => {
-                lost(mix);
-                (mix.life.slow_fence, mix.bare, mix.asks_first, mix.behind) = (true, false, false, false);
-                (mix.leases, set.rpo_s, set.sustained) = (false, None, 3 * crate::SECOND);
+                lost(features);
+                (
+                    features.lifecycle.slow_fence,
+                    features.no_lease_fence,
+                    features.needs_approval,
+                    features.replica_lag,
+                ) = (true, false, false, false);
+                (features.lease_faults, config.rpo_s, config.sustained) = (false, None, 3 * crate::SECOND);
             }
-            Bias::Strangers => mix.life.strangers = true,
-            Bias::Trial => (mix.life.trial, mix.life.forgotten, mix.bare) = (true, true, false),
-            Bias::Terms => {
-                (mix.life.terms, mix.bare, mix.lost, mix.leases) = (true, false, false, false);
-                set.promises = true;
+            Bias::Impostors => features.lifecycle.impostors = true,
+            Bias::StaleAgents => {
+                (features.lifecycle.stale_agents, features.lifecycle.never_retired, features.no_lease_fence) =
+                    (true, true, false)
             }
-            Bias::Denials => (mix.life.denials, mix.people) = (true, often),
-            Bias::StolenKey => (mix.life.stolen_key, mix.bare) = (true, false),
-            Bias::NosyClients => (mix.life.nosy_clients, mix.bare) = (true, false),
+            Bias::LeaseChanges => {
+                (
+                    features.lifecycle.lease_changes,
+                    features.no_lease_fence,
+                    features.region_outage,
+                    features.lease_faults,
+                ) = (true, false, false, false);
+                config.promises = true;
+            }
+            Bias::Denials => (features.lifecycle.denials, features.people) = (true, frequent),
+            Bias::StolenKey => (features.lifecycle.stolen_key, features.no_lease_fence) = (true, false),
+            Bias::AbusiveClients => (features.lifecycle.abusive_clients, features.no_lease_fence) = (true, false),
             Bias::Restored => {
-                (mix.life.restored, mix.people, mix.aims) = (true, often, 0);
-                (mix.bare, mix.lost, mix.cold, mix.finale) = (false, false, false, false);
-                (mix.asks_first, mix.ruled, mix.leases) = (false, false, false);
-                (set.promises, set.rpo_s, set.sustained) = (true, None, 3 * crate::SECOND);
+                (features.lifecycle.restored, features.people, features.targeted_fault_rate) = (true, frequent, 0);
+                (features.no_lease_fence, features.region_outage, features.cold_start, features.final_outage) =
+                    (false, false, false, false);
+                (features.needs_approval, features.safety_rule, features.lease_faults) = (false, false, false);
+                (config.promises, config.rpo_s, config.sustained) = (true, None, 3 * crate::SECOND);
             }
             Bias::Planned => {
-                (mix.life.planned, mix.people, mix.lost) = (true, Some(15 * crate::SECOND), false);
-                (mix.asks_first, mix.bare, mix.behind) = (false, false, false);
+                (features.lifecycle.switchovers, features.people, features.region_outage) =
+                    (true, Some(15 * crate::SECOND), false);
+                (features.needs_approval, features.no_lease_fence, features.replica_lag) = (false, false, false);
             }
             Bias::Stale => {
-                lost(mix);
-                (mix.again, mix.people, mix.asks_first, mix.ruled) = (true, None, false, false);
-                (mix.bare, mix.behind, mix.leases, mix.stood) = (false, false, false, false);
-                (set.workloads, set.rpo_s, set.cool_down_s) = (2, None, 60);
+                lost(features);
+                (features.second_outage, features.people, features.needs_approval, features.safety_rule) =
+                    (true, None, false, false);
+                (features.no_lease_fence, features.replica_lag, features.lease_faults, features.agent_pauses) =
+                    (false, false, false, false);
+                (config.workloads, config.rpo_s, config.cooldown_s) = (2, None, 60);
             }
-            Bias::Meddled => {
-                (mix.traffic, mix.people, mix.meddled) = (true, often, true);
+            Bias::ExternalEdits => {
+                (features.traffic, features.people, features.external_edits) = (true, frequent, true);
             }
         }
     }

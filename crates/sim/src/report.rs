@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::noise::Noise;
-use crate::plant::{Bug, sought};
+use crate::plant::{Bug, detectable_bugs};
 use crate::planted;
-use crate::swarm::Drawn;
+use crate::swarm::TestCase;
 use crate::{Micros, SECOND};
 
 const YEAR: Micros = 365 * 24 * 3600 * SECOND;
@@ -35,7 +35,7 @@ pub const SOMETIMES: [&str; 12] = [
 ];
 
 /// The same, of what a fleet goes through in months.
-pub const IN_LIFE: [&str; 12] = [
+pub const LIFECYCLE_SOMETIMES: [&str; 12] = [
     "an agent was retired",
     "an agent was refused",
     "a second process was refused",
@@ -50,20 +50,20 @@ pub const IN_LIFE: [&str; 12] = [
     "a service was switched over",
 ];
 
-pub fn false_failovers(noise: &Noise, took: Duration) -> Value {
+pub fn false_failovers(noise: &Noise, elapsed: Duration) -> Value {
     json!({
         "bench": "false_failovers",
-        "profile": noise.profile.name(),
+        "profile": noise.preset.name(),
         "value": noise.failovers,
         "unit": "failovers",
-        "episodes": noise.episodes,
+        "alerts": noise.episodes,
         "kinds": noise.by_kind,
         "worlds": noise.worlds,
-        "judgements": noise.judgements,
+        "evaluations": noise.evaluations,
         "judged_suspect": noise.suspected,
         "violations": noise.violations.len(),
         "simulated_hours": noise.simulated / SECOND / 3600,
-        "seconds": took.as_secs(),
+        "seconds": elapsed.as_secs(),
     })
 }
 
@@ -71,7 +71,7 @@ pub fn false_failovers(noise: &Noise, took: Duration) -> Value {
 #[derive(Debug, Default)]
 pub struct Swarm {
     /// With what a fleet goes through in months.
-    pub life: bool,
+    pub lifecycle: bool,
     pub seeds: u64,
     pub violating: Vec<(u64, &'static str, String)>,
     /// Seeds in which a fault that was planned never fired.
@@ -89,42 +89,42 @@ pub struct Swarm {
     pub decisions: BTreeMap<String, u64>,
     pub sometimes: BTreeMap<&'static str, u64>,
     /// What became of the runs of the last seed.
-    pub account: Vec<String>,
+    pub report: Vec<String>,
     pub promotions: u64,
-    pub holds: u64,
+    pub lease_extensions: u64,
 }
 
 impl Swarm {
     /// Plays `seeds` seeds from `from` on. The result does not depend on the number of threads.
-    pub fn play_seeds(from: u64, seeds: u64, minutes: u64, life: bool, threads: usize) -> Self {
-        let (next, began) = (AtomicU64::new(from), Instant::now());
-        let some = || {
-            let mut swarm = Self { life, ..Self::default() };
+    pub fn simulate_seeds(from: u64, seeds: u64, minutes: u64, lifecycle: bool, threads: usize) -> Self {
+        let (next, started_at) = (AtomicU64::new(from), Instant::now());
+        let worker = || {
+            let mut swarm = Self { lifecycle, ..Self::default() };
             loop {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
                 if seed >= from + seeds {
                     return swarm;
                 }
-                swarm.play(seed, minutes, None);
+                swarm.simulate(seed, minutes, None);
                 if let Some((seed, rule, text)) = swarm.violating.last().filter(|(last, _, _)| *last == seed) {
                     eprintln!("seed {seed}: {rule}: {text}");
                 }
-                let played = seed - from + 1;
-                if played.is_multiple_of(REPORT_EVERY) {
-                    eprintln!("{played} seeds of {seeds} in {:.0?}", began.elapsed());
+                let completed = seed - from + 1;
+                if completed.is_multiple_of(REPORT_EVERY) {
+                    eprintln!("{completed} seeds of {seeds} in {:.0?}", started_at.elapsed());
                 }
             }
         };
-        let mut whole = std::thread::scope(|scope| {
-            let threads: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(some)).collect();
-            threads.into_iter().fold(Self { life, ..Self::default() }, |mut whole, thread| {
-                whole.add(thread.join().expect("a world that contradicts itself has said so"));
-                whole
+        let mut total = std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(worker)).collect();
+            threads.into_iter().fold(Self { lifecycle, ..Self::default() }, |mut total, thread| {
+                total.add(thread.join().expect("a world that contradicts itself has said so"));
+                total
             })
         });
-        whole.violating.sort();
-        whole.violating.truncate(REPORTED_MAX);
-        whole
+        total.violating.sort();
+        total.violating.truncate(REPORTED_MAX);
+        total
     }
 
     fn add(&mut self, other: Self) {
@@ -135,7 +135,7 @@ impl Swarm {
         self.events += other.events;
         self.probes += other.probes;
         self.promotions += other.promotions;
-        self.holds += other.holds;
+        self.lease_extensions += other.lease_extensions;
         for (ours, theirs) in [
             (&mut self.faults, other.faults),
             (&mut self.planned, other.planned),
@@ -149,21 +149,21 @@ impl Swarm {
     }
 
     /// Plays one seed; its trace.
-    pub fn play(&mut self, seed: u64, minutes: u64, plant: Option<Bug>) -> String {
-        let drawn = Drawn::from_seed(seed, minutes, self.life, plant);
-        let mut world = drawn.play(plant);
+    pub fn simulate(&mut self, seed: u64, minutes: u64, planted_bug: Option<Bug>) -> String {
+        let case = TestCase::from_seed(seed, minutes, self.lifecycle, planted_bug);
+        let mut world = case.simulate(planted_bug);
         self.seeds += 1;
-        self.simulated += world.set.lasts;
+        self.simulated += world.config.duration;
         self.events += world.counts.events;
         self.probes += world.counts.probes;
         self.promotions += world.counts.promotions;
-        self.holds += world.counts.holds;
+        self.lease_extensions += world.counts.lease_extensions;
         let unfired: BTreeSet<&'static str> = world.unfired().collect();
         self.unknown += u64::from(!unfired.is_empty());
         for kind in unfired {
             *self.unknown_for.entry(kind).or_default() += 1;
         }
-        *self.by_regions.entry(world.set.regions).or_default() += 1;
+        *self.by_regions.entry(world.config.regions).or_default() += 1;
         for planned in &world.faults {
             *self.planned.entry(planned.fault.kind()).or_default() += 1;
         }
@@ -173,57 +173,57 @@ impl Swarm {
         for (kind, count) in &world.counts.decisions {
             *self.decisions.entry(kind.clone()).or_default() += count;
         }
-        for (what, count) in &world.judge.sometimes {
-            *self.sometimes.entry(what).or_default() += count;
+        for (situation, count) in &world.checker.sometimes {
+            *self.sometimes.entry(situation).or_default() += count;
         }
-        if let Some(first) = world.judge.violations.first() {
+        if let Some(first) = world.checker.violations.first() {
             self.violating.push((seed, first.rule, first.text.clone()));
         }
-        if !world.judge.violations.is_empty() {
-            self.account = std::mem::take(&mut world.judge.account);
+        if !world.checker.violations.is_empty() {
+            self.report = std::mem::take(&mut world.checker.report);
         }
         world.trace.to_string()
     }
 
     /// What never came about: kinds of faults that were planned, and situations.
-    pub fn never(&self) -> Vec<&'static str> {
+    pub fn uncovered(&self) -> Vec<&'static str> {
         let kinds = self.planned.keys().copied().filter(|kind| !self.faults.contains_key(kind));
-        let of_life = IN_LIFE.into_iter().filter(|_| self.life);
-        let wanted = SOMETIMES.into_iter().chain(of_life);
-        kinds.chain(wanted.filter(|what| !self.sometimes.contains_key(what))).collect()
+        let lifecycle_situations = LIFECYCLE_SOMETIMES.into_iter().filter(|_| self.lifecycle);
+        let expected = SOMETIMES.into_iter().chain(lifecycle_situations);
+        kinds.chain(expected.filter(|situation| !self.sometimes.contains_key(situation))).collect()
     }
 
     /// `pass`: no seed broke a rule, each seed's faults struck, and every situation came about.
-    pub fn verdict(&self) -> &'static str {
-        match (self.violating.is_empty(), self.unknown == 0 && self.never().is_empty()) {
+    pub fn result(&self) -> &'static str {
+        match (self.violating.is_empty(), self.unknown == 0 && self.uncovered().is_empty()) {
             (false, _) => "violated",
             (true, false) => "unknown",
             (true, true) => "pass",
         }
     }
 
-    pub fn json(&self, took: Took, planted: &BTreeMap<String, Option<u64>>) -> Value {
-        let each = |of: u64| round(of as f64 / self.seeds.max(1) as f64);
+    pub fn json(&self, timing: Timing, planted: &BTreeMap<String, Option<u64>>) -> Value {
+        let per_seed = |total: u64| round(total as f64 / self.seeds.max(1) as f64);
         json!({
             "seeds": self.seeds,
             "violations": self.violating.len(),
             "unknown": self.unknown,
             "unknown_for": self.unknown_for,
-            "verdict": self.verdict(),
-            "never": self.never(),
-            "seeds_per_second_per_core": round(self.seeds as f64 / took.busy.as_secs_f64().max(1e-9)),
+            "verdict": self.result(),
+            "never": self.uncovered(),
+            "seeds_per_second_per_core": round(self.seeds as f64 / timing.cpu_time.as_secs_f64().max(1e-9)),
             "simulated_years": round(self.simulated as f64 / YEAR as f64),
             "by_regions": self.by_regions,
             "faults": self.faults,
             "faults_planned": self.planned,
-            "faults_per_seed": each(self.faults.values().sum()),
+            "faults_per_seed": per_seed(self.faults.values().sum()),
             "decisions": self.decisions,
-            "decisions_per_seed": each(self.decisions.values().sum()),
+            "decisions_per_seed": per_seed(self.decisions.values().sum()),
             "sometimes": self.sometimes,
-            "events_per_seed": each(self.events),
-            "probes_per_seed": each(self.probes),
-            "threads": took.threads,
-            "seconds": round(took.wall.as_secs_f64()),
+            "events_per_seed": per_seed(self.events),
+            "probes_per_seed": per_seed(self.probes),
+            "threads": timing.threads,
+            "seconds": round(timing.wall.as_secs_f64()),
             "planted_found": planted.values().flatten().count(),
             "planted_total": planted.len(),
             "planted": planted,
@@ -233,16 +233,18 @@ impl Swarm {
 
 /// What it took.
 #[derive(Clone, Copy, Debug)]
-pub struct Took {
+pub struct Timing {
     pub wall: Duration,
     /// Of all cores together.
-    pub busy: Duration,
+    pub cpu_time: Duration,
     pub threads: usize,
 }
 
 /// How many seeds it takes until each planted bug is found.
 pub fn planted(seeds_max: u64, minutes: u64) -> BTreeMap<String, Option<u64>> {
-    sought().map(|bug| (format!("{bug:?}"), planted::find(bug, seeds_max, minutes).map(|found| found.seed))).collect()
+    detectable_bugs()
+        .map(|bug| (format!("{bug:?}"), planted::find(bug, seeds_max, minutes).map(|finding| finding.seed)))
+        .collect()
 }
 
 fn round(value: f64) -> f64 {
@@ -255,15 +257,15 @@ mod tests {
 
     #[test]
     fn seeds_that_are_unknown_are_no_pass() {
-        let sometimes = SOMETIMES.into_iter().map(|what| (what, 1)).collect();
+        let sometimes = SOMETIMES.into_iter().map(|situation| (situation, 1)).collect();
         let mut swarm = Swarm { seeds: 2, sometimes, ..Swarm::default() };
-        assert_eq!(swarm.verdict(), "pass");
-        swarm.life = true;
-        assert_eq!(swarm.never(), IN_LIFE);
-        swarm.life = false;
+        assert_eq!(swarm.result(), "pass");
+        swarm.lifecycle = true;
+        assert_eq!(swarm.uncovered(), LIFECYCLE_SOMETIMES);
+        swarm.lifecycle = false;
         swarm.unknown = 1;
-        assert_eq!(swarm.verdict(), "unknown");
+        assert_eq!(swarm.result(), "unknown");
         swarm.violating.push((1, "OneWriter", String::new()));
-        assert_eq!(swarm.verdict(), "violated");
+        assert_eq!(swarm.result(), "violated");
     }
 }

@@ -11,10 +11,10 @@ impl Rng {
 
     /// A generator of its own for one purpose: what one part draws changes nothing elsewhere.
     pub fn split(&mut self) -> Self {
-        Self(self.draw())
+        Self(self.next_u64())
     }
 
-    pub const fn draw(&mut self) -> u64 {
+    pub const fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -23,14 +23,14 @@ impl Rng {
     }
 
     /// The generator of one thing among many, the same however much was drawn for others.
-    pub const fn for_stream(seed: u64, thing: u64) -> Self {
-        let mut mixed = Self(seed ^ thing.wrapping_mul(0xd134_2543_de82_ef95));
-        Self(mixed.draw())
+    pub const fn for_stream(seed: u64, stream: u64) -> Self {
+        let mut mixed = Self(seed ^ stream.wrapping_mul(0xd134_2543_de82_ef95));
+        Self(mixed.next_u64())
     }
 
     /// 0 to `bound` - 1.
     pub const fn below(&mut self, bound: u64) -> u64 {
-        scaled(self.draw(), bound)
+        scaled(self.next_u64(), bound)
     }
 
     pub fn index(&mut self, bound: usize) -> usize {
@@ -42,16 +42,16 @@ impl Rng {
         low + self.below(high - low + 1)
     }
 
-    pub const fn per_mille(&mut self, share: u64) -> bool {
-        share > 0 && self.below(1000) < share
+    pub const fn per_mille(&mut self, rate: u64) -> bool {
+        rate > 0 && self.below(1000) < rate
     }
 
-    pub fn pick<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.index(of.len())]
+    pub fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.index(items.len())]
     }
 }
 
 /// A drawn number, scaled to 0 to `bound` - 1 (Lemire: "Fast random integer generation in an interval", 2019).
-pub const fn scaled(drawn: u64, bound: u64) -> u64 {
-    ((drawn as u128 * bound as u128) >> 64) as u64
+pub const fn scaled(random: u64, bound: u64) -> u64 {
+    ((random as u128 * bound as u128) >> 64) as u64
 }

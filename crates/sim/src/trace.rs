@@ -12,12 +12,12 @@ impl Default for Trace {
 }
 
 impl Trace {
-    pub const fn note(&mut self, value: u64) {
+    pub const fn record(&mut self, value: u64) {
         self.0 = (self.0.rotate_left(5) ^ value).wrapping_mul(0x517c_c1b7_2722_0a95);
     }
 
-    pub fn note_text(&mut self, text: &str) {
-        text.bytes().for_each(|byte| self.note(u64::from(byte)));
+    pub fn record_text(&mut self, text: &str) {
+        text.bytes().for_each(|byte| self.record(u64::from(byte)));
     }
 }
 

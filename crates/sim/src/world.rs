@@ -3,22 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use mesh_core::state::{Fleet, Reply};
+use mesh_core::state::{ClusterState, Reply};
 
 use crate::agent::Agent;
+use crate::checker::Checker;
 use crate::clock::Clocks;
 use crate::cloud::Cloud;
-use crate::consensus::{FOUNDING_TERM, Node, coordinator};
-use crate::event::{Entry, Event, Heard, Log, Peer, Say, Who};
-use crate::fault::Planned;
-use crate::judge::Judge;
-use crate::net::{Net, Place};
+use crate::config::{AGENTS_PER_REGION, Names, SimConfig, offset_intent_seqs};
+use crate::consensus::{BOOTSTRAP_TERM, Node, coordinator};
+use crate::event::{AgentMessage, CoordinatorMessage, Entry, Event, Log, PeerMessage, Process};
+use crate::fault::ScheduledFault;
+use crate::net::{Endpoint, Net};
 use crate::people::People;
 use crate::plant::Bug;
-use crate::plant::spoil::spoil_founding;
+use crate::plant::inject::inject_at_bootstrap;
 use crate::queue::{Item, Queue};
 use crate::rng::Rng;
-use crate::setting::{AGENTS_PER_REGION, Names, Setting, spread_intents};
 use crate::trace::Trace;
 use crate::zone::Zone;
 use crate::{MILLI, Micros, SECOND};
@@ -44,8 +44,8 @@ pub struct Connection {
 }
 
 enum Message {
-    Say(Say),
-    Heard(Heard),
+    ToCoordinator(AgentMessage),
+    ToAgent(CoordinatorMessage),
 }
 
 /// What happened, counted.
@@ -56,9 +56,9 @@ pub struct Counts {
     pub elections: u64,
     pub sessions: u64,
     pub sessions_lost: u64,
-    pub judgements: u64,
+    pub evaluations: u64,
     pub promises: u64,
-    pub holds: u64,
+    pub lease_extensions: u64,
     pub calls: u64,
     pub unknown_calls: u64,
     pub replies_lost: u64,
@@ -76,13 +76,13 @@ pub struct World {
     pub now: Micros,
     queue: Queue,
     /// Do lanes rest while nothing can come of them? A test says no.
-    pub rests: bool,
+    pub skips_idle: bool,
     /// Agents that rest now.
-    pub resting: usize,
+    pub idle_agents: usize,
     /// Links that flap now.
     pub flapping: u32,
     pub seed: u64,
-    pub set: Setting,
+    pub config: SimConfig,
     pub names: Names,
     pub rng: Rng,
     pub net: Net,
@@ -96,39 +96,39 @@ pub struct World {
     pub backup: Option<Vec<Rc<Entry>>>,
     /// All of them are lost, and none can start.
     pub no_coordinators: bool,
-    pub faults: Vec<Planned>,
+    pub faults: Vec<ScheduledFault>,
     /// The last faults are over.
     pub heals_at: Micros,
-    pub met_before: Vec<u64>,
+    pub hits_before: Vec<u64>,
     /// Did it fire, by the number of the fault?
     pub fired: Vec<bool>,
     /// Faults that wait for their moment.
-    pub armed: Vec<usize>,
+    pub pending_crashes: Vec<usize>,
     /// What was put off because its process stood still.
-    pub put_off: Vec<u64>,
+    pub deferred: Vec<u64>,
     /// Flapping links that are cut now, by the number of the fault.
     pub flapped: BTreeSet<usize>,
-    pub judge: Judge,
+    pub checker: Checker,
     pub trace: Trace,
     /// Every verdict on the active region, and when.
-    pub verdicts: Trace,
+    pub health_trace: Trace,
     pub counts: Counts,
-    pub plant: Option<Bug>,
+    pub planted_bug: Option<Bug>,
 }
 
 /// What was committed before the world begins, and the state that it makes.
-fn founded(set: &Setting, names: &Names, plant: Option<Bug>) -> (Log, Fleet) {
-    let mut fleet = Fleet::default();
+fn bootstrap(config: &SimConfig, names: &Names, planted_bug: Option<Bug>) -> (Log, ClusterState) {
+    let mut cluster = ClusterState::default();
     let mut log = Vec::new();
-    for command in set.founding(names) {
+    for command in config.bootstrap_commands(names) {
         let at = mesh_core::model::time::Timestamp::from_millis(1_780_000_000_000);
-        let applied = fleet.apply(at, &command);
+        let applied = cluster.apply(at, &command);
         assert!(!matches!(applied.reply, Reply::Refused(_)), "{:?}", applied.reply);
-        log.push(Rc::new(Entry { term: FOUNDING_TERM, at, command: Some(command) }));
+        log.push(Rc::new(Entry { term: BOOTSTRAP_TERM, at, command: Some(command) }));
     }
-    spread_intents(&mut fleet, names);
-    spoil_founding(plant, &mut fleet);
-    (Rc::new(log), fleet)
+    offset_intent_seqs(&mut cluster, names);
+    inject_at_bootstrap(planted_bug, &mut cluster);
+    (Rc::new(log), cluster)
 }
 
 impl Connection {
@@ -139,25 +139,25 @@ impl Connection {
 }
 
 impl World {
-    pub fn new(set: Setting, seed: u64, plant: Option<Bug>) -> Self {
-        let names = Names::from_setting(&set);
-        let (log, fleet) = founded(&set, &names, plant);
-        let places = set.regions * (AGENTS_PER_REGION + 1);
+    pub fn new(config: SimConfig, seed: u64, planted_bug: Option<Bug>) -> Self {
+        let names = Names::from_config(&config);
+        let (log, cluster) = bootstrap(&config, &names, planted_bug);
+        let processes = config.regions * (AGENTS_PER_REGION + 1);
         let mut world = Self {
             now: 0,
             queue: Queue::default(),
-            rests: set.given.is_none(),
-            resting: 0,
+            skips_idle: config.input.is_none(),
+            idle_agents: 0,
             flapping: 0,
             seed,
-            net: Net::new(set.regions, set.far),
-            cloud: Cloud::new(set.workloads),
-            zone: Zone::from_fleet(&fleet),
+            net: Net::new(config.regions, config.latency),
+            cloud: Cloud::new(config.workloads),
+            zone: Zone::from_cluster(&cluster),
             people: People::default(),
             backup: None,
             no_coordinators: false,
-            judge: Judge::new(&log, fleet.clone(), set.regions * AGENTS_PER_REGION, set.workloads),
-            set,
+            checker: Checker::new(&log, cluster.clone(), config.regions * AGENTS_PER_REGION, config.workloads),
+            config,
             names,
             rng: Rng::new(seed),
             nodes: Vec::new(),
@@ -165,50 +165,51 @@ impl World {
             conns: Vec::new(),
             faults: Vec::new(),
             heals_at: Micros::MAX,
-            met_before: Vec::new(),
+            hits_before: Vec::new(),
             fired: Vec::new(),
-            armed: Vec::new(),
-            put_off: vec![0; places],
+            pending_crashes: Vec::new(),
+            deferred: vec![0; processes],
             flapped: BTreeSet::new(),
             trace: Trace::default(),
-            verdicts: Trace::default(),
+            health_trace: Trace::default(),
             counts: Counts::default(),
-            plant,
+            planted_bug,
         };
-        for _ in 0..world.set.regions {
-            let clocks = world.some_clocks();
-            let (fsync, nodes) = (world.set.fsync, world.set.regions);
-            world.nodes.push(Node::new(clocks, Rc::clone(&log), fleet.clone(), fsync, nodes));
+        for _ in 0..world.config.regions {
+            let clocks = world.sample_clocks();
+            let (fsync, nodes) = (world.config.fsync, world.config.regions);
+            world.nodes.push(Node::new(clocks, Rc::clone(&log), cluster.clone(), fsync, nodes));
         }
-        for agent in 0..world.set.regions * AGENTS_PER_REGION {
-            let made = world.new_agent(agent);
-            world.agents.push(made);
+        for agent in 0..world.config.regions * AGENTS_PER_REGION {
+            let state = world.new_agent(agent);
+            world.agents.push(state);
         }
         world
     }
 
     /// Everybody begins; `leader` leads.
     pub fn begin(&mut self, leader: usize) {
-        self.lead(leader, 2);
+        self.become_leader(leader, 2);
         for agent in 0..self.agents.len() {
             self.start_agent(agent);
         }
-        self.gather_people();
-        for region in 0..self.set.workloads {
+        self.start_people();
+        for region in 0..self.config.workloads {
             let first = self.rng.below(SECOND);
             self.after(first, Event::Proxy { region });
         }
     }
 
-    pub fn some_clocks(&mut self) -> Clocks {
-        let drift = i64::try_from(self.rng.below(2 * self.set.drift_ppm + 1)).unwrap_or_default();
-        let drift_ppm = drift - i64::try_from(self.set.drift_ppm).unwrap_or_default();
-        let wall_off = i64::try_from(self.rng.below(400 * MILLI) + self.set.calendar).unwrap_or_default() - 200_000;
-        Clocks::drifting(drift_ppm, wall_off)
+    pub fn sample_clocks(&mut self) -> Clocks {
+        let drift = i64::try_from(self.rng.below(2 * self.config.drift_ppm + 1)).unwrap_or_default();
+        let drift_ppm = drift - i64::try_from(self.config.drift_ppm).unwrap_or_default();
+        let wall_offset =
+            i64::try_from(self.rng.below(400 * MILLI) + self.config.week_offset).unwrap_or_default() - 200_000;
+        Clocks::drifting(drift_ppm, wall_offset)
     }
 
     pub fn bug(&self, bug: Bug) -> bool {
-        self.plant == Some(bug)
+        self.planted_bug == Some(bug)
     }
 
     pub fn at(&mut self, at: Micros, event: Event) {
@@ -226,8 +227,8 @@ impl World {
                 self.step(item);
             }
             self.now = until;
-            if self.resting == 0 {
-                self.reckon_all();
+            if self.idle_agents == 0 {
+                self.fast_forward_all();
                 return;
             }
             self.wake_sessions();
@@ -236,85 +237,99 @@ impl World {
 
     fn step(&mut self, Item { at, due, code, event }: Item) {
         self.now = at;
-        if self.resting > 0 && self.relies_on_rest(&event) {
+        if self.idle_agents > 0 && self.affects_idle_agents(&event) {
             self.wake_sessions();
             self.queue.push(at, due, event);
             return;
         }
-        if let Some(who) = event.process()
-            && let Some(resumes) = self.stands_still(who)
+        if let Some(process) = event.process()
+            && let Some(resumes_at) = self.paused_until(process)
         {
-            let place = self.place(who);
-            self.put_off[place] += 1;
-            self.queue.push(resumes, due, event);
+            let process_index = self.process_index(process);
+            self.deferred[process_index] += 1;
+            self.queue.push(resumes_at, due, event);
             return;
         }
         self.counts.events += 1;
-        self.trace.note(at);
-        self.trace.note(code);
-        self.happen(event, due);
+        self.trace.record(at);
+        self.trace.record(code);
+        self.handle_event(event, due);
     }
 
-    pub fn place(&self, who: Who) -> usize {
-        match who {
-            Who::Agent(agent) => agent,
-            Who::Node(node) => self.agents.len() + node,
+    pub fn process_index(&self, process: Process) -> usize {
+        match process {
+            Process::Agent(agent) => agent,
+            Process::Node(node) => self.agents.len() + node,
         }
     }
 
-    fn stands_still(&self, who: Who) -> Option<Micros> {
-        let (paused, resumes) = match who {
-            Who::Agent(agent) => (self.agents[agent].paused, self.agents[agent].resumes),
-            Who::Node(node) => (self.nodes[node].paused, self.nodes[node].resumes),
+    fn paused_until(&self, process: Process) -> Option<Micros> {
+        let (paused, resumes_at) = match process {
+            Process::Agent(agent) => (self.agents[agent].paused, self.agents[agent].resumes_at),
+            Process::Node(node) => (self.nodes[node].paused, self.nodes[node].resumes_at),
         };
-        paused.then(|| resumes.max(self.now + 1))
+        paused.then(|| resumes_at.max(self.now + 1))
     }
 
-    fn happen(&mut self, event: Event, due: Micros) {
+    fn handle_event(&mut self, event: Event, due: Micros) {
         let late = self.now - due;
         match event {
             Event::Probe { agent, subject, epoch } => self.probe(agent, subject, epoch, due),
-            Event::Answer { agent, subject, epoch, answer } => self.answer(agent, subject, epoch, answer, late),
+            Event::ProbeResult { agent, subject, epoch, result: probe_result } => {
+                self.probe_result(agent, subject, epoch, probe_result, late)
+            }
             Event::Tick { agent, epoch } => self.tick(agent, epoch, late),
-            Event::Look { agent, epoch } => self.look(agent, epoch),
-            Event::Unanswered { agent, conn: usize::MAX } => self.seek_again(agent),
-            Event::Unanswered { agent, conn } => self.unanswered(agent, conn),
-            Event::ToNode { conn, say } => self.arrive_at_node(conn, say),
-            Event::ToAgent { conn, heard } => self.arrive_at_agent(conn, heard),
-            Event::ToPeer { from, to, peer } => self.hear_peer(from, to, *peer),
+            Event::LeaseCheck { agent, epoch } => self.extend_lease(agent, epoch),
+            Event::WelcomeTimeout { agent, conn: usize::MAX } => self.retry_session(agent),
+            Event::WelcomeTimeout { agent, conn } => self.handle_welcome_timeout(agent, conn),
+            Event::ToNode { conn, message: payload } => self.arrive_at_node(conn, payload),
+            Event::ToAgent { conn, message: response } => self.arrive_at_agent(conn, response),
+            Event::ToPeer { from, to, message } => self.handle_peer_message(from, to, *message),
             Event::Flush { conn } => self.flush(conn),
-            Event::ReadIndexed { node, epoch, term, conn, nonce } => self.read_indexed(node, epoch, term, conn, nonce),
+            Event::ReadIndexed { node, epoch, term, conn, nonce } => {
+                self.handle_read_index(node, epoch, term, conn, nonce)
+            }
             Event::Round { node, epoch } => self.round(node, epoch),
-            Event::Silence { node, epoch, silence } => self.silence(node, epoch, silence),
-            Event::Elected { node, epoch, term } => self.elected(node, epoch, term),
+            Event::ElectionTimeout { node, epoch, election_timer } => {
+                self.election_timeout(node, epoch, election_timer)
+            }
+            Event::Elected { node, epoch, term } => self.handle_elected(node, epoch, term),
             Event::StepDown { node, term, newer } => self.step_down(node, term, newer),
             Event::Append { to, from, term, log, commit } => self.append(to, from, term, log, commit),
-            Event::Appended { to, from, term, len, announced } => self.appended(to, from, term, len, announced),
-            Event::Synced { node, epoch, len, reply } => self.synced(node, epoch, len, reply),
+            Event::Appended { to, from, term, len, announced } => {
+                self.handle_append_reply(to, from, term, len, announced)
+            }
+            Event::Synced { node, epoch, len, reply } => self.handle_synced(node, epoch, len, reply),
             Event::Resend { node, term } => self.resend(node, term),
-            Event::Disk { agent, epoch, written } => self.written(agent, epoch, *written),
+            Event::Disk { agent, epoch, write } => self.completed_write(agent, epoch, *write),
             Event::Work { agent, epoch, seq } => self.work(agent, epoch, seq),
-            Event::Observed { agent, epoch, seq, observation } => self.observed(agent, epoch, seq, *observation),
-            Event::Effect(call) => self.effect(*call),
-            Event::CallEnded { agent, epoch, seq, call, result } => self.call_ended(agent, epoch, seq, call, *result),
-            Event::Proxy { region } => self.proxy(region),
-            Event::Promoted { region, generation } => self.disturb(|world| world.promoted(region, generation)),
+            Event::Observed { agent, epoch, seq, observation } => {
+                self.handle_observation(agent, epoch, seq, *observation)
+            }
+            Event::Effect(call) => self.apply_call(*call),
+            Event::CallEnded { agent, epoch, seq, call, result } => {
+                self.handle_call_ended(agent, epoch, seq, call, *result)
+            }
+            Event::Proxy { region } => self.poll_lease_endpoint(region),
+            Event::Promoted { region, generation } => {
+                self.with_fast_forward(|world| world.finish_promotion(region, generation))
+            }
             Event::Restart { agent, epoch } => self.restart(agent, epoch),
-            Event::Fault { nth, begins } => self.disturb(|world| world.fault(nth, begins)),
-            Event::Flip { nth, cut } => self.disturb(|world| world.flip(nth, cut)),
-            Event::People(step) if !step.relies_on_agents() => self.people_step(*step),
-            Event::People(step) => self.disturb(|world| world.people_step(*step)),
-            Event::Zone(step) => self.disturb(|world| world.zone_step(step)),
-            Event::Mix(step) => self.disturb(|world| world.mix_step(step)),
-            Event::Life(step) => self.disturb(|world| world.live_step(step)),
+            Event::Fault { index, begins } => self.with_fast_forward(|world| world.toggle_fault(index, begins)),
+            Event::Flip { index, cut } => self.with_fast_forward(|world| world.flip(index, cut)),
+            Event::People(step) if !step.relies_on_agents() => self.handle_operator_event(*step),
+            Event::People(step) => self.with_fast_forward(|world| world.handle_operator_event(*step)),
+            Event::Zone(step) => self.with_fast_forward(|world| world.handle_zone_event(step)),
+            Event::Nemesis(step) => self.with_fast_forward(|world| world.handle_nemesis_event(step)),
+            Event::Lifecycle(step) => self.with_fast_forward(|world| world.handle_lifecycle_event(step)),
         }
     }
 
     /// Changes something that those who rest rely on.
-    fn disturb(&mut self, change: impl FnOnce(&mut Self)) {
-        self.reckon_all();
+    fn with_fast_forward(&mut self, change: impl FnOnce(&mut Self)) {
+        self.fast_forward_all();
         change(self);
-        self.wake_lanes();
+        self.wake_probers();
     }
 
     // Connections.
@@ -336,36 +351,36 @@ impl World {
         self.conns.len() - 1
     }
 
-    pub fn say_to_node(&mut self, conn: usize, say: Say) {
-        self.send(conn, Message::Say(say));
+    pub fn send_to_node(&mut self, conn: usize, payload: AgentMessage) {
+        self.send(conn, Message::ToCoordinator(payload));
     }
 
-    pub fn say_to_agent(&mut self, conn: usize, heard: Heard) {
-        self.send(conn, Message::Heard(heard));
+    pub fn send_to_agent(&mut self, conn: usize, payload: CoordinatorMessage) {
+        self.send(conn, Message::ToAgent(payload));
     }
 
-    fn is_joined(&mut self, conn: usize) -> bool {
+    fn try_connect(&mut self, conn: usize) -> bool {
         let (agent, node) = (self.conns[conn].agent, self.conns[conn].node);
-        self.net.joined(Self::agents_of(self.agents[agent].region), coordinator(node))
+        self.net.try_connect(Self::agents_of(self.agents[agent].region), coordinator(node))
     }
 
     /// Does it come through? While only the way back is cut, it does for as long as nobody misses the acknowledgements.
-    fn comes_through(&mut self, conn: usize, message: &Message) -> bool {
-        if self.is_joined(conn) {
+    fn can_deliver(&mut self, conn: usize, message: &Message) -> bool {
+        if self.try_connect(conn) {
             self.conns[conn].unacknowledged = None;
             return true;
         }
-        let (from, to, _) = self.way(conn, message);
+        let (from, to, _) = self.route(conn, message);
         let since = *self.conns[conn].unacknowledged.get_or_insert(self.now);
         self.net.passes(from, to) && self.now - since < UNACKNOWLEDGED_MAX
     }
 
-    fn way(&self, conn: usize, message: &Message) -> (Place, Place, usize) {
+    fn route(&self, conn: usize, message: &Message) -> (Endpoint, Endpoint, usize) {
         let (agent, node) = (self.conns[conn].agent, self.conns[conn].node);
         let (agents, coordinator) = (Self::agents_of(self.agents[agent].region), coordinator(node));
         match message {
-            Message::Say(_) => (agents, coordinator, 0),
-            Message::Heard(_) => (coordinator, agents, 1),
+            Message::ToCoordinator(_) => (agents, coordinator, 0),
+            Message::ToAgent(_) => (coordinator, agents, 1),
         }
     }
 
@@ -373,7 +388,7 @@ impl World {
         if self.conns[conn].ended {
             return;
         }
-        if self.conns[conn].stuck.is_empty() && self.comes_through(conn, &message) {
+        if self.conns[conn].stuck.is_empty() && self.can_deliver(conn, &message) {
             self.dispatch(conn, message);
             return;
         }
@@ -391,7 +406,7 @@ impl World {
             self.conns[conn].stuck.clear();
             return;
         }
-        if !self.is_joined(conn) {
+        if !self.try_connect(conn) {
             let delay = FLUSH_EVERY + self.rng.below(FLUSH_EVERY);
             self.after(delay, Event::Flush { conn });
             return;
@@ -402,57 +417,57 @@ impl World {
     }
 
     fn dispatch(&mut self, conn: usize, message: Message) {
-        let (from, to, way) = self.way(conn, &message);
+        let (from, to, direction) = self.route(conn, &message);
         let delay = match message {
             // Whether there is any news changes nothing for what follows.
-            Message::Say(Say::Signals(..)) => {
-                let mut rng = self.rng_of_news(self.conns[conn].agent, self.now);
+            Message::ToCoordinator(AgentMessage::Signals(..)) => {
+                let mut rng = self.signals_rng(self.conns[conn].agent, self.now);
                 self.net.delay(from, to, &mut rng)
             }
             _ => self.net.delay(from, to, &mut self.conns[conn].rng),
         };
-        let of = &mut self.conns[conn];
-        let at = (self.now + delay).max(of.last[way] + 1);
-        of.last[way] = at;
+        let connection = &mut self.conns[conn];
+        let at = (self.now + delay).max(connection.last[direction] + 1);
+        connection.last[direction] = at;
         let event = match message {
-            Message::Say(say) => Event::ToNode { conn, say },
-            Message::Heard(heard) => Event::ToAgent { conn, heard },
+            Message::ToCoordinator(payload) => Event::ToNode { conn, message: payload },
+            Message::ToAgent(reply) => Event::ToAgent { conn, message: reply },
         };
         self.at(at, event);
     }
 
-    fn arrive_at_node(&mut self, conn: usize, say: Say) {
-        match self.stands_still(Who::Node(self.conns[conn].node)) {
-            Some(resumes) => self.at(resumes, Event::ToNode { conn, say }),
-            None => self.hear_say(conn, say),
+    fn arrive_at_node(&mut self, conn: usize, payload: AgentMessage) {
+        match self.paused_until(Process::Node(self.conns[conn].node)) {
+            Some(resumes_at) => self.at(resumes_at, Event::ToNode { conn, message: payload }),
+            None => self.handle_agent_message(conn, payload),
         }
     }
 
-    fn arrive_at_agent(&mut self, conn: usize, heard: Heard) {
-        match self.stands_still(Who::Agent(self.conns[conn].agent)) {
-            Some(resumes) => self.at(resumes, Event::ToAgent { conn, heard }),
-            None => self.hear(conn, heard),
+    fn arrive_at_agent(&mut self, conn: usize, payload: CoordinatorMessage) {
+        match self.paused_until(Process::Agent(self.conns[conn].agent)) {
+            Some(resumes_at) => self.at(resumes_at, Event::ToAgent { conn, message: payload }),
+            None => self.handle_coordinator_message(conn, payload),
         }
     }
 
-    pub fn say_to_peer(&mut self, from: usize, to: usize, peer: Peer, within: Micros) {
+    pub fn send_to_peer(&mut self, from: usize, to: usize, message: PeerMessage, timeout: Micros) {
         let (a, b) = (Self::agents_of(self.agents[from].region), Self::agents_of(self.agents[to].region));
-        if !self.net.joined(a, b) {
+        if !self.net.try_connect(a, b) {
             return;
         }
-        let delay = self.net.delay(a, b, &mut self.rng) + self.net.overtaken(a, b, &mut self.rng);
-        if delay <= within {
-            self.after(delay, Event::ToPeer { from, to, peer: Box::new(peer.clone()) });
+        let delay = self.net.delay(a, b, &mut self.rng) + self.net.reorder_delay(a, b, &mut self.rng);
+        if delay <= timeout {
+            self.after(delay, Event::ToPeer { from, to, message: Box::new(message.clone()) });
         }
-        if let Some(later) = self.net.twin(a, b, &mut self.rng) {
-            self.after(delay + later, Event::ToPeer { from, to, peer: Box::new(peer) });
+        if let Some(later) = self.net.duplicate_delay(a, b, &mut self.rng) {
+            self.after(delay + later, Event::ToPeer { from, to, message: Box::new(message) });
         }
     }
 
     /// The node that leads, as far as a quorum agrees: of those that believe it, the one of the newest term.
     pub fn leader(&self) -> Option<usize> {
-        let leads =
-            (0..self.nodes.len()).filter(|node| self.leads(*node) && self.nodes[*node].office.led_since.is_some());
-        leads.max_by_key(|node| self.nodes[*node].term)
+        let leaders = (0..self.nodes.len())
+            .filter(|node| self.is_leader(*node) && self.nodes[*node].leader_state.leader_since.is_some());
+        leaders.max_by_key(|node| self.nodes[*node].term)
     }
 }

@@ -3,18 +3,18 @@
 use std::fmt;
 use std::time::Duration;
 
-use mesh_core::auth::{Role, Signed, is_allowed};
+use mesh_core::auth::{AccessRole, ApprovalKind, is_allowed};
 use mesh_core::model::ids::{RunId, ServiceId, StepId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Freeze;
 use mesh_core::state::run::Run;
 
-use crate::status::View;
+use crate::status::MeshStatus;
 use crate::text;
 
 mod approval;
 
-pub use approval::{closes_old_region_now, valid_for, wants_approval};
+pub use approval::{is_fencing_source, needs_approval, signature_lifetime};
 
 /// An action that the web page and `meshctl top` offer. A freeze without a service is that of the whole mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl OperatorAction {
     }
 
     /// Whether the table of roles lets `role` make the call that carries this out.
-    pub fn is_allowed(&self, role: Role) -> bool {
+    pub fn is_allowed(&self, role: AccessRole) -> bool {
         let call = match self {
             Self::Approve(..) => "/mesh.v1.Operator/Approve",
             Self::Pause(_) | Self::Resume(_) => "/mesh.v1.Operator/ControlRun",
@@ -55,8 +55,8 @@ impl OperatorAction {
     }
 
     /// Ends the freeze if there is one, and freezes otherwise.
-    pub fn freeze_or_unfreeze(view: &View, service: Option<&ServiceId>) -> Self {
-        match view.freeze_in_force(service) {
+    pub fn freeze_or_unfreeze(view: &MeshStatus, service: Option<&ServiceId>) -> Self {
+        match view.active_freeze(service) {
             Some(_) => Self::Unfreeze(service.cloned()),
             None => Self::Freeze(service.cloned()),
         }
@@ -65,9 +65,9 @@ impl OperatorAction {
 
 /// What a person reads before they confirm.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Offer {
+pub struct ActionPrompt {
     pub headline: String,
-    pub facts: Vec<(&'static str, String)>,
+    pub fields: Vec<(&'static str, String)>,
     pub notes: Vec<String>,
     /// Names the decision, and the pause or freeze that it replaces. An approval signs this text.
     pub subject: String,
@@ -75,125 +75,131 @@ pub struct Offer {
 
 /// Why the action is not possible in the current state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NotNow {
+pub struct ActionUnavailable {
     pub message: String,
     pub details: Vec<String>,
     pub hint: Option<String>,
 }
 
-impl NotNow {
+impl ActionUnavailable {
     fn new(message: String) -> Self {
         Self { message, details: Vec::new(), hint: None }
     }
 }
 
-impl Offer {
-    pub fn pause(run: &Run) -> Result<Self, NotNow> {
+impl ActionPrompt {
+    pub fn pause(run: &Run) -> Result<Self, ActionUnavailable> {
         if run.state.is_terminal() {
-            return Err(NotNow::new(format!("{} has ended: it is {}", run.id, run.state.name())));
+            return Err(ActionUnavailable::new(format!("{} has ended: it is {}", run.id, run.state.name())));
         }
         Ok(Self {
             headline: format!("You are about to pause {}.", run.id),
-            facts: run_facts(run),
+            fields: run_fields(run),
             notes: vec!["The run takes no further step until somebody resumes it.".to_owned()],
             subject: format!("pause {}", run.id),
         })
     }
 
-    pub fn resume(run: &Run) -> Result<Self, NotNow> {
-        let pause = run.paused.as_ref().ok_or_else(|| NotNow::new(format!("{} is not paused", run.id)))?;
-        let mut facts = run_facts(run);
-        facts.push(("paused", format!("by {} at {}", text::person(&pause.by), text::time(pause.at))));
+    pub fn resume(run: &Run) -> Result<Self, ActionUnavailable> {
+        let pause = run.paused.as_ref().ok_or_else(|| ActionUnavailable::new(format!("{} is not paused", run.id)))?;
+        let mut fields = run_fields(run);
+        fields.push(("paused", format!("by {} at {}", text::person(&pause.by), text::time(pause.at))));
         Ok(Self {
             headline: format!("You are about to resume {}.", run.id),
-            facts,
+            fields,
             notes: vec!["The run continues with its next steps.".to_owned()],
             subject: format!("resume {} {}", run.id, pause.at.as_millis()),
         })
     }
 
-    pub fn freeze(view: &View, service: Option<&ServiceId>) -> Result<Self, NotNow> {
+    pub fn freeze(view: &MeshStatus, service: Option<&ServiceId>) -> Result<Self, ActionUnavailable> {
         if let Some(missing) = service.filter(|id| !view.services.contains_key(*id)) {
-            return Err(NotNow::new(format!("no service {missing}")));
+            return Err(ActionUnavailable::new(format!("no service {missing}")));
         }
-        let (what, former) = (frozen_name(service), view.freeze_in_force(service));
+        let (scope, previous) = (scope_name(service), view.active_freeze(service));
         let effect =
             "No automatic failover starts, and running ones take no further step. An old region that comes back \
                       is still closed."
                 .to_owned();
-        let replaces = former.map(|_| "The new freeze replaces this one.".to_owned());
+        let replaces = previous.map(|_| "The new freeze replaces this one.".to_owned());
         Ok(Self {
-            headline: format!("You are about to freeze {what}."),
-            facts: former.map(freeze_facts).unwrap_or_default(),
+            headline: format!("You are about to freeze {scope}."),
+            fields: previous.map(freeze_fields).unwrap_or_default(),
             notes: replaces.into_iter().chain([effect]).collect(),
-            subject: format!("freeze {what} {}", former.map_or(0, |freeze| freeze.at.as_millis())),
+            subject: format!("freeze {scope} {}", previous.map_or(0, |freeze| freeze.at.as_millis())),
         })
     }
 
-    pub fn unfreeze(view: &View, service: Option<&ServiceId>) -> Result<Self, NotNow> {
-        let what = frozen_name(service);
-        let freeze = view.freeze_in_force(service).ok_or_else(|| NotNow::new(format!("{what} is not frozen")))?;
+    pub fn unfreeze(view: &MeshStatus, service: Option<&ServiceId>) -> Result<Self, ActionUnavailable> {
+        let scope = scope_name(service);
+        let freeze =
+            view.active_freeze(service).ok_or_else(|| ActionUnavailable::new(format!("{scope} is not frozen")))?;
         let effect = match service {
-            Some(_) if view.freeze_in_force(None).is_some() => "The freeze of the whole mesh still applies afterwards.",
+            Some(_) if view.active_freeze(None).is_some() => "The freeze of the whole mesh still applies afterwards.",
             Some(_) => "Runs continue, and an automatic failover can start at once.",
             None => "Runs continue, and automatic failovers can start at once. A service's own freeze still applies.",
         };
         Ok(Self {
-            headline: format!("You are about to end the freeze of {what}."),
-            facts: freeze_facts(freeze),
+            headline: format!("You are about to end the freeze of {scope}."),
+            fields: freeze_fields(freeze),
             notes: vec![effect.to_owned()],
-            subject: format!("unfreeze {what} {}", freeze.at.as_millis()),
+            subject: format!("unfreeze {scope} {}", freeze.at.as_millis()),
         })
     }
 
     /// Whether a person who was shown the subject `shown` was asked for this decision. The accepted loss may differ,
     /// because the estimate changes with time: the core refuses a signature that does not cover the current one.
-    pub fn is_still(&self, shown: &str) -> bool {
-        without_loss(&self.subject) == without_loss(shown)
+    pub fn matches_subject(&self, confirmed: &str) -> bool {
+        without_loss(&self.subject) == without_loss(confirmed)
     }
 }
 
 /// For a terminal.
-impl fmt::Display for Offer {
+impl fmt::Display for ActionPrompt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.headline)?;
         // A reason is somebody's own text, and must not add lines that look like facts.
         let line = |value: &str| value.replace(char::is_control, " ");
-        self.facts.iter().try_for_each(|(name, value)| write!(f, "\n  {name:<15}{}", line(value)))?;
+        self.fields.iter().try_for_each(|(name, value)| write!(f, "\n  {name:<15}{}", line(value)))?;
         self.notes.iter().try_for_each(|note| write!(f, "\n  {note}"))
     }
 }
 
 /// The result of a pause. It is complete only once every agent has confirmed it.
-pub fn paused(run: &RunId, unacknowledged: &[String], silent_after: Duration) -> String {
-    format!("{run} is paused. {}", stopped(unacknowledged, silent_after))
+pub fn pause_result(run: &RunId, unacknowledged: &[String], silent_after: Duration) -> String {
+    format!("{run} is paused. {}", acknowledgement_note(unacknowledged, silent_after))
 }
 
-pub fn frozen(
+pub fn freeze_result(
     service: Option<&ServiceId>,
     until: Timestamp,
     unacknowledged: &[String],
     silent_after: Duration,
 ) -> String {
-    format!("Frozen until {}: {}. {}", text::time(until), frozen_name(service), stopped(unacknowledged, silent_after))
+    format!(
+        "Frozen until {}: {}. {}",
+        text::time(until),
+        scope_name(service),
+        acknowledgement_note(unacknowledged, silent_after)
+    )
 }
 
-pub fn resumed(run: &RunId) -> String {
+pub fn resume_result(run: &RunId) -> String {
     format!("{run} is no longer paused.")
 }
 
-pub fn unfrozen(service: Option<&ServiceId>) -> String {
-    format!("The freeze of {} has ended.", frozen_name(service))
+pub fn unfreeze_result(service: Option<&ServiceId>) -> String {
+    format!("The freeze of {} has ended.", scope_name(service))
 }
 
-pub fn approved(run: &RunId, missing: u32) -> String {
+pub fn approval_result(run: &RunId, missing: u32) -> String {
     match missing {
         0 => format!("Signed. {run} has all signatures it needs."),
         missing => format!("Signed. Signatures of other people still needed: {missing}."),
     }
 }
 
-fn stopped(unacknowledged: &[String], silent_after: Duration) -> String {
+fn acknowledgement_note(unacknowledged: &[String], silent_after: Duration) -> String {
     if unacknowledged.is_empty() {
         return "Every active agent has confirmed it.".to_owned();
     }
@@ -206,15 +212,15 @@ fn stopped(unacknowledged: &[String], silent_after: Duration) -> String {
 }
 
 fn without_loss(subject: &str) -> &str {
-    let has_loss = matches!(Signed::from_subject(subject), Some(Signed::Loss | Signed::Proceed));
+    let has_loss = matches!(ApprovalKind::from_subject(subject), Some(ApprovalKind::Loss | ApprovalKind::Proceed));
     subject.rsplit_once(' ').filter(|_| has_loss).map_or(subject, |(decision, _)| decision)
 }
 
-fn frozen_name(service: Option<&ServiceId>) -> &str {
+fn scope_name(service: Option<&ServiceId>) -> &str {
     service.map_or("the whole mesh", ServiceId::as_str)
 }
 
-fn freeze_facts(freeze: &Freeze) -> Vec<(&'static str, String)> {
+fn freeze_fields(freeze: &Freeze) -> Vec<(&'static str, String)> {
     vec![
         ("frozen by", text::person(&freeze.by)),
         ("until", text::time(freeze.until)),
@@ -222,10 +228,10 @@ fn freeze_facts(freeze: &Freeze) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn run_facts(run: &Run) -> Vec<(&'static str, String)> {
-    vec![("service", way(run)), ("state", run.state.name().to_owned())]
+fn run_fields(run: &Run) -> Vec<(&'static str, String)> {
+    vec![("service", describe_move(run)), ("state", run.state.name().to_owned())]
 }
 
-fn way(run: &Run) -> String {
+fn describe_move(run: &Run) -> String {
     format!("{}: {} → {}", run.plan.service, run.plan.from, run.plan.to)
 }

@@ -4,10 +4,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use mesh_core::alerts::Remedy;
+use mesh_core::alerts::Remediation;
 use mesh_core::model::time::Timestamp;
 
-use crate::mark::Mark;
+use crate::indicator::Indicator;
 use crate::text;
 
 pub mod html;
@@ -28,12 +28,12 @@ pub(crate) use spans;
 pub enum Block {
     Heading(Line),
     Paragraph(Line),
-    List(Vec<Entry>),
+    List(Vec<ListItem>),
     /// A narrow terminal omits the last `spare` columns.
     Table {
-        head: &'static [&'static str],
+        header: &'static [&'static str],
         rows: Vec<Vec<Line>>,
-        spare: usize,
+        optional_columns: usize,
     },
     Chart {
         total: Duration,
@@ -42,17 +42,17 @@ pub enum Block {
 }
 
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub struct ListItem {
     pub label: Option<&'static str>,
     pub line: Line,
-    pub remedies: Vec<Remedy>,
+    pub remediations: Vec<Remediation>,
 }
 
 #[derive(Clone, Debug)]
 pub struct Bar {
     pub name: String,
     pub caption: String,
-    pub mark: Mark,
+    pub indicator: Indicator,
     pub offset: Duration,
     pub length: Duration,
 }
@@ -68,7 +68,7 @@ pub enum Span {
     Code(String),
     Strong(String),
     Detail(String),
-    State(Mark, String),
+    State(Indicator, String),
     Time(Timestamp),
     /// `for 6.2 s`. The web page shows the start instead, so that it does not change as time passes.
     Since {
@@ -80,8 +80,8 @@ pub enum Span {
 }
 
 /// A list under a heading; nothing if the list is empty.
-pub fn section(heading: impl Into<Line>, entries: impl IntoIterator<Item = impl Into<Entry>>) -> Vec<Block> {
-    let entries: Vec<Entry> = entries.into_iter().map(Into::into).collect();
+pub fn section(heading: impl Into<Line>, entries: impl IntoIterator<Item = impl Into<ListItem>>) -> Vec<Block> {
+    let entries: Vec<ListItem> = entries.into_iter().map(Into::into).collect();
     if entries.is_empty() { Vec::new() } else { vec![Block::Heading(heading.into()), Block::List(entries)] }
 }
 
@@ -90,8 +90,8 @@ pub fn chart(total: Duration, bars: &[Bar]) -> String {
     let widest = bars.iter().map(|bar| bar.name.len()).max().unwrap_or_default();
     let row = |bar: &Bar| {
         let (start, length) = bar.extent(total, CHART_COLUMNS, 1);
-        let drawn = " ".repeat(start) + &"█".repeat(length);
-        text::printable(&format!("{:<widest$}  {drawn:<CHART_COLUMNS$}  {}", bar.name, bar.caption)) + "\n"
+        let glyphs = " ".repeat(start) + &"█".repeat(length);
+        text::printable(&format!("{:<widest$}  {glyphs:<CHART_COLUMNS$}  {}", bar.name, bar.caption)) + "\n"
     };
     bars.iter().map(row).collect()
 }
@@ -152,8 +152,8 @@ impl<T: Into<Line>> From<Option<T>> for Line {
     }
 }
 
-impl From<Line> for Entry {
+impl From<Line> for ListItem {
     fn from(line: Line) -> Self {
-        Self { label: None, line, remedies: Vec::new() }
+        Self { label: None, line, remediations: Vec::new() }
     }
 }

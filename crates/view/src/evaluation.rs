@@ -2,101 +2,101 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::alerts::Item;
-use mesh_core::alerts::notification::Episodes;
-use mesh_core::controller::evaluation::{Conclusion, JudgementRecord};
-use mesh_core::health::{RegionVerdict, Sees, View};
-use mesh_core::state::run::{Cause, Run};
+use mesh_core::alerts::AlertCondition;
+use mesh_core::alerts::notification::Alerts;
+use mesh_core::controller::evaluation::{Conclusion, EvaluationRecord};
+use mesh_core::health::{ObservedResult, ObserverReport, RegionHealth};
+use mesh_core::state::run::{Run, RunCause};
 use serde_json::{Value, json as value};
 
 use crate::json as shapes;
 
 /// The evaluation that started a run; `None` if a person started it.
-pub fn cause(run: &Run) -> Option<&JudgementRecord> {
+pub fn cause(run: &Run) -> Option<&EvaluationRecord> {
     match &run.cause {
-        Cause::Asked | Cause::DespiteFreeze { .. } => None,
-        Cause::Automatic { judgement } => Some(judgement),
+        RunCause::Manual | RunCause::OverrideFreeze { .. } => None,
+        RunCause::Automatic { evaluation } => Some(evaluation),
     }
 }
 
 /// The shape of `why --json`.
-pub fn why(run: &Run, left_out: u32, attention: &[Item], aws_health: &[String]) -> Value {
+pub fn run_json(run: &Run, omitted: u32, alert_conditions: &[AlertCondition], aws_health: &[String]) -> Value {
     value!({
         "run": shapes::run(run),
-        "judgement": cause(run).map(json),
-        "left_out": left_out,
-        "attention": attention,
+        "evaluation": cause(run).map(json),
+        "left_out": omitted,
+        "attention": alert_conditions,
         "aws_health": aws_health,
     })
 }
 
 /// What `why --json` shows beside the evaluation.
 #[derive(Clone, Debug, Default)]
-pub struct WhyNotContext {
-    pub attention: Vec<Item>,
-    pub episodes: Episodes,
+pub struct EvaluationContext {
+    pub alert_conditions: Vec<AlertCondition>,
+    pub alerts: Alerts,
     pub aws_health: Vec<String>,
     /// Agents that reach the leader via another coordinator, and which.
-    pub passed_on: BTreeMap<String, String>,
+    pub forwarded: BTreeMap<String, String>,
 }
 
 /// The shape of `why --json`.
-pub fn why_not(evaluation: &JudgementRecord, context: &WhyNotContext) -> Value {
-    let mut shown = json(evaluation);
-    if let Some(members) = shown.as_object_mut() {
-        members.insert("attention".to_owned(), value!(context.attention));
-        members.insert("episodes".to_owned(), value!(context.episodes));
+pub fn service_json(evaluation: &EvaluationRecord, context: &EvaluationContext) -> Value {
+    let mut output = json(evaluation);
+    if let Some(members) = output.as_object_mut() {
+        members.insert("attention".to_owned(), value!(context.alert_conditions));
+        members.insert("alerts".to_owned(), value!(context.alerts));
         members.insert("aws_health".to_owned(), value!(context.aws_health));
-        if !context.passed_on.is_empty() {
-            members.insert("passed_on".to_owned(), value!(context.passed_on));
+        if !context.forwarded.is_empty() {
+            members.insert("passed_on".to_owned(), value!(context.forwarded));
         }
     }
-    shown
+    output
 }
 
 /// An evaluation. Times are Unix milliseconds.
-pub fn json(evaluation: &JudgementRecord) -> Value {
-    let (kind, to, said) = match &evaluation.conclusion {
-        Conclusion::Nothing { text } => ("nothing", None, text.as_str()),
+pub fn json(evaluation: &EvaluationRecord) -> Value {
+    let (kind, to, message) = match &evaluation.conclusion {
+        Conclusion::NoAction { text } => ("nothing", None, text.as_str()),
         Conclusion::Blocked { text } => ("blocked", None, text.as_str()),
         Conclusion::Notify { to, text } => ("notify", Some(to), text.as_str()),
-        Conclusion::Act { to, .. } => ("act", Some(to), ""),
+        Conclusion::Failover { to, .. } => ("act", Some(to), ""),
     };
     let regions: serde_json::Map<String, Value> =
-        evaluation.regions.iter().map(|(region, verdict)| (region.to_string(), region_json(verdict))).collect();
+        evaluation.regions.iter().map(|(region, health)| (region.to_string(), region_json(health))).collect();
     value!({
         "service": evaluation.service,
         "at": evaluation.at,
         "conclusion": kind,
         "to": to,
-        "text": said,
+        "text": message,
         "regions": regions,
         "rules": evaluation.rules.iter().map(|rule| value!({
             "rule": rule.rule, "state": rule.state, "text": rule.text,
         })).collect::<Vec<_>>(),
-        "next_look": evaluation.next_look,
+        "next_look": evaluation.next_evaluation_at,
     })
 }
 
-fn region_json(verdict: &RegionVerdict) -> Value {
+fn region_json(health: &RegionHealth) -> Value {
     value!({
-        "verdict": verdict.verdict,
-        "pattern": verdict.pattern,
-        "since": verdict.since,
-        "quorum": verdict.quorum,
-        "missing": verdict.missing,
-        "views": verdict.views.iter().map(view_json).collect::<Vec<_>>(),
+        "verdict": health.health,
+        "pattern": health.pattern,
+        "since": health.since,
+        "quorum": health.quorum,
+        "missing": health.missing,
+        "views": health.reports.iter().map(report_json).collect::<Vec<_>>(),
     })
 }
 
-fn view_json(view: &View) -> Value {
-    let (sees, since, reason) = match &view.sees {
-        Sees::Passing => ("passing", None, None),
-        Sees::Failing { since, reason } => ("failing", Some(*since), Some(reason)),
-        Sees::Unknown { reason } => ("unknown", None, Some(reason)),
+fn report_json(report: &ObserverReport) -> Value {
+    let (result, since, reason) = match &report.result {
+        ObservedResult::Passing => ("passing", None, None),
+        ObservedResult::Failing { since, reason } => ("failing", Some(*since), Some(reason)),
+        ObservedResult::Unknown { reason } => ("unknown", None, Some(reason)),
     };
     value!({
-        "observer": view.observer, "region": view.region, "subject": view.subject, "sees": sees, "since": since,
-        "reason": reason, "counts": view.counts, "because": view.because,
+        "observer": report.observer, "region": report.region, "subject": report.subject, "sees": result, "since": since,
+        "reason": reason, "counts": report.has_vote, "because": report.reason,
     })
 }

@@ -6,10 +6,10 @@ use mesh_core::state::run::RunState;
 use mesh_proto::v1;
 use serde_json::{Value, json};
 
-use crate::{Unreadable, present};
+use crate::{InvalidResponse, decode_required};
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
-pub struct RunLine {
+pub struct RunSummary {
     pub run: String,
     pub service: String,
     pub kind: String,
@@ -24,10 +24,10 @@ pub struct RunLine {
     pub waits: Option<String>,
 }
 
-impl RunLine {
-    pub fn of(run: v1::RunSummary) -> Result<Self, Unreadable> {
-        let kind = PlanKind::try_from(run.kind()).map_err(Unreadable::new)?;
-        let state: RunState = present(run.state, "state")?;
+impl RunSummary {
+    pub fn from_proto(run: v1::RunSummary) -> Result<Self, InvalidResponse> {
+        let kind = PlanKind::try_from(run.kind()).map_err(InvalidResponse::new)?;
+        let state: RunState = decode_required(run.state, "state")?;
         Ok(Self {
             kind: run.procedure.map_or_else(|| kind.to_string(), |name| format!("{kind} {name}")),
             state: state.name().to_owned(),

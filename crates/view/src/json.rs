@@ -6,7 +6,7 @@ use mesh_core::plan::{Direction, Plan, PredictedLoss, Step};
 use mesh_core::state::run::{Intent, OutcomeResult, Run};
 use serde_json::{Value, json};
 
-use crate::run::{StepView, reason, took};
+use crate::run::{StepView, duration, reason};
 
 pub fn plan(plan: &Plan, hash: &Hash32) -> Value {
     json!({
@@ -64,13 +64,13 @@ pub fn run(run: &Run) -> Value {
         "state": run.state.name(),
         "reason": reason(&run.state),
         "paused_by": run.paused.as_ref().map(|pause| &pause.by),
-        "aborted": run.unwind.as_ref().map(|unwind| json!({ "by": unwind.by, "reason": unwind.reason, "at": unwind.at })),
+        "aborted": run.rollback.as_ref().map(|rollback| json!({ "by": rollback.by, "reason": rollback.reason, "at": rollback.at })),
         "started_at": run.started_at,
         "ended_at": run.ended_at,
-        "duration_ms": took(run).map(duration_millis),
+        "duration_ms": duration(run).map(duration_millis),
         "predicted_loss": loss(&run.plan.loss),
         "expected_loss": loss(&run.loss),
-        "measured_loss": run.measured,
+        "measured_loss": run.measured_loss,
         "automatic": run.cause.mode().map(|mode| mode.name()),
         "overrides": run.overrides,
         "former_targets": run.former_targets,
@@ -93,20 +93,20 @@ fn run_step(step: &Step, run: &Run) -> Value {
         "title": step.title,
         "region": step.region,
         "action": step.action.name(),
-        "forward": StepView::of(run, step, Direction::Forward).map(work),
-        "undo": StepView::of(run, step, Direction::Undo).map(work),
+        "forward": StepView::new(run, step, Direction::Forward).map(execution),
+        "undo": StepView::new(run, step, Direction::Undo).map(execution),
     })
 }
 
-fn work(step: StepView<'_>) -> Value {
-    let work = step.work;
+fn execution(step: StepView<'_>) -> Value {
+    let execution = step.execution;
     json!({
-        "state": work.state.name(),
+        "state": execution.state.name(),
         "reason": step.reason(),
-        "started_at": work.started_at,
-        "ended_at": work.ended_at,
-        "duration_ms": step.took().map(duration_millis),
-        "intents": work.intents.iter().map(intent).collect::<Vec<_>>(),
+        "started_at": execution.started_at,
+        "ended_at": execution.ended_at,
+        "duration_ms": step.duration().map(duration_millis),
+        "intents": execution.intents.iter().map(intent).collect::<Vec<_>>(),
     })
 }
 
@@ -118,13 +118,13 @@ fn intent(intent: &Intent) -> Value {
         "generation": intent.generation,
         "agent": intent.agent,
         "opened_at": intent.opened_at,
-        "closed_at": intent.closed_at,
+        "closed_at": intent.finished_at,
         "result": outcome.map(|outcome| result_name(outcome.result)),
         "detail": outcome.map(|outcome| &outcome.detail),
         "calls": outcome.map(|outcome| outcome.calls),
         "provider_wait_ms": outcome.map(|outcome| duration_millis(outcome.provider_wait)),
-        "before": outcome.map(|outcome| embedded(&outcome.before)),
-        "read_back": outcome.map(|outcome| embedded(&outcome.read_back)),
+        "before": outcome.map(|outcome| parse_embedded(&outcome.before)),
+        "read_back": outcome.map(|outcome| parse_embedded(&outcome.read_back)),
     })
 }
 
@@ -138,7 +138,7 @@ pub const fn result_name(result: OutcomeResult) -> &'static str {
 }
 
 /// Evidence is JSON in a string; a reader wants the value.
-fn embedded(text: &str) -> Value {
+fn parse_embedded(text: &str) -> Value {
     if text.is_empty() {
         return Value::Null;
     }

@@ -1,48 +1,48 @@
 //! Who was notified of what through which channel, and with what result.
 
-use mesh_core::alerts::Kind;
-use mesh_core::alerts::notification::{self, Noted, Telling};
+use mesh_core::alerts::AlertKind;
+use mesh_core::alerts::notification::{self, AlertEntry, DeliveryState};
 use mesh_core::model::ids::{ServiceId, StepId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Service;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::status::View;
+use crate::status::MeshStatus;
 
 /// One notification through one channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Line {
+pub struct Delivery {
     pub at: Timestamp,
     pub service: ServiceId,
-    pub kind: Kind,
+    pub kind: AlertKind,
     pub subject: String,
     pub channel: String,
-    pub state: State,
+    pub state: DeliveryStatus,
     /// Who sent it, or why it was not sent.
     pub detail: String,
     /// It was sent, and says that it may be a repeat.
-    pub marked: bool,
+    pub possible_duplicate: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum State {
+pub enum DeliveryStatus {
     Waiting,
     Sent,
     /// A mail server refused some of the receivers.
-    Partly,
+    Partial,
     NotSent,
     /// It may have arrived, and is not repeated.
     Unknown,
 }
 
-impl State {
-    pub const fn shown(self) -> &'static str {
+impl DeliveryStatus {
+    pub const fn label(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
             Self::Sent => "sent",
-            Self::Partly => "PARTLY",
+            Self::Partial => "PARTLY",
             Self::NotSent => "NOT SENT",
             Self::Unknown => "UNKNOWN",
         }
@@ -50,85 +50,92 @@ impl State {
 }
 
 /// The notifications of the wanted services, newest first.
-pub fn all(view: &View, wanted: &dyn Fn(&ServiceId) -> bool) -> Vec<Line> {
-    let services = view.services.iter().filter(|(id, _)| wanted(id));
-    let mut all: Vec<Line> = services.flat_map(|(_, service)| lines(service, |_| true)).collect();
-    all.extend(of_aws(view, wanted));
-    all.extend(without_mesh(view).filter(|line| wanted(&line.service)));
+pub fn all(view: &MeshStatus, filter: &dyn Fn(&ServiceId) -> bool) -> Vec<Delivery> {
+    let services = view.services.iter().filter(|(id, _)| filter(id));
+    let mut all: Vec<Delivery> = services.flat_map(|(_, service)| for_service(service, |_| true)).collect();
+    all.extend(for_aws_events(view, filter));
+    all.extend(sent_directly(view).filter(|delivery| filter(&delivery.service)));
     all.sort_by(|a, b| b.at.cmp(&a.at).then_with(|| a.channel.cmp(&b.channel)));
     all
 }
 
 /// Notifications that may not have arrived.
-pub fn unknown(lines: &[Line]) -> usize {
-    lines.iter().filter(|line| line.state == State::Unknown).count()
+pub fn count_unknown(deliveries: &[Delivery]) -> usize {
+    deliveries.iter().filter(|delivery| delivery.state == DeliveryStatus::Unknown).count()
 }
 
 /// Notifications that said that they may be repeats.
-pub fn marked(lines: &[Line]) -> usize {
-    lines.iter().filter(|line| line.marked).count()
+pub fn count_possible_duplicates(deliveries: &[Delivery]) -> usize {
+    deliveries.iter().filter(|delivery| delivery.possible_duplicate).count()
 }
 
 /// The shape of `alert list --json`.
-pub fn json(lines: &[Line]) -> Value {
-    json!({ "notices": lines, "unknown": unknown(lines), "marked": marked(lines) })
+pub fn json(deliveries: &[Delivery]) -> Value {
+    json!({ "notifications": deliveries, "unknown": count_unknown(deliveries), "marked": count_possible_duplicates(deliveries) })
 }
 
 /// The notifications of one service, without AWS Health events.
-pub fn lines(service: &Service, wanted: impl Fn(Kind) -> bool) -> Vec<Line> {
-    let episodes = service.episodes.iter().filter(|(kind, _)| wanted(**kind));
-    let noted = episodes.map(|(kind, episode)| Noted { service, kind: *kind, event: None, episode });
-    noted.flat_map(of_episode).collect()
+pub fn for_service(service: &Service, filter: impl Fn(AlertKind) -> bool) -> Vec<Delivery> {
+    let alerts = service.alerts.iter().filter(|(kind, _)| filter(**kind));
+    let entry = alerts.map(|(kind, alert)| AlertEntry { service, kind: *kind, event: None, alert });
+    entry.flat_map(for_alert).collect()
 }
 
-/// The lines of one episode. The end of an alert is not listed as a separate notification.
-fn of_episode(noted: Noted<'_>) -> Vec<Line> {
-    let told = noted.episode.told.iter().filter(|(step, _)| !notification::is_end(step));
-    told.map(|(step, telling)| line(&noted, step, telling)).collect()
+/// The lines of one alert. The end of an alert is not listed as a separate notification.
+fn for_alert(entry: AlertEntry<'_>) -> Vec<Delivery> {
+    let states = entry.alert.deliveries.iter().filter(|(step, _)| !notification::is_resolve_step(step));
+    states.map(|(step, delivery_state)| delivery(&entry, step, delivery_state)).collect()
 }
 
-fn line(noted: &Noted<'_>, step: &StepId, telling: &Telling) -> Line {
-    let manifest = &noted.service.manifest;
-    let channel = notification::sent_as(manifest, step).map_or_else(|| step.to_string(), |notice| notice.label());
-    let (state, mut detail) = result(telling);
-    let marked = matches!(telling, Telling::Published { .. }) && noted.is_marked(step);
-    if marked {
+fn delivery(entry: &AlertEntry<'_>, step: &StepId, delivery_state: &DeliveryState) -> Delivery {
+    let manifest = &entry.service.manifest;
+    let channel = notification::notification_for(manifest, step)
+        .map_or_else(|| step.to_string(), |notification| notification.label());
+    let (state, mut detail) = result(delivery_state);
+    let possible_duplicate =
+        matches!(delivery_state, DeliveryState::Published { .. }) && entry.is_possible_duplicate(step);
+    if possible_duplicate {
         detail.push_str("; marked as a possible repeat");
     }
-    if let Some(person) = &noted.episode.acknowledged {
+    if let Some(person) = &entry.alert.acknowledged_by {
         detail.push_str(&format!("; {person} acknowledged it"));
     }
-    let (at, service, subject) = (noted.episode.at, manifest.service.clone(), noted.subject());
-    Line { at, service, kind: noted.kind, subject, channel, state, detail, marked }
+    let (at, service, subject) = (entry.alert.at, manifest.service.clone(), entry.subject());
+    Delivery { at, service, kind: entry.kind, subject, channel, state, detail, possible_duplicate }
 }
 
-fn result(telling: &Telling) -> (State, String) {
-    match telling {
-        Telling::Due => (State::Waiting, "no agent has it yet".to_owned()),
-        Telling::Asked { agent, .. } => (State::Waiting, format!("{agent} sends it")),
-        Telling::Published { agent, rejected, .. } if rejected.is_empty() => (State::Sent, format!("by {agent}")),
-        Telling::Published { agent, rejected, .. } => {
-            (State::Partly, format!("by {agent}; the mail server refused {}", rejected.join(", ")))
+fn result(delivery_state: &DeliveryState) -> (DeliveryStatus, String) {
+    match delivery_state {
+        DeliveryState::Due => (DeliveryStatus::Waiting, "no agent has it yet".to_owned()),
+        DeliveryState::Assigned { agent, .. } => (DeliveryStatus::Waiting, format!("{agent} sends it")),
+        DeliveryState::Published { agent, rejected, .. } if rejected.is_empty() => {
+            (DeliveryStatus::Sent, format!("by {agent}"))
         }
-        Telling::Refused { reason } => (State::NotSent, reason.clone()),
-        Telling::Failed { reason } => (State::Unknown, reason.clone()),
+        DeliveryState::Published { agent, rejected, .. } => {
+            (DeliveryStatus::Partial, format!("by {agent}; the mail server refused {}", rejected.join(", ")))
+        }
+        DeliveryState::Refused { reason } => (DeliveryStatus::NotSent, reason.clone()),
+        DeliveryState::Failed { reason } => (DeliveryStatus::Unknown, reason.clone()),
     }
 }
 
 /// The notifications of AWS Health events that go to the wanted services' channels.
-fn of_aws<'v>(view: &'v View, wanted: &'v dyn Fn(&ServiceId) -> bool) -> impl Iterator<Item = Line> + 'v {
+fn for_aws_events<'v>(
+    view: &'v MeshStatus,
+    filter: &'v dyn Fn(&ServiceId) -> bool,
+) -> impl Iterator<Item = Delivery> + 'v {
     view.aws_events.iter().flat_map(move |(id, event)| {
-        let notes = event.notes.iter().filter(|(service, _)| wanted(service));
-        let noted = notes.filter_map(|(service, episode)| {
+        let alerts = event.alerts.iter().filter(|(service, _)| filter(service));
+        let entry = alerts.filter_map(|(service, alert)| {
             let service = view.services.get(service)?;
-            Some(Noted { service, kind: Kind::Health, event: Some((id.as_str(), event)), episode })
+            Some(AlertEntry { service, kind: AlertKind::AwsHealth, event: Some((id.as_str(), event)), alert })
         });
-        noted.flat_map(of_episode).collect::<Vec<_>>()
+        entry.flat_map(for_alert).collect::<Vec<_>>()
     })
 }
 
 /// Events of AWS Health that an agent notified people of itself, each under the first service.
-fn without_mesh(view: &View) -> impl Iterator<Item = Line> + '_ {
+fn sent_directly(view: &MeshStatus) -> impl Iterator<Item = Delivery> + '_ {
     let service = view.services.keys().next();
     view.aws_events.iter().filter_map(move |(_, event)| {
         let (sent_by, service) = (event.sent_by.as_ref()?, service?.clone());
@@ -136,8 +143,17 @@ fn without_mesh(view: &View) -> impl Iterator<Item = Line> + '_ {
         let channel = if sent_by.missed.is_empty() && !sent_by.missed_all { "all" } else { "others" };
         let agent = &sent_by.agent;
         let detail = format!("by {agent} itself, while there was no quorum; its log has each channel's result");
-        let (at, subject, channel) = (event.at, event.facts.subject(), channel.to_owned());
-        Some(Line { at, service, kind: Kind::Health, subject, channel, state: State::Sent, detail, marked: false })
+        let (at, subject, channel) = (event.at, event.details.subject(), channel.to_owned());
+        Some(Delivery {
+            at,
+            service,
+            kind: AlertKind::AwsHealth,
+            subject,
+            channel,
+            state: DeliveryStatus::Sent,
+            detail,
+            possible_duplicate: false,
+        })
     })
 }
 
@@ -149,11 +165,11 @@ mod tests {
     fn a_mail_that_one_receiver_did_not_get_is_not_shown_as_sent() {
         let sent = |rejected: Vec<String>| {
             let agent = "west-a".parse().expect("a name");
-            result(&Telling::Published { agent, topic: "mail (email)".to_owned(), rejected })
+            result(&DeliveryState::Published { agent, topic: "mail (email)".to_owned(), rejected })
         };
-        assert_eq!(sent(Vec::new()), (State::Sent, "by west-a".to_owned()));
+        assert_eq!(sent(Vec::new()), (DeliveryStatus::Sent, "by west-a".to_owned()));
         let (state, detail) = sent(vec!["bob@example.com".to_owned()]);
-        assert_eq!(state, State::Partly);
+        assert_eq!(state, DeliveryStatus::Partial);
         assert!(detail.contains("refused bob@example.com"), "{detail}");
     }
 }

@@ -11,8 +11,8 @@ use maud::{DOCTYPE, PreEscaped, html};
 use mesh_core::model::time::Timestamp;
 use sha2::{Digest, Sha256};
 
-pub mod act;
-mod flow;
+pub mod actions;
+mod dag;
 pub mod lists;
 mod map;
 pub mod overview;
@@ -21,24 +21,24 @@ pub mod service;
 pub mod sign_in;
 
 use crate::document::{Line, Span};
-use crate::mark;
+use crate::indicator;
 use crate::text::person;
 
 const STYLE: &str = include_str!("page/style.css");
 const SCRIPT: &str = include_str!("page/script.js");
-const SIGN: &str = include_str!("page/sign.js");
+const SIGNING_SCRIPT: &str = include_str!("page/sign.js");
 
 /// The data for the frame around every page.
 #[derive(Clone, Debug)]
-pub struct Frame {
+pub struct PageContext {
     pub mesh: String,
     /// `ann (viewer)`.
     pub viewer: String,
     /// `coordinator 1 in us-east-1`.
     pub answered_by: String,
     pub now: Timestamp,
-    pub known: Freshness,
-    pub rights: act::Rights,
+    pub freshness: Freshness,
+    pub permissions: actions::Permissions,
 }
 
 /// How reliable the data shown is.
@@ -50,63 +50,63 @@ pub enum Freshness {
     NoQuorum {
         /// When a majority last confirmed what the agents see. None: not since this coordinator started.
         confirmed_at: Option<Timestamp>,
-        because: String,
+        reason: String,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tab {
-    Now,
+    Overview,
     Runs,
-    Notices,
+    Notifications,
     Audit,
 }
 
 impl Tab {
-    const ALL: [Self; 4] = [Self::Now, Self::Runs, Self::Notices, Self::Audit];
+    const ALL: [Self; 4] = [Self::Overview, Self::Runs, Self::Notifications, Self::Audit];
 
     const fn link(self) -> (&'static str, &'static str) {
         match self {
-            Self::Now => ("/", "Now"),
+            Self::Overview => ("/", "Now"),
             Self::Runs => ("/runs", "Runs"),
-            Self::Notices => ("/notices", "Notices"),
+            Self::Notifications => ("/notifications", "Notifications"),
             Self::Audit => ("/audit", "Audit"),
         }
     }
 }
 
 /// The `Content-Security-Policy` of every page: nothing runs, and nothing is loaded, but what the page itself holds.
-pub fn policy() -> String {
+pub fn content_security_policy() -> String {
     let hash = |text: &str| STANDARD.encode(Sha256::digest(text.as_bytes()));
     format!(
         "default-src 'none'; style-src 'sha256-{}'; script-src 'sha256-{}' 'sha256-{}'; connect-src 'self'; form-action \
          'self'; base-uri 'none'; frame-ancestors 'none'",
         hash(STYLE),
         hash(SCRIPT),
-        hash(SIGN)
+        hash(SIGNING_SCRIPT)
     )
 }
 
 /// A page for somebody who is signed in. `main` comes from [`content`].
-pub fn whole(frame: &Frame, title: &str, tab: Tab, main: &str) -> String {
+pub fn render(context: &PageContext, title: &str, tab: Tab, main: &str) -> String {
     let body = html! {
         header {
-            a.mesh href="/" { "mesh " b { (frame.mesh) } }
+            a.mesh href="/" { "mesh " b { (context.mesh) } }
             nav {
-                @for (one, (link, name)) in Tab::ALL.map(|one| (one, one.link())) {
-                    a href=(link) aria-current=[(one == tab).then_some("page")] { (name) }
+                @for (candidate, (link, name)) in Tab::ALL.map(|candidate| (candidate, candidate.link())) {
+                    a href=(link) aria-current=[(candidate == tab).then_some("page")] { (name) }
                 }
             }
         }
         p #lost hidden {}
         main { (PreEscaped(main)) }
         footer {
-            p { "As of " span #now { (clock(frame.now, frame.now)) } " from " (frame.answered_by) "." }
-            @if frame.rights.may_approve() { a href="/key" { "This browser's approval key" } }
-            form method="post" action="/leave" { "Signed in as " (frame.viewer) ". " button { "Sign out" } }
+            p { "As of " span #now { (format_time(context.now, context.now)) } " from " (context.answered_by) "." }
+            @if context.permissions.may_approve() { a href="/key" { "This browser's approval key" } }
+            form method="post" action="/leave" { "Signed in as " (context.viewer) ". " button { "Sign out" } }
         }
     };
-    document(&format!("{title} · mesh {}", frame.mesh), true, &body)
+    document(&format!("{title} · mesh {}", context.mesh), true, &body)
 }
 
 fn document(title: &str, is_live: bool, body: &Markup) -> String {
@@ -131,38 +131,38 @@ fn document(title: &str, is_live: bool, body: &Markup) -> String {
 }
 
 /// The part of the page that the script replaces on each refresh.
-pub fn content(frame: &Frame, body: &Markup) -> String {
-    html! { (quorum_warning(frame)) (body) }.into_string()
+pub fn content(context: &PageContext, body: &Markup) -> String {
+    html! { (quorum_warning(context)) (body) }.into_string()
 }
 
-fn quorum_warning(frame: &Frame) -> Markup {
-    let Freshness::NoQuorum { confirmed_at, because } = &frame.known else { return html! {} };
+fn quorum_warning(context: &PageContext) -> Markup {
+    let Freshness::NoQuorum { confirmed_at, reason } = &context.freshness else { return html! {} };
     html! {
         section.alone {
-            h2 { (mark::Mark::Unknown.sign()) "No quorum: this is the last known state" }
+            h2 { (indicator::Indicator::Unknown.icon()) "No quorum: this is the last known state" }
             p {
                 @match confirmed_at {
                     Some(at) => {
-                        "What the agents see is from " b { (clock(*at, frame.now)) } ", "
-                        (age(*at, frame.now)) " ago. "
+                        "What the agents see is from " b { (format_time(*at, context.now)) } ", "
+                        (age(*at, context.now)) " ago. "
                     },
                     None => { "What the agents see is not known: no majority has answered since this coordinator started. " },
                 }
                 "Without a majority of its coordinators the mesh changes nothing, and traffic stays as it is."
             }
-            p.quiet { (because) }
+            p.quiet { (reason) }
             (command("See which coordinators are missing", "meshctl doctor"))
         }
     }
 }
 
 /// A command on a line of its own, to be copied.
-pub(crate) fn command(does: &str, command: &str) -> Markup {
-    html! { div.command { p { (does) ":" } pre { code { (command) } } } }
+pub(crate) fn command(description: &str, command: &str) -> Markup {
+    html! { div.command { p { (description) ":" } pre { code { (command) } } } }
 }
 
 /// Renders a message of the mesh. Text between backticks is shown as a command.
-pub(crate) fn words(text: &str) -> Markup {
+pub(crate) fn inline_code(text: &str) -> Markup {
     html! {
         @for (nth, part) in text.split('`').enumerate() {
             @if nth % 2 == 1 { code { (part) } } @else { (part) }
@@ -174,14 +174,14 @@ fn line(line: &Line, now: Timestamp) -> Markup {
     html! {
         @for part in &line.0 {
             @match part {
-                Span::Text(text) => (words(text)),
+                Span::Text(text) => (inline_code(text)),
                 Span::Quote(text) => (text),
                 Span::Code(text) => { code { (text) } },
                 Span::Strong(text) => { b { (text) } },
                 Span::Detail(text) => { small { (text) } },
-                Span::State(mark, text) => (mark.word(text)),
-                Span::Time(at) => (clock(*at, now)),
-                Span::Since { start, .. } => { "since " (clock(*start, now)) },
+                Span::State(indicator, text) => (indicator.label(text)),
+                Span::Time(at) => (format_time(*at, now)),
+                Span::Since { start, .. } => { "since " (format_time(*start, now)) },
                 Span::Volatile(_) => {},
             }
         }
@@ -189,7 +189,7 @@ fn line(line: &Line, now: Timestamp) -> Markup {
 }
 
 /// `03:12:05 UTC`; with the date if it is not today.
-pub fn clock(at: Timestamp, now: Timestamp) -> String {
+pub fn format_time(at: Timestamp, now: Timestamp) -> String {
     let (at, now) = (at.to_string(), now.to_string());
     match (at.split_once(' '), now.split_once(' ')) {
         (Some((day, time)), Some((today, _))) if day == today => format!("{} UTC", time.trim_end_matches('Z')),
@@ -208,7 +208,7 @@ pub(crate) fn age(at: Timestamp, now: Timestamp) -> String {
     }
 }
 
-/// `maip-g2` links to its page.
+/// `shop-g2` links to its page.
 pub(crate) fn run_link(run: &str) -> Markup {
     html! { a href={ "/runs/" (run) } { (run) } }
 }
@@ -218,11 +218,11 @@ pub(crate) fn service_link(service: &str) -> Markup {
 }
 
 /// A list that may be long, and says what it leaves out.
-pub(crate) fn left_out(left_out: usize, command: &str) -> Markup {
-    html! { @if left_out > 0 { p.quiet { (left_out) " more are not shown. " code { (command) } " lists all." } } }
+pub(crate) fn omitted(omitted: usize, command: &str) -> Markup {
+    html! { @if omitted > 0 { p.quiet { (omitted) " more are not shown. " code { (command) } " lists all." } } }
 }
 
-fn sentence(word: &str) -> String {
+fn capitalize(word: &str) -> String {
     let mut letters = word.chars();
     letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
 }

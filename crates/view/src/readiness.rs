@@ -1,20 +1,20 @@
 //! Could a standby take over now? As `status`, `doctor` and `--json` say it.
 
-use mesh_core::alerts::Kind;
-use mesh_core::controller::readiness::Protection;
+use mesh_core::alerts::AlertKind;
+use mesh_core::controller::readiness::ServiceReadiness;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Service;
 use mesh_core::state::readiness::RECHECK;
 use serde::Serialize;
 
 use crate::document::{Line, Span, spans};
-use crate::mark::Mark;
+use crate::indicator::Indicator;
 use crate::text;
 
 /// The result and time of the leader's last check of the standbys.
 #[derive(Clone, Debug)]
 pub struct ReadinessCheck {
-    pub protection: Protection,
+    pub readiness: ServiceReadiness,
     pub at: Timestamp,
 }
 
@@ -22,58 +22,60 @@ pub struct ReadinessCheck {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum Readiness {
-    Protected {
+    Ready {
         by: String,
         #[serde(rename = "looked_at")]
         checked_at: Timestamp,
     },
     /// Committed: it lasts until a check finds a standby that could take over.
-    Unprotected { since: Timestamp },
+    NotReady { since: Timestamp },
     /// Protection is unknown, which must never be treated as protected.
-    Unknown { because: String },
+    Unknown { reason: String },
 }
 
 /// `None`: the service is only observed, and nothing can be moved.
-pub fn of(service: &Service, check: Option<&ReadinessCheck>) -> Option<Readiness> {
-    if !service.armed {
+pub fn for_service(service: &Service, check: Option<&ReadinessCheck>) -> Option<Readiness> {
+    if !service.enabled {
         return None;
     }
-    let open = service.open_alert(Kind::Unprotected);
-    if let Some(episode) = open.filter(|episode| !episode.is_about(RECHECK)) {
-        return Some(Readiness::Unprotected { since: episode.at });
+    let open = service.open_alert(AlertKind::NotReady);
+    if let Some(alert) = open.filter(|alert| !alert.has_subject(RECHECK)) {
+        return Some(Readiness::NotReady { since: alert.at });
     }
-    let because = match check {
+    let reason = match check {
         // No standby is checked while the active region is down.
         _ if service.has_outage() => "clients fail, so the last check may be obsolete".to_owned(),
-        None => open.map_or_else(|| "the leader has not checked yet".to_owned(), |episode| episode.text.clone()),
-        Some(ReadinessCheck { protection, at }) => match protection {
-            Protection::Protected { by } => return Some(Readiness::Protected { by: by.to_string(), checked_at: *at }),
-            Protection::Unprotected { text, .. } => {
+        None => open.map_or_else(|| "the leader has not checked yet".to_owned(), |alert| alert.text.clone()),
+        Some(ReadinessCheck { readiness, at }) => match readiness {
+            ServiceReadiness::Ready { standby } => {
+                return Some(Readiness::Ready { by: standby.to_string(), checked_at: *at });
+            }
+            ServiceReadiness::NotReady { text, .. } => {
                 format!("the last check found no standby that could take over, and the next one decides. {text}")
             }
-            Protection::Unknown { text } => text.clone(),
+            ServiceReadiness::Unknown { text } => text.clone(),
         },
     };
-    Some(Readiness::Unknown { because })
+    Some(Readiness::Unknown { reason })
 }
 
 impl Readiness {
     pub fn state(&self) -> Span {
         match self {
-            Self::Protected { .. } => Span::State(Mark::Good, "protected".into()),
-            Self::Unprotected { .. } => Span::State(Mark::Bad, "NOT PROTECTED".into()),
-            Self::Unknown { .. } => Span::State(Mark::Unknown, "not known whether protected".into()),
+            Self::Ready { .. } => Span::State(Indicator::Ok, "protected".into()),
+            Self::NotReady { .. } => Span::State(Indicator::Critical, "NOT PROTECTED".into()),
+            Self::Unknown { .. } => Span::State(Indicator::Unknown, "not known whether protected".into()),
         }
     }
 
     pub fn line(&self, now: Timestamp) -> Line {
         match self {
-            Self::Protected { by, checked_at } => {
+            Self::Ready { by, checked_at } => {
                 let age = format!(" (checked {} ago)", text::duration(now.since(*checked_at)));
                 spans![self.state(), format!(": {by} could take over"), Span::Volatile(age)]
             }
-            Self::Unprotected { since } => spans![self.state(), " since ", Span::Time(*since)],
-            Self::Unknown { because } => spans![self.state(), ": ", because.as_str()],
+            Self::NotReady { since } => spans![self.state(), " since ", Span::Time(*since)],
+            Self::Unknown { reason } => spans![self.state(), ": ", reason.as_str()],
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::alerts::{Item, Wait, aws_events};
-use mesh_core::controller::evaluation::JudgementRecord;
-use mesh_core::controller::readiness::Protection;
+use mesh_core::alerts::{AlertCondition, WaitingStep, aws_events};
+use mesh_core::controller::evaluation::EvaluationRecord;
+use mesh_core::controller::readiness::ServiceReadiness;
 use mesh_core::health::signal::{Reading, Signal};
 use mesh_core::model::ids::ServiceId;
 use mesh_core::model::time::{Timestamp, duration_millis};
@@ -15,20 +15,20 @@ use mesh_proto::v1;
 use serde_json::{Value, json};
 
 use crate::readiness::ReadinessCheck;
-use crate::{Unreadable, all, evaluation, text};
+use crate::{InvalidResponse, decode_all, evaluation, text};
 
 mod headline;
+mod messages;
 mod region;
-mod sentences;
 mod service;
 
-pub use headline::{Headline, Marks, is_silent, marks};
+pub use headline::{Headline, ServiceIndicators, indicators, is_unresponsive};
+pub use messages::{alert, alerts, conclusion, frozen, health, reading};
 pub use region::RegionView;
-pub use sentences::{alert, alerts, conclusion, frozen, health, reading};
 pub use service::ServiceView;
 
 /// A status answer, checked.
-pub struct View {
+pub struct MeshStatus {
     pub mesh: String,
     pub now: Timestamp,
     pub stale: bool,
@@ -40,33 +40,33 @@ pub struct View {
     pub membership: v1::Membership,
     pub signals: Vec<Signal>,
     /// The number of signals that were left out of the answer.
-    pub signals_left_out: u32,
+    pub signals_omitted: u32,
     /// The leader's evaluation of each service, shortened.
-    pub evaluations: BTreeMap<ServiceId, JudgementRecord>,
+    pub evaluations: BTreeMap<ServiceId, EvaluationRecord>,
     /// Whether a standby of each service could take over, by the leader's last check.
     pub readiness_checks: BTreeMap<ServiceId, ReadinessCheck>,
     /// The freeze of the whole mesh; it may have expired.
     pub freeze: Option<Freeze>,
     /// The items that need a person, most urgent first.
-    pub attention: Vec<Item>,
+    pub alert_conditions: Vec<AlertCondition>,
     /// The runs that have not ended, with what they wait for.
-    pub runs: BTreeMap<ServiceId, (RunState, Vec<Wait>)>,
+    pub runs: BTreeMap<ServiceId, (RunState, Vec<WaitingStep>)>,
     /// AWS Health events, newest first.
     pub aws_events: Vec<(String, AwsEvent)>,
 }
 
-fn aws_event(named: v1::NamedAwsEvent) -> Result<(String, AwsEvent), Unreadable> {
-    let event = named.event.ok_or_else(|| Unreadable::new("an AWS event is missing"))?;
-    Ok((named.name, AwsEvent::try_from(event).map_err(Unreadable::new)?))
+fn aws_event(entry: v1::NamedAwsEvent) -> Result<(String, AwsEvent), InvalidResponse> {
+    let event = entry.event.ok_or_else(|| InvalidResponse::new("an AWS event is missing"))?;
+    Ok((entry.name, AwsEvent::try_from(event).map_err(InvalidResponse::new)?))
 }
 
-impl View {
+impl MeshStatus {
     pub fn service_views(&self) -> impl Iterator<Item = ServiceView<'_>> {
-        self.services.values().map(|service| ServiceView::of(self, service))
+        self.services.values().map(|service| ServiceView::new(self, service))
     }
 
     /// The freeze of a service, or of the whole mesh, unless it has expired.
-    pub fn freeze_in_force(&self, service: Option<&ServiceId>) -> Option<&Freeze> {
+    pub fn active_freeze(&self, service: Option<&ServiceId>) -> Option<&Freeze> {
         let freeze = match service {
             Some(id) => &self.services.get(id)?.freeze,
             None => &self.freeze,
@@ -74,44 +74,42 @@ impl View {
         freeze.as_ref().filter(|freeze| freeze.until > self.now)
     }
 
-    pub fn attention_of(&self, service: &ServiceId) -> Vec<Item> {
-        self.attention.iter().filter(|item| item.service == *service).cloned().collect()
+    pub fn alert_conditions_for(&self, service: &ServiceId) -> Vec<AlertCondition> {
+        self.alert_conditions.iter().filter(|condition| condition.service == *service).cloned().collect()
     }
 
     /// The AWS Health events in the service's regions that may explain what was observed at `then`.
-    pub fn aws_health(&self, service: &Service, then: Timestamp) -> Vec<String> {
+    pub fn aws_health(&self, service: &Service, at: Timestamp) -> Vec<String> {
         let events: Vec<&AwsEvent> = self.aws_events.iter().map(|(_, event)| event).collect();
         let line = |event: &AwsEvent| {
-            format!("{}, heard {}: {}", event.facts.subject(), text::time(event.at), event.facts.code)
+            format!("{}, heard {}: {}", event.details.subject(), text::time(event.at), event.details.code)
         };
-        aws_events::explaining(&events, service, then).into_iter().map(line).collect()
+        aws_events::relevant_events(&events, service, at).into_iter().map(line).collect()
     }
 
-    pub fn of(status: v1::GetStatusResponse) -> Result<Self, Unreadable> {
+    pub fn from_proto(status: v1::GetStatusResponse) -> Result<Self, InvalidResponse> {
         let (mut evaluations, mut runs, mut readiness_checks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let service = |named: v1::ServiceStatus| {
-            let entity = named.entity.ok_or_else(|| Unreadable::new("a service is missing"))?;
-            let name = ServiceId::new(named.service).map_err(Unreadable::new)?;
-            if let Some(judgement) = named.judgement {
-                let judgement = JudgementRecord::try_from(judgement).map_err(Unreadable::new)?;
-                evaluations.insert(name.clone(), judgement);
+        let service = |entry: v1::ServiceStatus| {
+            let entity = entry.entity.ok_or_else(|| InvalidResponse::new("a service is missing"))?;
+            let name = ServiceId::new(entry.service).map_err(InvalidResponse::new)?;
+            if let Some(evaluation) = entry.evaluation {
+                let evaluation = EvaluationRecord::try_from(evaluation).map_err(InvalidResponse::new)?;
+                evaluations.insert(name.clone(), evaluation);
             }
-            if let Some(protection) = named.protection {
-                let protection = Protection::try_from(protection).map_err(Unreadable::new)?;
-                readiness_checks.insert(
-                    name.clone(),
-                    ReadinessCheck { protection, at: Timestamp::from_millis(named.protection_at) },
-                );
+            if let Some(readiness) = entry.readiness {
+                let readiness = ServiceReadiness::try_from(readiness).map_err(InvalidResponse::new)?;
+                readiness_checks
+                    .insert(name.clone(), ReadinessCheck { readiness, at: Timestamp::from_millis(entry.readiness_at) });
             }
-            if let Some(state) = named.run_state {
-                let state = RunState::try_from(state).map_err(Unreadable::new)?;
-                runs.insert(name.clone(), (state, all(named.waits)?));
+            if let Some(state) = entry.run_state {
+                let state = RunState::try_from(state).map_err(InvalidResponse::new)?;
+                runs.insert(name.clone(), (state, decode_all(entry.waits)?));
             }
-            Ok((name, Service::try_from(entity).map_err(Unreadable::new)?))
+            Ok((name, Service::try_from(entity).map_err(InvalidResponse::new)?))
         };
-        let freeze = status.freeze.map(Freeze::try_from).transpose().map_err(Unreadable::new)?;
-        let services = status.services.into_iter().map(service).collect::<Result<_, Unreadable>>()?;
-        let signals = status.signals.into_iter().map(|signal| Signal::try_from(signal).map_err(Unreadable::new));
+        let freeze = status.freeze.map(Freeze::try_from).transpose().map_err(InvalidResponse::new)?;
+        let services = status.services.into_iter().map(service).collect::<Result<_, InvalidResponse>>()?;
+        let signals = status.signals.into_iter().map(|signal| Signal::try_from(signal).map_err(InvalidResponse::new));
         Ok(Self {
             mesh: status.mesh,
             now: Timestamp::from_millis(status.now),
@@ -123,25 +121,25 @@ impl View {
             agents: status.agents,
             membership: status.membership.unwrap_or_default(),
             signals: signals.collect::<Result<_, _>>()?,
-            signals_left_out: status.signals_left_out,
+            signals_omitted: status.signals_omitted,
             evaluations,
             readiness_checks,
             freeze,
-            attention: all(status.attention)?,
+            alert_conditions: decode_all(status.alert_conditions)?,
             runs,
             aws_events: status.aws_events.into_iter().map(aws_event).collect::<Result<_, _>>()?,
         })
     }
 
-    pub fn signals_of(&self, service: &ServiceId) -> Vec<&Signal> {
+    pub fn signals_for(&self, service: &ServiceId) -> Vec<&Signal> {
         self.signals.iter().filter(|signal| signal.service == *service).collect()
     }
 
     /// The shape of `status --json`.
     pub fn service(&self, id: &ServiceId) -> Option<Value> {
-        let mut value = service_json(self.services.get(id)?, &self.signals_of(id));
+        let mut value = service_json(self.services.get(id)?, &self.signals_for(id));
         if let Value::Object(members) = &mut value {
-            members.insert("attention".to_owned(), json!(self.attention_of(id)));
+            members.insert("attention".to_owned(), json!(self.alert_conditions_for(id)));
         }
         Some(value)
     }
@@ -149,12 +147,14 @@ impl View {
     /// The shape of `status --json`.
     pub fn json(&self) -> Value {
         let services = self.services.iter().map(|(id, service)| {
-            let mut value = service_json(service, &self.signals_of(id));
+            let mut value = service_json(service, &self.signals_for(id));
             if let Value::Object(members) = &mut value {
-                members
-                    .insert("judgement".to_owned(), self.evaluations.get(id).map(evaluation::json).unwrap_or_default());
+                members.insert(
+                    "evaluation".to_owned(),
+                    self.evaluations.get(id).map(evaluation::json).unwrap_or_default(),
+                );
                 members.insert("aws_health".to_owned(), json!(self.aws_health(service, self.now)));
-                let readiness = ServiceView::of(self, service).readiness();
+                let readiness = ServiceView::new(self, service).readiness();
                 members.insert("protection".to_owned(), json!(readiness));
                 if let Some((state, waits)) = self.runs.get(id) {
                     members.insert("run_state".to_owned(), json!(state));
@@ -167,12 +167,12 @@ impl View {
             "mesh": self.mesh,
             "now": self.now,
             "stale": self.stale,
-            "attention": self.attention,
+            "attention": self.alert_conditions,
             "answered_by": self.answered_by,
             "applied_index": self.applied_index,
             "state_hash": self.state_hash,
-            "signals_left_out": self.signals_left_out,
-            "freeze": self.freeze_in_force(None),
+            "signals_left_out": self.signals_omitted,
+            "freeze": self.active_freeze(None),
             "services": services.collect::<Vec<_>>(),
             "agents": self.agents.iter().map(agent_json).collect::<Vec<_>>(),
             "coordinators": {
@@ -185,10 +185,10 @@ impl View {
 }
 
 /// When an automatic move is allowed again, unless a person has acknowledged the last one.
-pub fn cool_down_until(service: &Service) -> Option<Timestamp> {
-    let last = service.automatic_at?;
+pub fn cooldown_until(service: &Service) -> Option<Timestamp> {
+    let last = service.last_automatic_at?;
     let acknowledged = service.acknowledged_at.is_some_and(|at| at >= last);
-    (!acknowledged).then(|| last.plus(service.manifest.policy.cool_down))
+    (!acknowledged).then(|| last.plus(service.manifest.policy.cooldown))
 }
 
 fn agent_json(agent: &v1::AgentStatus) -> Value {
@@ -197,7 +197,7 @@ fn agent_json(agent: &v1::AgentStatus) -> Value {
         "region": agent.region,
         "connected": agent.connected,
         "version": agent.version,
-        "last_heard_ms_ago": agent.last_heard_ms_ago,
+        "last_heard_ms_ago": agent.last_seen_ms_ago,
         "open_intents": agent.open_intents,
         "via": agent.via,
     })
@@ -212,8 +212,8 @@ pub fn members_json(membership: &v1::Membership) -> Vec<Value> {
             "voter": member.voter,
             "leader": member.id == membership.leader,
             "matched_index": member.matched_index,
-            "last_heard_ms_ago": member.last_heard_ms_ago,
-            "state_differs": member.state_differs,
+            "last_heard_ms_ago": member.last_seen_ms_ago,
+            "state_differs": member.state_diverged,
             "state_unclear": member.state_unclear,
             "certificates": member.certificates,
         })
@@ -228,7 +228,7 @@ pub fn service_json(service: &Service, signals: &[&Signal]) -> Value {
         "writer": service.manifest.writer,
         "regions": service.manifest.regions,
         "active": service.active,
-        "armed": service.armed,
+        "armed": service.enabled,
         "authority": service.authority,
         "version": service.version,
         "generation": service.generation,
@@ -238,22 +238,22 @@ pub fn service_json(service: &Service, signals: &[&Signal]) -> Value {
         "applied_at": service.applied_at,
         "rto_ms": duration_millis(service.manifest.objectives.rto),
         "rpo_ms": duration_millis(service.manifest.objectives.rpo),
-        "protected_again_ms": service.manifest.objectives.protected_again.map(duration_millis),
+        "max_time_without_standby_ms": service.manifest.objectives.max_time_without_standby.map(duration_millis),
         "open_calls": service.open_calls,
-        "unclosed": service.unclosed().collect::<BTreeMap<_, _>>(),
-        "left_behind": service.left_behind,
+        "unfenced": service.unfenced_regions().collect::<BTreeMap<_, _>>(),
+        "left_behind": service.lost_writes,
         "unconfirmed": service.unconfirmed,
         "automatic": service.manifest.policy.automatic.name(),
-        "automatic_at": service.automatic_at,
+        "automatic_at": service.last_automatic_at,
         "acknowledged_at": service.acknowledged_at,
-        "cool_down_until": cool_down_until(service),
+        "cooldown_until": cooldown_until(service),
         "freeze": service.freeze,
-        "shares": service.shares_now(),
+        "shares": service.current_shares(),
         "rollout": service.rollout,
         "scheduled": service.scheduled,
         "drills": service.drills,
         "workflows": service.workflows,
-        "episodes": service.episodes,
+        "alerts": service.alerts,
         "signals": signals.iter().map(|signal| signal_json(signal)).collect::<Vec<_>>(),
     })
 }
@@ -263,9 +263,11 @@ fn signal_json(signal: &Signal) -> Value {
         Reading::Passing { latency } => ("passing", json!({ "latency_ms": duration_millis(*latency) })),
         Reading::Failing { reason, since } => ("failing", json!({ "reason": reason, "since": since })),
         Reading::ReplicaLag { lag } => ("replica-lag", json!({ "lag_ms": duration_millis(*lag) })),
-        Reading::Items { from, there, here } => ("items", json!({ "from": from, "there": there, "here": here })),
+        Reading::Items { from, source_count, target_count } => {
+            ("items", json!({ "from": from, "there": source_count, "here": target_count }))
+        }
         Reading::Fence { state, .. } => ("fence", json!({ "fence": state })),
-        Reading::Drift { reason, leads_to } => ("drift", json!({ "reason": reason, "leads_to": leads_to })),
+        Reading::Drift { reason, points_to } => ("drift", json!({ "reason": reason, "leads_to": points_to })),
         Reading::Unknown { reason } => ("unknown", json!({ "reason": reason })),
     };
     json!({

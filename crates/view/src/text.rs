@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::alerts::notification::{Episode, Episodes};
+use mesh_core::alerts::notification::{Alert, Alerts};
 use mesh_core::model::problem::Problem;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PredictedLoss;
 use mesh_core::plan::job::{ENDED_CLIENTS, WARNINGS};
-use mesh_core::state::LeftBehind;
+use mesh_core::state::LostWrites;
 use mesh_core::state::run::MeasuredLoss;
 use serde_json::Value;
 use time::OffsetDateTime;
@@ -65,9 +65,9 @@ pub fn loss(loss: &PredictedLoss) -> String {
     match loss {
         PredictedLoss::Nothing => "nothing: no lagging replica is promoted".to_owned(),
         PredictedLoss::Lag { lag, age, observer, signal, measured_at } => {
-            let known = *measured_at > Timestamp::default();
+            let has_timestamp = *measured_at > Timestamp::default();
             let by = if signal.is_empty() { String::new() } else { format!(" by {signal}") };
-            let at = if known { format!(" at {}", time(*measured_at)) } else { String::new() };
+            let at = if has_timestamp { format!(" at {}", time(*measured_at)) } else { String::new() };
             format!(
                 "none once the old region is fenced and the replica has caught up; without that the last {} of writes \
                  (lag {}{by}, measured {} before that by {observer}{at})",
@@ -80,24 +80,25 @@ pub fn loss(loss: &PredictedLoss) -> String {
     }
 }
 
-pub fn measured(measured: &MeasuredLoss) -> String {
-    match measured {
-        MeasuredLoss::Nothing { because } => format!("nothing: {because}"),
+pub fn measured_loss(measured_loss: &MeasuredLoss) -> String {
+    match measured_loss {
+        MeasuredLoss::Nothing { basis } => format!("nothing: {basis}"),
         MeasuredLoss::Time { lost, source } => format!("the writes of {} (by {source})", duration(*lost)),
         MeasuredLoss::Bytes { lost, source } => format!("{lost} bytes of the old primary's log (by {source})"),
-        MeasuredLoss::After { through, outage, closed, bytes_at_least, source } => {
-            let until = |what: &str, at: &Option<Timestamp>| {
-                at.map(|at| format!("; {what} {} after that", duration(at.since(*through)))).unwrap_or_default()
+        MeasuredLoss::After { replicated_through, outage, fenced_at, bytes_at_least, source } => {
+            let until = |event: &str, at: &Option<Timestamp>| {
+                at.map(|at| format!("; {event} {} after that", duration(at.since(*replicated_through))))
+                    .unwrap_or_default()
             };
             let bytes =
                 bytes_at_least.map(|bytes| format!("; at least {bytes} bytes of it were seen")).unwrap_or_default();
-            let open = if closed.is_none() { "; no proof of when it stopped accepting writes" } else { "" };
+            let unfenced_note = if fenced_at.is_none() { "; no proof of when it stopped accepting writes" } else { "" };
             format!(
                 "not measurable exactly: the target has everything up to {} ({source}), and lacks what the old region \
-                 accepted later{}{}{open}{bytes}",
-                time(*through),
+                 accepted later{}{}{unfenced_note}{bytes}",
+                time(*replicated_through),
                 until("the outage was first seen", outage),
-                until("the old region was certainly closed", closed),
+                until("the old region was certainly closed", fenced_at),
             )
         }
         MeasuredLoss::Unknown { reason } => format!("unknown: {reason}"),
@@ -105,45 +106,45 @@ pub fn measured(measured: &MeasuredLoss) -> String {
 }
 
 /// Writes that only the old region has.
-pub fn left_behind(left: &LeftBehind) -> String {
-    let region = &left.region;
-    let period = match (left.through, left.closed_at) {
-        (Some(through), Some(closed)) => format!(" between {} and {}", time(through), time(closed)),
+pub fn lost_writes(entry: &LostWrites) -> String {
+    let region = &entry.region;
+    let period = match (entry.replicated_through, entry.fenced_at) {
+        (Some(through), Some(fenced_at)) => format!(" between {} and {}", time(through), time(fenced_at)),
         (Some(through), None) => format!(" after {}", time(through)),
-        (None, Some(closed)) => format!(" before {}", time(closed)),
+        (None, Some(fenced_at)) => format!(" before {}", time(fenced_at)),
         (None, None) => String::new(),
     };
-    match left.bytes {
+    match entry.bytes {
         Some(bytes) => format!("{region} wrote {bytes} bytes of log{period} that the new region lacks"),
         None => format!("{region} may have accepted writes{period} that the new region lacks"),
     }
 }
 
 /// Describes the data that was left behind, where it is, and how to close the entry.
-pub fn left_behind_in_full(left: &LeftBehind) -> String {
-    let mut out = format!("{}: {}\n", left.run, left_behind(left));
-    for copy in &left.copies {
+pub fn lost_writes_details(entry: &LostWrites) -> String {
+    let mut out = format!("{}: {}\n", entry.run, lost_writes(entry));
+    for copy in &entry.copies {
         out.push_str(&format!("  {copy}\n"));
     }
-    for directory in &left.data_directories {
+    for directory in &entry.data_directories {
         out.push_str(&format!(
             "  copy of the data directory on the server's host in {}: {directory} (docs/postgresql.md, \"Read lost writes\")\n",
-            left.region
+            entry.region
         ));
     }
-    if left.copies.is_empty() && left.data_directories.is_empty() {
-        out.push_str(&format!("  no copy is recorded: look for the writes in the databases of {}\n", left.region));
+    if entry.copies.is_empty() && entry.data_directories.is_empty() {
+        out.push_str(&format!("  no copy is recorded: look for the writes in the databases of {}\n", entry.region));
     }
-    match &left.reconciled {
-        Some(done) => out.push_str(&format!(
+    match &entry.resolution {
+        Some(resolution) => out.push_str(&format!(
             "  dealt with by {} at {}: {}\n",
-            person(&done.by),
-            time(done.at),
-            if done.note.is_empty() { "no note" } else { &done.note }
+            person(&resolution.by),
+            time(resolution.at),
+            if resolution.note.is_empty() { "no note" } else { &resolution.note }
         )),
         None => out.push_str(&format!(
             "  When you have copied what you need: meshctl run resolve {} --note \"what was done\"\n",
-            left.run
+            entry.run
         )),
     }
     out
@@ -151,27 +152,27 @@ pub fn left_behind_in_full(left: &LeftBehind) -> String {
 
 /// Makes one line without invisible characters or characters that change the text direction.
 pub fn printable(text: &str) -> String {
-    let turns = |char: char| {
-        let marks = matches!(char, '\u{61c}' | '\u{200b}'..='\u{200f}');
-        marks || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    let is_format_control = |char: char| {
+        let is_invisible = matches!(char, '\u{61c}' | '\u{200b}'..='\u{200f}');
+        is_invisible || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
-    text.chars().map(|char| if char.is_control() || turns(char) { ' ' } else { char }).collect()
+    text.chars().map(|char| if char.is_control() || is_format_control(char) { ' ' } else { char }).collect()
 }
 
 /// At most `max` characters; a longer text ends in `…`.
-pub fn clip(text: &str, max: usize) -> String {
+pub fn truncate(text: &str, max: usize) -> String {
     if text.chars().count() <= max {
         return text.to_owned();
     }
-    let mut clipped: String = text.chars().take(max.saturating_sub(1)).collect();
-    clipped.push('…');
-    clipped
+    let mut truncated: String = text.chars().take(max.saturating_sub(1)).collect();
+    truncated.push('…');
+    truncated
 }
 
 /// The warnings in a check's evidence. They are for people and stop nothing.
 pub fn warnings(evidence: &str) -> Vec<String> {
-    let found: Value = serde_json::from_str(evidence).unwrap_or_default();
-    let texts = found.get(WARNINGS).and_then(Value::as_array).into_iter().flatten();
+    let parsed: Value = serde_json::from_str(evidence).unwrap_or_default();
+    let texts = parsed.get(WARNINGS).and_then(Value::as_array).into_iter().flatten();
     texts
         .filter_map(|text| serde_json::from_value::<Problem>(text.clone()).ok())
         .map(|problem| problem.to_string())
@@ -179,30 +180,30 @@ pub fn warnings(evidence: &str) -> Vec<String> {
 }
 
 /// Whose sessions a fence ended: `312 sessions ended: jvm-app 300, reports 12`.
-pub fn ended_clients(evidence: &str) -> Option<String> {
-    let found: Value = serde_json::from_str(evidence).ok()?;
+pub fn terminated_sessions(evidence: &str) -> Option<String> {
+    let parsed: Value = serde_json::from_str(evidence).ok()?;
     let mut applications: BTreeMap<&str, u64> = BTreeMap::new();
-    for group in found.get(ENDED_CLIENTS)?.as_array()? {
+    for group in parsed.get(ENDED_CLIENTS)?.as_array()? {
         let sessions = applications.entry(group.get("application")?.as_str()?).or_default();
         *sessions = sessions.saturating_add(group.get("sessions")?.as_u64()?);
     }
-    let all: u64 = applications.values().copied().fold(0, u64::saturating_add);
-    let mut most: Vec<(&str, u64)> = applications.into_iter().collect();
-    most.sort_by_key(|(_, sessions)| std::cmp::Reverse(*sessions));
-    let named: Vec<String> =
-        most.iter().take(APPLICATIONS_MAX).map(|(name, sessions)| format!("{name} {sessions}")).collect();
-    let more = if most.len() > APPLICATIONS_MAX { ", …" } else { "" };
-    (all > 0).then(|| format!("{all} sessions ended: {}{more}", named.join(", ")))
+    let total: u64 = applications.values().copied().fold(0, u64::saturating_add);
+    let mut ranked: Vec<(&str, u64)> = applications.into_iter().collect();
+    ranked.sort_by_key(|(_, sessions)| std::cmp::Reverse(*sessions));
+    let labels: Vec<String> =
+        ranked.iter().take(APPLICATIONS_MAX).map(|(name, sessions)| format!("{name} {sessions}")).collect();
+    let more = if ranked.len() > APPLICATIONS_MAX { ", …" } else { "" };
+    (total > 0).then(|| format!("{total} sessions ended: {}{more}", labels.join(", ")))
 }
 
-/// The current and past notices and who was notified, one line each, newest first.
-pub fn episodes(episodes: &Episodes) -> Vec<String> {
-    let mut newest: Vec<&Episode> = episodes.values().collect();
-    newest.sort_by_key(|episode| std::cmp::Reverse(episode.at));
-    let line = |episode: &Episode| {
-        let until = episode.ended.map(|ended| format!(" until {}", time(ended))).unwrap_or_default();
-        let said = episode.text.lines().next().unwrap_or_default();
-        format!("{}{until}: {said} Notified: {}", time(episode.at), episode.telling())
+/// The current and past notifications and who was notified, one line each, newest first.
+pub fn alerts(alerts: &Alerts) -> Vec<String> {
+    let mut newest: Vec<&Alert> = alerts.values().collect();
+    newest.sort_by_key(|alert| std::cmp::Reverse(alert.at));
+    let line = |alert: &Alert| {
+        let until = alert.resolved_at.map(|ended| format!(" until {}", time(ended))).unwrap_or_default();
+        let message = alert.text.lines().next().unwrap_or_default();
+        format!("{}{until}: {message} Notified: {}", time(alert.at), alert.describe_deliveries())
     };
     newest.into_iter().map(line).collect()
 }
@@ -216,16 +217,16 @@ mod tests {
     #[test]
     fn a_lossless_plan_may_promote_a_database() {
         assert_eq!(loss(&PredictedLoss::Nothing), "nothing: no lagging replica is promoted");
-        assert_eq!(loss(&PredictedLoss::Nothing), PredictedLoss::Nothing.in_words());
+        assert_eq!(loss(&PredictedLoss::Nothing), PredictedLoss::Nothing.describe());
     }
 
     #[test]
-    fn a_fence_says_in_a_line_whose_sessions_it_ended() {
+    fn terminated_sessions_are_summarized_by_application() {
         let group = |application: &str, sessions: u64| json!({ "application": application, "address": "x", "sessions": sessions });
         let evidence = json!({ ENDED_CLIENTS: [group("reports", 12), group("jvm-app", 200), group("jvm-app", 100)] });
-        let said = ended_clients(&evidence.to_string());
-        assert_eq!(said.as_deref(), Some("312 sessions ended: jvm-app 300, reports 12"));
-        assert_eq!(ended_clients("{}"), None);
+        let message = terminated_sessions(&evidence.to_string());
+        assert_eq!(message.as_deref(), Some("312 sessions ended: jvm-app 300, reports 12"));
+        assert_eq!(terminated_sessions("{}"), None);
     }
 
     #[test]
@@ -246,26 +247,26 @@ mod tests {
         let (lag, age) = (Duration::from_millis(200), Duration::from_secs(3));
         let at = Timestamp::from_millis(1_700_000_000_123);
         let signal = "CloudWatch's ReplicaLag of database".to_owned();
-        let said = loss(&PredictedLoss::Lag { lag, age, observer: "usw2-a".to_owned(), signal, measured_at: at });
-        assert!(said.contains("the last 3.2 s of writes"), "{said}");
+        let message = loss(&PredictedLoss::Lag { lag, age, observer: "usw2-a".to_owned(), signal, measured_at: at });
+        assert!(message.contains("the last 3.2 s of writes"), "{message}");
         for source in ["ReplicaLag of database", "3.0 s before", "by usw2-a", "2023-11-14 22:13:20.123Z"] {
-            assert!(said.contains(source), "{source}: {said}");
+            assert!(message.contains(source), "{source}: {message}");
         }
     }
 
     #[test]
-    fn what_cannot_be_counted_is_said_in_so_many_words_with_what_is_known() {
+    fn an_unmeasurable_loss_is_reported_with_its_known_bounds() {
         let at = |second: u64| Timestamp::from_millis(1_700_000_000_000 + second * 1000);
-        let measured_loss = MeasuredLoss::After {
-            through: at(0),
+        let measurement = MeasuredLoss::After {
+            replicated_through: at(0),
             outage: Some(at(2)),
-            closed: Some(at(16)),
+            fenced_at: Some(at(16)),
             bytes_at_least: Some(4_096),
             source: "rds-promote-database".to_owned(),
         };
-        let said = measured(&measured_loss);
-        for known in ["not measurable", "22:13:20.000Z", "2.0 s after", "16.0 s after", "at least 4096 bytes"] {
-            assert!(said.contains(known), "{known}: {said}");
+        let message = measured_loss(&measurement);
+        for expected in ["not measurable", "22:13:20.000Z", "2.0 s after", "16.0 s after", "at least 4096 bytes"] {
+            assert!(message.contains(expected), "{expected}: {message}");
         }
     }
 
@@ -276,8 +277,8 @@ mod tests {
     }
 
     #[test]
-    fn a_clipped_text_shows_that_it_was_clipped() {
-        assert_eq!(clip("short", 5), "short");
-        assert_eq!(clip("longer", 5), "long…");
+    fn truncated_text_ends_with_an_ellipsis() {
+        assert_eq!(truncate("short", 5), "short");
+        assert_eq!(truncate("longer", 5), "long…");
     }
 }

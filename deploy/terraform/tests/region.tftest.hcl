@@ -50,7 +50,7 @@ run "agents_may_do_what_deploy_iam_says_for_this_region_and_service" {
     error_message = "Databases of this service in this region."
   }
   assert {
-    condition     = length(regexall("maip|REGION|ACCOUNT|ZONE", join("", [for policy in aws_iam_role_policy.agent : policy.policy]))) == 0
+    condition     = length(regexall("shop|REGION|ACCOUNT|ZONE", join("", [for policy in aws_iam_role_policy.agent : policy.policy]))) == 0
     error_message = "No example's name is left."
   }
 }

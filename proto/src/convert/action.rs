@@ -16,32 +16,34 @@ impl From<&Action> for v1::Action {
             Action::Grant => Wire::Grant(v1::Nothing {}),
             Action::HookFence { hook } => Wire::HookFence(hook),
             Action::RunProgram { program } => Wire::RunProgram((&program).into()),
-            Action::Wait { lasting, gates } => Wire::Soak((&Soak { lasting, gates }).into()),
+            Action::Wait { duration, gates } => Wire::Soak((&Soak { duration, gates }).into()),
             Action::Approve { question } => Wire::Question((&question).into()),
-            Action::Rehearse => Wire::Rehearse(v1::Nothing {}),
-            Action::OtherRun { kind, to, shares } => Wire::OtherRun(v1::OtherRun {
+            Action::Preflight => Wire::Preflight(v1::Nothing {}),
+            Action::ChildRun { kind, to, shares } => Wire::ChildRun(v1::ChildRun {
                 kind: v1::PlanKind::from(kind).into(),
                 to: to.to_string(),
                 shares: shares.weights().clone(),
             }),
             Action::HookUnfence { hook } => Wire::HookUnfence(hook),
-            Action::ResolversAnswer { names } => {
+            Action::AwaitDnsPropagation { names } => {
                 let name = |(record, sets): (String, Vec<RecordSet>)| v1::ResolvedName {
                     record,
                     sets: sets.iter().map(Into::into).collect(),
                 };
-                Wire::ResolversAnswer(v1::ResolversAnswer { names: names.into_iter().map(name).collect() })
+                Wire::AwaitDnsPropagation(v1::AwaitDnsPropagation { names: names.into_iter().map(name).collect() })
             }
-            Action::ClientsLeave { from, balancers, percent } => {
-                Wire::ClientsLeave(v1::ClientsLeave { from: from.into(), balancers: strings(&balancers), percent })
-            }
+            Action::AwaitClientDrain { from, balancers, percent } => Wire::AwaitClientDrain(v1::AwaitClientDrain {
+                from: from.into(),
+                balancers: strings(&balancers),
+                percent,
+            }),
             Action::HttpVerify { url, expect_status, body_contains, consecutive } => {
                 let expect_status = u32::from(expect_status);
                 Wire::HttpVerify(v1::HttpVerify { url, expect_status, body_contains, consecutive })
             }
             Action::Resource(step) => Wire::Resource((&step).into()),
-            Action::Notify { outlet, alert } => {
-                Wire::Notify(v1::Notify { outlet: Some((&outlet).into()), alert: Some((&alert).into()) })
+            Action::Notify { receiver, alert } => {
+                Wire::Notify(v1::Notify { receiver: Some((&receiver).into()), alert: Some((&alert).into()) })
             }
             Action::SnsNotify { topic_arn, subject, message, possible_repeat } => {
                 Wire::SnsNotify(v1::SnsNotify { topic_arn, subject, message, possible_repeat })
@@ -60,35 +62,35 @@ impl TryFrom<v1::Action> for Action {
             Wire::Resource(step) => Ok(Self::Resource(Fields("Action").nested("resource", step)?)),
             Wire::RunProgram(program) => Ok(Self::RunProgram { program: program.try_into()? }),
             Wire::Soak(soak) => {
-                let Soak { lasting, gates } = Fields("Action").nested("soak", soak)?;
-                Ok(Self::Wait { lasting, gates })
+                let Soak { duration, gates } = Fields("Action").nested("soak", soak)?;
+                Ok(Self::Wait { duration, gates })
             }
             Wire::Question(question) => Ok(Self::Approve { question: Fields("Action").nested("question", question)? }),
-            Wire::Rehearse(v1::Nothing {}) => Ok(Self::Rehearse),
-            Wire::OtherRun(v1::OtherRun { kind, to, shares }) => {
+            Wire::Preflight(v1::Nothing {}) => Ok(Self::Preflight),
+            Wire::ChildRun(v1::ChildRun { kind, to, shares }) => {
                 const F: Fields = Fields("OtherRun");
-                Ok(Self::OtherRun {
+                Ok(Self::ChildRun {
                     kind: F.enumeration::<v1::PlanKind, _>("kind", kind)?,
                     to: F.name("to", to)?,
-                    shares: Shares::read(shares).map_err(|error| F.refuse("shares", error.to_string()))?,
+                    shares: Shares::from_weights(shares).map_err(|error| F.refuse("shares", error.to_string()))?,
                 })
             }
             Wire::HookFence(hook) => Ok(Self::HookFence { hook: Fields("Action").text("hook_fence", hook)? }),
             Wire::HookUnfence(hook) => Ok(Self::HookUnfence { hook: Fields("Action").text("hook_unfence", hook)? }),
-            Wire::ResolversAnswer(v1::ResolversAnswer { names }) => {
+            Wire::AwaitDnsPropagation(v1::AwaitDnsPropagation { names }) => {
                 const F: Fields = Fields("ResolversAnswer");
                 let names: Vec<(String, Vec<RecordSet>)> = F.list("names", names)?;
-                Ok(Self::ResolversAnswer { names: names.into_iter().collect() })
+                Ok(Self::AwaitDnsPropagation { names: names.into_iter().collect() })
             }
-            Wire::ClientsLeave(v1::ClientsLeave { from, balancers, percent }) => {
+            Wire::AwaitClientDrain(v1::AwaitClientDrain { from, balancers, percent }) => {
                 const F: Fields = Fields("ClientsLeave");
                 let (from, balancers) = (F.name("from", from)?, F.text_set("balancers", balancers)?);
-                Ok(Self::ClientsLeave { from, balancers, percent })
+                Ok(Self::AwaitClientDrain { from, balancers, percent })
             }
             Wire::HttpVerify(verify) => decode_verify(verify),
-            Wire::Notify(v1::Notify { outlet, alert }) => {
+            Wire::Notify(v1::Notify { receiver, alert }) => {
                 const F: Fields = Fields("Notify");
-                Ok(Self::Notify { outlet: F.message("outlet", outlet)?, alert: F.message("alert", alert)? })
+                Ok(Self::Notify { receiver: F.message("receiver", receiver)?, alert: F.message("alert", alert)? })
             }
             Wire::SnsNotify(v1::SnsNotify { topic_arn, subject, message, possible_repeat }) => {
                 const F: Fields = Fields("SnsNotify");

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::manifest::{Channel, Notice, Outlet, Payload, Severity};
-use mesh_core::plan::Alert;
+use mesh_core::manifest::{Channel, Notification, Payload, Receiver, Severity};
+use mesh_core::plan::AlertPayload;
 
 use super::prelude::*;
 
@@ -14,31 +14,31 @@ enums! {
 flag!(Severity { false => Info, true => Page });
 
 messages! {
-    Notice => Notice { name, severity as pages, repeat as repeat_ms, channel as topics & outlet };
-    Alert => Alert { service, subject: COMPOSED, message: COMPOSED, key, closes, pages };
+    Notification => Notification { name, severity as pages, repeat as repeat_ms, channel as topics & receiver };
+    AlertPayload => AlertPayload { service, subject: COMPOSED, message: COMPOSED, key, resolves, pages };
 }
 
 oneofs! {
-    Outlet => outlet::Outlet in Outlet.outlet {
+    Receiver => receiver::Receiver in Receiver.receiver {
         Webhook { payload, secret },
         Email { from, to, server },
     };
 }
 
-type TopicsOrOutlet = (BTreeMap<String, String>, Option<v1::Outlet>);
+type TopicsOrReceiver = (BTreeMap<String, String>, Option<v1::Receiver>);
 
-impl Field<TopicsOrOutlet> for Channel {
-    fn to_wire(&self) -> TopicsOrOutlet {
+impl Field<TopicsOrReceiver> for Channel {
+    fn to_wire(&self) -> TopicsOrReceiver {
         match self {
             Self::Sns(topics) => (topics.to_wire(), None),
-            Self::Outlet(outlet) => (BTreeMap::new(), outlet.to_wire()),
+            Self::Receiver(receiver) => (BTreeMap::new(), receiver.to_wire()),
         }
     }
 
-    fn from_wire((topics, outlet): TopicsOrOutlet, at: At<'_>, _: Limits) -> Decoded<Self> {
-        match PLAIN.decode(outlet, at.beside("outlet"))? {
-            Some(outlet) if topics.is_empty() => Ok(Self::Outlet(outlet)),
-            Some(_) => Err(at.refuse("there is an outlet, too")),
+    fn from_wire((topics, receiver): TopicsOrReceiver, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
+        match PLAIN.decode(receiver, at.sibling("receiver"))? {
+            Some(receiver) if topics.is_empty() => Ok(Self::Receiver(receiver)),
+            Some(_) => Err(at.refuse("there is a receiver, too")),
             None => PLAIN.decode(topics, at).map(Self::Sns),
         }
     }

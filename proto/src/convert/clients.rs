@@ -1,23 +1,23 @@
 //! Who uses a service.
 
-use mesh_core::plan::clients::{Clients, Moved};
+use mesh_core::plan::clients::{Clients, DrainPolicy};
 
 use super::prelude::*;
 
 /// Omits the default, so that a manifest without `clients` has the same encoding as before that key existed.
-pub(super) const IF_ANY: Custom<Clients, Option<v1::Clients>> = Custom {
+pub(super) const OMIT_DEFAULT: Custom<Clients, Option<v1::Clients>> = Custom {
     encode: |clients| (*clients != Clients::default()).then(|| clients.into()),
     decode: |wire, at| wire.map_or_else(|| Ok(Clients::default()), |wire| PLAIN.decode(wire, at)),
 };
 
-const MOVED: Custom<Option<Moved>, (Option<u32>, u64)> = Custom {
-    encode: |moved| moved.map_or((None, 0), |Moved { percent, within }| (Some(percent), within.to_wire())),
+const DRAIN_THRESHOLD: Custom<Option<DrainPolicy>, (Option<u32>, u64)> = Custom {
+    encode: |drain| drain.map_or((None, 0), |DrainPolicy { percent, timeout }| (Some(percent), timeout.to_wire())),
     decode: |(percent, within), at| {
-        let within = PLAIN.decode(within, at.beside("moved_within_ms"))?;
-        Ok(percent.map(|percent| Moved { percent, within }))
+        let timeout = PLAIN.decode(within, at.sibling("moved_within_ms"))?;
+        Ok(percent.map(|percent| DrainPolicy { percent, timeout }))
     },
 };
 
 messages! {
-    Clients => Clients { kinds, moved as moved_percent & moved_within_ms: MOVED };
+    Clients => Clients { kinds, drain as drain_threshold_percent & drain_timeout_ms: DRAIN_THRESHOLD };
 }

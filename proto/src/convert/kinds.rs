@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::kinds::{Keys, ResourceSpec, ResourceStep};
+use mesh_core::kinds::{FieldMap, ResourceSpec, ResourceStep};
 use mesh_core::manifest::Resource;
 use serde_json::Value as Json;
 
@@ -46,26 +46,26 @@ impl TryFrom<v1::ResourceStep> for ResourceStep {
 /// Accepts only the one encoding of a value. `serde` alone would ignore an unknown key, and an agent would then carry out
 /// a step without one of its parameters.
 fn decode_exactly<T>(
-    of: Fields,
+    fields: Fields,
     keys: &BTreeMap<String, v1::KeyValue>,
-    read: impl FnOnce(Keys) -> Option<T>,
-    write: fn(&T) -> Keys,
+    read: impl FnOnce(FieldMap) -> Option<T>,
+    write: fn(&T) -> FieldMap,
 ) -> Decoded<T> {
-    let value =
-        read(decode_keys(of, keys.clone())?).ok_or_else(|| of.refuse("kind", "is unknown, or has other keys"))?;
+    let value = read(decode_keys(fields, keys.clone())?)
+        .ok_or_else(|| fields.refuse("kind", "is unknown, or has other keys"))?;
     if encode_keys(&write(&value)) != *keys {
-        return Err(of.refuse("keys", "has an unknown or missing key, or a set that is not sorted and unique"));
+        return Err(fields.refuse("keys", "has an unknown or missing key, or a set that is not sorted and unique"));
     }
     Ok(value)
 }
 
-pub(super) fn encode_keys(keys: &Keys) -> BTreeMap<String, v1::KeyValue> {
+pub(super) fn encode_keys(keys: &FieldMap) -> BTreeMap<String, v1::KeyValue> {
     keys.iter().filter_map(|(key, value)| Some((key.clone(), encode_value(value)?))).collect()
 }
 
-pub(super) fn decode_keys(of: Fields, keys: BTreeMap<String, v1::KeyValue>) -> Decoded<Keys> {
-    of.len("keys", keys.len(), LIST_LEN_MAX)?;
-    keys.into_iter().map(|(key, value)| Ok((of.text("keys", key)?, of.nested("keys", value)?))).collect()
+pub(super) fn decode_keys(fields: Fields, keys: BTreeMap<String, v1::KeyValue>) -> Decoded<FieldMap> {
+    fields.len("keys", keys.len(), LIST_LEN_MAX)?;
+    keys.into_iter().map(|(key, value)| Ok((fields.text("keys", key)?, fields.nested("keys", value)?))).collect()
 }
 
 /// A key without a value is left out. A resource is `Eq`, so all its numbers are whole.

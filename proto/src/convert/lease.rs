@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
-use mesh_core::lease::{Ack, AskList, MergedAsks, Proof};
+use mesh_core::lease::{FenceProof, LeaseAck, LeasePeers, MergedLeasePeers};
 use mesh_core::manifest::{Fence, Fencing};
 use mesh_core::model::ids::Generation;
 use mesh_core::model::time::duration_millis;
@@ -21,9 +21,9 @@ const THROTTLE: Custom<Throttle, (u32, u32)> = Custom {
 
 messages! {
     Fencing => Fencing { fences, length as length_ms, margin as margin_ms };
-    ApiStage => ApiGatewayStage { api, stage, open as rate & burst: THROTTLE };
-    AskList => AskList { version, members };
-    MergedAsks => MergedAsks { version, members, common, anybody };
+    ApiStage => ApiGatewayStage { api, stage, limits as rate & burst: THROTTLE };
+    LeasePeers => LeasePeers { version, members };
+    MergedLeasePeers => MergedLeasePeers { version, members, common, peers_unknown };
 }
 
 oneofs! {
@@ -35,35 +35,35 @@ oneofs! {
         ApiGatewayThrottle { name, stages },
         Unfenced,
     };
-    Proof => proof::Proof in Proof.proof {
+    FenceProof => fence_proof::Proof in FenceProof.proof {
         Fenced { agents } in FencedProof,
-        LeaseEnded { waited as waited_ms, promises } in LeaseEndedProof,
+        LeaseExpired { waited as waited_ms, promises } in LeaseEndedProof,
         Accepted,
     };
 }
 
-/// Encodes an agent's standing for the leader. `promise_left` is rounded up, and `free_for` down.
-pub fn standing(service: String, ack: &Ack) -> v1::LeaseStanding {
-    let Ack { floor, promise_left, free_for, writes, asks } = ack;
-    let round_up = u64::from(promise_left.subsec_nanos() % 1_000_000 != 0);
-    v1::LeaseStanding {
+/// Encodes an agent's standing for the leader. `promise_remaining` is rounded up, and `promise_expired_for` down.
+pub fn encode_status(service: String, ack: &LeaseAck) -> v1::LeaseStatus {
+    let LeaseAck { min_generation, promise_remaining, promise_expired_for, writes, peers_version } = ack;
+    let round_up = u64::from(promise_remaining.subsec_nanos() % 1_000_000 != 0);
+    v1::LeaseStatus {
         service,
-        floor: floor.0,
-        promise_left_ms: duration_millis(*promise_left).saturating_add(round_up),
+        min_generation: min_generation.0,
+        promise_left_ms: duration_millis(*promise_remaining).saturating_add(round_up),
         writes: writes.map(|generation| generation.0),
-        asks: *asks,
-        promise_free_for_ms: duration_millis(*free_for),
+        peers: *peers_version,
+        promise_free_for_ms: duration_millis(*promise_expired_for),
         order: Vec::new(),
     }
 }
 
 /// Decodes an agent's standing.
-pub fn ack(wire: &v1::LeaseStanding) -> Ack {
-    Ack {
-        floor: Generation(wire.floor),
-        promise_left: Duration::from_millis(wire.promise_left_ms),
+pub fn decode_ack(wire: &v1::LeaseStatus) -> LeaseAck {
+    LeaseAck {
+        min_generation: Generation(wire.min_generation),
+        promise_remaining: Duration::from_millis(wire.promise_left_ms),
         writes: wire.writes.map(Generation),
-        asks: wire.asks,
-        free_for: Duration::from_millis(wire.promise_free_for_ms),
+        peers_version: wire.peers,
+        promise_expired_for: Duration::from_millis(wire.promise_free_for_ms),
     }
 }

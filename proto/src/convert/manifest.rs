@@ -1,5 +1,5 @@
 use mesh_core::manifest::{
-    AutomaticMode, COOL_DOWN_DEFAULT, Manifest, Objectives, Policy, ProtectPolicy, RegionRole, Resource, Risk,
+    AutomaticMode, COOLDOWN_DEFAULT, Manifest, Objectives, Policy, RegionRole, ReprotectPolicy, Resource, Risk,
     SUSTAINED_DEFAULT, Standby, Verification, WriterMode,
 };
 
@@ -7,12 +7,15 @@ use super::prelude::*;
 use super::{clients, lease};
 
 const OBJECTIVES: Custom<Objectives, (u64, u64, Option<u64>)> = Custom {
-    encode: |Objectives { rto, rpo, protected_again }| (rto.to_wire(), rpo.to_wire(), protected_again.to_wire()),
-    decode: |(rto, rpo, protected_again), at| {
+    encode: |Objectives { rto, rpo, max_time_without_standby }| {
+        (rto.to_wire(), rpo.to_wire(), max_time_without_standby.to_wire())
+    },
+    decode: |(rto, rpo, max_time_without_standby), at| {
         Ok(Objectives {
             rto: PLAIN.decode(rto, at)?,
-            rpo: PLAIN.decode(rpo, at.beside("rpo_ms"))?,
-            protected_again: PLAIN.decode(protected_again, at.beside("protected_again_ms"))?,
+            rpo: PLAIN.decode(rpo, at.sibling("rpo_ms"))?,
+            max_time_without_standby: PLAIN
+                .decode(max_time_without_standby, at.sibling("max_time_without_standby_ms"))?,
         })
     },
 };
@@ -24,7 +27,7 @@ enums! {
     v1::Risk, "Risk" => Risk { Route53HealthFailOpen, LateArcCall, OtherDnsZone }
 }
 
-flag!(ProtectPolicy { false => Manual, true => Automatic });
+flag!(ReprotectPolicy { false => Manual, true => Automatic });
 
 by_hand!(Resource => Resource);
 
@@ -36,12 +39,12 @@ messages! {
         regions,
         standbys,
         depends_on,
-        objectives as rto_ms & rpo_ms & protected_again_ms: OBJECTIVES,
+        objectives as rto_ms & rpo_ms & max_time_without_standby_ms: OBJECTIVES,
         checks,
         resources,
         traffic,
         verify,
-        notices,
+        notifications,
         policy,
         fence: lease::IF_FENCED,
         safety,
@@ -49,7 +52,7 @@ messages! {
         rollouts,
         steps,
         procedures,
-        clients: clients::IF_ANY,
+        clients: clients::OMIT_DEFAULT,
         drills,
         migration,
         infrastructure,
@@ -60,7 +63,7 @@ messages! {
     Policy => Policy {
         automatic,
         sustained as sustained_ms: ZeroFor(SUSTAINED_DEFAULT),
-        cool_down as cool_down_ms: ZeroFor(COOL_DOWN_DEFAULT),
+        cooldown as cooldown_ms: ZeroFor(COOLDOWN_DEFAULT),
         windows,
         loss,
         quorum,
@@ -71,8 +74,8 @@ messages! {
         gate_timeout as gate_timeout_ms,
         traffic_timeout as traffic_timeout_ms,
         verify_timeout as verify_timeout_ms,
-        notice_timeout as notice_timeout_ms,
-        protect as protects,
+        notification_timeout as notification_timeout_ms,
+        reprotect as reprotects,
         ttl_before_move as ttl_before_move_ms,
     };
 }

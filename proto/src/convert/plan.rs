@@ -2,12 +2,12 @@ use std::collections::BTreeMap;
 
 use mesh_core::plan::shift::Shares;
 use mesh_core::plan::workflow::Workflow;
-use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, STEPS_MAX, Step};
+use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, RetryPolicy, Reversibility, STEPS_MAX, Step};
 
 use super::prelude::*;
 
 enums! {
-    v1::PlanKind, "PlanKind" => PlanKind { Failover, TrafficSetup, TrafficRepair, Rejoin, Fence, Protect, Switchover, Shift, Procedure }
+    v1::PlanKind, "PlanKind" => PlanKind { Failover, TrafficSetup, TrafficRepair, Rejoin, Fence, Reprotect, Switchover, Shift, Procedure }
     v1::Reversibility, "Reversibility" => Reversibility { NothingToUndo, Reversible, OneWay }
 }
 
@@ -28,7 +28,7 @@ messages! {
         procedure, workflow,
     } check(check_plan);
     Step => Step { id, title: COMPOSED, region, action, after, timeout as timeout_ms, retry, reversibility, undo };
-    Retry => Retry { attempts_max, backoff_min as backoff_min_ms, backoff_max as backoff_max_ms };
+    RetryPolicy => RetryPolicy { attempts_max, backoff_min as backoff_min_ms, backoff_max as backoff_max_ms };
 }
 
 oneofs! {
@@ -45,7 +45,7 @@ oneofs! {
     };
 }
 
-fn check_plan(plan: &Plan, at: At<'_>) -> Decoded<()> {
+fn check_plan(plan: &Plan, at: FieldPath<'_>) -> Decoded<()> {
     plan.check().map_err(|reason| at.field("steps").refuse(reason))
 }
 
@@ -54,7 +54,7 @@ impl Field<BTreeMap<String, u32>> for Shares {
         self.weights().clone()
     }
 
-    fn from_wire(wire: BTreeMap<String, u32>, at: At<'_>, limits: Limits) -> Decoded<Self> {
-        Self::read(limits.decode(wire, at)?).map_err(|error| at.refuse(error.to_string()))
+    fn from_wire(wire: BTreeMap<String, u32>, at: FieldPath<'_>, limits: Limits) -> Decoded<Self> {
+        Self::from_weights(limits.decode(wire, at)?).map_err(|error| at.refuse(error.to_string()))
     }
 }

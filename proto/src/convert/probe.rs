@@ -1,14 +1,14 @@
 use mesh_core::manifest::{
-    Alarm, Check, Decimal, DnsRecord, Metric, Missing, PostgresqlRole, Probe, Threshold, Vantage,
+    Alarm, Check, Decimal, DnsRecord, Metric, MissingData, PostgresqlRole, Probe, Threshold, Vantage,
 };
 
 use super::prelude::*;
-use crate::path::Paths;
+use crate::path::PathStyle;
 
 enums! {
     v1::DnsRecord, "DnsRecord" => DnsRecord { A, Aaaa, Cname, Txt }
     v1::PostgresqlRole, "PostgresqlRole" => PostgresqlRole { Any, Active }
-    v1::MissingData, "MissingData" => Missing { Unknown, Passing }
+    v1::MissingData, "MissingData" => MissingData { Unknown, Passing }
 }
 
 messages! {
@@ -17,11 +17,11 @@ messages! {
         probe,
         interval as interval_ms,
         timeout as timeout_ms,
-        fail_after,
-        pass_after,
+        failure_threshold,
+        success_threshold,
         critical,
         observe_only,
-        from as asked_from,
+        from as vantage,
     };
     Metric => CloudwatchMetric { namespace, metric, dimensions, divided_by, published_in };
     Alarm => CloudwatchAlarm { alarm, published_in };
@@ -29,7 +29,7 @@ messages! {
 }
 
 oneofs! {
-    Probe => check::Probe paths(Paths::Oneof) {
+    Probe => check::Probe paths(PathStyle::Oneof) {
         Http {
             urls,
             expect_status: HTTP_STATUS,
@@ -59,8 +59,8 @@ impl Field<i32> for Vantage {
         })
     }
 
-    fn from_wire(wire: i32, at: At<'_>, _: Limits) -> Decoded<Self> {
-        Ok(match known(wire, at)? {
+    fn from_wire(wire: i32, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
+        Ok(match decode_enum(wire, at)? {
             v1::Vantage::Own => Self::Own,
             v1::Vantage::Others => Self::Others,
             v1::Vantage::Both | v1::Vantage::Unspecified => Self::Both,
@@ -73,7 +73,7 @@ impl Field<i64> for Decimal {
         self.millionths()
     }
 
-    fn from_wire(wire: i64, at: At<'_>, _: Limits) -> Decoded<Self> {
+    fn from_wire(wire: i64, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
         Self::from_millionths(wire).ok_or_else(|| at.refuse(format!("{wire} millionths are more than is compared")))
     }
 }

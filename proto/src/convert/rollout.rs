@@ -1,4 +1,4 @@
-use mesh_core::controller::rollout::{Phase, Rollout, RolloutSpec, Stage};
+use mesh_core::controller::rollout::{Rollout, RolloutPhase, RolloutSpec, RolloutStage};
 
 use super::prelude::*;
 use super::soak::SOAK;
@@ -12,13 +12,13 @@ const PERCENT: Custom<u32, u32> = Custom {
 };
 
 enums! {
-    v1::RolloutPhase, "RolloutPhase" => Phase {
+    v1::RolloutPhase, "RolloutPhase" => RolloutPhase {
         Shifting, Soaking, Failing, Unknown, RollingBack, Done, RolledBack, Ended
     }
 }
 
 messages! {
     RolloutSpec => RolloutSpec { name, to, steps, gates, rollback };
-    Stage => RolloutStage { percent: PERCENT, soak as soak_ms };
-    Rollout => Rollout { run, name, by, started_at, before, stage, phase, since, soak: SOAK, paused, held, note: COMPOSED };
+    RolloutStage => RolloutStage { percent: PERCENT, soak as soak_ms };
+    Rollout => Rollout { run, name, by, started_at, before, stage, phase, since, soak: SOAK, paused, blocked, note: COMPOSED };
 }

@@ -1,4 +1,4 @@
-use mesh_core::state::run::{Need, Pause, Run, RunState, TimelineEntry, Unwind};
+use mesh_core::state::run::{Pause, RequiredAction, Rollback, Run, RunState, TimelineEntry};
 
 use super::prelude::*;
 
@@ -11,38 +11,38 @@ messages! {
         started_at,
         state,
         paused,
-        unwind,
+        rollback,
         approvals: HISTORY,
         steps,
         timeline: HISTORY,
         events_omitted,
         ended_at,
-        cause as cause & despite_freeze,
+        cause as cause & override_freeze,
         loss,
-        measured,
-        released,
+        measured_loss,
+        promotion_approval,
         overrides,
         former_targets,
     } upgrade(loss_from_plan);
     Pause => Pause { by, at };
-    Unwind => Unwind { generation, by, reason: COMPOSED, at };
+    Rollback => Rollback { generation, by, reason: COMPOSED, at };
     TimelineEntry => TimelineEntry { at, step, text: COMPOSED };
 }
 
 oneofs! {
     RunState => run_state::State in RunState.state {
         Running,
-        Unwinding,
-        Held { reason: COMPOSED, need },
+        RollingBack,
+        Blocked { reason: COMPOSED, need },
         Done,
         Compensated,
         Refused(reason: COMPOSED),
     };
-    Need => held::Need {
-        Consent(region),
+    RequiredAction => blocked::Need {
+        LossApproval(region),
         Decision(step),
-        Approval { step, people } in ApprovalNeed,
-        Discard { step, region, since } in DiscardNeed,
+        Approval { step, people } in ApprovalRequired,
+        Discard { step, region, since } in DiscardRequired,
     };
 }
 

@@ -1,61 +1,62 @@
-use mesh_core::manifest::migration::{Copied, Migration};
+use mesh_core::manifest::migration::{DataCopy, Migration};
 use mesh_core::manifest::steps::{
-    CustomStep, Does, OnFailure, Place, Procedure, ProcedureStep, Question, Side, Soak, Task,
+    ApprovalPrompt, CustomStep, OnFailure, Procedure, ProcedureAction, ProcedureStep, Soak, StepPosition, Task,
+    TaskRegion,
 };
-use mesh_core::plan::{Again, Program, STEPS_MAX};
+use mesh_core::plan::{Program, Repeat, STEPS_MAX};
 
 use super::prelude::*;
 
-const SIDE: Custom<Side, String> = Custom {
+const SIDE: Custom<TaskRegion, String> = Custom {
     encode: |side| side.as_str().to_owned(),
-    decode: |wire, at| Side::parse(&wire).ok_or_else(|| at.refuse("is no source, target or region")),
+    decode: |wire, at| TaskRegion::parse(&wire).ok_or_else(|| at.refuse("is no source, target or region")),
 };
 
 enums! {
-    v1::OnFailure, "OnFailure" => OnFailure { Hold, Continue }
+    v1::OnFailure, "OnFailure" => OnFailure { Block, Continue }
 }
 
 messages! {
-    CustomStep => CustomStep { name, place, task };
+    CustomStep => CustomStep { name, position, task };
     Task => Task { region: SIDE, run, check, expect, undo, repeatable, save, timeout as timeout_ms, on_failure };
     Procedure => Procedure { name, description, steps };
-    ProcedureStep => ProcedureStep { name, does };
-    Soak => Soak { lasting as lasting_ms, gates };
-    Question => Question { text, by, people };
+    ProcedureStep => ProcedureStep { name, action };
+    Soak => Soak { duration as duration_ms, gates };
+    ApprovalPrompt => ApprovalPrompt { text, by, people };
     Migration => Migration {
-        decided_by,
+        approvers,
         prepare,
         build,
         data,
         test,
-        ttl_ahead as ttl_ahead_ms,
+        ttl_lead_time as ttl_lead_time_ms,
         watch as watch_ms,
         gates,
-        keep_old as keep_old_ms,
-        clean_up,
+        retain_source as retain_source_ms,
+        cleanup,
     };
-    Copied => CopiedData { name, copy, verify, back, timeout as timeout_ms };
+    DataCopy => CopiedData { name, copy, verify, reverse_copy, timeout as timeout_ms };
     Program => RunProgram {
         name,
         run,
         check,
         expect,
         repeatable,
-        saves,
-        undoes,
+        saves_output,
+        is_undo,
         inputs: PLAIN.entries(STEPS_MAX),
         on_failure,
-        again,
+        repeat,
     };
-    Again => Again { every as every_ms, until };
+    Repeat => Repeat { every as every_ms, until };
 }
 
 oneofs! {
-    Place => custom_step::Place {
+    StepPosition => custom_step::Position {
         Before(0),
         After(0),
     };
-    Does => procedure_step::Does {
+    ProcedureAction => procedure_step::Action {
         Task(0),
         Wait as Soak(0),
         Approve as Question(0),

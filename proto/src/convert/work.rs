@@ -1,5 +1,5 @@
 use mesh_core::plan::Direction;
-use mesh_core::state::run::{Intent, Outcome, OutcomeResult, StepRun, Work, WorkState};
+use mesh_core::state::run::{ExecutionState, Intent, Outcome, OutcomeResult, StepExecution, StepRun};
 
 use super::prelude::*;
 use super::soak::SOAK;
@@ -19,12 +19,12 @@ enums! {
 
 messages! {
     StepRun => StepRun { forward, undo };
-    Work => Work { state, started_at, ended_at, intents: HISTORY, stall, retried_at, runs, soak: SOAK, gates };
-    Intent => Intent { seq, key, generation, agent, opened_at, closed_at, outcome };
+    StepExecution => StepExecution { state, started_at, ended_at, intents: HISTORY, stall, retried_at, runs, soak: SOAK, gates };
+    Intent => Intent { seq, key, generation, agent, opened_at, finished_at, outcome };
     // The sender cuts what is above its bound: an outcome that nobody accepts would be reported for ever.
     Outcome => Outcome {
         result,
-        detail: Clipped(TEXT_BYTES_MAX),
+        detail: Truncated(TEXT_BYTES_MAX),
         read_back: DOCUMENT_OR_SIZE,
         before: DOCUMENT_OR_SIZE,
         calls,
@@ -33,7 +33,7 @@ messages! {
 }
 
 oneofs! {
-    WorkState => work_state::State in WorkState.state {
+    ExecutionState => execution_state::State in ExecutionState.state {
         Waiting,
         Open,
         Backoff { until, reason: COMPOSED },
@@ -53,8 +53,8 @@ impl Field<i32> for OutcomeResult {
         })
     }
 
-    fn from_wire(wire: i32, at: At<'_>, _: Limits) -> Decoded<Self> {
-        match known(wire, at)? {
+    fn from_wire(wire: i32, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
+        match decode_enum(wire, at)? {
             v1::OutcomeResult::Unspecified => Err(at.refuse("is unspecified")),
             v1::OutcomeResult::Done => Ok(Self::Done),
             v1::OutcomeResult::RefusedRetry => Ok(Self::Refused { retry: true }),

@@ -1,7 +1,7 @@
 //! Invariant AuditChain: any edit, drop, swap or truncation below a known head is found.
 
-use mesh_core::state::audit::AuditNote;
-use mesh_proto::audit::{ChainHead, is_without_content, next_record, remove_content, verify_chain_beyond};
+use mesh_core::state::audit::AuditSummary;
+use mesh_proto::audit::{ChainHead, erase_content, is_erased, next_record, verify_chain_against};
 use mesh_proto::v1::AuditRecord;
 use mesh_proto::{ChainBreak, audit_hash, sha256, verify_chain};
 
@@ -11,17 +11,17 @@ fn chain(len: u8) -> Vec<AuditRecord> {
     let mut head = ChainHead::default();
     let mut records = Vec::new();
     for i in 1..=len {
-        let note = AuditNote {
+        let note = AuditSummary {
             actor: "mesh".to_owned(),
             kind: "grant".to_owned(),
-            service: Some(id("maip")),
-            run: (i % 2 == 0).then(|| id("maip-g1")),
+            service: Some(id("shop")),
+            run: (i % 2 == 0).then(|| id("shop-g1")),
             text: format!("record {i}"),
             refused: i % 3 == 0,
         };
         // Blank and membership entries leave gaps in the indexes.
         let record = next_record(&head, u64::from(i) * 3, at(u64::from(i)), &note, vec![i; 40], hash(i));
-        head = head.follow(&record).expect("it follows");
+        head = head.advance(&record).expect("it follows");
         records.push(record);
     }
     records
@@ -37,7 +37,7 @@ fn an_untouched_chain_verifies_and_gives_its_head() {
 }
 
 #[test]
-fn any_edit_of_any_field_is_found() {
+fn any_edit_of_any_field_is_detected() {
     let edits: [fn(&mut AuditRecord); 12] = [
         |r| r.index += 1,
         |r| r.at += 1,
@@ -63,28 +63,28 @@ fn any_edit_of_any_field_is_found() {
 
 /// Somebody who edits a record and makes its hash right again breaks the link to the next.
 #[test]
-fn an_edit_with_its_hash_made_right_is_found_at_the_next_record() {
+fn a_rehashed_edit_is_detected_at_the_next_record() {
     for at in 0..4 {
         let mut records = chain(5);
         records[at].actor = "nobody".to_owned();
         records[at].hash = audit_hash(&records[at]).0.to_vec();
-        assert!(matches!(verify_chain(records), Err(ChainBreak::NotFollowing { .. })), "record {at}");
+        assert!(matches!(verify_chain(records), Err(ChainBreak::BrokenLink { .. })), "record {at}");
     }
 }
 
 /// A secret that was once in a manifest must not be there for ever.
 #[test]
-fn content_can_be_taken_out_and_the_chain_holds() {
+fn erasing_content_keeps_the_chain_valid() {
     let mut records = chain(5);
     let head = verify_chain(records.clone()).expect("it is whole");
-    remove_content(&mut records[2]);
-    assert!(is_without_content(&records[2]) && !is_without_content(&records[1]));
+    erase_content(&mut records[2]);
+    assert!(is_erased(&records[2]) && !is_erased(&records[1]));
     assert_eq!(verify_chain(records), Ok(head));
 }
 
 /// Two versions may say the same thing in other words, and must hold the same chain.
 #[test]
-fn wording_is_in_no_hash() {
+fn the_text_is_not_hashed() {
     let mut records = chain(5);
     let head = verify_chain(records.clone()).expect("it is whole");
     records.iter_mut().for_each(|record| record.text.push_str(" of its manifest"));
@@ -92,7 +92,7 @@ fn wording_is_in_no_hash() {
 }
 
 #[test]
-fn a_replaced_command_is_found_even_with_the_hash_made_right() {
+fn a_replaced_command_is_detected_even_if_rehashed() {
     let mut records = chain(1);
     records[0].command = vec![0; 40];
     records[0].hash = audit_hash(&records[0]).0.to_vec();
@@ -100,46 +100,49 @@ fn a_replaced_command_is_found_even_with_the_hash_made_right() {
 }
 
 #[test]
-fn a_dropped_record_is_found_wherever_it_stood() {
+fn a_dropped_record_is_detected_at_any_position() {
     for at in 0..4 {
         let mut records = chain(5);
         records.remove(at);
-        assert!(matches!(verify_chain(records), Err(ChainBreak::NotFollowing { .. })), "record {at}");
+        assert!(matches!(verify_chain(records), Err(ChainBreak::BrokenLink { .. })), "record {at}");
     }
 }
 
 #[test]
-fn swapped_and_doubled_records_are_found() {
+fn swapped_and_duplicated_records_are_detected() {
     for at in 0..4 {
         let mut records = chain(5);
         records.swap(at, at + 1);
-        assert!(matches!(verify_chain(records), Err(ChainBreak::NotFollowing { .. })), "record {at}");
+        assert!(matches!(verify_chain(records), Err(ChainBreak::BrokenLink { .. })), "record {at}");
         let mut records = chain(5);
         records.insert(at, records[at].clone());
-        assert!(matches!(verify_chain(records), Err(ChainBreak::NotFollowing { .. })), "record {at}");
+        assert!(matches!(verify_chain(records), Err(ChainBreak::BrokenLink { .. })), "record {at}");
     }
 }
 
 #[test]
-fn truncation_below_a_known_head_is_found() {
+fn truncation_below_a_checkpoint_is_detected() {
     let records = chain(6);
-    let known = verify_chain(records[..4].to_vec()).expect("it is whole");
+    let checkpoint = verify_chain(records[..4].to_vec()).expect("it is whole");
     for len in 0..4 {
-        let cut = verify_chain_beyond(&known, records[..len].to_vec());
-        assert!(matches!(cut, Err(ChainBreak::Truncated { known: 12, .. })), "{len} of 4: {cut:?}");
+        let truncated = verify_chain_against(&checkpoint, records[..len].to_vec());
+        assert!(
+            matches!(truncated, Err(ChainBreak::Truncated { checkpoint_index: 12, .. })),
+            "{len} of 4: {truncated:?}"
+        );
     }
     for len in 4..=6 {
-        assert_eq!(verify_chain_beyond(&known, records[..len].to_vec()).map(|head| head.records), Ok(len as u64));
+        assert_eq!(verify_chain_against(&checkpoint, records[..len].to_vec()).map(|head| head.records), Ok(len as u64));
     }
 }
 
 #[test]
-fn a_chain_made_anew_from_the_start_does_not_reach_a_known_head() {
-    let known = verify_chain(chain(4)).expect("it is whole");
+fn a_forged_chain_does_not_match_a_checkpoint() {
+    let checkpoint = verify_chain(chain(4)).expect("it is whole");
     let mut head = ChainHead::default();
     let mut forged = Vec::new();
     for i in 1..=6_u8 {
-        let note = AuditNote {
+        let note = AuditSummary {
             actor: "mesh".to_owned(),
             kind: "grant".to_owned(),
             service: None,
@@ -148,11 +151,11 @@ fn a_chain_made_anew_from_the_start_does_not_reach_a_known_head() {
             refused: false,
         };
         let record = next_record(&head, u64::from(i) * 3, at(1), &note, vec![i], hash(i));
-        head = head.follow(&record).expect("it follows");
+        head = head.advance(&record).expect("it follows");
         forged.push(record);
     }
     assert!(verify_chain(forged.clone()).is_ok(), "in itself it is a chain");
-    assert_eq!(verify_chain_beyond(&known, forged), Err(ChainBreak::Forked { known: 12 }));
+    assert_eq!(verify_chain_against(&checkpoint, forged), Err(ChainBreak::Forked { checkpoint_index: 12 }));
 }
 
 #[test]
@@ -166,8 +169,8 @@ fn a_record_with_hashes_of_a_wrong_length_is_refused() {
             "command_hash" => record.command_hash.push(0),
             _ => record.state_hash.clear(),
         }
-        let found = verify_chain(records);
-        assert!(matches!(&found, Err(ChainBreak::Malformed { field: name, .. }) if *name == field), "{found:?}");
+        let result = verify_chain(records);
+        assert!(matches!(&result, Err(ChainBreak::Malformed { field: name, .. }) if *name == field), "{result:?}");
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use mesh_core::model::ids::IntentSeq;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Command;
-use mesh_core::state::audit::AuditNote;
+use mesh_core::state::audit::AuditSummary;
 use mesh_proto::audit::{ChainHead, next_record};
 use mesh_proto::{call_ended, log_command, v1};
 use prost::Message;
@@ -32,10 +32,10 @@ fn the_bytes_on_disk_are_those_of_the_golden_files() {
 
 #[test]
 fn every_golden_file_belongs_to_a_format() {
-    let known: Vec<PathBuf> = formats().iter().map(|(name, _)| golden(name)).collect();
+    let expected: Vec<PathBuf> = formats().iter().map(|(name, _)| golden(name)).collect();
     for entry in std::fs::read_dir(golden("x").parent().expect("a directory")).expect("golden files") {
         let path = entry.expect("an entry").path();
-        assert!(known.contains(&path), "{} is left over", path.display());
+        assert!(expected.contains(&path), "{} is left over", path.display());
     }
 }
 
@@ -74,9 +74,18 @@ fn formats() -> Vec<(String, Vec<u8>)> {
     let removed = Some(v1::Removed { version: 3, generation: 7, intent: 90 });
     let coordinators = vec![v1::CoordinatorEntity { id: 4, names: vec!["coordinator-4".to_owned()] }];
     let (mesh, now) = ("demo".to_owned(), 1_700_000_000_123);
-    let (erased_records, erased_runs) = (vec![4711, 4802], vec!["maip-g7".to_owned()]);
-    let mesh =
-        v1::MeshEntity { mesh, now, freeze, removed, level: 3, coordinators, erased_records, erased_runs, spent: None };
+    let (erased_records, erased_runs) = (vec![4711, 4802], vec!["shop-g7".to_owned()]);
+    let mesh = v1::MeshEntity {
+        mesh,
+        now,
+        freeze,
+        removed,
+        cluster_version: 3,
+        coordinators,
+        erased_records,
+        erased_runs,
+        spent: None,
+    };
     add("entity-mesh", mesh.encode_to_vec());
     add("entity-service", v1::ServiceEntity::from(&values::service()).encode_to_vec());
     add("entity-run", v1::Run::from(&values::run()).encode_to_vec());
@@ -108,15 +117,15 @@ fn command_bytes(command: &Command) -> Vec<u8> {
 }
 
 fn audit_record() -> v1::AuditRecord {
-    let note = AuditNote {
+    let note = AuditSummary {
         actor: "spiffe://demo/region/us-east-1/operator/ada".to_owned(),
         kind: "pause".to_owned(),
-        service: Some(id("maip")),
-        run: Some(id("maip-g7")),
-        text: "paused maip-g7".to_owned(),
+        service: Some(id("shop")),
+        run: Some(id("shop-g7")),
+        text: "paused shop-g7".to_owned(),
         refused: true,
     };
-    let command = Command::Pause { run: id("maip-g7"), by: note.actor.clone() };
+    let command = Command::Pause { run: id("shop-g7"), by: note.actor.clone() };
     next_record(&ChainHead::default(), 12, at(1_700_000_000_123), &note, command_bytes(&command), hash(9))
 }
 
@@ -124,7 +133,7 @@ fn snapshot_records(mesh: v1::MeshEntity) -> Vec<(&'static str, v1::snapshot_rec
     use v1::snapshot_record::Record;
     vec![
         ("snapshot-mesh", Record::Mesh(mesh)),
-        ("snapshot-service", Record::Service((&id("maip"), &values::service()).into())),
+        ("snapshot-service", Record::Service((&id("shop"), &values::service()).into())),
         ("snapshot-run", Record::Run((&values::run()).into())),
         ("snapshot-agent", Record::Agent((&id("use1-a"), &values::agent()).into())),
         ("snapshot-key", Record::Key((&id("ada-1"), &values::key()).into())),
@@ -139,18 +148,18 @@ fn snapshot_records(mesh: v1::MeshEntity) -> Vec<(&'static str, v1::snapshot_rec
 
 fn journal_records() -> Vec<(&'static str, v1::journal_record::Record)> {
     use v1::journal_record::Record;
-    let service = || "maip".to_owned();
+    let service = || "shop".to_owned();
     let result = values::call_results().remove(0);
     let outcome = values::outcomes().pop().map(Into::into);
     let before = "{}".to_owned();
     vec![
         ("journal-accepted", Record::Accepted((&values::jobs()[0]).into())),
         ("journal-call-started", Record::CallStarted(v1::CallStarted { service: service(), intent: 21, before })),
-        ("journal-call-ended", Record::CallEnded(call_ended(&id("maip"), IntentSeq(21), &result))),
+        ("journal-call-ended", Record::CallEnded(call_ended(&id("shop"), IntentSeq(21), &result))),
         ("journal-outcome", Record::Outcome(v1::JournalOutcome { service: service(), intent: 21, outcome })),
         ("journal-acknowledged", Record::Acknowledged(v1::OutcomeAck { service: service(), intent: 21 })),
         ("journal-name", Record::Name(v1::JournalName { id: values::journal().0.to_vec() })),
-        ("journal-floor", Record::Floor(v1::Floor { service: service(), generation: 7 })),
+        ("journal-floor", Record::MinGeneration(v1::MinGeneration { service: service(), generation: 7 })),
     ]
 }
 

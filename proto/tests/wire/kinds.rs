@@ -1,10 +1,10 @@
-//! Resources of the kinds that declare their own keys. A new kind is among them by itself, and changes no golden file.
+//! Resources of the kinds that declare their own keys. A new kind is among them automatically, and changes no golden file.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::diagnostics::{Sight, Thing};
-use mesh_core::kinds::{KEYS, Keys, ResourceSpec};
+use mesh_core::diagnostics::{DiscoveredResource, ResourceListing};
+use mesh_core::kinds::{FieldMap, KEYS, ResourceSpec};
 use mesh_core::manifest::Resource;
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Action;
@@ -20,9 +20,11 @@ fn regions() -> [RegionId; 2] {
 
 fn value(schema: Schema, nth: u32) -> Value {
     match schema.kind() {
-        Kind::Regions(of) => regions().into_iter().zip(nth..).map(|(region, nth)| (region, value(of, nth))).collect(),
-        Kind::List(of) => json!([value(of, nth), value(of, nth + 1)]),
-        Kind::Names(of) => json!({ format!("name.{nth}"): value(of, nth) }),
+        Kind::Regions(inner) => {
+            regions().into_iter().zip(nth..).map(|(region, nth)| (region, value(inner, nth))).collect()
+        }
+        Kind::List(inner) => json!([value(inner, nth), value(inner, nth + 1)]),
+        Kind::Names(inner) => json!({ format!("name.{nth}"): value(inner, nth) }),
         Kind::Record => members(schema, nth).into(),
         Kind::Scalar(Scalar::Integer | Scalar::Percent) => json!(nth),
         Kind::Scalar(Scalar::Boolean) => json!(true),
@@ -31,11 +33,11 @@ fn value(schema: Schema, nth: u32) -> Value {
     }
 }
 
-fn members(record: Schema, first: u32) -> Keys {
+fn members(record: Schema, first: u32) -> FieldMap {
     record.fields().iter().zip(first..).map(|(field, nth)| (field.key.to_owned(), value(field.schema, nth))).collect()
 }
 
-fn keys(kind: &str) -> Keys {
+fn keys(kind: &str) -> FieldMap {
     members(keys_of(kind).expect("a schema"), 7)
 }
 
@@ -51,19 +53,19 @@ pub fn resources() -> Vec<Resource> {
 pub fn actions() -> Vec<Action> {
     let [from, to] = regions();
     let templates = declared().flat_map(|declared| declared.templates(&from, &to));
-    let both = templates.flat_map(|step| {
+    let drafts = templates.flat_map(|step| {
         [step.draft(Some(id("look")), Duration::from_millis(30_001)), step.draft(None, Duration::ZERO)]
     });
-    both.map(|draft| draft.action.into()).collect()
+    drafts.map(|draft| draft.action.into()).collect()
 }
 
-pub fn things() -> BTreeMap<String, Sight<Vec<Thing>>> {
-    let thing = |kind: &str| {
+pub fn discovered_resources() -> BTreeMap<String, ResourceListing<Vec<DiscoveredResource>>> {
+    let resource = |kind: &str| {
         let mut keys = keys(kind);
         // No kind has a boolean yet.
         keys.insert("flag".to_owned(), json!(true));
-        Thing { name: format!("{kind}-7"), keys }
+        DiscoveredResource { name: format!("{kind}-7"), keys }
     };
-    let of = |kind: &str| (kind.to_owned(), Sight::partial(vec![thing(kind)], findings()[3].clone()));
-    KEYS.iter().copied().map(of).collect()
+    let entry = |kind: &str| (kind.to_owned(), ResourceListing::partial(vec![resource(kind)], findings()[3].clone()));
+    KEYS.iter().copied().map(entry).collect()
 }

@@ -4,58 +4,61 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::alerts::notification::{Episode, Episodes, RefusedAttempt, Telling};
-use mesh_core::alerts::wait::Then;
-use mesh_core::alerts::{Item, Kind, Remedy, Wait};
-use mesh_core::auth::Role;
-use mesh_core::auth::denied::{Denial, Holder};
+use mesh_core::alerts::notification::{Alert, Alerts, DeliveryState, RefusedAttempt};
+use mesh_core::alerts::wait::TimeoutAction;
+use mesh_core::alerts::{AlertCondition, AlertKind, Remediation, WaitingStep};
+use mesh_core::auth::AccessRole;
+use mesh_core::auth::denied::{Denial, Principal};
 use mesh_core::controller::drill::{self, Drill, DrillPolicy};
-use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleRecord, RuleState};
-use mesh_core::controller::readiness::{self, Protection};
-use mesh_core::controller::rollout::{Phase, Rollout, RolloutSpec, Stage};
-use mesh_core::controller::schedule::{Scheduled, Ttls};
-use mesh_core::diagnostics::shares::Measure;
+use mesh_core::controller::evaluation::{Conclusion, EvaluationRecord, RuleRecord, RuleState};
+use mesh_core::controller::readiness::{self, ServiceReadiness};
+use mesh_core::controller::rollout::{Rollout, RolloutPhase, RolloutSpec, RolloutStage};
+use mesh_core::controller::schedule::{ScheduledMove, TtlState};
+use mesh_core::diagnostics::shares::MeasureParams;
 use mesh_core::diagnostics::{
-    self, Answer, Cluster, Database, Depth, Examination, Finding, Inventory, Level, NodeGroup, Sight, Zone, ZoneName,
+    self, DiagnoseParams, Diagnostic, DiagnosticLevel, DiagnosticResponse, DiagnosticScope, DiscoveredCluster,
+    DiscoveredDatabase, Inventory, NodeGroup, ResourceListing, Zone, ZoneName,
 };
 use mesh_core::health::signal::{Reading, Signal};
-use mesh_core::health::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
+use mesh_core::health::{FailurePattern, HealthStatus, ObservedResult, ObserverReport, Quorum, RegionHealth};
 use mesh_core::kinds::ResourceSpec;
 use mesh_core::kinds::api_gateway::{ApiStage, StageStep, Throttle};
 use mesh_core::kinds::dns::DnsStep;
 use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep, Postgresql};
-use mesh_core::kinds::rds::{FormerInstance, Placement, Rds, RdsInstance, RdsStep, SecurityGroupPurpose};
-use mesh_core::lease::{AskList, LEASE_DEFAULT, MergedAsks, Proof};
+use mesh_core::kinds::rds::{FormerInstance, Rds, RdsInstance, RdsStep, ReplicaPlacement, SecurityGroupPurpose};
+use mesh_core::lease::{FenceProof, LEASE_DEFAULT, LeasePeers, MergedLeasePeers};
 use mesh_core::manifest::infrastructure::{self as deployed, Bucket, Environment, Infrastructure};
-use mesh_core::manifest::migration::{Copied, Migration};
+use mesh_core::manifest::migration::{DataCopy, Migration};
 use mesh_core::manifest::steps::{
-    CustomStep, Does, OnFailure, Place, Procedure, ProcedureStep, Question, Side, Soak, Task,
+    ApprovalPrompt, CustomStep, OnFailure, Procedure, ProcedureAction, ProcedureStep, Soak, StepPosition, Task,
+    TaskRegion,
 };
 use mesh_core::manifest::{
-    Alarm, AutomaticMode, Channel, Check, Decimal, DnsRecord, Fence, Fencing, LossPolicy, Manifest, Metric, Missing,
-    Notice, Objectives, Outlet, Payload, Policy, PostgresqlRole, Probe, ProtectPolicy, RecordData, RecordKind,
-    RecordSet, RegionRole, Resource, Routing, RuleScope, SafetyRule, Severity, Standby, StandbyServes, Steer,
-    Threshold, TrafficRecord, Vantage, Variant, Verification, WriterMode,
+    Alarm, AutomaticMode, Channel, Check, Decimal, DnsRecord, Fence, Fencing, LossPolicy, Manifest, Metric,
+    MissingData, Notification, Objectives, Payload, Policy, PostgresqlRole, Probe, Receiver, RecordData, RecordKind,
+    RecordSet, RegionRole, ReprotectPolicy, Resource, Routing, RoutingPolicy, RuleScope, SafetyRule, Severity, Standby,
+    StandbyServes, Threshold, TrafficRecord, Vantage, Variant, Verification, WriterMode,
 };
 use mesh_core::model::ids::{
     AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId, Token,
 };
 use mesh_core::model::time::Timestamp;
-use mesh_core::plan::clients::{Clients, Moved};
+use mesh_core::plan::clients::{Clients, DrainPolicy};
 use mesh_core::plan::job::{CallResult, Job};
 use mesh_core::plan::shift::Shares;
 use mesh_core::plan::{
-    Action, Again, Alert, Direction, Plan, PlanKind, PredictedLoss, Program, ResourceStep, Retry, Reversibility, Step,
+    Action, AlertPayload, Direction, Plan, PlanKind, PredictedLoss, Program, Repeat, ResourceStep, RetryPolicy,
+    Reversibility, Step,
 };
-use mesh_core::state::aws_event::{AwsEvent, AwsFacts, MissedChannel, SentBy};
+use mesh_core::state::aws_event::{AwsEvent, AwsEventDetails, DirectDelivery, MissedChannel};
 use mesh_core::state::run::{
-    Approval, Cause, Intent, MeasuredLoss, Need, Outcome, OutcomeResult, Pause, Release, Run, RunState, Stall,
-    StallKind, StepRun, TimelineEntry, Unwind, Work, WorkState,
+    Approval, ExecutionState, Intent, MeasuredLoss, Outcome, OutcomeResult, Pause, PromotionApproval, RequiredAction,
+    Rollback, Run, RunCause, RunState, Stall, StallKind, StepExecution, StepRun, TimelineEntry,
 };
 use mesh_core::state::soak::{GateReport, GateResult, SoakTimer};
 use mesh_core::state::{
-    AgentRecord, Authority, AuthorityState, Closing, Command, EnrolledKey, Freeze, LeftBehind, NewerHeard, OpenCall,
-    Reconciled, Refusal, RefusalCode, Reply, Service,
+    AgentRecord, Authority, AuthorityState, Command, EnrolledKey, FenceRun, Freeze, LostWrites, LostWritesResolution,
+    NewerGeneration, OpenCall, Refusal, RefusalCode, Reply, Service,
 };
 
 #[path = "kinds.rs"]
@@ -91,32 +94,32 @@ fn set<T: Ord>(members: impl IntoIterator<Item = T>) -> std::collections::BTreeS
 
 pub fn manifest() -> Manifest {
     Manifest {
-        service: id("maip"),
+        service: id("shop"),
         description: "Merchant API, größer".to_owned(),
         writer: WriterMode::Single,
         regions: by_region(RegionRole::Primary, RegionRole::Standby),
         standbys: BTreeMap::new(),
         depends_on: set([id("ledger"), id("auth")]),
-        objectives: Objectives { rto: ms(900_001), rpo: ms(30_002), protected_again: Some(ms(14_400_003)) },
+        objectives: Objectives { rto: ms(900_001), rpo: ms(30_002), max_time_without_standby: Some(ms(14_400_003)) },
         checks: checks(),
         resources: resources(),
         traffic: vec![TrafficRecord {
             name: "api".to_owned(),
             zone_id: "Z1".to_owned(),
-            record: "api.maip.example.com".to_owned(),
+            record: "api.shop.example.com".to_owned(),
             active: by_region(record_sets(), record_sets().into_iter().rev().collect()),
             variants: BTreeMap::from([(
                 "lambda".to_owned(),
                 Variant { region: region("us-east-1"), answers: record_sets() },
             )]),
-            steer: Steer::default(),
+            routing: Routing::default(),
             health_endpoints: BTreeMap::new(),
-            follows_writer: false,
+            tracks_writer: false,
         }],
         verify: vec![
             Verification {
                 name: "api".to_owned(),
-                url: "http://api.maip.example.com/".to_owned(),
+                url: "http://api.shop.example.com/".to_owned(),
                 expect_status: 204,
                 body_contains: Some("{region}".to_owned()),
                 consecutive: 3,
@@ -129,33 +132,33 @@ pub fn manifest() -> Manifest {
                 consecutive: 1,
             },
         ],
-        notices: vec![
-            Notice {
+        notifications: vec![
+            Notification {
                 name: "oncall".to_owned(),
                 severity: Severity::Info,
                 repeat: None,
                 channel: Channel::Sns(texts("arn:aws:sns:us-east-1:1:oncall", "arn:aws:sns:us-west-2:1:oncall")),
             },
-            Notice {
+            Notification {
                 name: "pager".to_owned(),
                 severity: Severity::Page,
                 repeat: None,
-                channel: Channel::Outlet(Outlet::Webhook {
+                channel: Channel::Receiver(Receiver::Webhook {
                     payload: Payload::Pagerduty,
                     secret: "pagerduty-key".to_owned(),
                 }),
             },
-            Notice {
+            Notification {
                 name: "mail".to_owned(),
                 severity: Severity::Info,
                 repeat: Some(ms(900_004)),
-                channel: Channel::Outlet(mail()),
+                channel: Channel::Receiver(mail()),
             },
         ],
         policy: Policy {
             automatic: AutomaticMode::Fence,
             sustained: ms(20_001),
-            cool_down: ms(600_001),
+            cooldown: ms(600_001),
             windows: vec!["mon-fri 08:00-18:00".parse().expect("a window")],
             loss: LossPolicy::Accept,
             quorum: Some(3),
@@ -166,8 +169,8 @@ pub fn manifest() -> Manifest {
             gate_timeout: ms(1_008),
             traffic_timeout: ms(1_004),
             verify_timeout: ms(1_005),
-            notice_timeout: ms(1_006),
-            protect: ProtectPolicy::Automatic,
+            notification_timeout: ms(1_006),
+            reprotect: ReprotectPolicy::Automatic,
             ttl_before_move: Some(Duration::from_secs(20)),
         },
         safety: safety_rules(),
@@ -176,7 +179,10 @@ pub fn manifest() -> Manifest {
         rollouts: vec![RolloutSpec {
             name: "lambda".to_owned(),
             to: "lambda".to_owned(),
-            steps: vec![Stage { percent: 10, soak: ms(172_800_001) }, Stage { percent: 100, soak: ms(604_800_002) }],
+            steps: vec![
+                RolloutStage { percent: 10, soak: ms(172_800_001) },
+                RolloutStage { percent: 100, soak: ms(604_800_002) },
+            ],
             gates: vec!["error-rate".to_owned()],
             rollback: vec!["error-rate-abort".to_owned()],
         }],
@@ -192,68 +198,68 @@ pub fn manifest() -> Manifest {
 
 /// Who uses the service, beside [`manifest`], whose bytes stay as they were.
 pub fn with_clients() -> Manifest {
-    let moved = Some(Moved { percent: 97, within: ms(600_001) });
-    Manifest { clients: Clients { kinds: vec!["jvm".to_owned(), "nginx".to_owned()], moved }, ..manifest() }
+    let drain = Some(DrainPolicy { percent: 97, timeout: ms(600_001) });
+    Manifest { clients: Clients { kinds: vec!["jvm".to_owned(), "nginx".to_owned()], drain }, ..manifest() }
 }
 
 /// With drills, and what came of them.
-pub fn drilled() -> Service {
+pub fn service_with_drills() -> Service {
     let policy = DrillPolicy {
         every: ms(2_592_000_001),
         window: Some("sun 03:00-05:00".parse().expect("a window")),
-        kind: drill::Kind::Switchover,
+        kind: drill::DrillKind::Switchover,
         required_within: Some(ms(7_776_000_001)),
-        stay: Some(ms(300_001)),
+        duration: Some(ms(300_001)),
     };
     let at_stage = |stage, ended| Drill {
-        kind: drill::Kind::Switchover,
-        home: region("us-east-1"),
-        away: region("us-west-2"),
+        kind: drill::DrillKind::Switchover,
+        source: region("us-east-1"),
+        target: region("us-west-2"),
         by: "spiffe://demo/region/us-east-1/operator/ada".to_owned(),
         started_at: at(6_001),
         until: at(6_002),
         stage,
-        run: id("maip-w6"),
-        runs: vec![id("maip-g7"), id("maip-g8")],
+        run: id("shop-w6"),
+        runs: vec![id("shop-g7"), id("shop-g8")],
         ended,
     };
     let ended = |result| {
-        Some(drill::Ended {
+        Some(drill::DrillEnd {
             at: at(6_004),
             result,
             reason: "rds-promote-database: refused".to_owned(),
-            left_away: true,
+            failback_pending: true,
         })
     };
     let drills = vec![
-        at_stage(drill::Stage::FollowHome, ended(drill::Outcome::Passed)),
-        at_stage(drill::Stage::FollowAway, ended(drill::Outcome::Failed)),
-        at_stage(drill::Stage::Home, ended(drill::Outcome::EndedEarly)),
-        Drill { kind: drill::Kind::Rehearse, ..at_stage(drill::Stage::Look, None) },
-        at_stage(drill::Stage::Out, None),
-        at_stage(drill::Stage::Stay, None),
+        at_stage(drill::DrillStage::ReprotectTarget, ended(drill::DrillOutcome::Passed)),
+        at_stage(drill::DrillStage::ReprotectSource, ended(drill::DrillOutcome::Failed)),
+        at_stage(drill::DrillStage::Failback, ended(drill::DrillOutcome::EndedEarly)),
+        Drill { kind: drill::DrillKind::Preflight, ..at_stage(drill::DrillStage::Preflight, None) },
+        at_stage(drill::DrillStage::Switchover, None),
+        at_stage(drill::DrillStage::Soak, None),
     ];
     Service { manifest: Manifest { drills: Some(policy), ..manifest() }, drills, ..service() }
 }
 
 /// A name that follows health checks.
-pub fn steered() -> TrafficRecord {
+pub fn health_routed_record() -> TrafficRecord {
     TrafficRecord {
         name: "api".to_owned(),
         zone_id: "Z1".to_owned(),
-        record: "api.maip.example.com".to_owned(),
+        record: "api.shop.example.com".to_owned(),
         active: by_region(record_sets(), record_sets()),
         variants: BTreeMap::new(),
-        steer: Steer::Route53Health,
+        routing: Routing::Route53Health,
         health_endpoints: texts("192.0.2.7:9184", "agents.us-west-2.example.com:9184"),
-        follows_writer: false,
+        tracks_writer: false,
     }
 }
 
 fn tasks() -> Vec<Task> {
     let text = |text: &str| Some(text.to_owned());
     let full = Task {
-        region: Side::Source,
+        region: TaskRegion::Source,
         run: text("aws lambda update-event-source-mapping --uuid 1 --no-enabled"),
         check: text("aws lambda get-event-source-mapping --uuid 1 --query State"),
         expect: text("Disabled"),
@@ -264,16 +270,16 @@ fn tasks() -> Vec<Task> {
         on_failure: OnFailure::Continue,
     };
     let bare = Task {
-        region: Side::Region(region("us-west-2")),
+        region: TaskRegion::Region(region("us-west-2")),
         run: None,
         expect: None,
         undo: None,
         repeatable: false,
         save: None,
-        on_failure: OnFailure::Hold,
+        on_failure: OnFailure::Block,
         ..full.clone()
     };
-    vec![full.clone(), bare, Task { region: Side::Target, check: None, ..full }]
+    vec![full.clone(), bare, Task { region: TaskRegion::Target, check: None, ..full }]
 }
 
 /// Not in [`manifest`], which golden files hold.
@@ -291,9 +297,9 @@ pub fn with_commands() -> Manifest {
 }
 
 fn custom_steps() -> Vec<CustomStep> {
-    let places = [Place::Before("traffic".to_owned()), Place::After("fence".to_owned())];
-    let step = |(place, task)| CustomStep { name: "stop-orders".to_owned(), place, task };
-    places.into_iter().zip(tasks()).map(step).collect()
+    let positions = [StepPosition::Before("traffic".to_owned()), StepPosition::After("fence".to_owned())];
+    let step = |(position, task)| CustomStep { name: "stop-orders".to_owned(), position, task };
+    positions.into_iter().zip(tasks()).map(step).collect()
 }
 
 fn infrastructure() -> Infrastructure {
@@ -312,40 +318,40 @@ fn infrastructure() -> Infrastructure {
 }
 
 fn migration() -> Migration {
-    let step = |name: &str, does| ProcedureStep { name: name.to_owned(), does };
-    let copied = Copied {
+    let step = |name: &str, action| ProcedureStep { name: name.to_owned(), action };
+    let copied = DataCopy {
         name: "orders".to_owned(),
         copy: "copy-table orders".to_owned(),
-        back: Some("copy-table orders --back".to_owned()),
+        reverse_copy: Some("copy-table orders --back".to_owned()),
         verify: Some("copy-table orders --verify".to_owned()),
         timeout: ms(7_200_001),
     };
     Migration {
-        decided_by: set(["ann".to_owned(), "bob".to_owned()]),
-        prepare: vec![step("inventory", Does::Approve(question()))],
-        build: tasks().into_iter().map(|task| step("network", Does::Task(task))).collect(),
+        approvers: set(["ann".to_owned(), "bob".to_owned()]),
+        prepare: vec![step("inventory", ProcedureAction::Approve(approval_request()))],
+        build: tasks().into_iter().map(|task| step("network", ProcedureAction::Task(task))).collect(),
         data: vec![copied],
-        test: vec![step("soak", Does::Wait(soak()))],
-        ttl_ahead: ms(86_400_001),
+        test: vec![step("soak", ProcedureAction::Wait(soak()))],
+        ttl_lead_time: ms(86_400_001),
         watch: ms(86_400_002),
         gates: vec!["errors".to_owned()],
-        keep_old: ms(604_800_003),
-        clean_up: vec![step("sure", Does::Approve(Question::new("sure?")))],
+        retain_source: ms(604_800_003),
+        cleanup: vec![step("sure", ProcedureAction::Approve(ApprovalPrompt::new("sure?")))],
     }
 }
 
 fn soak() -> Soak {
-    Soak { lasting: ms(86_400_000), gates: vec!["errors".to_owned()] }
+    Soak { duration: ms(86_400_000), gates: vec!["errors".to_owned()] }
 }
 
-fn question() -> Question {
-    Question { text: "tested?".to_owned(), by: set(["ann".to_owned()]), people: 2 }
+fn approval_request() -> ApprovalPrompt {
+    ApprovalPrompt { text: "tested?".to_owned(), by: set(["ann".to_owned()]), people: 2 }
 }
 
 fn procedures() -> Vec<Procedure> {
-    let others = [Does::Wait(soak()), Does::Approve(question())];
-    let does = tasks().into_iter().map(Does::Task).chain(others);
-    let steps = does.map(|does| ProcedureStep { name: "step".to_owned(), does }).collect();
+    let others = [ProcedureAction::Wait(soak()), ProcedureAction::Approve(approval_request())];
+    let action = tasks().into_iter().map(ProcedureAction::Task).chain(others);
+    let steps = action.map(|action| ProcedureStep { name: "step".to_owned(), action }).collect();
     vec![Procedure { name: "migrate".to_owned(), description: "Move".to_owned(), steps }]
 }
 
@@ -358,21 +364,21 @@ pub fn custom_actions() -> Vec<Action> {
         check: words(&["aws", "$$"]),
         expect: Some("Disabled".to_owned()),
         repeatable: true,
-        saves: true,
-        undoes: false,
+        saves_output: true,
+        is_undo: false,
         inputs: BTreeMap::from([("ZONE".to_owned(), id("zone"))]),
         on_failure: OnFailure::Continue,
-        again: Some(Again { every: ms(21_600_001), until: id("finish.approval") }),
+        repeat: Some(Repeat { every: ms(21_600_001), until: id("finish.approval") }),
     };
-    let undo = Program { expect: None, repeatable: false, saves: false, undoes: true, ..program.clone() };
+    let undo = Program { expect: None, repeatable: false, saves_output: false, is_undo: true, ..program.clone() };
     vec![
         Action::RunProgram { program },
         Action::RunProgram { program: undo },
-        Action::Wait { lasting: ms(86_400_001), gates: vec!["errors".to_owned()] },
-        Action::Approve { question: question() },
-        Action::other_run(PlanKind::Switchover, &region("us-west-2")),
-        Action::OtherRun { kind: PlanKind::Shift, to: region("us-west-2"), shares: Shares::whole("us-west-2") },
-        Action::Rehearse,
+        Action::Wait { duration: ms(86_400_001), gates: vec!["errors".to_owned()] },
+        Action::Approve { question: approval_request() },
+        Action::child_run(PlanKind::Switchover, &region("us-west-2")),
+        Action::ChildRun { kind: PlanKind::Shift, to: region("us-west-2"), shares: Shares::all_to("us-west-2") },
+        Action::Preflight,
     ]
 }
 
@@ -382,8 +388,8 @@ fn checks() -> Vec<Check> {
         probe,
         interval: ms(10_001),
         timeout: ms(2_001),
-        fail_after: 4,
-        pass_after: 2,
+        failure_threshold: 4,
+        success_threshold: 2,
         critical,
         observe_only: false,
         from: Vantage::Both,
@@ -398,12 +404,12 @@ fn checks() -> Vec<Check> {
         server_name: ca.map(|_| "tls.example.com".to_owned()),
     };
     let port = Probe::Tcp { addresses: texts("east:5432", "west:5433") };
-    let shown = Check { observe_only: true, from: Vantage::Own, ..check("shown", port.clone(), false) };
+    let observe_only = Check { observe_only: true, from: Vantage::Own, ..check("shown", port.clone(), false) };
     let mut checks = vec![
         check("api", http(201, Some("UP"), Some(ms(1_501)), Some("ca.pem")), true),
         check("any-body", http(200, None, None, None), false),
         check("port", port, false),
-        shown,
+        observe_only,
     ];
     let others = |(name, probe)| Check { from: Vantage::Others, ..check(name, probe, true) };
     checks.extend(direct_probes().into_iter().chain(requester_probes()).map(others));
@@ -431,7 +437,7 @@ fn direct_probes() -> Vec<(&'static str, Probe)> {
         lag_bytes_max,
     };
     vec![
-        ("grpc", grpc("maip.v1.Orders", Some(ms(1_502)), Some("grpc.pem"))),
+        ("grpc", grpc("shop.v1.Orders", Some(ms(1_502)), Some("grpc.pem"))),
         ("grpc-any", grpc("", None, None)),
         ("dns-a", dns(DnsRecord::A, texts("ns-east:53", "ns-west:54"), Some("192.0.2.1"))),
         ("dns-aaaa", dns(DnsRecord::Aaaa, BTreeMap::new(), None)),
@@ -469,7 +475,7 @@ fn requester_probes() -> Vec<(&'static str, Probe)> {
                 period: ms(60_000),
                 datapoints: 3,
                 threshold: above,
-                missing: Missing::Passing,
+                missing: MissingData::Passing,
             },
         ),
         ("alarm", Probe::Alarm { alarms: by_region(alarm("east down", Some("us-west-2")), alarm("west", None)) }),
@@ -479,7 +485,7 @@ fn requester_probes() -> Vec<(&'static str, Probe)> {
                 urls: texts("https://prometheus-east/", "https://prometheus-west/"),
                 query: r#"sum(rate(http_requests_total{region="{region}"}[1m]))"#.to_owned(),
                 threshold: Threshold { above: Some(decimal(-1)), below: Some(decimal(-2_500_000)) },
-                missing: Missing::Unknown,
+                missing: MissingData::Unknown,
                 ca_file: Some("prometheus.pem".to_owned()),
                 token_file: Some("prometheus.token".to_owned()),
             },
@@ -488,10 +494,10 @@ fn requester_probes() -> Vec<(&'static str, Probe)> {
 }
 
 fn resources() -> Vec<Resource> {
-    let instance = |name: &str, closed: &str| RdsInstance {
+    let instance = |name: &str, fence_group: &str| RdsInstance {
         instance: name.to_owned(),
         security_groups: set(["sg-1".to_owned(), "sg-2".to_owned()]),
-        closed_security_group: closed.to_owned(),
+        fence_security_group: fence_group.to_owned(),
         placement: Default::default(),
     };
     let resource = |name: &str, kind| Resource { name: name.to_owned(), kind };
@@ -525,19 +531,19 @@ pub fn record_sets() -> Vec<RecordSet> {
         data,
     };
     vec![
-        record(RecordKind::A, None, Routing::Simple, None, alias(true)),
-        record(RecordKind::Aaaa, Some("p"), Routing::FailoverPrimary, Some("hc-1"), alias(false)),
-        record(RecordKind::Aaaa, Some("s"), Routing::FailoverSecondary, None, values(61, "2001:db8::1")),
-        record(RecordKind::Cname, Some("w"), Routing::Weighted(255), None, values(62, "web.example.net")),
-        record(RecordKind::Cname, Some("z"), Routing::Weighted(0), None, values(0, "old.example.net")),
+        record(RecordKind::A, None, RoutingPolicy::Simple, None, alias(true)),
+        record(RecordKind::Aaaa, Some("p"), RoutingPolicy::FailoverPrimary, Some("hc-1"), alias(false)),
+        record(RecordKind::Aaaa, Some("s"), RoutingPolicy::FailoverSecondary, None, values(61, "2001:db8::1")),
+        record(RecordKind::Cname, Some("w"), RoutingPolicy::Weighted(255), None, values(62, "web.example.net")),
+        record(RecordKind::Cname, Some("z"), RoutingPolicy::Weighted(0), None, values(0, "old.example.net")),
     ]
 }
 
 pub fn aws_event() -> AwsEvent {
     AwsEvent {
         at: at(4_007),
-        heard_in: set([region("us-east-1"), region("us-west-2")]),
-        facts: AwsFacts {
+        received_in: set([region("us-east-1"), region("us-west-2")]),
+        details: AwsEventDetails {
             region: "us-east-1".to_owned(),
             service: "RDS".to_owned(),
             code: "AWS_RDS_OPERATIONAL_ISSUE".to_owned(),
@@ -547,46 +553,46 @@ pub fn aws_event() -> AwsEvent {
             arn: "arn:aws:health:us-east-1::event/RDS/AWS_RDS_OPERATIONAL_ISSUE/X".to_owned(),
             possible_repeat: true,
         },
-        sent_by: Some(SentBy {
-            missed: vec![MissedChannel { service: id("maip"), step: id("a") }],
-            ..SentBy::complete("use1-a")
+        sent_by: Some(DirectDelivery {
+            missed: vec![MissedChannel { service: id("shop"), step: id("a") }],
+            ..DirectDelivery::complete("use1-a")
         }),
-        notes: [(id("maip"), episodes().remove(&Kind::Health).expect("one of AWS"))].into(),
+        alerts: [(id("shop"), alerts().remove(&AlertKind::AwsHealth).expect("one of AWS"))].into(),
     }
 }
 
-fn mail() -> Outlet {
+fn mail() -> Receiver {
     let (from, to) = ("mesh@example.com".to_owned(), vec!["oncall@example.com".to_owned()]);
-    Outlet::Email { from, to, server: "smtp-server".to_owned() }
+    Receiver::Email { from, to, server: "smtp-server".to_owned() }
 }
 
-fn alert() -> Alert {
-    Alert {
-        service: id("maip"),
-        subject: "maip is down and is not moved".to_owned(),
+fn notification() -> AlertPayload {
+    AlertPayload {
+        service: id("shop"),
+        subject: "shop is down and is not moved".to_owned(),
         message: "a freeze".to_owned(),
-        key: "maip/blocked/4005".to_owned(),
-        closes: true,
+        key: "shop/blocked/4005".to_owned(),
+        resolves: true,
         pages: true,
     }
 }
 
 pub fn actions() -> Vec<Action> {
-    let instance = "maip-prod-postgres".to_owned();
+    let instance = "shop-prod-postgres".to_owned();
     let groups = |purpose| {
         Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups {
-            instance: "maip-prod-postgres".to_owned(),
+            instance: "shop-prod-postgres".to_owned(),
             security_groups: set(["sg-1".to_owned(), "sg-2".to_owned()]),
             purpose,
         }))
     };
     let verify = |body: Option<&str>| Action::HttpVerify {
-        url: "http://api.maip.example.com/".to_owned(),
+        url: "http://api.shop.example.com/".to_owned(),
         expect_status: 200,
         body_contains: body.map(str::to_owned),
         consecutive: 3,
     };
-    let (zone_id, record) = ("Z1".to_owned(), "api.maip.example.com".to_owned());
+    let (zone_id, record) = ("Z1".to_owned(), "api.shop.example.com".to_owned());
     vec![
         groups(SecurityGroupPurpose::Fence),
         groups(SecurityGroupPurpose::FencePrimary),
@@ -611,36 +617,36 @@ pub fn actions() -> Vec<Action> {
             record: record.clone(),
         })),
         Action::Resource(ResourceStep::Dns(DnsStep::Route53HealthCheck {
-            about: id("us-east-1"),
-            url: "http://192.0.2.7:9184/v1/traffic/maip/us-east-1".to_owned(),
+            region: id("us-east-1"),
+            url: "http://192.0.2.7:9184/v1/traffic/shop/us-east-1".to_owned(),
             passes: true,
         })),
         Action::Resource(ResourceStep::Dns(DnsStep::Route53SetUp {
             zone_id: zone_id.clone(),
             record: record.clone(),
             sets: record_sets(),
-            checked_by: BTreeMap::from([("us-east-1".to_owned(), id("health-check-us-east-1"))]),
+            health_check_steps: BTreeMap::from([("us-east-1".to_owned(), id("health-check-us-east-1"))]),
         })),
-        Action::Resource(ResourceStep::Dns(DnsStep::SteerCheck {
+        Action::Resource(ResourceStep::Dns(DnsStep::HealthRoutingCheck {
             zone_id: zone_id.clone(),
             record: record.clone(),
             sets: record_sets(),
         })),
-        Action::Resource(ResourceStep::Dns(DnsStep::SteerMove { zone_id, record, sets: record_sets() })),
+        Action::Resource(ResourceStep::Dns(DnsStep::HealthRoutingSwitch { zone_id, record, sets: record_sets() })),
         verify(Some("us-west-2")),
         verify(None),
-        Action::Notify { outlet: mail(), alert: alert() },
+        Action::Notify { receiver: mail(), alert: notification() },
         Action::SnsNotify {
             topic_arn: "arn:aws:sns:us-west-2:1:oncall".to_owned(),
-            subject: "maip moved".to_owned(),
+            subject: "shop moved".to_owned(),
             message: "to us-west-2".to_owned(),
             possible_repeat: false,
         },
         Action::Resource(ResourceStep::Rds(RdsStep::CheckReplica {
-            instance: "maip-prod-postgres-replica".to_owned(),
-            source_instance: "maip-prod-postgres".to_owned(),
+            instance: "shop-prod-postgres-replica".to_owned(),
+            source_instance: "shop-prod-postgres".to_owned(),
             source_region: region("us-east-1"),
-            closed_security_group: "sg-closed".to_owned(),
+            fence_security_group: "sg-closed".to_owned(),
             standalone_ok: true,
         })),
     ]
@@ -649,15 +655,15 @@ pub fn actions() -> Vec<Action> {
     .collect()
 }
 
-fn server(name: &str, whole: bool) -> PostgresInstance {
+fn server(name: &str, with_files: bool) -> PostgresInstance {
     PostgresInstance {
         host: format!("pg.{name}.example.com"),
         port: 5433,
         database: "orders".to_owned(),
         user: "mesh".to_owned(),
-        password_file: whole.then(|| "password".to_owned()),
-        ca_file: whole.then(|| "ca.pem".to_owned()),
-        data_directory: whole.then(|| "/var/lib/postgresql/15/main".to_owned()),
+        password_file: with_files.then(|| "password".to_owned()),
+        ca_file: with_files.then(|| "ca.pem".to_owned()),
+        data_directory: with_files.then(|| "/var/lib/postgresql/15/main".to_owned()),
     }
 }
 
@@ -682,7 +688,7 @@ fn postgres_actions() -> Vec<Action> {
 
 /// Not among [`actions`], which the golden files of plans and journals hold.
 /// Names that are not in Route 53.
-pub fn name_actions() -> Vec<Action> {
+pub fn dns_actions() -> Vec<Action> {
     let (zone, record) = ("int.example.com".to_owned(), "api.int.example.com".to_owned());
     vec![
         Action::Resource(ResourceStep::Dns(DnsStep::DnsCheck {
@@ -711,7 +717,7 @@ pub fn name_actions() -> Vec<Action> {
 
 pub fn hook_actions() -> Vec<Action> {
     let hook = || "stop-writers".to_owned();
-    let (instance, snapshot) = ("maip".to_owned(), "maip-left-at-g6".to_owned());
+    let (instance, snapshot) = ("shop".to_owned(), "shop-left-at-g6".to_owned());
     vec![
         Action::HookFence { hook: hook() },
         Action::HookUnfence { hook: hook() },
@@ -724,28 +730,28 @@ pub fn hook_actions() -> Vec<Action> {
 }
 
 /// Not among [`actions`], either.
-pub fn return_actions() -> Vec<Action> {
+pub fn reprotect_actions() -> Vec<Action> {
     let text = str::to_owned;
     let former = || FormerInstance {
-        instance: text("maip"),
-        aside: text("maip-left-at-g1"),
-        closed_security_group: text("sg-closed"),
+        instance: text("shop"),
+        retained_name: text("shop-left-at-g1"),
+        fence_security_group: text("sg-closed"),
         security_groups: [text("sg-a"), text("sg-b")].into(),
-        source_instance: text("maip-replica"),
+        source_instance: text("shop-replica"),
         source_region: region("us-west-2"),
-        instances: [(region("us-east-1"), text("maip")), (region("us-west-2"), text("maip-replica"))].into(),
-        placement: Placement {
-            subnet_group: Some(text("maip-private")),
+        instances: [(region("us-east-1"), text("shop")), (region("us-west-2"), text("shop-replica"))].into(),
+        placement: ReplicaPlacement {
+            subnet_group: Some(text("shop-private")),
             kms_key: Some(text("key-1")),
-            parameter_group: Some(text("maip-postgres15")),
+            parameter_group: Some(text("shop-postgres15")),
         },
     };
     vec![
         Action::Resource(ResourceStep::Rds(RdsStep::CheckFormer { former: former() })),
-        Action::Resource(ResourceStep::Rds(RdsStep::SetAside { former: former() })),
+        Action::Resource(ResourceStep::Rds(RdsStep::Rename { former: former() })),
         Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { former: former() })),
         Action::Resource(ResourceStep::Rds(RdsStep::SetParameterGroup { former: former() })),
-        Action::Resource(ResourceStep::Rds(RdsStep::AwaitLag { instance: text("maip"), lag_max: ms(999) })),
+        Action::Resource(ResourceStep::Rds(RdsStep::AwaitLag { instance: text("shop"), lag_max: ms(999) })),
         Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitLag {
             instance: server("east", true),
             source: server("west", false),
@@ -756,10 +762,10 @@ pub fn return_actions() -> Vec<Action> {
             source: server("west", false),
             percent: 98,
         })),
-        Action::ResolversAnswer { names: [(text("api.example.com"), record_sets())].into() },
-        Action::ClientsLeave {
+        Action::AwaitDnsPropagation { names: [(text("api.example.com"), record_sets())].into() },
+        Action::AwaitClientDrain {
             from: region("us-east-1"),
-            balancers: set([text("maip-1.us-east-1.elb.amazonaws.com")]),
+            balancers: set([text("shop-1.us-east-1.elb.amazonaws.com")]),
             percent: 99,
         },
     ]
@@ -768,11 +774,11 @@ pub fn return_actions() -> Vec<Action> {
 /// Not among [`actions`], either.
 pub fn gateway_actions() -> Vec<Action> {
     let (api, stage) = ("a1b2c3d4e5".to_owned(), "$default".to_owned());
-    let open = Throttle { rate: 1001, burst: 502 };
+    let limits = Throttle { rate: 1001, burst: 502 };
     vec![
         Action::Resource(ResourceStep::ApiGateway(StageStep::Check { api: api.clone(), stage: stage.clone() })),
-        Action::Resource(ResourceStep::ApiGateway(StageStep::Close { api: api.clone(), stage: stage.clone() })),
-        Action::Resource(ResourceStep::ApiGateway(StageStep::Open { api, stage, open })),
+        Action::Resource(ResourceStep::ApiGateway(StageStep::Fence { api: api.clone(), stage: stage.clone() })),
+        Action::Resource(ResourceStep::ApiGateway(StageStep::Unfence { api, stage, limits })),
     ]
 }
 
@@ -781,14 +787,14 @@ pub fn throttle() -> Fence {
     let stage = |api: &str| ApiStage {
         api: api.to_owned(),
         stage: "prod".to_owned(),
-        open: Throttle { rate: 1001, burst: 502 },
+        limits: Throttle { rate: 1001, burst: 502 },
     };
     let stages = BTreeMap::from([(region("us-east-1"), stage("aeast")), (region("us-west-2"), stage("awest"))]);
     Fence::ApiGatewayThrottle { name: "web".to_owned(), stages }
 }
 
-fn retry() -> Retry {
-    Retry { attempts_max: 5, backoff_min: ms(101), backoff_max: ms(10_102) }
+fn retry() -> RetryPolicy {
+    RetryPolicy { attempts_max: 5, backoff_min: ms(101), backoff_max: ms(10_102) }
 }
 
 /// One step of each action, each after the one before it.
@@ -813,7 +819,7 @@ pub fn plan() -> Plan {
         }
     });
     Plan {
-        service: id("maip"),
+        service: id("shop"),
         kind: PlanKind::Failover,
         from: region("us-east-1"),
         to: region("us-west-2"),
@@ -849,8 +855,8 @@ pub fn losses() -> Vec<PredictedLoss> {
         signal: signal.to_owned(),
         measured_at,
     };
-    let told = lag("CloudWatch's ReplicaLag of database", at(79));
-    vec![PredictedLoss::Nothing, lag("", Timestamp::default()), PredictedLoss::Unknown, told]
+    let with_signal = lag("CloudWatch's ReplicaLag of database", at(79));
+    vec![PredictedLoss::Nothing, lag("", Timestamp::default()), PredictedLoss::Unknown, with_signal]
 }
 
 pub fn outcomes() -> Vec<Outcome> {
@@ -874,29 +880,29 @@ pub fn outcomes() -> Vec<Outcome> {
 fn intents() -> Vec<Intent> {
     let intent = |seq: u64, outcome: Option<Outcome>| Intent {
         seq: IntentSeq(seq),
-        key: "maip-g7/step-0".to_owned(),
+        key: "shop-g7/step-0".to_owned(),
         generation: Generation(7),
         agent: id("use1-a"),
         opened_at: at(1_000 + seq),
-        closed_at: outcome.as_ref().map(|_| at(2_000 + seq)),
+        finished_at: outcome.as_ref().map(|_| at(2_000 + seq)),
         outcome,
     };
     let open = intent(99, None);
     outcomes().into_iter().zip(20..).map(|(outcome, seq)| intent(seq, Some(outcome))).chain([open]).collect()
 }
 
-pub fn works() -> Vec<Work> {
+pub fn works() -> Vec<StepExecution> {
     let reason = || "why".to_owned();
     let states = [
-        WorkState::Waiting,
-        WorkState::Open,
-        WorkState::Backoff { until: at(5_000), reason: reason() },
-        WorkState::Done,
-        WorkState::Skipped { reason: reason() },
-        WorkState::Failed { reason: reason() },
+        ExecutionState::Waiting,
+        ExecutionState::Open,
+        ExecutionState::Backoff { until: at(5_000), reason: reason() },
+        ExecutionState::Done,
+        ExecutionState::Skipped { reason: reason() },
+        ExecutionState::Failed { reason: reason() },
     ];
     let stall = stalls().pop();
-    let work = |state| Work {
+    let work = |state| StepExecution {
         state,
         started_at: Some(at(11)),
         ended_at: Some(at(12)),
@@ -907,17 +913,17 @@ pub fn works() -> Vec<Work> {
         soak: SoakTimer::default(),
         gates: Some(GateReport { result: GateResult::Failing, detail: "errors: 1.3 is above 1".to_owned() }),
     };
-    states.into_iter().map(work).chain([Work::default()]).collect()
+    states.into_iter().map(work).chain([StepExecution::default()]).collect()
 }
 
 pub fn run_states() -> Vec<RunState> {
     let reason = || "why".to_owned();
     vec![
         RunState::Running,
-        RunState::Unwinding,
-        RunState::Held { reason: reason(), need: Need::Consent { region: region("us-east-1") } },
-        RunState::Held { reason: reason(), need: Need::Decision { step: id("step-0") } },
-        RunState::Held { reason: reason(), need: Need::Approval { step: id("step-0"), people: 2 } },
+        RunState::RollingBack,
+        RunState::Blocked { reason: reason(), need: RequiredAction::LossApproval { region: region("us-east-1") } },
+        RunState::Blocked { reason: reason(), need: RequiredAction::Decision { step: id("step-0") } },
+        RunState::Blocked { reason: reason(), need: RequiredAction::Approval { step: id("step-0"), people: 2 } },
         RunState::Done,
         RunState::Compensated,
         RunState::Refused { reason: reason() },
@@ -927,7 +933,7 @@ pub fn run_states() -> Vec<RunState> {
 pub fn approval() -> Approval {
     Approval {
         key: id("ada-1"),
-        subject: "consent maip-g7".to_owned(),
+        subject: "consent shop-g7".to_owned(),
         expires_at: at(900_000),
         signature: (0..64).collect(),
         at: at(800_000),
@@ -937,17 +943,18 @@ pub fn approval() -> Approval {
 pub fn run() -> Run {
     let plan = plan();
     let steps = plan.steps.iter().zip(works().into_iter().cycle()).map(|(step, forward)| {
-        let undo = step.undo.as_ref().map(|_| Work { state: WorkState::Open, ..Work::default() });
+        let undo =
+            step.undo.as_ref().map(|_| StepExecution { state: ExecutionState::Open, ..StepExecution::default() });
         (step.id.clone(), StepRun { forward, undo })
     });
     Run {
-        id: id("maip-g7"),
+        id: id("shop-g7"),
         plan_hash: mesh_proto::plan_hash(&plan),
         requested_by: "spiffe://demo/region/us-east-1/operator/ada".to_owned(),
         started_at: at(1_700_000_000_001),
         state: run_states().remove(2),
         paused: Some(Pause { by: "spiffe://demo/region/us-east-1/operator/bob".to_owned(), at: at(1_700_000_000_002) }),
-        unwind: Some(Unwind {
+        rollback: Some(Rollback {
             generation: Generation(8),
             by: "mesh".to_owned(),
             reason: "asked".to_owned(),
@@ -961,10 +968,10 @@ pub fn run() -> Run {
         ],
         events_omitted: 0,
         ended_at: Some(at(1_700_000_000_004)),
-        cause: Cause::Automatic { judgement: Box::new(judgement()) },
+        cause: RunCause::Automatic { evaluation: Box::new(evaluation()) },
         loss: PredictedLoss::Unknown,
-        measured: measured_losses().pop(),
-        released: Some(Release { keys: vec![id("ada-1")], at: at(1_700_000_000_005) }),
+        measured_loss: measured_losses().pop(),
+        promotion_approval: Some(PromotionApproval { keys: vec![id("ada-1")], at: at(1_700_000_000_005) }),
         overrides: set(["order".to_owned(), "fresh".to_owned()]),
         former_targets: BTreeMap::new(),
         plan,
@@ -972,19 +979,19 @@ pub fn run() -> Run {
 }
 
 /// Its first target was lost.
-pub fn gone_on() -> Run {
+pub fn retargeted_run() -> Run {
     Run { former_targets: BTreeMap::from([(region("eu-west-1"), "it is down".to_owned())]), ..run() }
 }
 
 /// Asked for by a person who knew of the freeze.
-pub fn despite() -> Run {
-    Run { cause: Cause::DespiteFreeze { reason: "the region burns".to_owned() }, ..run() }
+pub fn freeze_override_run() -> Run {
+    Run { cause: RunCause::OverrideFreeze { reason: "the region burns".to_owned() }, ..run() }
 }
 
 pub fn runs() -> Vec<Run> {
     let bare = Run {
         paused: None,
-        unwind: None,
+        rollback: None,
         approvals: Vec::new(),
         steps: BTreeMap::new(),
         timeline: Vec::new(),
@@ -995,46 +1002,47 @@ pub fn runs() -> Vec<Run> {
 }
 
 /// With every way in which somebody is notified.
-pub fn episodes() -> Episodes {
+pub fn alerts() -> Alerts {
     let (agent, topic) = (id("usw2-a"), "arn:aws:sns:us-west-2:123456789012:oncall".to_owned());
-    let told = [
-        ("a", Telling::Due),
+    let deliveries = [
+        ("a", DeliveryState::Due),
         (
             "b",
-            Telling::Asked {
+            DeliveryState::Assigned {
                 agent,
                 seq: IntentSeq(21),
                 topic: topic.clone(),
                 at: at(4_006),
-                first_at: Some(at(4_001)),
+                first_assigned_at: Some(at(4_001)),
             },
         ),
         (
             "c",
-            Telling::Published {
+            DeliveryState::Published {
                 agent: id("usw2-b"),
                 topic: topic.clone(),
                 rejected: vec!["bob@example.com".to_owned()],
             },
         ),
-        ("d", Telling::Refused { reason: "denied".to_owned() }),
-        ("e", Telling::Failed { reason: "no answer".to_owned() }),
+        ("d", DeliveryState::Refused { reason: "denied".to_owned() }),
+        ("e", DeliveryState::Failed { reason: "no answer".to_owned() }),
     ];
-    let episode = Episode {
+    let alert = Alert {
         at: at(4_005),
-        subject: "maip-g7".to_owned(),
+        subject: "shop-g7".to_owned(),
         to: region("us-west-2"),
         text: "it would move".to_owned(),
-        told: told.into_iter().map(|(step, telling)| (id(step), telling)).collect(),
+        deliveries: deliveries.into_iter().map(|(step, delivery)| (id(step), delivery)).collect(),
         refused: set([RefusedAttempt { round: 2, step: id("d"), agent: id("usw2-b"), topic: Some(topic) }]),
-        in_doubt: set([id("e")]),
-        ended: None,
-        acknowledged: Some("ann".to_owned()),
+        unknown_deliveries: set([id("e")]),
+        resolved_at: None,
+        acknowledged_by: Some("ann".to_owned()),
         pages: false,
     };
-    let bare = Episode { told: BTreeMap::new(), refused: BTreeSet::new(), ended: Some(at(4_007)), ..episode.clone() };
-    let all = Kind::ALL.into_iter().map(|kind| (kind, bare.clone()));
-    all.chain([(Kind::Blocked, episode)]).collect()
+    let bare =
+        Alert { deliveries: BTreeMap::new(), refused: BTreeSet::new(), resolved_at: Some(at(4_007)), ..alert.clone() };
+    let all = AlertKind::ALL.into_iter().map(|kind| (kind, bare.clone()));
+    all.chain([(AlertKind::FailoverBlocked, alert)]).collect()
 }
 
 pub fn stalls() -> Vec<Stall> {
@@ -1042,50 +1050,53 @@ pub fn stalls() -> Vec<Stall> {
     vec![stall(StallKind::Unanswered), stall(StallKind::Pending)]
 }
 
-pub fn items() -> Vec<Item> {
-    let item = |kind| Item {
+pub fn alert_conditions() -> Vec<AlertCondition> {
+    let condition = |kind| AlertCondition {
         kind,
-        service: id("maip"),
-        subject: "maip-g7".to_owned(),
+        service: id("shop"),
+        subject: "shop-g7".to_owned(),
         to: region("us-west-2"),
         since: at(4_005),
         text: "it waits".to_owned(),
-        remedies: vec![Remedy::new("Go on", "meshctl run retry maip-g7")],
+        remediations: vec![Remediation::new("Go on", "meshctl run retry shop-g7")],
     };
-    Kind::ALL.into_iter().map(item).collect()
+    AlertKind::ALL.into_iter().map(condition).collect()
 }
 
-pub fn protections() -> Vec<Protection> {
-    let unprotected =
-        |cause| Protection::Unprotected { to: region("us-west-2"), cause, text: "it has no replica".to_owned() };
-    let mut all: Vec<Protection> = readiness::Cause::ALL.into_iter().map(unprotected).collect();
-    all.push(Protection::Protected { by: region("us-west-2") });
-    all.push(Protection::Unknown { text: "throttled".to_owned() });
+pub fn readiness_states() -> Vec<ServiceReadiness> {
+    let not_ready =
+        |cause| ServiceReadiness::NotReady { to: region("us-west-2"), cause, text: "it has no replica".to_owned() };
+    let mut all: Vec<ServiceReadiness> = readiness::NotReadyCause::ALL.into_iter().map(not_ready).collect();
+    all.push(ServiceReadiness::Ready { standby: region("us-west-2") });
+    all.push(ServiceReadiness::Unknown { text: "throttled".to_owned() });
     all
 }
 
-pub fn waits() -> Vec<Wait> {
-    let wait = |then| Wait {
+pub fn waits() -> Vec<WaitingStep> {
+    let wait = |on_timeout| WaitingStep {
         step: id("step-0"),
         direction: Direction::Undo,
         reason: "us-east-1 does not answer".to_owned(),
         since: at(4_005),
         until: Some(at(4_009)),
-        then,
+        on_timeout,
     };
-    [Then::GoesOn, Then::NeedsConsent { people: 2 }, Then::NeedsDecision].into_iter().map(wait).collect()
+    [TimeoutAction::Continue, TimeoutAction::NeedsLossApproval { people: 2 }, TimeoutAction::NeedsDecision]
+        .into_iter()
+        .map(wait)
+        .collect()
 }
 
 pub fn service() -> Service {
     let authority = |generation, state| Authority { generation: Generation(generation), state };
     let mut authorities =
-        by_region(authority(5, AuthorityState::Closed { run: id("maip-g6") }), authority(6, AuthorityState::Granted));
+        by_region(authority(5, AuthorityState::Fenced { run: id("shop-g6") }), authority(6, AuthorityState::Granted));
     let keys: Vec<KeyId> = vec![id("ada-1"), id("bob-1")];
-    let consent = AuthorityState::ClosedByConsent { run: id("maip-g4"), keys };
-    authorities.insert(region("eu-west-1"), authority(3, consent));
-    authorities.insert(region("eu-west-2"), authority(2, AuthorityState::Ending { wanted: Generation(9) }));
-    for (place, proof) in ["eu-central-1", "eu-north-1", "eu-south-1"].into_iter().zip(proofs()) {
-        authorities.insert(region(place), authority(1, AuthorityState::Proven { run: id("maip-g2"), proof }));
+    let loss_approval = AuthorityState::AssumedFenced { run: id("shop-g4"), keys };
+    authorities.insert(region("eu-west-1"), authority(3, loss_approval));
+    authorities.insert(region("eu-west-2"), authority(2, AuthorityState::Revoking { next_generation: Generation(9) }));
+    for (name, proof) in ["eu-central-1", "eu-north-1", "eu-south-1"].into_iter().zip(proofs()) {
+        authorities.insert(region(name), authority(1, AuthorityState::Proven { run: id("shop-g2"), proof }));
     }
     Service {
         manifest: manifest(),
@@ -1098,47 +1109,51 @@ pub fn service() -> Service {
         intent: IntentSeq(99),
         active: region("us-east-1"),
         authority: authorities,
-        current_run: Some(id("maip-g7")),
+        current_run: Some(id("shop-g7")),
         procedure: None,
         workflows: Default::default(),
-        closing: BTreeMap::from([(
+        fence_runs: BTreeMap::from([(
             region("us-east-1"),
-            Closing { run: id("maip-g6-fence"), since: at(3_000), again: false },
+            FenceRun { run: id("shop-g6-fence"), since: at(3_000), is_refence: false },
         )]),
-        left_behind: vec![left_behind(None), left_behind(Some("entered again"))],
+        lost_writes: vec![lost_writes(None), lost_writes(Some("entered again"))],
         unconfirmed: true,
-        unheard: None,
-        named: true,
-        newer: Some(NewerHeard { agent: id("use1-a"), generation: Generation(9), known: Generation(7) }),
+        missing_reports: None,
+        writer_designated: true,
+        newer_generation: Some(NewerGeneration {
+            agent: id("use1-a"),
+            generation: Generation(9),
+            local_generation: Generation(7),
+        }),
         open_calls: vec![OpenCall {
-            resource: "rds/us-east-1/maip-prod-postgres".to_owned(),
+            resource: "rds/us-east-1/shop-prod-postgres".to_owned(),
             generation: Generation(6),
             until: at(4_002),
         }],
-        armed: false,
-        automatic_at: Some(at(4_003)),
+        enabled: false,
+        last_automatic_at: Some(at(4_003)),
         acknowledged_at: Some(at(4_004)),
         freeze: Some(freeze()),
-        scheduled: Some(Scheduled {
-            run: id("maip-w7"),
+        scheduled: Some(ScheduledMove {
+            run: id("shop-w7"),
             to: region("us-west-2"),
             at: at(4_005),
             by: "spiffe://demo/region/us-east-1/operator/ann".to_owned(),
             missed: Some("us-east-1 is down".to_owned()),
         }),
-        episodes: episodes(),
+        alerts: alerts(),
         shares: shares(),
         rollout: Some(rollout()),
         drills: Vec::new(),
-        ttls: Ttls { short: true, unwritten: true },
-        asks: vec![AskList { version: 4, members: set([id("use1-a"), id("usw2-a")]) }],
-        merged_asks: Some(MergedAsks {
+        ttls: TtlState { short: true, unwritten: true },
+        lease_peers: vec![LeasePeers { version: 4, members: set([id("use1-a"), id("usw2-a")]) }],
+        merged_lease_peers: Some(MergedLeasePeers {
             version: 3,
             members: set([id("use1-b"), id("usw2-a")]),
             common: set([id("usw2-a")]),
-            anybody: false,
+            peers_unknown: false,
         }),
-        lease_longest: ms(17_000),
+        longest_lease: ms(17_000),
         unreplicated: Default::default(),
         rejoined: Default::default(),
     }
@@ -1146,14 +1161,14 @@ pub fn service() -> Service {
 
 fn rollout() -> Rollout {
     Rollout {
-        run: id("maip-w8"),
-        held: true,
+        run: id("shop-w8"),
+        blocked: true,
         name: "lambda".to_owned(),
         by: "ada".to_owned(),
         started_at: at(5_001),
-        before: Shares::whole("us-east-1"),
+        before: Shares::all_to("us-east-1"),
         stage: 1,
-        phase: Phase::Failing,
+        phase: RolloutPhase::Failing,
         since: at(5_002),
         soak: SoakTimer::default(),
         paused: Some(Pause { by: "ada".to_owned(), at: at(5_003) }),
@@ -1161,57 +1176,61 @@ fn rollout() -> Rollout {
     }
 }
 
-fn left_behind(note: Option<&str>) -> LeftBehind {
-    LeftBehind {
-        run: id("maip-g6"),
+fn lost_writes(note: Option<&str>) -> LostWrites {
+    LostWrites {
+        run: id("shop-g6"),
         region: region("us-east-1"),
-        through: note.map(|_| at(3_001)),
-        closed_at: Some(at(3_002)),
+        replicated_through: note.map(|_| at(3_001)),
+        fenced_at: Some(at(3_002)),
         bytes: note.map(|_| 3_003),
-        copies: vec!["snapshot maip-left-at-g6 in us-east-1".to_owned()],
+        copies: vec!["snapshot shop-left-at-g6 in us-east-1".to_owned()],
         data_directories: Vec::new(),
-        reconciled: note.map(|note| Reconciled { by: "ada".to_owned(), at: at(3_004), note: note.to_owned() }),
+        resolution: note.map(|note| LostWritesResolution {
+            by: "ada".to_owned(),
+            at: at(3_004),
+            note: note.to_owned(),
+        }),
     }
 }
 
-pub fn judgement() -> JudgementRecord {
-    let view = |observer: &str, sees| View {
+pub fn evaluation() -> EvaluationRecord {
+    let observation = |observer: &str, result| ObserverReport {
         observer: id(observer),
         region: region("us-west-2"),
         subject: "api".to_owned(),
-        sees,
-        counts: true,
-        because: "fresh".to_owned(),
+        result,
+        has_vote: true,
+        reason: "fresh".to_owned(),
     };
-    let verdict = |verdict, pattern| RegionVerdict {
-        verdict,
+    let health = |health, pattern| RegionHealth {
+        health,
         pattern,
         since: Some(at(5_001)),
         quorum: Quorum { needed: 3, fresh: 4, failing: 3, regions_failing: 2, regions_needed: 2 },
-        short: None,
-        views: vec![
-            view("usw2-a", Sees::Passing),
-            view("usw2-b", Sees::Failing { since: at(5_000), reason: "refused".to_owned() }),
-            view("euc1-a", Sees::Unknown { reason: "no answer".to_owned() }),
+        observers_missing: None,
+        reports: vec![
+            observation("usw2-a", ObservedResult::Passing),
+            observation("usw2-b", ObservedResult::Failing { since: at(5_000), reason: "refused".to_owned() }),
+            observation("euc1-a", ObservedResult::Unknown { reason: "no answer".to_owned() }),
         ],
         missing: vec!["one more region".to_owned()],
     };
     let rule = |rule: &str, state| RuleRecord { rule: rule.to_owned(), state, text: "as measured".to_owned() };
-    JudgementRecord {
-        service: id("maip"),
+    EvaluationRecord {
+        service: id("shop"),
         at: at(5_100),
         regions: by_region(
-            verdict(Verdict::Down, Pattern::Outage),
-            RegionVerdict { since: None, ..verdict(Verdict::Healthy, Pattern::Well) },
+            health(HealthStatus::Down, FailurePattern::Outage),
+            RegionHealth { since: None, ..health(HealthStatus::Healthy, FailurePattern::Healthy) },
         ),
         rules: vec![
-            rule("verdict", RuleState::Held),
-            rule("freeze", RuleState::Blocks),
+            rule("verdict", RuleState::Passed),
+            rule("freeze", RuleState::Blocking),
             rule("rpo", RuleState::Missing),
             rule("order", RuleState::NotApplicable),
         ],
-        conclusion: Conclusion::Act { to: region("us-west-2"), mode: AutomaticMode::Full },
-        next_look: Some(at(6_000)),
+        conclusion: Conclusion::Failover { to: region("us-west-2"), mode: AutomaticMode::Full },
+        next_evaluation_at: Some(at(6_000)),
     }
 }
 
@@ -1227,13 +1246,13 @@ pub fn freeze() -> Freeze {
 pub fn measured_losses() -> Vec<MeasuredLoss> {
     let source = || "rds-promote-database".to_owned();
     vec![
-        MeasuredLoss::Nothing { because: "caught up".to_owned() },
+        MeasuredLoss::Nothing { basis: "caught up".to_owned() },
         MeasuredLoss::Time { lost: ms(1_250), source: source() },
         MeasuredLoss::Unknown { reason: "nobody counted".to_owned() },
         MeasuredLoss::After {
-            through: at(80),
+            replicated_through: at(80),
             outage: Some(at(81)),
-            closed: Some(at(82)),
+            fenced_at: Some(at(82)),
             bytes_at_least: Some(8_192),
             source: source(),
         },
@@ -1267,12 +1286,12 @@ pub fn fencing() -> Fencing {
     Fencing { fences, length: reaction, margin: Duration::from_millis(500) }
 }
 
-pub fn proofs() -> Vec<Proof> {
+pub fn proofs() -> Vec<FenceProof> {
     let agents = BTreeSet::from([id("use1-a"), id("use1-b")]);
     vec![
-        Proof::Fenced { agents: agents.clone() },
-        Proof::LeaseEnded { waited: Duration::from_millis(5_600), promises: agents },
-        Proof::Accepted,
+        FenceProof::Fenced { agents: agents.clone() },
+        FenceProof::LeaseExpired { waited: Duration::from_millis(5_600), promises: agents },
+        FenceProof::Accepted,
     ]
 }
 
@@ -1286,21 +1305,21 @@ pub fn services() -> Vec<Service> {
             current_run: None,
             procedure: None,
             workflows: Default::default(),
-            closing: BTreeMap::new(),
-            left_behind: Vec::new(),
+            fence_runs: BTreeMap::new(),
+            lost_writes: Vec::new(),
             unconfirmed: false,
-            unheard: None,
-            named: false,
-            newer: None,
+            missing_reports: None,
+            writer_designated: false,
+            newer_generation: None,
             open_calls: Vec::new(),
-            armed: true,
-            automatic_at: None,
+            enabled: true,
+            last_automatic_at: None,
             acknowledged_at: None,
             freeze: None,
-            episodes: Episodes::new(),
-            asks: Vec::new(),
-            merged_asks: Some(MergedAsks::of_anybody(5)),
-            lease_longest: LEASE_DEFAULT,
+            alerts: Alerts::new(),
+            lease_peers: Vec::new(),
+            merged_lease_peers: Some(MergedLeasePeers::unknown(5)),
+            longest_lease: LEASE_DEFAULT,
             unreplicated: Default::default(),
             rejoined: Default::default(),
             ..service()
@@ -1330,8 +1349,8 @@ pub fn key() -> EnrolledKey {
     }
 }
 
-pub fn holder() -> Holder {
-    Holder::of_role(Role::Agent, "use1-a")
+pub fn holder() -> Principal {
+    Principal::with_role(AccessRole::Agent, "use1-a")
 }
 
 pub fn denial() -> Denial {
@@ -1348,14 +1367,14 @@ pub fn signals() -> Vec<Signal> {
         Reading::Failing { reason: "connection refused".to_owned(), since: at(13) },
         Reading::ReplicaLag { lag: ms(14) },
         Reading::Unknown { reason: "no answer".to_owned() },
-        Reading::Items { from: region("us-east-1"), there: 120, here: 118 },
-        Reading::Fence { state: mesh_core::health::signal::FenceState::Partial, open_for: ms(15) },
-        Reading::Drift { reason: "it answers us-east-1".to_owned(), leads_to: Some(region("us-east-1")) },
+        Reading::Items { from: region("us-east-1"), source_count: 120, target_count: 118 },
+        Reading::Fence { state: mesh_core::health::signal::FenceState::Partial, unfenced_for: ms(15) },
+        Reading::Drift { reason: "it answers us-east-1".to_owned(), points_to: Some(region("us-east-1")) },
     ];
     let signal = |reading| Signal {
         observer: id::<AgentId>("usw2-a"),
         observer_region: region("us-west-2"),
-        service: id::<ServiceId>("maip"),
+        service: id::<ServiceId>("shop"),
         region: region("us-east-1"),
         subject: "api".to_owned(),
         reading,
@@ -1367,12 +1386,12 @@ pub fn signals() -> Vec<Signal> {
 
 pub fn jobs() -> Vec<Job> {
     let job = |(i, action): (usize, Action)| Job {
-        service: id("maip"),
-        run: id("maip-g7"),
+        service: id("shop"),
+        run: id("shop-g7"),
         step: id("step-1"),
         direction: if i % 2 == 0 { Direction::Forward } else { Direction::Undo },
         token: Token { generation: Generation(7), intent: IntentSeq(21) },
-        key: "maip-g7/step-1".to_owned(),
+        key: "shop-g7/step-1".to_owned(),
         region: region("us-west-2"),
         action,
         time_left: ms(59_000),
@@ -1397,7 +1416,7 @@ pub fn call_results() -> Vec<CallResult> {
 
 /// One of each kind, by its name.
 pub fn commands() -> Vec<(&'static str, Command)> {
-    let run: RunId = id("maip-g7");
+    let run: RunId = id("shop-g7");
     let step: StepId = id("step-0");
     let by = "spiffe://demo/region/us-east-1/operator/ada".to_owned();
     let reason = "because".to_owned();
@@ -1418,29 +1437,32 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ("register-agent", Command::RegisterAgent { agent: id("use1-a"), region: region("us-east-1") }),
         ("retire-agent", Command::RetireAgent { agent: id("use1-a"), by: by.clone() }),
         ("bind-journal", Command::BindJournal { agent: id("use1-a"), journal: journal() }),
-        ("note-newer", Command::NoteNewer { service: id("maip"), agent: id("use1-a"), generation: Generation(9) }),
-        ("note-unheard", Command::NoteUnheard { service: id("maip"), agents: [id("usw2-a")].into() }),
+        (
+            "note-newer",
+            Command::RecordNewerGeneration { service: id("shop"), agent: id("use1-a"), generation: Generation(9) },
+        ),
+        ("note-unheard", Command::RecordMissingReports { service: id("shop"), agents: [id("usw2-a")].into() }),
         (
             "accept-writer",
             Command::AcceptWriter {
-                service: id("maip"),
+                service: id("shop"),
                 writer: id("us-west-2"),
                 approvals: vec![approval()],
                 by: by.clone(),
             },
         ),
-        ("end-others", Command::EndOthers { service: id("maip"), wanted: Generation(9) }),
+        ("end-others", Command::RevokeOthers { service: id("shop"), next_generation: Generation(9) }),
         (
             "confirm-writer",
             Command::ConfirmWriter {
-                service: id("maip"),
-                closed: ["eu-central-1", "eu-north-1"].map(region).into_iter().zip(proofs()).collect(),
-                closing: vec![plan()],
+                service: id("shop"),
+                fence_proofs: ["eu-central-1", "eu-north-1"].map(region).into_iter().zip(proofs()).collect(),
+                fence_plans: vec![plan()],
             },
         ),
         ("forget-journal", Command::ForgetJournal { agent: id("use1-a"), by: by.clone() }),
-        ("deny-identity", Command::DenyIdentity { holder: holder(), reason: "stolen".to_owned(), by: by.clone() }),
-        ("note-coordinator", Command::NoteCoordinator { id: 4, name: "coordinator-4".to_owned() }),
+        ("deny-identity", Command::DenyIdentity { principal: holder(), reason: "stolen".to_owned(), by: by.clone() }),
+        ("note-coordinator", Command::RecordCoordinator { id: 4, name: "coordinator-4".to_owned() }),
         ("retire-coordinator", Command::RetireCoordinator { id: 4, by: by.clone() }),
         (
             "start-run",
@@ -1448,11 +1470,11 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 plan: Box::new(plan()),
                 plan_hash: mesh_proto::plan_hash(&plan()),
                 by: by.clone(),
-                cause: Cause::Automatic { judgement: Box::new(judgement()) },
+                cause: RunCause::Automatic { evaluation: Box::new(evaluation()) },
                 loss: Some(losses().remove(1)),
-                safety: judgement().rules,
+                safety: evaluation().rules,
                 approvals: vec![approval()],
-                parent: Some("maip-w1".parse().expect("a name")),
+                parent: Some("shop-w1".parse().expect("a name")),
             },
         ),
         (
@@ -1461,14 +1483,14 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 run: run.clone(),
                 plan: Box::new(plan()),
                 plan_hash: mesh_proto::plan_hash(&plan()),
-                safety: judgement().rules,
+                safety: evaluation().rules,
                 reason: "us-west-2 is down".to_owned(),
             },
         ),
         ("open-intent", Command::OpenIntent { run: run.clone(), step: step.clone(), direction, agent: id("use1-a") }),
         (
             "close-intent",
-            Command::CloseIntent { run: run.clone(), step: step.clone(), direction, seq: IntentSeq(21), outcome },
+            Command::FinishIntent { run: run.clone(), step: step.clone(), direction, seq: IntentSeq(21), outcome },
         ),
         (
             "fail-step",
@@ -1485,15 +1507,15 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ("revoke", Command::Revoke { run: run.clone() }),
         (
             "prove-closed",
-            Command::ProveClosed {
+            Command::ProveFenced {
                 run: run.clone(),
                 region: region("us-east-1"),
-                proof: Proof::LeaseEnded { waited: ms(16_000), promises: set([id("usw2-a")]) },
+                proof: FenceProof::LeaseExpired { waited: ms(16_000), promises: set([id("usw2-a")]) },
             },
         ),
-        ("set-ask-list", Command::SetAskList { service: id("maip"), members: set([id("use1-a"), id("usw2-a")]) }),
-        ("retire-ask-lists", Command::RetireAskLists { service: id("maip"), version: 4 }),
-        ("note-address", Command::NoteAddress { agent: id("use1-a"), address: Some("10.0.0.4:7010".to_owned()) }),
+        ("set-ask-list", Command::SetLeasePeers { service: id("shop"), members: set([id("use1-a"), id("usw2-a")]) }),
+        ("retire-ask-lists", Command::RetireLeasePeers { service: id("shop"), version: 4 }),
+        ("note-address", Command::RecordAddress { agent: id("use1-a"), address: Some("10.0.0.4:7010".to_owned()) }),
         (
             "restored",
             Command::Restored {
@@ -1506,19 +1528,19 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         (
             "freeze",
             Command::Freeze {
-                service: Some(id("maip")),
+                service: Some(id("shop")),
                 until: at(9_000),
                 by: by.clone(),
                 reason: "a migration".to_owned(),
             },
         ),
         ("unfreeze", Command::Unfreeze { service: None, by: by.clone() }),
-        ("acknowledge", Command::Acknowledge { service: id("maip"), by: by.clone() }),
-        ("note-overdue-drill", Command::NoteOverdueDrill { service: id("maip") }),
+        ("acknowledge", Command::Acknowledge { service: id("shop"), by: by.clone() }),
+        ("note-overdue-drill", Command::RecordOverdueDrill { service: id("shop") }),
         (
             "record-gates",
             Command::RecordGates {
-                run: id("maip-g7"),
+                run: id("shop-g7"),
                 step: id("watch"),
                 result: GateResult::Unobserved,
                 detail: "errors: no data".to_owned(),
@@ -1527,33 +1549,37 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         (
             "raise-alert",
             Command::RaiseAlert {
-                service: id("maip"),
-                kind: Kind::Outage,
+                service: id("shop"),
+                kind: AlertKind::Outage,
                 subjects: set(["us-east-1".to_owned()]),
                 to: region("us-west-2"),
                 text: "clients fail".to_owned(),
             },
         ),
-        ("set-ttls", Command::SetTtls { service: id("maip"), short: true }),
+        ("set-ttls", Command::SetTtls { service: id("shop"), short: true }),
         (
             "note-automatic",
-            Command::NoteAutomatic { service: id("maip"), to: region("us-west-2"), text: "it would move".to_owned() },
+            Command::RecordFailoverNeeded {
+                service: id("shop"),
+                to: region("us-west-2"),
+                text: "it would move".to_owned(),
+            },
         ),
         (
             "note-unprotected",
-            Command::NoteUnprotected {
-                service: id("maip"),
+            Command::RecordNotReady {
+                service: id("shop"),
                 to: region("us-west-2"),
                 since: at(11),
-                cause: readiness::Cause::Replica,
+                cause: readiness::NotReadyCause::Replica,
                 text: "it has no replica".to_owned(),
             },
         ),
         (
             "note-drift",
-            Command::NoteDrift {
-                service: id("maip"),
-                kind: Kind::SecondWriter,
+            Command::RecordDrift {
+                service: id("shop"),
+                kind: AlertKind::SecondWriter,
                 region: region("us-east-1"),
                 phase: mesh_core::state::alert::DriftPhase::Correcting,
                 text: "two databases accept writes".to_owned(),
@@ -1561,18 +1587,18 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ),
         (
             "fence-again",
-            Command::FenceAgain {
-                service: id("maip"),
+            Command::Refence {
+                service: id("shop"),
                 region: region("us-east-1"),
                 generation: Generation(7),
                 steps: [id("rds-fence-database")].into(),
             },
         ),
-        ("end-episode", Command::EndEpisode { service: id("maip"), kind: Kind::Blocked }),
+        ("end-alert", Command::ResolveAlert { service: id("shop"), kind: AlertKind::FailoverBlocked }),
         (
             "note-stall",
-            Command::NoteStall {
-                run: id("maip-g7"),
+            Command::RecordStall {
+                run: id("shop-g7"),
                 step: id("step-0"),
                 direction: Direction::Forward,
                 seq: IntentSeq(99),
@@ -1580,10 +1606,10 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         (
-            "ask-notice",
-            Command::AskNotice {
-                service: id("maip"),
-                kind: Kind::Decision,
+            "ask-notification",
+            Command::AssignNotification {
+                service: id("shop"),
+                kind: AlertKind::Decision,
                 event: Some("c-1".to_owned()),
                 step: id("sns-notify-oncall"),
                 at: at(4_005),
@@ -1593,37 +1619,40 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ),
         (
             "note-aws-event",
-            Command::NoteAwsEvent {
+            Command::RecordAwsEvent {
                 id: "c-1".to_owned(),
                 region: region("us-west-2"),
-                facts: aws_event().facts,
-                sent_by: Some(SentBy { missed_all: true, ..SentBy::complete("usw2-a") }),
-                asks: vec![mesh_core::state::aws_event::Ask {
-                    service: id("maip"),
+                details: aws_event().details,
+                sent_by: Some(DirectDelivery { missed_all: true, ..DirectDelivery::complete("usw2-a") }),
+                assignments: vec![mesh_core::state::aws_event::NotificationAssignment {
+                    service: id("shop"),
                     step: id("notify-chat"),
                     topic: "chat (slack)".to_owned(),
                     agent: id("usw2-a"),
                 }],
             },
         ),
-        ("test-notices", Command::TestNotices { service: id("maip"), by: by.clone() }),
-        ("acknowledge-notices", Command::AcknowledgeNotices { service: id("maip"), by: by.clone() }),
+        ("test-notifications", Command::TestNotifications { service: id("shop"), by: by.clone() }),
+        ("acknowledge-notifications", Command::AcknowledgeNotifications { service: id("shop"), by: by.clone() }),
         (
             "note-certificate",
-            Command::NoteCertificate { until: Some(at(12)), programs: vec!["agent usw2-a".to_owned()] },
+            Command::RecordCertificateExpiry { until: Some(at(12)), components: vec!["agent usw2-a".to_owned()] },
         ),
         (
-            "close-notice",
-            Command::CloseNotice {
-                service: id("maip"),
+            "close-notification",
+            Command::FinishNotification {
+                service: id("shop"),
                 seq: IntentSeq(22),
-                outcome: Telling::Failed { reason: "denied".to_owned() },
+                outcome: DeliveryState::Failed { reason: "denied".to_owned() },
             },
         ),
-        ("reconcile", Command::Reconcile { run: run.clone(), note: "entered again".to_owned(), by: by.clone() }),
-        ("note-replicas", Command::NoteReplicas { differing: [2, 3].into(), unclear: true }),
-        ("raise-level", Command::RaiseLevel { level: 3 }),
-        ("note-loss", Command::NoteLoss { run: run.clone(), loss: losses().remove(1) }),
+        (
+            "reconcile",
+            Command::ResolveLostWrites { run: run.clone(), note: "entered again".to_owned(), by: by.clone() },
+        ),
+        ("note-replicas", Command::RecordDivergence { diverged: [2, 3].into(), no_majority: true }),
+        ("raise-level", Command::RaiseClusterVersion { cluster_version: 3 }),
+        ("note-loss", Command::RecordLoss { run: run.clone(), loss: losses().remove(1) }),
         ("pause", Command::Pause { run: run.clone(), by: by.clone() }),
         ("resume", Command::Resume { run: run.clone(), by: by.clone() }),
         ("abort", Command::Abort { run: run.clone(), by: by.clone(), reason }),
@@ -1640,21 +1669,21 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         ("revoke-key", Command::RevokeKey { key: id("ada-1"), approvals: approvals.clone(), by: by.clone() }),
-        ("remove-service", Command::RemoveService { service: id("maip"), by: by.clone() }),
+        ("remove-service", Command::RemoveService { service: id("shop"), by: by.clone() }),
         (
             "set-armed",
-            Command::SetArmed { service: id("maip"), armed: true, writer: Some(id("us-west-2")), by: by.clone() },
+            Command::SetEnabled { service: id("shop"), enabled: true, writer: Some(id("us-west-2")), by: by.clone() },
         ),
         (
             "erase",
             Command::Erase {
                 records: [4711, 4802].into(),
-                runs: [id("maip-g7")].into(),
+                runs: [id("shop-g7")].into(),
                 approvals: approvals.clone(),
                 by: by.clone(),
             },
         ),
-        ("note-membership", Command::NoteMembership { text: "promote 4".to_owned(), approvals, by }),
+        ("note-membership", Command::RecordMembership { text: "promote 4".to_owned(), approvals, by }),
     ]
 }
 
@@ -1667,7 +1696,7 @@ pub fn replies() -> Vec<Reply> {
         RefusalCode::NeedsApproval,
     ];
     let refused = codes.map(|code| Reply::Refused(Refusal { code, message: "no".to_owned() }));
-    let started = |existing| Reply::RunStarted { run: id("maip-g7"), existing };
+    let started = |existing| Reply::RunStarted { run: id("shop-g7"), existing };
     let others = [
         Reply::Ok,
         Reply::ManifestApplied { version: 4 },
@@ -1682,97 +1711,104 @@ pub fn hash(byte: u8) -> Hash32 {
     Hash32([byte; 32])
 }
 
-pub fn survey_questions() -> Vec<diagnostics::Question> {
-    let examination = |depth, names, armed, probe| {
+pub fn diagnostics_requests() -> Vec<diagnostics::DiagnosticRequest> {
+    let check = |scope, include_dns, enabled, probe| {
         let manifest = manifest();
-        diagnostics::Question::Examine(Box::new(Examination {
+        diagnostics::DiagnosticRequest::Diagnose(Box::new(DiagnoseParams {
             manifest,
             active: region("us-east-1"),
-            depth,
-            names,
-            armed,
+            scope,
+            include_dns,
+            enabled,
             probe,
         }))
     };
     vec![
-        diagnostics::Question::Discover { names: true, service: "maip".to_owned() },
-        diagnostics::Question::Discover { names: false, service: String::new() },
-        examination(Depth::Agent, true, false, false),
-        examination(Depth::Region, false, true, false),
-        examination(Depth::Region, false, false, true),
-        diagnostics::Question::Measure(Box::new(Measure { manifest: manifest(), shares: shares() })),
+        diagnostics::DiagnosticRequest::Discover { include_dns: true, service: "shop".to_owned() },
+        diagnostics::DiagnosticRequest::Discover { include_dns: false, service: String::new() },
+        check(DiagnosticScope::Agent, true, false, false),
+        check(DiagnosticScope::Region, false, true, false),
+        check(DiagnosticScope::Region, false, false, true),
+        diagnostics::DiagnosticRequest::Measure(Box::new(MeasureParams { manifest: manifest(), shares: shares() })),
     ]
 }
 
-pub fn findings() -> Vec<Finding> {
-    let finding = |level: Level| Finding {
+pub fn findings() -> Vec<Diagnostic> {
+    let finding = |level: DiagnosticLevel| Diagnostic {
         level,
         subject: format!("subject of {}", level.as_str()),
         text: "text".to_owned(),
-        mend: "mend".to_owned(),
-        is_dns_drift: level == Level::Problem,
+        remediation: "mend".to_owned(),
+        is_dns_drift: level == DiagnosticLevel::Problem,
     };
-    Level::ALL.into_iter().map(finding).collect()
+    DiagnosticLevel::ALL.into_iter().map(finding).collect()
 }
 
 pub fn inventory() -> Inventory {
     let text = str::to_owned;
     Inventory {
         account: text("123456789012"),
-        databases: Sight::partial(
+        databases: ResourceListing::partial(
             vec![
-                Database {
+                DiscoveredDatabase {
                     instance: text("primary"),
                     arn: text("arn:aws:rds:us-east-1:1:db:primary"),
                     engine: text("postgres"),
                     db_cluster: Some(text("orders")),
-                    tags: [(text("service"), text("maip"))].into(),
+                    tags: [(text("service"), text("shop"))].into(),
                     status: text("available"),
                     source: None,
                     security_groups: vec![text("sg-1"), text("sg-2")],
                     endpoint: Some(text("primary.example.com:5432")),
                     backup_retention_days: 7,
                 },
-                Database { instance: text("replica"), source: Some(text("arn")), ..Database::default() },
+                DiscoveredDatabase {
+                    instance: text("replica"),
+                    source: Some(text("arn")),
+                    ..DiscoveredDatabase::default()
+                },
             ],
             findings()[0].clone(),
         ),
-        clusters: Sight::whole(vec![Cluster {
+        clusters: ResourceListing::complete(vec![DiscoveredCluster {
             name: text("east"),
             status: text("ACTIVE"),
-            node_groups: Sight::whole(vec![NodeGroup {
+            node_groups: ResourceListing::complete(vec![NodeGroup {
                 name: text("nodes"),
                 status: text("ACTIVE"),
                 min: 1,
                 max: 20,
                 desired: 8,
             }]),
-            namespaces: Sight::partial([(text("maip"), [(text("api"), 4)].into())].into(), findings()[1].clone()),
+            namespaces: ResourceListing::partial(
+                [(text("shop"), [(text("api"), 4)].into())].into(),
+                findings()[1].clone(),
+            ),
         }]),
-        topics: Sight::whole(vec![text("arn:aws:sns:us-east-1:1:oncall")]),
-        zones: Sight::whole(vec![Zone {
+        topics: ResourceListing::complete(vec![text("arn:aws:sns:us-east-1:1:oncall")]),
+        zones: ResourceListing::complete(vec![Zone {
             id: text("Z1"),
             name: text("example.com"),
             private: true,
-            names: Sight::partial(
+            names: ResourceListing::partial(
                 vec![ZoneName {
                     record: text("api.example.com"),
                     sets: record_sets(),
-                    foreign: vec![text("latency routing")],
+                    unsupported: vec![text("latency routing")],
                 }],
                 findings()[2].clone(),
             ),
         }]),
-        declared: kinds::things(),
+        resources: kinds::discovered_resources(),
         gaps: findings(),
     }
 }
 
-pub fn survey_answers() -> Vec<Answer> {
+pub fn diagnostics_responses() -> Vec<DiagnosticResponse> {
     vec![
-        Answer::Inventory(Box::new(inventory())),
-        Answer::Inventory(Box::default()),
-        Answer::Findings(findings()),
-        Answer::Findings(Vec::new()),
+        DiagnosticResponse::Inventory(Box::new(inventory())),
+        DiagnosticResponse::Inventory(Box::default()),
+        DiagnosticResponse::Diagnostics(findings()),
+        DiagnosticResponse::Diagnostics(Vec::new()),
     ]
 }

@@ -7,26 +7,26 @@ use anyhow::Context;
 use mesh_demo::configs::Layout;
 use serde_json::{Value, json};
 
+use crate::bench_env::BenchEnv;
 use crate::etcd::{Etcd, PutClient, Security};
 use crate::fsyncs;
 use crate::load::{Client, round};
 use crate::mesh::{COMMAND_BYTES, ManifestClient, Mesh};
 use crate::report;
-use crate::site::Site;
 use crate::stats::{Round, median, rounded};
 
 /// fsyncs are counted in a round of their own, so that counting disturbs no figure.
-const COUNTED: Duration = Duration::from_secs(2);
+const FSYNC_WINDOW: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-struct Measured {
+struct Measurement {
     rounds: Vec<Round>,
     fsyncs: Option<f64>,
     ranges: Option<f64>,
-    uncounted: Option<String>,
+    fsync_error: Option<String>,
 }
 
-impl Measured {
+impl Measurement {
     fn per_second(&self) -> f64 {
         median(self.rounds.iter().map(Round::per_second))
     }
@@ -39,7 +39,7 @@ impl Measured {
         self.rounds.iter().map(|round| round.failed).sum()
     }
 
-    fn value(&self) -> Value {
+    fn to_json(&self) -> Value {
         json!({
             "per_second": rounded(self.per_second(), 1),
             "p50_ms": rounded(self.percentile(50), 3),
@@ -47,13 +47,13 @@ impl Measured {
             "rounds_per_second": self.rounds.iter().map(|round| rounded(round.per_second(), 0)).collect::<Vec<_>>(),
             "fsyncs_per_commit": self.fsyncs.map(|fsyncs| rounded(fsyncs, 3)),
             "sync_file_range_per_commit": self.ranges.map(|ranges| rounded(ranges, 3)),
-            "uncounted": self.uncounted,
+            "uncounted": self.fsync_error,
             "failed": self.failed(),
         })
     }
 }
 
-pub async fn run(site: &Site, rounds: u32, lasting: Duration) -> anyhow::Result<()> {
+pub async fn run(env: &BenchEnv, rounds: u32, duration: Duration) -> anyhow::Result<()> {
     let dir = site.dir()?;
     let mut mesh = Mesh::start(site, dir.path(), None).await?;
     let layout = Layout { dir: dir.path().to_owned() };
@@ -64,17 +64,17 @@ pub async fn run(site: &Site, rounds: u32, lasting: Duration) -> anyhow::Result<
     }
     let mut first = 0;
     for (bench, clients) in [("commit_1_client", 1), ("commit_64_clients", 64)] {
-        let leader = mesh.until_whole().await?;
+        let leader = mesh.wait_until_ready().await?;
         let own: Vec<ManifestClient> =
             (first..first + clients).map(|number| mesh.client(leader, number)).collect::<anyhow::Result<_>>()?;
         first += clients;
-        let (pids, mut own) = (mesh.pids(), Side::new(own));
+        let (pids, mut own) = (mesh.pids(), Contender::new(own));
         let mut peers = Vec::new();
         for etcd in [&mut secured, &mut plain].into_iter().flatten() {
-            let leader = etcd.until_whole().await?;
+            let leader = etcd.wait_until_ready().await?;
             let clients: Vec<PutClient> =
                 (0..clients).map(|number| etcd.client(leader, number)).collect::<anyhow::Result<_>>()?;
-            peers.push((Side::new(clients), etcd.pids()));
+            peers.push((Contender::new(clients), etcd.pids()));
         }
         for _ in 0..rounds {
             own.measure(lasting).await?;
@@ -82,71 +82,71 @@ pub async fn run(site: &Site, rounds: u32, lasting: Duration) -> anyhow::Result<
                 peer.measure(lasting).await?;
             }
         }
-        own.count(&pids).await?;
+        own.count_fsyncs(&pids).await?;
         for (peer, pids) in &mut peers {
-            peer.count(pids).await?;
+            peer.count_fsyncs(pids).await?;
         }
-        let mut peers = peers.into_iter().map(|(side, _)| side.measured);
-        print(site, bench, &own.measured, peers.next(), peers.next());
+        let mut peers = peers.into_iter().map(|(contender, _)| contender.measurement);
+        print(site, bench, &own.measurement, peers.next(), peers.next());
     }
     Ok(())
 }
 
-struct Side<C> {
+struct Contender<C> {
     clients: Vec<C>,
-    measured: Measured,
+    measurement: Measurement,
 }
 
-impl<C: Client> Side<C> {
+impl<C: Client> Contender<C> {
     fn new(clients: Vec<C>) -> Self {
-        Self { clients, measured: Measured::default() }
+        Self { clients, measurement: Measurement::default() }
     }
 
-    async fn measure(&mut self, lasting: Duration) -> anyhow::Result<()> {
-        let (clients, measured) = round(std::mem::take(&mut self.clients), lasting).await?;
+    async fn measure(&mut self, duration: Duration) -> anyhow::Result<()> {
+        let (clients, measurement) = round(std::mem::take(&mut self.clients), lasting).await?;
         self.clients = clients;
-        self.measured.rounds.push(measured);
+        self.measurement.rounds.push(measurement);
         Ok(())
     }
 
     /// Counts while all clients commit; the window lies within the load.
-    async fn count(&mut self, pids: &[u32]) -> anyhow::Result<()> {
+    async fn count_fsyncs(&mut self, pids: &[u32]) -> anyhow::Result<()> {
         let counting = async {
             tokio::time::sleep(Duration::from_millis(250)).await;
-            match fsyncs::begin(pids, COUNTED) {
+            match fsyncs::begin(pids, FSYNC_WINDOW) {
                 Ok(counting) => counting.end().await,
                 Err(reason) => Err(reason),
             }
         };
-        let loading = round(std::mem::take(&mut self.clients), COUNTED);
+        let loading = round(std::mem::take(&mut self.clients), FSYNC_WINDOW);
         let (loaded, counted) = tokio::join!(loading, counting);
         let (clients, loaded) = loaded?;
         self.clients = clients;
-        let commits = loaded.per_second() * COUNTED.as_secs_f64();
+        let commits = loaded.per_second() * FSYNC_WINDOW.as_secs_f64();
         match counted {
             Ok((fsyncs, ranges)) => {
-                self.measured.fsyncs = Some(fsyncs as f64 / commits);
-                self.measured.ranges = Some(ranges as f64 / commits);
+                self.measurement.fsyncs = Some(fsyncs as f64 / commits);
+                self.measurement.ranges = Some(ranges as f64 / commits);
             }
-            Err(reason) => self.measured.uncounted = Some(reason),
+            Err(reason) => self.measurement.fsync_error = Some(reason),
         }
         Ok(())
     }
 }
 
-fn print(site: &Site, bench: &str, own: &Measured, secured: Option<Measured>, plain: Option<Measured>) {
-    let version = site.etcd_version();
+fn print(env: &BenchEnv, bench: &str, own: &Measurement, secured: Option<Measurement>, plain: Option<Measurement>) {
+    let version = env.etcd_version();
     let ratio = |percent: usize| {
         let peer = secured.as_ref()?.percentile(percent);
         Some(rounded(own.percentile(percent) / peer, 3))
     };
-    let more = json!({
+    let details = json!({
         "skipped": u32::from(secured.is_none()),
-        "own": own.value(),
+        "own": own.to_json(),
         "p50_ratio": ratio(50),
         "p99_ratio": ratio(99),
-        "etcd_tls": secured.as_ref().map(Measured::value),
-        "etcd_plain": plain.as_ref().map(Measured::value),
+        "etcd_tls": secured.as_ref().map(Measurement::to_json),
+        "etcd_plain": plain.as_ref().map(Measurement::to_json),
         "ratio_to_plain": plain.as_ref().map(|plain| rounded(own.per_second() / plain.per_second(), 3)),
         "command_bytes": COMMAND_BYTES,
         "command": "ApplyManifest over mutual TLS, to the leader; audit and apply on; release build",
@@ -155,5 +155,5 @@ fn print(site: &Site, bench: &str, own: &Measured, secured: Option<Measured>, pl
         Some(_) => format!("{version}, three nodes over mutual TLS, 256-byte put at the leader"),
         None => "skipped: etcd is not installed (apt-get install etcd-server)".to_owned(),
     };
-    report::line(bench, "commits/s", own.per_second(), &peer, secured.as_ref().map(Measured::per_second), more);
+    report::line(bench, "commits/s", own.per_second(), &peer, secured.as_ref().map(Measurement::per_second), details);
 }

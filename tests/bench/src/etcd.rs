@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::model::ids::RegionId;
 use mesh_demo::child::{Process, Processes};
 use mesh_demo::configs::{Layout, MESH};
@@ -22,13 +22,13 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
+use crate::bench_env::BenchEnv;
 use crate::load::Client;
 use crate::mesh::COMMAND_BYTES;
-use crate::site::Site;
 
-const READY_WITHIN: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(50);
-const CALL_WITHIN: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// Keys that one client writes in turn.
 const KEYS: u64 = 100;
@@ -85,7 +85,7 @@ pub struct Etcd {
 impl Etcd {
     /// `layout` is the directory of a mesh, whose authority issues the certificates.
     pub async fn start(
-        site: &Site,
+        env: &BenchEnv,
         layout: &Layout,
         security: Security,
         timing: Option<(u64, u64)>,
@@ -97,13 +97,13 @@ impl Etcd {
         let names = ["a", "b", "c"].map(|name| format!("etcd-{scheme}-{name}"));
         let cluster: Vec<String> =
             names.iter().zip(&peers).map(|(name, peer)| format!("{name}={scheme}://{peer}")).collect();
-        let mut processes = Processes::tied_to_us(&site.programs);
+        let mut processes = Processes::attached(&site.programs);
         for ((name, client), peer) in names.iter().zip(&clients).zip(&peers) {
-            let home = layout.dir.join(name);
-            std::fs::create_dir_all(&home)?;
+            let node_dir = layout.dir.join(name);
+            std::fs::create_dir_all(&node_dir)?;
             let mut args: Vec<String> = vec![
                 format!("--name={name}"),
-                format!("--data-dir={}", home.join("data").display()),
+                format!("--data-dir={}", node_dir.join("data").display()),
                 format!("--listen-client-urls={scheme}://{client}"),
                 format!("--advertise-client-urls={scheme}://{client}"),
                 format!("--listen-peer-urls={scheme}://{peer}"),
@@ -121,7 +121,7 @@ impl Etcd {
                     layout,
                     name,
                     &[client.ip().to_string(), peer.ip().to_string(), "127.0.0.1".to_owned()],
-                    &home,
+                    &node_dir,
                 )?);
             }
             let args: Vec<OsString> = args.into_iter().map(OsString::from).collect();
@@ -138,37 +138,37 @@ impl Etcd {
         let channels = addresses.iter().map(|address| connect(address, identities.as_ref()));
         let channels = channels.collect::<anyhow::Result<_>>()?;
         let mut etcd = Self { processes, addresses, identities, channels };
-        etcd.until_whole().await?;
+        etcd.wait_until_ready().await?;
         Ok(etcd)
     }
 
     /// Waits until every node knows the same leader and they are level; returns the leader's position.
-    pub async fn until_whole(&mut self) -> anyhow::Result<usize> {
-        let deadline = Instant::now() + READY_WITHIN;
+    pub async fn wait_until_ready(&mut self) -> anyhow::Result<usize> {
+        let deadline = Instant::now() + READY_TIMEOUT;
         while Instant::now() < deadline {
-            if let Some(process) = self.processes.first_ended() {
+            if let Some(process) = self.processes.first_exited() {
                 bail!("{} has ended: {}", process.name, process.tail().join("\n"));
             }
             if let Ok(leader) = self.leader().await {
                 return Ok(leader);
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         bail!("etcd did not come together");
     }
 
     async fn leader(&self) -> Result<usize, Status> {
-        let mut found = Vec::new();
+        let mut statuses = Vec::new();
         for channel in &self.channels {
             let status: StatusResponse =
                 unary(channel.clone(), "/etcdserverpb.Maintenance/Status", StatusRequest {}).await?;
-            let own = status.header.map_or(0, |header| header.member_id);
-            found.push((own, status.leader, status.raft_index));
+            let member_id = status.header.map_or(0, |header| header.member_id);
+            statuses.push((member_id, status.leader, status.raft_index));
         }
-        let (_, leader, index) = found.first().copied().ok_or_else(|| Status::unavailable("no nodes"))?;
-        let level = found.iter().all(|(_, other, at)| *other == leader && *at == index);
-        let place = found.iter().position(|(own, ..)| *own == leader);
-        place.filter(|_| leader != 0 && level).ok_or_else(|| Status::unavailable("not level yet"))
+        let (_, leader, index) = statuses.first().copied().ok_or_else(|| Status::unavailable("no nodes"))?;
+        let in_sync = statuses.iter().all(|(_, other, at)| *other == leader && *at == index);
+        let position = statuses.iter().position(|(member_id, ..)| *member_id == leader);
+        position.filter(|_| leader != 0 && in_sync).ok_or_else(|| Status::unavailable("not level yet"))
     }
 
     pub fn name(&self, position: usize) -> Option<String> {
@@ -190,10 +190,10 @@ impl Etcd {
 }
 
 /// A coordinator's certificate, since the bench's TLS client speaks to coordinators only.
-fn certificates(layout: &Layout, name: &str, hosts: &[String], home: &Path) -> anyhow::Result<Vec<String>> {
+fn certificates(layout: &Layout, name: &str, hosts: &[String], node_dir: &Path) -> anyhow::Result<Vec<String>> {
     let region = RegionId::new("us-east-1").map_err(|error| anyhow::anyhow!("{error}"))?;
-    let identity = Identity { mesh: MESH.to_owned(), region, role: Role::Coordinator, name: name.to_owned() };
-    let written = issue(&layout.authority()?, &identity, hosts, LIFETIME, home, "node")?;
+    let identity = Identity { mesh: MESH.to_owned(), region, role: AccessRole::Coordinator, name: name.to_owned() };
+    let written = issue(&layout.authority()?, &identity, hosts, LIFETIME, node_dir, "node")?;
     let (certificate, key) = (written.certificate.display(), written.key.display());
     let authorities = layout.dir.join("pki/ca.pem");
     let authorities = authorities.display();
@@ -224,7 +224,7 @@ where
     let mut grpc = Grpc::new(channel);
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut request = tonic::Request::new(request);
-    request.set_timeout(CALL_WITHIN);
+    request.set_timeout(CALL_TIMEOUT);
     let codec = ProstCodec::<Q, A>::default();
     Ok(grpc.unary(request, PathAndQuery::from_static(method), codec).await?.into_inner())
 }

@@ -6,50 +6,54 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use mesh_demo::child::{Processes, Programs};
-use mesh_demo::double::Double;
-use mesh_demo::floor::union_ms;
-use mesh_demo::maip::{NEW, OLD, SERVICE};
-use mesh_demo::stand::{Stand, Story};
+use mesh_demo::critical_path::union_ms;
+use mesh_demo::deployment::{Deployment, ProgressLog};
+use mesh_demo::double::DoubleClient;
+use mesh_demo::shop::{NEW, OLD, SERVICE};
 use mesh_demo::writers::Writers;
 use mesh_runtime::clock::unix_now;
-use mesh_suite::Foreign;
+use mesh_suite::ExternalClient;
 use mesh_suite::random_operator::Testbed;
 use meshctl::output::Output;
 
+use crate::bench_env::BenchEnv;
 use crate::report;
-use crate::site::Site;
 
 const POSTGRESQL_GOAL_MS: f64 = 2_000.0;
 const RDS_GOAL_MS: f64 = 30_000.0;
 /// A fence that is closed later counts as never closed.
-const POSTGRESQL_CLOSED_WITHIN: Duration = Duration::from_secs(20);
-const RDS_CLOSED_WITHIN: Duration = Duration::from_secs(90);
+const POSTGRESQL_REFENCE_TIMEOUT: Duration = Duration::from_secs(20);
+const RDS_REFENCE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Without a write for so long, the database is closed.
-const QUIET: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(100);
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Run n waits n times this long first, so that the runs meet different moments between two checks of the fence.
 const POSTGRESQL_OFFSET: Duration = Duration::from_millis(370);
 const RDS_OFFSET: Duration = Duration::from_millis(3_700);
-const INSTANCE: &str = "maip-prod-postgres";
+const INSTANCE: &str = "shop-prod-postgres";
 const OPEN_GROUP: &str = "sg-open-us-east-1";
 
 type Times = Vec<Option<f64>>;
 
-pub fn run(site: &Site, runs: u32) -> anyhow::Result<()> {
+pub fn run(env: &BenchEnv, runs: u32) -> anyhow::Result<()> {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
     if let Some(reason) = Testbed::skip_reason() {
         eprintln!("bench: fence_reopened_postgresql is skipped: {reason}");
     } else {
-        let builds = site.builds().map(|programs| runtime()?.block_on(postgresql(programs, runs)));
-        report::until("fence_reopened_postgresql", POSTGRESQL_GOAL_MS, &builds.collect::<anyhow::Result<Vec<_>>>()?);
+        let builds = env.builds().map(|programs| runtime()?.block_on(postgresql(programs, runs)));
+        report::time_to_event(
+            "fence_reopened_postgresql",
+            POSTGRESQL_GOAL_MS,
+            &builds.collect::<anyhow::Result<Vec<_>>>()?,
+        );
     }
-    let builds = site.builds().map(|programs| runtime()?.block_on(rds(site, programs, runs)));
-    report::until("fence_reopened_rds", RDS_GOAL_MS, &builds.collect::<anyhow::Result<Vec<_>>>()?);
+    let builds = env.builds().map(|programs| runtime()?.block_on(rds(env, programs, runs)));
+    report::time_to_event("fence_reopened_rds", RDS_GOAL_MS, &builds.collect::<anyhow::Result<Vec<_>>>()?);
     Ok(())
 }
 
 async fn postgresql(programs: &Programs, runs: u32) -> anyhow::Result<Times> {
-    let mut testbed = Testbed::start(programs, false, POSTGRESQL_CLOSED_WITHIN).await.map_err(anyhow::Error::msg)?;
+    let mut testbed = Testbed::start(programs, false, POSTGRESQL_REFENCE_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     testbed.perform_all("meshctl failover orders --to STANDBY; wait").await.map_err(anyhow::Error::msg)?;
     let mut times = Vec::new();
     // A fence that stays open cannot be reopened.
@@ -57,32 +61,33 @@ async fn postgresql(programs: &Programs, runs: u32) -> anyhow::Result<Times> {
         tokio::time::sleep(POSTGRESQL_OFFSET * u32::try_from(times.len())?).await;
         testbed.perform_all("reopen-fence standby; wait").await.map_err(anyhow::Error::msg)?;
         let history = testbed.history();
-        let opened = history.openings.last().context("the fence was reopened")?.from;
+        let opened = history.external_unfences.last().context("the fence was reopened")?.from;
         let last_write = history.application(0).iter().rfind(|attempt| attempt.row().is_some());
-        let open_for = last_write.context("no client wrote a row")?.answered.saturating_sub(opened);
-        times.push((open_for < POSTGRESQL_CLOSED_WITHIN).then_some(open_for.as_secs_f64() * 1e3));
+        let unfenced_for = last_write.context("no client wrote a row")?.completed_at.saturating_sub(opened);
+        times.push((unfenced_for < POSTGRESQL_REFENCE_TIMEOUT).then_some(unfenced_for.as_secs_f64() * 1e3));
     }
     Ok(times)
 }
 
-async fn rds(site: &Site, programs: &Programs, runs: u32) -> anyhow::Result<Times> {
+async fn rds(env: &BenchEnv, programs: &Programs, runs: u32) -> anyhow::Result<Times> {
     let (dir, output) = (site.dir()?, Output::new(true));
-    let story = Story { output: &output, began: Instant::now() };
-    let stand = Stand::raise(dir.path(), programs.clone(), || Processes::tied_to_us(programs), &story).await?;
+    let progress = ProgressLog { output: &output, started_at: Instant::now() };
+    let deployment =
+        Deployment::start(dir.path(), programs.clone(), || Processes::attached(programs), &progress).await?;
     let failover = ["failover", SERVICE, "--to", NEW, "--yes"];
-    let ended = programs.meshctl(&stand.layout.profile()).args(failover).output().await?;
-    ensure!(ended.status.success(), "meshctl failover: {}", String::from_utf8_lossy(&ended.stderr));
-    let database = stand.world.database(&stand.ready, OLD).context("the old region has a database")?;
+    let exit = programs.meshctl(&deployment.layout.profile()).args(failover).output().await?;
+    ensure!(exit.status.success(), "meshctl failover: {}", String::from_utf8_lossy(&exit.stderr));
+    let database = deployment.world.database(&deployment.ready, OLD).context("the old region has a database")?;
     let writers = Writers::start(&[(OLD.to_owned(), database)]);
-    let outsider = Foreign::at(stand.ready.aws.clone()).await;
-    let double = Double::new(&stand.ready.aws).map_err(anyhow::Error::msg)?;
+    let outsider = ExternalClient::at(deployment.ready.aws.clone()).await;
+    let double = DoubleClient::new(&deployment.ready.aws).map_err(anyhow::Error::msg)?;
     let mut times = Vec::new();
     while times.len() < runs as usize && !times.contains(&None) {
         tokio::time::sleep(RDS_OFFSET * u32::try_from(times.len())?).await;
         let opened_ms = unix_now().as_millis();
         outsider.security_groups(OLD, INSTANCE, OPEN_GROUP).await;
-        times.push(if is_closed_again(&writers).await {
-            Some(open_ms(&double, opened_ms).await? as f64)
+        times.push(if is_fenced_again(&writers).await {
+            Some(unfenced_ms(&double, opened_ms).await? as f64)
         } else {
             None
         });
@@ -90,19 +95,19 @@ async fn rds(site: &Site, programs: &Programs, runs: u32) -> anyhow::Result<Time
     Ok(times)
 }
 
-async fn is_closed_again(writers: &Writers) -> bool {
-    let (began, mut last_write, mut count) = (Instant::now(), Instant::now(), writers.accepted_in(OLD));
-    while last_write.elapsed() < QUIET && began.elapsed() < RDS_CLOSED_WITHIN {
-        tokio::time::sleep(POLL).await;
+async fn is_fenced_again(writers: &Writers) -> bool {
+    let (started_at, mut last_write, mut count) = (Instant::now(), Instant::now(), writers.accepted_in(OLD));
+    while last_write.elapsed() < QUIET_PERIOD && started_at.elapsed() < RDS_REFENCE_TIMEOUT {
+        tokio::time::sleep(POLL_INTERVAL).await;
         if writers.accepted_in(OLD) > count {
             (last_write, count) = (Instant::now(), writers.accepted_in(OLD));
         }
     }
-    last_write.elapsed() >= QUIET
+    last_write.elapsed() >= QUIET_PERIOD
 }
 
-async fn open_ms(double: &Double, opened_ms: u64) -> anyhow::Result<u64> {
-    let spans = double.writing().await.map_err(anyhow::Error::msg)?;
+async fn unfenced_ms(double: &DoubleClient, opened_ms: u64) -> anyhow::Result<u64> {
+    let spans = double.write_spans().await.map_err(anyhow::Error::msg)?;
     let spans = || spans.iter().filter(|span| span.region == OLD && span.to_ms >= opened_ms);
     let from = spans().map(|span| span.from_ms.max(opened_ms)).min().context("the reopened instance took no write")?;
     let until = spans().map(|span| span.to_ms).max().unwrap_or(from);

@@ -6,29 +6,29 @@ use std::time::Duration;
 
 use tokio::process::{Child, Command};
 
-use crate::site::which;
+use crate::bench_env::which;
 
 const EVENTS: [&str; 3] =
     ["syscalls:sys_enter_fdatasync", "syscalls:sys_enter_fsync", "syscalls:sys_enter_sync_file_range"];
 
-pub struct Counting(Child);
+pub struct FsyncCounter(Child);
 
 /// Begins to count, or says why that is not possible here.
-pub fn begin(pids: &[u32], lasting: Duration) -> Result<Counting, String> {
+pub fn begin(pids: &[u32], duration: Duration) -> Result<FsyncCounter, String> {
     let perf = which("perf").ok_or("perf is not installed (apt-get install linux-perf)")?;
     let pids: Vec<String> = pids.iter().map(u32::to_string).collect();
     let child = Command::new(perf)
         .args(["stat", "-x,", "-e", &EVENTS.join(","), "-p", &pids.join(","), "--", "sleep"])
-        .arg(lasting.as_secs_f64().to_string())
+        .arg(duration.as_secs_f64().to_string())
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn();
-    child.map(Counting).map_err(|error| format!("perf: {error}"))
+    child.map(FsyncCounter).map_err(|error| format!("perf: {error}"))
 }
 
-impl Counting {
+impl FsyncCounter {
     /// fdatasync and fsync calls, and sync_file_range calls.
     pub async fn end(self) -> Result<(u64, u64), String> {
         let output = self.0.wait_with_output().await.map_err(|error| error.to_string())?;

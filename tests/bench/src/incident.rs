@@ -2,43 +2,52 @@
 //! all that it asks of them is their command line and their configuration files.
 
 use anyhow::Context;
-use mesh_demo::incident::{Incident, play};
+use mesh_demo::incident::{IncidentReport, execute};
 use meshctl::output::Output;
 use serde_json::{Value, json};
 
+use crate::bench_env::BenchEnv;
 use crate::report;
-use crate::site::Site;
 use crate::stats::{median, rounded};
 
-pub async fn run(site: &Site, runs: u32) -> anyhow::Result<()> {
+pub async fn run(env: &BenchEnv, runs: u32) -> anyhow::Result<()> {
     let output = Output::new(false);
-    let mut all = Vec::new();
+    let mut incidents = Vec::new();
     for _ in 0..runs {
         let dir = site.dir()?;
-        let mut seen = Incident::default();
-        if let Err(failure) = play(&output, dir.path(), site.programs.clone(), &mut seen).await {
-            seen.failures.push(failure.to_string());
+        let mut incident = IncidentReport::default();
+        if let Err(failure) = execute(&output, dir.path(), site.programs.clone(), &mut incident).await {
+            incident.failures.push(failure.to_string());
         }
-        all.push(seen);
+        incidents.push(incident);
     }
-    let of = |pick: fn(&Incident) -> Option<u64>| median(all.iter().filter_map(pick).map(|ms| ms as f64));
-    let shown =
-        |pick: fn(&Incident) -> Option<u64>| Some(of(pick)).filter(|ms| ms.is_finite()).map(|ms| rounded(ms, 0));
-    let more = json!({
+    let median_of =
+        |pick: fn(&IncidentReport) -> Option<u64>| median(incidents.iter().filter_map(pick).map(|ms| ms as f64));
+    let rounded_median = |pick: fn(&IncidentReport) -> Option<u64>| {
+        Some(median_of(pick)).filter(|ms| ms.is_finite()).map(|ms| rounded(ms, 0))
+    };
+    let details = json!({
         "runs": runs,
-        "down_ms": shown(|seen| seen.down_ms),
-        "first_page_ms": shown(|seen| seen.page_ms),
-        "first_write_ms": shown(|seen| seen.first_write_ms),
-        "dns_moved_ms": shown(|seen| seen.dns_moved_ms),
-        "two_writers_max_ms": all.iter().filter_map(longest).max(),
-        "never_closed": all.iter().filter(|seen| seen.closed_ms.is_none()).count(),
-        "failures": all.iter().map(|seen| json!(seen.failures)).collect::<Vec<Value>>(),
+        "down_ms": rounded_median(|incident| incident.down_ms),
+        "first_page_ms": rounded_median(|incident| incident.page_ms),
+        "first_write_ms": rounded_median(|incident| incident.first_write_ms),
+        "dns_moved_ms": rounded_median(|incident| incident.dns_moved_ms),
+        "two_writers_max_ms": incidents.iter().filter_map(split_brain_max_ms).max(),
+        "never_closed": incidents.iter().filter(|incident| incident.fenced_ms.is_none()).count(),
+        "failures": incidents.iter().map(|incident| json!(incident.failures)).collect::<Vec<Value>>(),
     });
-    let provider = shown(|seen| seen.provider_ms);
-    report::line("incident", "ms", of(|seen| seen.closed_ms), "RDS's own time until it was closed", provider, more);
-    all.iter().any(|seen| seen.first_write_ms.is_some()).then_some(()).context("no run moved the service")
+    let provider = rounded_median(|incident| incident.provider_ms);
+    report::line(
+        "incident",
+        "ms",
+        median_of(|incident| incident.fenced_ms),
+        "RDS's own time until it was closed",
+        provider,
+        details,
+    );
+    incidents.iter().any(|incident| incident.first_write_ms.is_some()).then_some(()).context("no run moved the service")
 }
 
-fn longest(seen: &Incident) -> Option<u64> {
-    seen.two_writers_before_ms.max(seen.two_writers_after_ms)
+fn split_brain_max_ms(incident: &IncidentReport) -> Option<u64> {
+    incident.two_writers_before_ms.max(incident.two_writers_after_ms)
 }

@@ -13,22 +13,22 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tonic::Status;
 
+use crate::bench_env::BenchEnv;
 use crate::etcd::{self, Etcd, Security};
 use crate::mesh::{ManifestClient, Mesh, Timing};
 use crate::report;
-use crate::site::Site;
 use crate::stats::{median, rounded};
 
-const EVERY: Duration = Duration::from_millis(10);
-const RECOVERED_WITHIN: Duration = Duration::from_secs(15);
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Heartbeats have reached everyone again before the next kill.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
 /// etcd's own defaults; it waits for 1 to 2 election timeouts, at random, and so does the mesh here.
-const SAME: Timing = Timing { heartbeat: 100, election_min: 1000, election_max: 2000 };
+const ETCD_TIMING: Timing = Timing { heartbeat: 100, election_min: 1000, election_max: 2000 };
 
-pub async fn run(site: &Site, kills: u32) -> anyhow::Result<()> {
+pub async fn run(env: &BenchEnv, kills: u32) -> anyhow::Result<()> {
     let (same, defaults) = (site.dir()?, site.dir()?);
-    let mut tuned = MeshKills::new(Mesh::start(site, same.path(), Some(SAME)).await?);
+    let mut tuned = MeshKills::new(Mesh::start(site, same.path(), Some(ETCD_TIMING)).await?);
     let mut own = MeshKills::new(Mesh::start(site, defaults.path(), None).await?);
     let mut peer = match site.etcd {
         Some(_) => Some(start_etcd(site, same.path()).await?),
@@ -36,11 +36,11 @@ pub async fn run(site: &Site, kills: u32) -> anyhow::Result<()> {
     };
     let (mut tuned_gaps, mut own_gaps, mut peer_gaps) = (Gaps::default(), Gaps::default(), Gaps::default());
     for _ in 0..kills {
-        tuned_gaps.note(tuned.kill().await?);
+        tuned_gaps.record(tuned.kill().await?);
         if let Some(etcd) = &mut peer {
-            peer_gaps.note(kill_etcd(etcd).await?);
+            peer_gaps.record(kill_etcd(etcd).await?);
         }
-        own_gaps.note(own.kill().await?);
+        own_gaps.record(own.kill().await?);
     }
     let name = match peer {
         Some(_) => format!("{} with TLS, heartbeat 100 ms, election timeout 1000 to 2000 ms", site.etcd_version()),
@@ -50,19 +50,19 @@ pub async fn run(site: &Site, kills: u32) -> anyhow::Result<()> {
         ("leader_kill", &tuned_gaps, "heartbeat 100 ms, election timeout 1000 to 2000 ms"),
         ("leader_kill_own_defaults", &own_gaps, "heartbeat 300 ms, election timeout 1000 to 1500 ms"),
     ] {
-        let more = json!({
+        let details = json!({
             "timing": timing, "skipped": u32::from(peer.is_none()),
             "all": gaps.all(), "unrecovered": gaps.unrecovered,
             "peer_all": peer_gaps.all(), "peer_unrecovered": peer_gaps.unrecovered,
         });
         let peer_value = peer.as_ref().map(|_| peer_gaps.median());
-        report::line(bench, "ms", gaps.median(), &name, peer_value, more);
+        report::line(bench, "ms", gaps.median(), &name, peer_value, details);
     }
     Ok(())
 }
 
-async fn start_etcd(site: &Site, dir: &Path) -> anyhow::Result<Etcd> {
-    let timing = Some((SAME.heartbeat, SAME.election_min));
+async fn start_etcd(env: &BenchEnv, dir: &Path) -> anyhow::Result<Etcd> {
+    let timing = Some((ETCD_TIMING.heartbeat, ETCD_TIMING.election_min));
     Etcd::start(site, &Layout { dir: dir.to_owned() }, Security::MutualTls, timing).await.context("etcd")
 }
 
@@ -73,7 +73,7 @@ struct Gaps {
 }
 
 impl Gaps {
-    fn note(&mut self, gap: Option<Duration>) {
+    fn record(&mut self, gap: Option<Duration>) {
         match gap {
             Some(gap) => self.recovered.push(gap.as_secs_f64() * 1e3),
             None => self.unrecovered += 1,
@@ -101,7 +101,7 @@ impl MeshKills {
 
     /// All probes of one kill are the same request: the first commits it, and the others hear that it is committed.
     async fn kill(&mut self) -> anyhow::Result<Option<Duration>> {
-        let leader = self.mesh.until_whole().await?;
+        let leader = self.mesh.wait_until_ready().await?;
         let survivors = (1..=3).filter(|node| *node != leader);
         let mut clients = Vec::new();
         for node in survivors {
@@ -122,7 +122,7 @@ impl MeshKills {
         });
         let gap = gap.await;
         self.mesh.processes.restart(&name)?;
-        let leader = self.mesh.until_whole().await?;
+        let leader = self.mesh.wait_until_ready().await?;
         let mut client = ManifestClient::new(self.mesh.channel(leader)?, "bench-kill")?;
         client.version = self.version;
         client.send(request).await?;
@@ -132,7 +132,7 @@ impl MeshKills {
 }
 
 async fn kill_etcd(etcd: &mut Etcd) -> anyhow::Result<Option<Duration>> {
-    let leader = etcd.until_whole().await?;
+    let leader = etcd.wait_until_ready().await?;
     let channels: Vec<_> =
         (0..3).filter(|position| *position != leader).map(|at| etcd.channel(at)).collect::<anyhow::Result<_>>()?;
     tokio::time::sleep(SETTLED_AFTER).await;
@@ -141,7 +141,7 @@ async fn kill_etcd(etcd: &mut Etcd) -> anyhow::Result<Option<Duration>> {
     etcd.processes.kill(&name)?;
     let gap = probe(killed, &channels, |channel| etcd::put(channel, b"bench-kill".to_vec(), vec![b' '; 256])).await;
     etcd.processes.restart(&name)?;
-    etcd.until_whole().await?;
+    etcd.wait_until_ready().await?;
     Ok(gap)
 }
 
@@ -152,16 +152,16 @@ where
     F: Future<Output = Result<(), Status>> + Send + 'static,
 {
     let mut sent = JoinSet::new();
-    let mut ticks = tokio::time::interval(EVERY);
-    while killed.elapsed() < RECOVERED_WITHIN {
+    let mut ticks = tokio::time::interval(PROBE_INTERVAL);
+    while killed.elapsed() < RECOVERY_TIMEOUT {
         tokio::select! {
             _ = ticks.tick() => {
                 for target in targets {
                     sent.spawn(send(target.clone()));
                 }
             }
-            Some(ended) = sent.join_next() => {
-                if matches!(ended, Ok(Ok(()))) {
+            Some(result) = sent.join_next() => {
+                if matches!(result, Ok(Ok(()))) {
                     return Some(killed.elapsed());
                 }
             }

@@ -19,9 +19,9 @@ pub trait Client: Send + 'static {
 }
 
 /// Has all clients commit for `lasting`; returns them with what was measured.
-pub async fn round<C: Client>(clients: Vec<C>, lasting: Duration) -> anyhow::Result<(Vec<C>, Round)> {
-    let began = Instant::now();
-    let (count_from, end) = (began + WARM_UP, began + WARM_UP + lasting);
+pub async fn round<C: Client>(clients: Vec<C>, duration: Duration) -> anyhow::Result<(Vec<C>, Round)> {
+    let started_at = Instant::now();
+    let (count_from, end) = (started_at + WARM_UP, started_at + WARM_UP + lasting);
     let tasks: Vec<_> = clients
         .into_iter()
         .map(|mut client| {

@@ -2,7 +2,10 @@
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 
+mod bare_postgres;
+mod bench_env;
 mod commit;
+mod dns;
 mod etcd;
 mod fence_reopened;
 mod footprint;
@@ -12,15 +15,12 @@ mod leader_kill;
 mod load;
 mod many_agents;
 mod mesh;
-mod names;
 mod outage_page;
-mod pair_alone;
 mod procfs;
-mod protect;
 mod region_loss;
 mod report;
+mod reprotect;
 mod rtt;
-mod site;
 mod stats;
 mod switchover_gap;
 
@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-use site::Site;
+use bench_env::BenchEnv;
 
 /// musl's own allocator makes all threads wait for one lock.
 #[cfg(target_env = "musl")]
@@ -78,7 +78,7 @@ enum Bench {
         runs: u32,
     },
     /// The time that `meshctl service reprotect` needs beyond the provider's own.
-    ProtectOverhead {
+    ReprotectOverhead {
         #[arg(long, default_value_t = 5)]
         runs: usize,
     },
@@ -92,16 +92,16 @@ enum Bench {
         #[arg(long, value_delimiter = ',', default_value = "3,100,1000,10000")]
         agents: Vec<usize>,
         #[arg(long, default_value_t = 10)]
-        episodes: u32,
+        trials: u32,
         #[arg(long, default_value_t = 20)]
         seconds: u64,
     },
     /// How soon a name answers the other region, how many questions a core answers, and whether shares are kept.
-    Names(names::Options),
+    Names(dns::DnsOptions),
     /// A region with the primary of a PostgreSQL pair is cut off: until the other region takes a write.
-    RegionLoss(region_loss::Options),
+    RegionLoss(region_loss::RegionLossOptions),
     /// The time without a write while a person moves the service.
-    SwitchoverGap(switchover_gap::Options),
+    SwitchoverGap(switchover_gap::SwitchoverGapOptions),
     /// An outsider reopens the fence of a former primary: until its last write.
     FenceReopened {
         #[arg(long, default_value_t = 5)]
@@ -116,17 +116,17 @@ enum Bench {
 
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
-    let site = Site::new(&args.programs, args.baseline.as_deref(), args.double, &args.scratch)?;
+    let env = BenchEnv::new(&args.programs, args.baseline.as_deref(), args.double, &args.scratch)?;
     // Their runtimes and network namespaces are each run's own.
     match &args.bench {
-        Bench::RegionLoss(options) => return region_loss::run(&site, options),
-        Bench::SwitchoverGap(options) => return switchover_gap::run(&site, options),
-        Bench::FenceReopened { runs } => return fence_reopened::run(&site, *runs),
-        Bench::OutagePage { runs } => return outage_page::run(&site, *runs),
+        Bench::RegionLoss(options) => return region_loss::run(&env, options),
+        Bench::SwitchoverGap(options) => return switchover_gap::run(&env, options),
+        Bench::FenceReopened { runs } => return fence_reopened::run(&env, *runs),
+        Bench::OutagePage { runs } => return outage_page::run(&env, *runs),
         Bench::Commit { .. }
         | Bench::LeaderKill { .. }
         | Bench::Incident { .. }
-        | Bench::ProtectOverhead { .. }
+        | Bench::ReprotectOverhead { .. }
         | Bench::Footprint { .. }
         | Bench::Names(_)
         | Bench::ManyAgents { .. } => {}
@@ -134,21 +134,21 @@ fn main() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let bench = async {
         match args.bench {
-            Bench::Commit { rounds, seconds } => commit::run(&site, rounds, Duration::from_secs(seconds)).await,
-            Bench::LeaderKill { kills } => leader_kill::run(&site, kills).await,
-            Bench::Incident { runs } => incident::run(&site, runs).await,
-            Bench::ProtectOverhead { runs } => protect::run(&site, runs).await,
-            Bench::ManyAgents { agents, episodes, seconds } => {
-                many_agents::run(&site, &agents, episodes, Duration::from_secs(seconds)).await
+            Bench::Commit { rounds, seconds } => commit::run(&env, rounds, Duration::from_secs(seconds)).await,
+            Bench::LeaderKill { kills } => leader_kill::run(&env, kills).await,
+            Bench::Incident { runs } => incident::run(&env, runs).await,
+            Bench::ReprotectOverhead { runs } => reprotect::run(&env, runs).await,
+            Bench::ManyAgents { agents, trials, seconds } => {
+                many_agents::run(&env, &agents, trials, Duration::from_secs(seconds)).await
             }
-            Bench::Names(options) => names::run(&site, options).await,
-            Bench::Footprint { seconds } => footprint::run(&site, Duration::from_secs(seconds)).await,
+            Bench::Names(options) => dns::run(&env, options).await,
+            Bench::Footprint { seconds } => footprint::run(&env, Duration::from_secs(seconds)).await,
             Bench::RegionLoss(_) | Bench::SwitchoverGap(_) | Bench::FenceReopened { .. } | Bench::OutagePage { .. } => {
                 Ok(())
             }
         }
     };
-    let ended = runtime.block_on(async { tokio::time::timeout(BENCH_MAX, bench).await });
+    let result = runtime.block_on(async { tokio::time::timeout(BENCH_MAX, bench).await });
     runtime.shutdown_background();
-    ended?
+    result?
 }

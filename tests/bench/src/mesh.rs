@@ -15,8 +15,8 @@ use mesh_core::manifest::Manifest;
 use mesh_core::state::Command;
 use mesh_demo::child::{Process, Processes};
 use mesh_demo::configs::Layout;
-use mesh_demo::maip::World;
-use mesh_demo::{ports, stand};
+use mesh_demo::shop::World;
+use mesh_demo::{deployment, ports};
 use mesh_proto::v1;
 use mesh_proto::v1::operator_client::OperatorClient;
 use mesh_runtime::clock::unix_now;
@@ -26,13 +26,13 @@ use prost::Message;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::bench_env::BenchEnv;
 use crate::load::Client;
-use crate::site::Site;
 
 pub const COMMAND_BYTES: usize = 256;
-const READY_WITHIN: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(50);
-const CALL_WITHIN: Duration = Duration::from_secs(3);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Heartbeat and election timeouts in milliseconds; none are the program's own defaults.
 #[derive(Clone, Copy, Debug)]
@@ -51,11 +51,11 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    pub async fn start(site: &Site, dir: &Path, timing: Option<Timing>) -> anyhow::Result<Self> {
+    pub async fn start(env: &BenchEnv, dir: &Path, timing: Option<Timing>) -> anyhow::Result<Self> {
         let layout = Layout::create(dir)?;
         let addresses = ports::free(3)?;
         layout.profiles(&addresses)?;
-        let mut processes = Processes::tied_to_us(&site.programs);
+        let mut processes = Processes::attached(&site.programs);
         for (name, config) in layout.coordinators(&addresses, &World::read().map_err(anyhow::Error::msg)?)? {
             if let Some(timing) = timing {
                 add_timing(&config, timing)?;
@@ -63,7 +63,7 @@ impl Mesh {
             let args = [OsString::from("--config"), config.into_os_string()];
             processes.start(&name, &site.programs.coordinator, &args, &layout.log(&name))?;
         }
-        stand::found(&layout, &mut processes).await?;
+        deployment::bootstrap(&layout, &mut processes).await?;
         let profile = meshctl::profile::load(Some(&layout.profile()))?;
         let identities = Identities::load(&profile.tls, &profile.mesh)?;
         let mut mesh =
@@ -72,32 +72,32 @@ impl Mesh {
             let channel = grpc::connect(address, &mesh.identities)?;
             mesh.channels.insert(id, channel);
         }
-        mesh.until_whole().await?;
+        mesh.wait_until_ready().await?;
         Ok(mesh)
     }
 
     /// Waits until one leads and all have the same last entry.
-    pub async fn until_whole(&mut self) -> anyhow::Result<u64> {
-        let deadline = Instant::now() + READY_WITHIN;
+    pub async fn wait_until_ready(&mut self) -> anyhow::Result<u64> {
+        let deadline = Instant::now() + READY_TIMEOUT;
         while Instant::now() < deadline {
-            if let Some(process) = self.processes.first_ended() {
+            if let Some(process) = self.processes.first_exited() {
                 bail!("{} has ended: {}", process.name, process.tail().join("\n"));
             }
             if let Ok(leader) = self.leader().await
-                && self.is_level().await
+                && self.is_in_sync().await
             {
                 return Ok(leader);
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         bail!("the coordinators did not come together");
     }
 
-    async fn is_level(&self) -> bool {
+    async fn is_in_sync(&self) -> bool {
         let mut applied = Vec::new();
         for channel in self.channels.values() {
             let mut request = tonic::Request::new(v1::GetStatusRequest { stale: true });
-            request.set_timeout(CALL_WITHIN);
+            request.set_timeout(CALL_TIMEOUT);
             match OperatorClient::new(channel.clone()).get_status(request).await {
                 Ok(status) => applied.push(status.into_inner().applied_index),
                 Err(_) => return false,
@@ -110,10 +110,10 @@ impl Mesh {
         let mut last = Status::unavailable("nobody was asked");
         for channel in self.channels.values() {
             let mut request = tonic::Request::new(v1::GetMembershipRequest {});
-            request.set_timeout(CALL_WITHIN);
+            request.set_timeout(CALL_TIMEOUT);
             match OperatorClient::new(channel.clone()).get_membership(request).await {
-                Ok(answer) => {
-                    let leader = answer.into_inner().membership.map_or(0, |membership| membership.leader);
+                Ok(response) => {
+                    let leader = response.into_inner().membership.map_or(0, |membership| membership.leader);
                     if leader != 0 {
                         return Ok(leader);
                     }
@@ -193,7 +193,7 @@ impl ManifestClient {
             let command = Command::ApplyManifest {
                 manifest: Box::new(self.core.clone()),
                 source: source.to_owned(),
-                by: BY.to_owned(),
+                by: AUTHOR.to_owned(),
                 expected_version: self.version,
             };
             mesh_proto::log_command(unix_now(), &command).encoded_len()
@@ -211,14 +211,14 @@ impl ManifestClient {
 
     pub async fn send(&mut self, request: v1::ApplyManifestRequest) -> Result<(), Status> {
         let mut request = tonic::Request::new(request);
-        request.set_timeout(CALL_WITHIN);
+        request.set_timeout(CALL_TIMEOUT);
         self.version = self.client.apply_manifest(request).await?.into_inner().version;
         Ok(())
     }
 }
 
 /// Who the mesh will write down as the author.
-const BY: &str = "spiffe://demo/region/eu-central-1/admin/admin";
+const AUTHOR: &str = "spiffe://demo/region/eu-central-1/admin/admin";
 
 impl Client for ManifestClient {
     async fn commit(&mut self) -> Result<(), Status> {

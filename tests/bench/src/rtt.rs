@@ -14,7 +14,7 @@ impl Rtt {
     }
 
     /// Between the two regions that are left when the first is lost.
-    pub fn of_the_others(self) -> f64 {
+    pub fn between_survivors(self) -> f64 {
         let [_, _, others] = self.0;
         others as f64
     }

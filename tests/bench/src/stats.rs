@@ -25,7 +25,7 @@ impl Round {
 }
 
 /// The value at a percentile; NaN of none.
-pub fn at_percent(values: &[f64], percent: usize) -> f64 {
+pub fn percentile(values: &[f64], percent: usize) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_unstable_by(f64::total_cmp);
     let at = (sorted.len() * percent / 100).min(sorted.len().saturating_sub(1));

@@ -9,27 +9,27 @@ use mesh_core::model::time::duration_millis;
 use mesh_core::plan::PlanKind;
 use mesh_core::state::run::RunState;
 use mesh_demo::child::Programs;
-use mesh_suite::orders::{Fast, Orders, PRIMARY, SERVICE, STANDBY, Setting};
-use mesh_suite::rig::describe;
+use mesh_suite::harness::describe;
+use mesh_suite::orders::{OrdersConfig, OrdersHarness, PRIMARY, SERVICE, STANDBY, Timing};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-use crate::pair_alone;
+use crate::bare_postgres;
+use crate::bench_env::BenchEnv;
 use crate::report;
 use crate::rtt::Rtt;
-use crate::site::Site;
-use crate::stats::{at_percent, median, rounded};
+use crate::stats::{median, percentile, rounded};
 
-const SETTLES_WITHIN: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// In the old region before, in the new one after.
 const WRITES: usize = 50;
 /// Each `protect` restarts a server. A region whose server restarts three times in a row counts as flapping.
-const MOVES_OF_A_MESH: usize = 4;
+const SWITCHOVERS_PER_MESH: usize = 4;
 /// The goal for the median, by the round trip between all regions. Other distances have no goal.
 const GOAL_MS: [(u64, f64); 2] = [(0, 250.0), (60, 600.0)];
 
 #[derive(Clone, Debug, clap::Args)]
-pub struct Options {
+pub struct SwitchoverGapOptions {
     /// Moves for each round trip, there and back in turns.
     #[arg(long, default_value_t = 10)]
     runs: u32,
@@ -41,62 +41,64 @@ pub struct Options {
     each: bool,
 }
 
-pub fn run(site: &Site, options: &Options) -> anyhow::Result<()> {
-    if let Some(reason) = Orders::skip_reason() {
+pub fn run(env: &BenchEnv, options: &SwitchoverGapOptions) -> anyhow::Result<()> {
+    if let Some(reason) = OrdersHarness::skip_reason() {
         eprintln!("bench: switchover_gap is skipped: {reason}");
         return Ok(());
     }
     for rtt in &options.rtt {
-        let alone: Vec<f64> = (0..options.runs).map(|_| pair_alone::switchover()).collect::<anyhow::Result<_>>()?;
+        let bare_gaps: Vec<f64> =
+            (0..options.runs).map(|_| bare_postgres::switchover()).collect::<anyhow::Result<_>>()?;
         let goal = GOAL_MS.iter().find(|(ms, _)| rtt.round_trips() == [Duration::from_millis(*ms); 3]);
         for (name, proxied) in [("switchover_gap", false), ("switchover_gap_proxied", true)] {
-            let terms = Fast::default();
-            let setting = Setting { round_trips: rtt.round_trips(), automatic: "off", terms, fsync: true, proxied };
+            let timing = Timing::default();
+            let setting =
+                OrdersConfig { round_trips: rtt.round_trips(), automatic: "off", timing, fsync: true, proxied };
             let (mut gaps, mut failed) = (Vec::new(), Vec::new());
             let (mut baseline_gaps, mut baseline_failed) = (Vec::new(), Vec::new());
-            for done in (0..options.runs).step_by(MOVES_OF_A_MESH) {
+            for done in (0..options.runs).step_by(SWITCHOVERS_PER_MESH) {
                 let results = [(&mut gaps, &mut failed), (&mut baseline_gaps, &mut baseline_failed)];
-                for (programs, (gaps, failed)) in site.builds().zip(results) {
-                    let (more, failure) = moves(programs, options, &setting, options.runs - done)?;
-                    gaps.extend(more);
+                for (programs, (gaps, failed)) in env.builds().zip(results) {
+                    let (new_gaps, failure) = run_switchovers(programs, options, &setting, options.runs - done)?;
+                    gaps.extend(new_gaps);
                     failed.extend(failure);
                 }
             }
-            if site.baseline.is_some() {
-                let more = json!({ "rtt_ms": rtt.to_string(), "peer_failed": baseline_failed });
-                report::beside_baseline(name, &gaps, &baseline_gaps, more);
+            if env.baseline.is_some() {
+                let details = json!({ "rtt_ms": rtt.to_string(), "peer_failed": baseline_failed });
+                report::compare_with_baseline(name, &gaps, &baseline_gaps, details);
             }
             let goal = goal.map(|(_, goal)| *goal).filter(|_| !proxied);
-            let more = json!({
-                "rtt_ms": rtt.to_string(), "runs": gaps.len(), "failed": failed, "p99": rounded(at_percent(&gaps, 99), 0),
+            let details = json!({
+                "rtt_ms": rtt.to_string(), "runs": gaps.len(), "failed": failed, "p99": rounded(percentile(&gaps, 99), 0),
                 "goal_ms": goal, "beyond_goal": goal.map(|goal| gaps.iter().filter(|gap| **gap > goal).count()),
-                "reaction_ms": proxied.then(|| duration_millis(terms.reaction)),
+                "reaction_ms": proxied.then(|| duration_millis(timing.reaction)),
                 "all": gaps.iter().map(|gap| rounded(*gap, 0)).collect::<Vec<_>>(),
-                "peer_all": alone.iter().map(|gap| rounded(*gap, 0)).collect::<Vec<_>>(),
+                "peer_all": bare_gaps.iter().map(|gap| rounded(*gap, 0)).collect::<Vec<_>>(),
             });
             let peer = "PostgreSQL alone: stop -m fast, pg_promote by hand, no distance";
-            report::line(name, "ms", median(gaps), peer, Some(median(alone.iter().copied())), more);
+            report::line(name, "ms", median(gaps), peer, Some(median(bare_gaps.iter().copied())), details);
         }
     }
     Ok(())
 }
 
-fn moves(
+fn run_switchovers(
     programs: &Programs,
-    options: &Options,
-    setting: &Setting,
+    options: &SwitchoverGapOptions,
+    setting: &OrdersConfig,
     left: u32,
 ) -> anyhow::Result<(Vec<f64>, Option<String>)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let orders = Orders::raise(programs, setting).await.map_err(anyhow::Error::msg)?;
+        let orders = OrdersHarness::start(programs, setting).await.map_err(anyhow::Error::msg)?;
         let mut gaps = Vec::new();
         let (mut from, mut to) = (PRIMARY, STANDBY);
-        for _ in (0..left).take(MOVES_OF_A_MESH) {
-            match one(&orders, (from, to), options.each).await {
+        for _ in (0..left).take(SWITCHOVERS_PER_MESH) {
+            match measure_switchover(&orders, (from, to), options.each).await {
                 Ok(gap) => gaps.push(gap),
                 // What follows would start from somewhere else.
-                Err(why) => return Ok((gaps, Some(why))),
+                Err(reason) => return Ok((gaps, Some(reason))),
             }
             (from, to) = (to, from);
         }
@@ -104,28 +106,28 @@ fn moves(
     })
 }
 
-async fn one(orders: &Orders, (from, to): (&str, &str), each: bool) -> Result<f64, String> {
+async fn measure_switchover(orders: &OrdersHarness, (from, to): (&str, &str), each: bool) -> Result<f64, String> {
     let before = orders.application(to).writer.acknowledged().0.len();
-    let began = Instant::now();
+    let started_at = Instant::now();
     orders.ctl(&["switchover", "--to", to, "--yes"]).await?;
     orders.application(to).writer.until(|written| written.len() >= before + WRITES).await;
     let last = orders.application(from).last().ok_or("nothing was written before")?;
-    let first = orders.application(to).first_after(began).ok_or("nothing was written after")?;
+    let first = orders.application(to).first_after(started_at).ok_or("nothing was written after")?;
     if last >= first {
         return Err(format!("{from} took a write after {to} had begun"));
     }
     if each {
-        tell(orders).await?;
+        print_timeline(orders).await?;
     }
     orders.ctl(&["service", "reprotect", SERVICE, "--yes"]).await?;
-    orders.until_well().await?;
+    orders.until_healthy().await?;
     Ok(first.duration_since(last).as_secs_f64() * 1e3)
 }
 
 /// The newest run's own account.
-async fn tell(orders: &Orders) -> Result<(), String> {
+async fn print_timeline(orders: &OrdersHarness) -> Result<(), String> {
     let run = orders.newest_run().await.ok_or("no run is known")?;
-    let run = orders.until_settled(&run, SETTLES_WITHIN).await?;
+    let run = orders.until_settled(&run, SETTLE_TIMEOUT).await?;
     if run.plan.kind == PlanKind::Switchover && run.state == RunState::Done {
         for entry in &run.timeline {
             eprintln!("{:6} ms  {}", entry.at.since(run.started_at).as_millis(), entry.text);

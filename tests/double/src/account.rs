@@ -8,7 +8,7 @@ use crate::world::World;
 pub fn call(world: &World, call: &Call) -> Result<Node, ApiError> {
     match call.operation.as_str() {
         "GetRegionOptStatus" => {
-            let region = call.input.need("RegionName")?;
+            let region = call.input.required("RegionName")?;
             if !world.regions.contains_key(&region) {
                 return Err(ApiError::bad("ValidationException", format!("{region} is no region")));
             }

@@ -11,11 +11,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::double::{Double, now_ms};
 use crate::error::ApiError;
-use crate::faults::{Kind, Strike};
-use crate::http::Lost;
+use crate::faults::{FaultKind, Injection};
+use crate::http::ReplyLost;
 use crate::log::{Delivery, Effect, Outcome};
-use crate::wire::request::{Call, Protocol, Raw, Service};
-use crate::wire::sigv4::{Received, Signature};
+use crate::wire::request::{Call, Protocol, RawRequest, Service};
+use crate::wire::sigv4::{Signature, SignedRequest};
 use crate::wire::{Node, clock, json, reply};
 use crate::world::settings::Unreachable;
 use crate::{ecs, iam, lambda, route53, sqs};
@@ -23,31 +23,31 @@ use crate::{ecs, iam, lambda, route53, sqs};
 /// A receive call that waits looks this often for messages that have become visible again.
 const POLL: Duration = Duration::from_millis(20);
 
-enum Ending {
+enum Completion {
     Reply(reply::Reply),
     /// No reply; the connection closes after this long.
     Lost(Duration),
 }
 
 /// Handles a request in a task of its own: what was sent is carried out even if its sender gives up.
-pub async fn handle(double: Arc<Double>, request: Request<Bytes>) -> Result<Response<Body>, Lost> {
+pub async fn handle(double: Arc<Double>, request: Request<Bytes>) -> Result<Response<Body>, ReplyLost> {
     let (sender, receiver) = oneshot::channel();
     tokio::spawn(async move {
         let mut attempt = Attempt::new(double.clone(), request);
-        let ending = attempt.run().await;
-        let lost = matches!(ending, Ending::Lost(_));
-        let unheard = sender.send(ending).is_err();
-        if lost || unheard {
+        let completion = attempt.run().await;
+        let lost = matches!(completion, Completion::Lost(_));
+        let undelivered = sender.send(completion).is_err();
+        if lost || undelivered {
             attempt.reply_was_lost();
         }
     });
     match receiver.await {
-        Ok(Ending::Reply(reply)) => Ok(respond(reply)),
-        Ok(Ending::Lost(after)) => {
+        Ok(Completion::Reply(reply)) => Ok(respond(reply)),
+        Ok(Completion::Lost(after)) => {
             sleep(after).await;
-            Err(Lost)
+            Err(ReplyLost)
         }
-        Err(_) => Err(Lost),
+        Err(_) => Err(ReplyLost),
     }
 }
 
@@ -94,16 +94,16 @@ impl Attempt {
         }
     }
 
-    async fn run(&mut self) -> Ending {
+    async fn run(&mut self) -> Completion {
         match self.admit() {
-            Ok(Admitted::Call(admitted)) => self.meet(admitted.0, admitted.1).await,
-            Ok(Admitted::Unreachable) => self.unreachable(),
+            Ok(Admission::Call(admitted)) => self.inject_fault(admitted.0, admitted.1).await,
+            Ok(Admission::Unreachable) => self.unreachable(),
             Err(error) => self.refuse(error),
         }
     }
 
     /// Everything before the service itself sees the call.
-    fn admit(&mut self) -> Result<Admitted, ApiError> {
+    fn admit(&mut self) -> Result<Admission, ApiError> {
         let signature = Signature::parse(&self.headers)?;
         self.scope = (signature.service.clone(), signature.region.clone());
         self.access_key.clone_from(&signature.access_key);
@@ -113,7 +113,7 @@ impl Attempt {
         let service = Service::named(&signature.service)
             .ok_or_else(|| ApiError::unsupported(format!("the service {}", signature.service)))?;
         self.service = Some(service);
-        let raw = Raw {
+        let raw = RawRequest {
             method: &self.method,
             path: &self.path,
             query: &self.query,
@@ -126,7 +126,7 @@ impl Attempt {
         self.operation = operation.as_ref().cloned().unwrap_or_default();
         self.input = input.as_ref().cloned().unwrap_or_else(|_| Arc::new(Node::map()));
         if !self.is_reachable(service) {
-            return Ok(Admitted::Unreachable);
+            return Ok(Admission::Unreachable);
         }
         self.authenticate(&signature)?;
         let call = Call {
@@ -137,7 +137,7 @@ impl Attempt {
             input: input?,
             access_key: signature.access_key.clone(),
         };
-        Ok(Admitted::Call(Box::new((call, signature))))
+        Ok(Admission::Call(Box::new((call, signature))))
     }
 
     fn is_reachable(&self, service: Service) -> bool {
@@ -147,15 +147,15 @@ impl Attempt {
             if recovered && !route53::RECOVERED_OPERATIONS.contains(&self.operation.as_str()) {
                 return false;
             }
-            world.reaches(from.as_deref(), &world.home_of(service, &self.scope.1))
+            world.reaches(from.as_deref(), &world.control_plane_of(service, &self.scope.1))
         })
     }
 
     fn authenticate(&self, signature: &Signature) -> Result<(), ApiError> {
-        let (key, known, now, lifetime) = self.double.world(|world| {
+        let (key, is_known_region, now, lifetime) = self.double.world(|world| {
             let key = world.access_keys.get(&signature.access_key).cloned();
-            let known = world.regions.contains_key(&signature.region);
-            (key, known, world.now_ms, world.settings.signature_lifetime_ms)
+            let is_known_region = world.regions.contains_key(&signature.region);
+            (key, is_known_region, world.now_ms, world.settings.signature_lifetime_ms)
         });
         let invalid =
             || ApiError::new(403, "InvalidClientTokenId", "The security token included in the request is invalid.");
@@ -165,7 +165,7 @@ impl Attempt {
             return Err(invalid());
         }
         signature.check_lifetime(now, lifetime)?;
-        let received = Received {
+        let received = SignedRequest {
             method: &self.method,
             path: &self.path,
             query: &self.query,
@@ -173,47 +173,48 @@ impl Attempt {
             body: &self.body,
         };
         signature.verify(&key.secret, &received)?;
-        if known {
+        if is_known_region {
             return Ok(());
         }
         Err(ApiError::unsupported(format!("the region {}: it is not in the world file", signature.region)))
     }
 
-    async fn meet(&mut self, call: Call, signature: Signature) -> Ending {
-        let home = self.double.world(|world| world.home_of(call.service, &call.region));
-        let strike = self.double.faults(|faults| faults.strike(call.service, [&call.region, &home], &call.operation));
-        self.fault = strike.as_ref().map(|strike| strike.fault);
-        let Some(mut strike) = strike else { return self.apply(call, &signature).await };
-        let delay = Duration::from_millis(strike.delay_ms.unwrap_or(0));
-        match strike.kind {
-            Kind::Error | Kind::Throttle => self.refuse(struck(call.service, &strike)),
-            Kind::TimeoutNotApplied => {
+    async fn inject_fault(&mut self, call: Call, signature: Signature) -> Completion {
+        let control_plane = self.double.world(|world| world.control_plane_of(call.service, &call.region));
+        let injection =
+            self.double.faults(|faults| faults.inject(call.service, [&call.region, &control_plane], &call.operation));
+        self.fault = injection.as_ref().map(|injection| injection.fault);
+        let Some(mut injection) = injection else { return self.apply(call, &signature).await };
+        let delay = Duration::from_millis(injection.delay_ms.unwrap_or(0));
+        match injection.kind {
+            FaultKind::Error | FaultKind::Throttle => self.refuse(injected_error(call.service, &injection)),
+            FaultKind::TimeoutNotApplied => {
                 self.log(Outcome::Dropped, None);
-                Ending::Lost(self.lost_after(&strike))
+                Completion::Lost(self.lost_after(&injection))
             }
-            Kind::TimeoutApplied => {
+            FaultKind::TimeoutApplied => {
                 self.loses_reply = true;
                 self.apply(call, &signature).await;
-                Ending::Lost(self.lost_after(&strike))
+                Completion::Lost(self.lost_after(&injection))
             }
-            Kind::HoldBefore => {
-                strike.released().await;
+            FaultKind::HoldBefore => {
+                injection.released().await;
                 self.apply(call, &signature).await
             }
-            Kind::HoldAfter => {
-                let ending = self.apply(call, &signature).await;
-                strike.released().await;
-                ending
+            FaultKind::HoldAfter => {
+                let completion = self.apply(call, &signature).await;
+                injection.released().await;
+                completion
             }
-            Kind::Slow => {
+            FaultKind::Slow => {
                 sleep(delay).await;
                 self.apply(call, &signature).await
             }
-            Kind::Late => {
-                strike.delay_ms = None;
-                let closes_after = self.lost_after(&strike);
+            FaultKind::Late => {
+                injection.delay_ms = None;
+                let closes_after = self.lost_after(&injection);
                 self.arrive_later(call, signature, delay);
-                Ending::Lost(closes_after)
+                Completion::Lost(closes_after)
             }
         }
     }
@@ -233,7 +234,7 @@ impl Attempt {
     }
 
     /// The moment at which the service carries the call out, or will not.
-    async fn apply(&mut self, call: Call, signature: &Signature) -> Ending {
+    async fn apply(&mut self, call: Call, signature: &Signature) -> Completion {
         if !self.is_reachable(call.service) {
             return self.unreachable();
         }
@@ -268,27 +269,27 @@ impl Attempt {
         self.encode(&result)
     }
 
-    fn refuse(&mut self, error: ApiError) -> Ending {
+    fn refuse(&mut self, error: ApiError) -> Completion {
         self.log(Outcome::Refused, Some(error.code.clone()));
         self.encode(&Err(error))
     }
 
-    fn unreachable(&mut self) -> Ending {
+    fn unreachable(&mut self) -> Completion {
         self.log(Outcome::Dropped, None);
-        let (how, lost_reply_ms) =
+        let (mode, lost_reply_ms) =
             self.double.world(|world| (world.settings.unreachable, world.settings.lost_reply_ms));
-        Ending::Lost(match how {
+        Completion::Lost(match mode {
             Unreachable::Silent => Duration::from_millis(lost_reply_ms),
             Unreachable::Reset => Duration::ZERO,
         })
     }
 
-    fn lost_after(&self, strike: &Strike) -> Duration {
-        let ms = strike.delay_ms.unwrap_or_else(|| self.double.world(|world| world.settings.lost_reply_ms));
+    fn lost_after(&self, injection: &Injection) -> Duration {
+        let ms = injection.delay_ms.unwrap_or_else(|| self.double.world(|world| world.settings.lost_reply_ms));
         Duration::from_millis(ms)
     }
 
-    fn encode(&self, result: &Result<Node, ApiError>) -> Ending {
+    fn encode(&self, result: &Result<Node, ApiError>) -> Completion {
         let service = self.service.unwrap_or(Service::Sts);
         let (request_id, now, own) =
             self.double.world(|world| (world.uuid(), world.now_ms, world.settings.route53_own_batch_error));
@@ -300,12 +301,12 @@ impl Attempt {
             reply.headers.retain(|(name, _)| *name != "x-amzn-query-error");
         }
         reply.headers.push(("date", clock::http_date(now)));
-        Ending::Reply(reply)
+        Completion::Reply(reply)
     }
 
     fn log(&mut self, outcome: Outcome, error: Option<String>) {
         let (at_ms, logs_items) = self.double.world(|world| (world.now_ms, world.settings.log_items));
-        if !logs_items && self.service.is_some_and(|service| is_of_items(service, &self.operation)) {
+        if !logs_items && self.service.is_some_and(|service| is_data_plane(service, &self.operation)) {
             return;
         }
         let mutating = self.service.is_some() && Call::mutates(&self.operation);
@@ -336,7 +337,7 @@ impl Attempt {
 }
 
 /// A call that reads or writes items or objects, as a copy makes by the million.
-fn is_of_items(service: Service, operation: &str) -> bool {
+fn is_data_plane(service: Service, operation: &str) -> bool {
     match service {
         Service::DynamoDb => !operation.contains("Table"),
         Service::S3 => !operation.contains("Bucket"),
@@ -344,29 +345,29 @@ fn is_of_items(service: Service, operation: &str) -> bool {
     }
 }
 
-enum Admitted {
+enum Admission {
     Call(Box<(Call, Signature)>),
     Unreachable,
 }
 
 /// In the service's own words, unless the fault names others.
-fn struck(service: Service, strike: &Strike) -> ApiError {
-    let (status, code, message) = match (strike.kind, service) {
-        (Kind::Throttle, Service::DynamoDb) => {
+fn injected_error(service: Service, injection: &Injection) -> ApiError {
+    let (status, code, message) = match (injection.kind, service) {
+        (FaultKind::Throttle, Service::DynamoDb) => {
             let message = "The level of configured throughput was exceeded.";
             (400, "ProvisionedThroughputExceededException", message)
         }
-        (Kind::Throttle, Service::Eks) => (429, "ThrottlingException", "Rate exceeded"),
-        (Kind::Throttle, Service::Ecs) => (400, "ThrottlingException", "Rate exceeded"),
-        (Kind::Throttle, Service::S3) => (503, "SlowDown", "Please reduce your request rate."),
-        (Kind::Throttle, Service::SecretsManager) => (400, "ThrottlingException", "Rate exceeded"),
-        (Kind::Throttle, Service::ApiGateway) => (429, "TooManyRequestsException", "Too Many Requests"),
-        (Kind::Throttle, Service::Kafka) => (429, "TooManyRequestsException", "429 response"),
-        (Kind::Throttle, Service::Lambda) => (429, "TooManyRequestsException", "Rate Exceeded."),
-        (Kind::Throttle, Service::Ec2) => (503, "RequestLimitExceeded", "Request limit exceeded."),
-        (Kind::Throttle, Service::Kinesis) => (400, "LimitExceededException", "Rate exceeded"),
+        (FaultKind::Throttle, Service::Eks) => (429, "ThrottlingException", "Rate exceeded"),
+        (FaultKind::Throttle, Service::Ecs) => (400, "ThrottlingException", "Rate exceeded"),
+        (FaultKind::Throttle, Service::S3) => (503, "SlowDown", "Please reduce your request rate."),
+        (FaultKind::Throttle, Service::SecretsManager) => (400, "ThrottlingException", "Rate exceeded"),
+        (FaultKind::Throttle, Service::ApiGateway) => (429, "TooManyRequestsException", "Too Many Requests"),
+        (FaultKind::Throttle, Service::Kafka) => (429, "TooManyRequestsException", "429 response"),
+        (FaultKind::Throttle, Service::Lambda) => (429, "TooManyRequestsException", "Rate Exceeded."),
+        (FaultKind::Throttle, Service::Ec2) => (503, "RequestLimitExceeded", "Request limit exceeded."),
+        (FaultKind::Throttle, Service::Kinesis) => (400, "LimitExceededException", "Rate exceeded"),
         (
-            Kind::Throttle,
+            FaultKind::Throttle,
             Service::Kms
             | Service::Dax
             | Service::OpenSearch
@@ -378,7 +379,7 @@ fn struck(service: Service, strike: &Strike) -> ApiError {
             | Service::EventBridge
             | Service::Ecr,
         ) => (400, "ThrottlingException", "Rate exceeded"),
-        (Kind::Throttle, _) => (400, "Throttling", "Rate exceeded"),
+        (FaultKind::Throttle, _) => (400, "Throttling", "Rate exceeded"),
         (_, Service::S3) => (500, "InternalError", "We encountered an internal error. Please try again."),
         (_, Service::SecretsManager) => (500, "InternalServiceError", "An error occurred on the server side."),
         (_, Service::DynamoDb) => (500, "InternalServerError", "Internal server error"),
@@ -396,13 +397,13 @@ fn struck(service: Service, strike: &Strike) -> ApiError {
         (_, Service::Logs) => (503, "ServiceUnavailableException", "The service cannot complete the request."),
         _ => (500, "InternalFailure", "The request processing has failed."),
     };
-    ApiError::new(strike.status.unwrap_or(status), strike.code.as_deref().unwrap_or(code), message)
+    ApiError::new(injection.status.unwrap_or(status), injection.code.as_deref().unwrap_or(code), message)
 }
 
 /// What the call is about, as far as one name tells.
 fn resource(service: Option<Service>, input: &Node) -> String {
     let path = |names: [&str; 2]| {
-        let parts = names.iter().filter_map(|name| input.str(name)).map(|name| ecs::short(&name).to_owned());
+        let parts = names.iter().filter_map(|name| input.str(name)).map(|name| ecs::short_name(&name).to_owned());
         parts.collect::<Vec<_>>().join("/")
     };
     match service {
@@ -435,11 +436,11 @@ fn resource(service: Option<Service>, input: &Node) -> String {
         "MetricName",
         "Id",
     ];
-    names.iter().find_map(|name| input.str(name)).map(|name| route53::bare(&name).to_owned()).unwrap_or_default()
+    names.iter().find_map(|name| input.str(name)).map(|name| route53::bare_id(&name).to_owned()).unwrap_or_default()
 }
 
 fn parameters(input: &Node) -> Value {
-    let mut value = plain(input);
+    let mut value = to_plain_json(input);
     if let Some(entries) = value.as_object_mut() {
         entries.remove("Action");
         entries.remove("Version");
@@ -448,15 +449,17 @@ fn parameters(input: &Node) -> Value {
 }
 
 /// JSON in which a list is an array, whichever protocol brought it.
-fn plain(node: &Node) -> Value {
+fn to_plain_json(node: &Node) -> Value {
     const ITEMS: [&str; 2] = ["Change", "ResourceRecord"];
     match node {
         Node::Map(entries) => match entries.as_slice() {
-            [(_, list @ Node::List(..))] => plain(list),
-            [(name, _), ..] if ITEMS.contains(&name.as_str()) => entries.iter().map(|(_, item)| plain(item)).collect(),
-            _ => Value::Object(entries.iter().map(|(name, node)| (name.clone(), plain(node))).collect()),
+            [(_, list @ Node::List(..))] => to_plain_json(list),
+            [(name, _), ..] if ITEMS.contains(&name.as_str()) => {
+                entries.iter().map(|(_, item)| to_plain_json(item)).collect()
+            }
+            _ => Value::Object(entries.iter().map(|(name, node)| (name.clone(), to_plain_json(node))).collect()),
         },
-        Node::List(_, items) => items.iter().map(plain).collect(),
+        Node::List(_, items) => items.iter().map(to_plain_json).collect(),
         other => json::to_value(other),
     }
 }
@@ -465,7 +468,7 @@ fn respond(reply: reply::Reply) -> Response<Body> {
     let mut response = Response::new(Body::from(reply.body));
     *response.status_mut() = StatusCode::from_u16(reply.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let headers = reply.headers.into_iter().map(|(name, value)| (name.to_owned(), value));
-    for (name, value) in headers.chain(reply.more) {
+    for (name, value) in headers.chain(reply.extra_headers) {
         if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
             response.headers_mut().insert(name, value);
         }

@@ -15,7 +15,7 @@ use crate::world::World;
 /// An API in the world file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Entry {
+pub struct ApiEntry {
     pub region: String,
     pub id: String,
     pub name: String,
@@ -30,9 +30,9 @@ pub struct Entry {
 #[serde(deny_unknown_fields)]
 pub struct StageEntry {
     #[serde(default)]
-    pub default: Settings,
+    pub default: RouteSettings,
     #[serde(default)]
-    pub routes: BTreeMap<String, Settings>,
+    pub routes: BTreeMap<String, RouteSettings>,
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
 }
@@ -44,7 +44,7 @@ fn http() -> String {
 /// Of a route, or of all that have none of their own. What is not set is not shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Settings {
+pub struct RouteSettings {
     #[serde(default)]
     pub rate: Option<f64>,
     #[serde(default)]
@@ -55,14 +55,14 @@ pub struct Settings {
 
 #[derive(Clone, Debug)]
 pub struct Stage {
-    pub default: Settings,
-    pub routes: BTreeMap<String, Settings>,
+    pub default: RouteSettings,
+    pub routes: BTreeMap<String, RouteSettings>,
     pub variables: BTreeMap<String, String>,
     pub created_ms: u64,
     pub updated_ms: u64,
     /// The limits that requests met until now, and when the newer ones reach them.
-    pub served: (Settings, BTreeMap<String, Settings>),
-    pub reaches_ms: u64,
+    pub previous_limits: (RouteSettings, BTreeMap<String, RouteSettings>),
+    pub effective_at_ms: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -80,23 +80,23 @@ pub struct ApiGateway {
     pub apis: BTreeMap<(String, String), Api>,
 }
 
-pub fn add(world: &mut World, entry: &Entry) {
+pub fn add(world: &mut World, entry: &ApiEntry) {
     let now_ms = world.now_ms;
-    let stage = |of: &StageEntry| Stage {
-        default: of.default,
-        routes: of.routes.clone(),
-        variables: of.variables.clone(),
+    let stage = |config: &StageEntry| Stage {
+        default: config.default,
+        routes: config.routes.clone(),
+        variables: config.variables.clone(),
         created_ms: now_ms,
         updated_ms: now_ms,
-        served: (of.default, of.routes.clone()),
-        reaches_ms: now_ms,
+        previous_limits: (config.default, config.routes.clone()),
+        effective_at_ms: now_ms,
     };
     let api = Api {
         name: entry.name.clone(),
         protocol: entry.protocol.clone(),
         routes: entry.routes.clone(),
         created_ms: now_ms,
-        stages: entry.stages.iter().map(|(name, of)| (name.clone(), stage(of))).collect(),
+        stages: entry.stages.iter().map(|(name, config)| (name.clone(), stage(config))).collect(),
     };
     world.apigateway.apis.insert((entry.region.clone(), entry.id.clone()), api);
 }
@@ -105,24 +105,24 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "GetApis" => {
-            allow(input, &[])?;
-            Ok(list(world.apigateway.apis.iter().filter(|((at, _), _)| at == region).map(described(region))))
+            check_supported(input, &[])?;
+            Ok(list(world.apigateway.apis.iter().filter(|((at, _), _)| at == region).map(render_api(region))))
         }
         "GetApi" => {
-            allow(input, &["apiId"])?;
+            check_supported(input, &["apiId"])?;
             let (key, api) = find(world, region, input)?;
-            Ok(described(region)((&key, api)))
+            Ok(render_api(region)((&key, api)))
         }
         "GetStages" => {
-            allow(input, &["apiId"])?;
+            check_supported(input, &["apiId"])?;
             let (_, api) = find(world, region, input)?;
-            Ok(list(api.stages.iter().map(|(name, stage)| shown(name, stage))))
+            Ok(list(api.stages.iter().map(|(name, stage)| render_stage(name, stage))))
         }
         "GetStage" => {
-            allow(input, &["apiId", "stageName"])?;
+            check_supported(input, &["apiId", "stageName"])?;
             let (_, api) = find(world, region, input)?;
             let name = input.str("stageName").unwrap_or_default();
-            api.stages.get(&name).map(|stage| shown(&name, stage)).ok_or_else(|| no_stage(&name))
+            api.stages.get(&name).map(|stage| render_stage(&name, stage)).ok_or_else(|| no_stage(&name))
         }
         "UpdateStage" => update::stage(world, region, input),
         other => Err(ApiError::unsupported(format!("apigateway {other}"))),
@@ -132,24 +132,24 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 /// Does the stage let a request of this route through, as far as its limits have come? Of a limit above 0 everything
 /// is let through: the double counts no tokens.
 pub fn admits(world: &World, region: &str, api: &str, stage: &str, route: &str) -> bool {
-    let found = world.apigateway.apis.get(&(region.to_owned(), api.to_owned()));
-    let Some(stage) = found.and_then(|api| api.stages.get(stage)) else { return false };
-    let (default, routes) = match world.now_ms >= stage.reaches_ms {
+    let matching = world.apigateway.apis.get(&(region.to_owned(), api.to_owned()));
+    let Some(stage) = matching.and_then(|api| api.stages.get(stage)) else { return false };
+    let (default, routes) = match world.now_ms >= stage.effective_at_ms {
         true => (&stage.default, &stage.routes),
-        false => (&stage.served.0, &stage.served.1),
+        false => (&stage.previous_limits.0, &stage.previous_limits.1),
     };
-    let met = routes.get(route).unwrap_or(default);
-    let rate = met.rate.or(default.rate);
-    let burst = met.burst.or(default.burst);
+    let effective = routes.get(route).unwrap_or(default);
+    let rate = effective.rate.or(default.rate);
+    let burst = effective.burst.or(default.burst);
     rate != Some(0.0) && burst != Some(0)
 }
 
-pub(crate) type Key = (String, String);
+pub(crate) type ApiKey = (String, String);
 
-fn find<'w>(world: &'w World, region: &str, input: &Node) -> Result<(Key, &'w Api), ApiError> {
+fn find<'w>(world: &'w World, region: &str, input: &Node) -> Result<(ApiKey, &'w Api), ApiError> {
     let key = (region.to_owned(), input.str("apiId").unwrap_or_default());
-    let found = world.apigateway.apis.get(&key);
-    found.map(|api| (key.clone(), api)).ok_or_else(|| no_api(world, &key.1))
+    let matching = world.apigateway.apis.get(&key);
+    matching.map(|api| (key.clone(), api)).ok_or_else(|| no_api(world, &key.1))
 }
 
 fn no_api(world: &World, id: &str) -> ApiError {
@@ -161,8 +161,8 @@ fn no_stage(name: &str) -> ApiError {
     ApiError::new(404, "NotFoundException", format!("Invalid stage identifier specified: {name}"))
 }
 
-fn allow(input: &Node, known: &[&str]) -> Result<(), ApiError> {
-    match input.keys().into_iter().find(|name| !known.contains(name)) {
+fn check_supported(input: &Node, supported: &[&str]) -> Result<(), ApiError> {
+    match input.keys().into_iter().find(|name| !supported.contains(name)) {
         Some(name) => Err(ApiError::unsupported(format!("the parameter {name}"))),
         None => Ok(()),
     }
@@ -172,7 +172,7 @@ fn list(items: impl Iterator<Item = Node>) -> Node {
     Node::map().with("items", Node::List("member", items.collect()))
 }
 
-fn described(region: &str) -> impl Fn((&Key, &Api)) -> Node {
+fn render_api(region: &str) -> impl Fn((&ApiKey, &Api)) -> Node {
     let region = region.to_owned();
     move |((_, id), api)| {
         Node::map()
@@ -188,8 +188,8 @@ fn described(region: &str) -> impl Fn((&Key, &Api)) -> Node {
     }
 }
 
-fn shown(name: &str, stage: &Stage) -> Node {
-    let routes = stage.routes.iter().fold(Node::map(), |node, (key, of)| node.with(key, settings(of)));
+fn render_stage(name: &str, stage: &Stage) -> Node {
+    let routes = stage.routes.iter().fold(Node::map(), |node, (key, config)| node.with(key, settings(config)));
     let variables = stage.variables.iter().fold(Node::map(), |node, (key, value)| node.with(key, value));
     Node::map()
         .with("autoDeploy", Node::Bool(true))
@@ -202,10 +202,10 @@ fn shown(name: &str, stage: &Stage) -> Node {
         .with("tags", Node::map())
 }
 
-fn settings(of: &Settings) -> Node {
-    let rate = of.rate.map(Node::Float);
+fn settings(config: &RouteSettings) -> Node {
+    let rate = config.rate.map(Node::Float);
     Node::map()
-        .with("detailedMetricsEnabled", Node::Bool(of.metrics))
-        .with_some("throttlingBurstLimit", of.burst)
+        .with("detailedMetricsEnabled", Node::Bool(config.metrics))
+        .with_some("throttlingBurstLimit", config.burst)
         .with_some("throttlingRateLimit", rate)
 }

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 
 use crate::apigateway;
 use crate::double::Double;
-use crate::http::{self as web, Lost};
+use crate::http::{self as web, ReplyLost};
 use crate::port::Port;
 use crate::rds::InstanceKey;
 use crate::rds::data::{self, Refusal, Session};
@@ -53,20 +53,20 @@ fn random_address() -> Ipv4Addr {
 }
 
 pub async fn serve(double: Arc<Double>, port: Port, region: String) {
-    web::serve(port, move |request| answer(double.clone(), region.clone(), request)).await;
+    web::serve(port, move |request| handle(double.clone(), region.clone(), request)).await;
 }
 
-async fn answer(double: Arc<Double>, region: String, request: Request<Bytes>) -> Result<Response<Body>, Lost> {
+async fn handle(double: Arc<Double>, region: String, request: Request<Bytes>) -> Result<Response<Body>, ReplyLost> {
     if double.world(|world| world.region_state(&region)) != RegionState::Up {
-        double.silence(&region).await;
-        return Err(Lost);
+        double.blackhole(&region).await;
+        return Err(ReplyLost);
     }
     let (method, path) = (request.method().as_str(), request.uri().path());
     let (status, body) = match (method, path) {
         ("GET" | "HEAD", "/actuator/health") => health(&double, &region),
-        // It runs: whether its database takes writes is another question.
+        // It runs: whether its database accepts writes is another question.
         ("GET" | "HEAD", "/actuator/health/liveness") => (StatusCode::OK, json!({ "status": "UP" })),
-        (_, "/orders") if !double.world(|world| admitted(world, &region, method)) => {
+        (_, "/orders") if !double.world(|world| is_admitted(world, &region, method)) => {
             (StatusCode::TOO_MANY_REQUESTS, json!({ "message": "Too Many Requests" }))
         }
         ("POST", "/orders") => order(&double, &region, request.body()),
@@ -88,8 +88,9 @@ fn health(double: &Double, region: &str) -> (StatusCode, Value) {
 }
 
 fn order(double: &Double, region: &str, body: &[u8]) -> (StatusCode, Value) {
-    let given = serde_json::from_slice::<Value>(body).ok().and_then(|body| Some(body.get("id")?.as_str()?.to_owned()));
-    let id = given.unwrap_or_else(|| double.world(World::uuid));
+    let provided =
+        serde_json::from_slice::<Value>(body).ok().and_then(|body| Some(body.get("id")?.as_str()?.to_owned()));
+    let id = provided.unwrap_or_else(|| double.world(World::uuid));
     if id.is_empty() || id.len() > ID_MAX || id.contains(char::is_whitespace) {
         return (StatusCode::BAD_REQUEST, json!({ "error": "an order's id is one short word" }));
     }
@@ -112,7 +113,7 @@ fn orders(double: &Double, region: &str) -> (StatusCode, Value) {
     }
 }
 
-fn admitted(world: &World, region: &str, method: &str) -> bool {
+fn is_admitted(world: &World, region: &str, method: &str) -> bool {
     let gateway = world.apps.get(region).and_then(|app| app.gateway.as_ref());
     gateway.is_none_or(|(api, stage)| apigateway::admits(world, region, api, stage, &format!("{method} /orders")))
 }

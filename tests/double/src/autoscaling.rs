@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cloudwatch::{Datum, MetricKey};
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::wire::Node;
 use crate::wire::request::Call;
 use crate::world::World;
@@ -15,7 +15,7 @@ use crate::world::World;
 /// A group in the world file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Entry {
+pub struct AutoScalingEntry {
     pub region: String,
     pub name: String,
     pub min: u32,
@@ -30,7 +30,7 @@ pub struct Entry {
 }
 
 #[derive(Clone, Debug)]
-pub struct Instance {
+pub struct GroupInstance {
     pub id: String,
     pub in_service_ms: u64,
     /// From then on the load balancer finds it healthy.
@@ -38,24 +38,24 @@ pub struct Instance {
 }
 
 #[derive(Clone, Debug)]
-pub struct Group {
+pub struct AutoScalingGroup {
     pub min: u32,
     pub max: u32,
     pub desired: u32,
-    pub instances: Vec<Instance>,
+    pub instances: Vec<GroupInstance>,
     pub target_group: Option<String>,
     pub suspended: Vec<String>,
     pub created_ms: u64,
 }
 
 /// By region and name.
-pub type Groups = BTreeMap<(String, String), Group>;
+pub type AutoScalingGroups = BTreeMap<(String, String), AutoScalingGroup>;
 
-pub fn add(world: &mut World, entry: &Entry) {
+pub fn add(world: &mut World, entry: &AutoScalingEntry) {
     let arn = |name: &String| {
         format!("arn:aws:elasticloadbalancing:{}:{}:targetgroup/{name}/0123456789abcdef", entry.region, world.account)
     };
-    let group = Group {
+    let group = AutoScalingGroup {
         min: entry.min,
         max: entry.max,
         desired: entry.desired,
@@ -74,11 +74,11 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "DescribeAutoScalingGroups" => {
-            allow(input, &["AutoScalingGroupNames", "IncludeInstances", "MaxRecords", "NextToken"])?;
+            check_supported(input, &["AutoScalingGroupNames", "IncludeInstances", "MaxRecords", "NextToken"])?;
             describe(world, region, input)
         }
         "UpdateAutoScalingGroup" => {
-            allow(input, &["AutoScalingGroupName", "MinSize", "MaxSize", "DesiredCapacity"])?;
+            check_supported(input, &["AutoScalingGroupName", "MinSize", "MaxSize", "DesiredCapacity"])?;
             update(world, region, input)
         }
         other => Err(ApiError::unsupported(format!("autoscaling {other}"))),
@@ -86,14 +86,14 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 }
 
 /// The other service: its part that is about these instances.
-pub fn balancing(world: &mut World, call: &Call) -> Result<Node, ApiError> {
+pub fn call_elb(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     if call.operation != "DescribeTargetHealth" {
         return Err(ApiError::unsupported(format!("elasticloadbalancing {}", call.operation)));
     }
-    allow(&call.input, &["TargetGroupArn"])?;
-    let arn = call.input.need("TargetGroupArn")?;
-    let here = world.groups.iter().filter(|((region, _), _)| *region == call.region).map(|(_, group)| group);
-    let groups: Vec<&Group> = here.filter(|group| group.target_group.as_ref() == Some(&arn)).collect();
+    check_supported(&call.input, &["TargetGroupArn"])?;
+    let arn = call.input.required("TargetGroupArn")?;
+    let in_region = world.groups.iter().filter(|((region, _), _)| *region == call.region).map(|(_, group)| group);
+    let groups: Vec<&AutoScalingGroup> = in_region.filter(|group| group.target_group.as_ref() == Some(&arn)).collect();
     if groups.is_empty() {
         return Err(ApiError::bad("TargetGroupNotFound", format!("Target groups '{arn}' not found")));
     }
@@ -112,16 +112,16 @@ fn describe(world: &World, region: &str, input: &Node) -> Result<Node, ApiError>
     if input.get("NextToken").is_some() {
         return Err(ApiError::unsupported("pages of Auto Scaling groups"));
     }
-    let wanted = input.str_list("AutoScalingGroupNames");
+    let requested = input.str_list("AutoScalingGroupNames");
     let instances = input.bool("IncludeInstances")? != Some(false);
-    let is_wanted = |name: &String| wanted.is_empty() || wanted.contains(name);
-    let found = world.groups.iter().filter(|((of, name), _)| of == region && is_wanted(name));
-    let shown = found.map(|((_, name), group)| render(world, region, name, group, instances)).collect();
-    Ok(Node::map().with("AutoScalingGroups", Node::List("member", shown)))
+    let is_requested = |name: &String| requested.is_empty() || requested.contains(name);
+    let matching = world.groups.iter().filter(|((group_region, name), _)| group_region == region && is_requested(name));
+    let rendered = matching.map(|((_, name), group)| render(world, region, name, group, instances)).collect();
+    Ok(Node::map().with("AutoScalingGroups", Node::List("member", rendered)))
 }
 
 fn update(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let name = input.need("AutoScalingGroupName")?;
+    let name = input.required("AutoScalingGroupName")?;
     let invalid = |message: &str| ApiError::bad("ValidationError", message);
     let key = (region.to_owned(), name);
     let Some(group) = world.groups.get_mut(&key) else {
@@ -130,8 +130,8 @@ fn update(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErro
     let size = |key: &str, now: u32| -> Result<u32, ApiError> {
         match input.int(key)? {
             None => Ok(now),
-            Some(given) => {
-                u32::try_from(given).map_err(|_| ApiError::bad("ValidationError", format!("{key} is negative")))
+            Some(provided) => {
+                u32::try_from(provided).map_err(|_| ApiError::bad("ValidationError", format!("{key} is negative")))
             }
         }
     };
@@ -153,20 +153,20 @@ fn update(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErro
 /// Starts what is missing, and ends the newest of what is too much.
 fn launch(world: &mut World, key: &(String, String), in_service_ms: u64, healthy_ms: u64) {
     let Some(group) = world.groups.get(key) else { return };
-    let wanted = usize::try_from(group.desired).unwrap_or(usize::MAX);
-    let is_suspended = |process: &str| group.suspended.iter().any(|one| one == process);
-    let missing = if is_suspended("Launch") { 0 } else { wanted.saturating_sub(group.instances.len()) };
-    let new: Vec<Instance> = (0..missing)
-        .map(|_| Instance { id: format!("i-{:017x}", world.next_number()), in_service_ms, healthy_ms })
+    let desired = usize::try_from(group.desired).unwrap_or(usize::MAX);
+    let is_suspended = |process: &str| group.suspended.iter().any(|name| name == process);
+    let missing = if is_suspended("Launch") { 0 } else { desired.saturating_sub(group.instances.len()) };
+    let new: Vec<GroupInstance> = (0..missing)
+        .map(|_| GroupInstance { id: format!("i-{:017x}", world.next_number()), in_service_ms, healthy_ms })
         .collect();
     if let Some(group) = world.groups.get_mut(key) {
-        group.instances.truncate(wanted);
+        group.instances.truncate(desired);
         group.instances.extend(new);
     }
 }
 
-fn render(world: &World, region: &str, name: &str, group: &Group, instances: bool) -> Node {
-    let instance = |instance: &Instance| {
+fn render(world: &World, region: &str, name: &str, group: &AutoScalingGroup, instances: bool) -> Node {
+    let instance = |instance: &GroupInstance| {
         Node::map()
             .with("InstanceId", &instance.id)
             .with("AvailabilityZone", format!("{region}a"))
@@ -174,7 +174,7 @@ fn render(world: &World, region: &str, name: &str, group: &Group, instances: boo
             .with("HealthStatus", "Healthy")
             .with("ProtectedFromScaleIn", false)
     };
-    let shown = if instances { group.instances.iter().map(instance).collect() } else { Vec::new() };
+    let rendered = if instances { group.instances.iter().map(instance).collect() } else { Vec::new() };
     let suspended = group.suspended.iter().map(|process| Node::map().with("ProcessName", process)).collect();
     Node::map()
         .with("AutoScalingGroupName", name)
@@ -187,27 +187,27 @@ fn render(world: &World, region: &str, name: &str, group: &Group, instances: boo
         .with("CreatedTime", Node::Time(group.created_ms))
         .with("TargetGroupARNs", Node::texts("member", group.target_group.clone()))
         .with("SuspendedProcesses", Node::List("member", suspended))
-        .with("Instances", Node::List("member", shown))
+        .with("Instances", Node::List("member", rendered))
 }
 
 /// What groups with metrics publish.
 pub fn sizes(world: &World) -> Vec<(MetricKey, Datum)> {
     let alive = world.groups.iter().filter(|((region, _), _)| world.is_alive(region));
-    let metric = |((region, name), group): (&(String, String), &Group)| {
+    let metric = |((region, name), group): (&(String, String), &AutoScalingGroup)| {
         let key = MetricKey {
             region: region.clone(),
             namespace: "AWS/AutoScaling".to_owned(),
             name: "GroupDesiredCapacity".to_owned(),
             dimensions: vec![("AutoScalingGroupName".to_owned(), name.clone())],
         };
-        (key, Datum::one(world.now_ms, f64::from(group.desired)))
+        (key, Datum::single(world.now_ms, f64::from(group.desired)))
     };
     alive.map(metric).collect()
 }
 
 /// For the control API.
 pub fn state(world: &World) -> Value {
-    let one = world.groups.iter().map(|((region, name), group)| {
+    let entries = world.groups.iter().map(|((region, name), group)| {
         let healthy = group.instances.iter().filter(|instance| instance.healthy_ms <= world.now_ms).count();
         json!({
             "region": region,
@@ -218,5 +218,5 @@ pub fn state(world: &World) -> Value {
             "healthy": healthy,
         })
     });
-    one.collect()
+    entries.collect()
 }

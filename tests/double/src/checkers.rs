@@ -10,11 +10,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::double::Double;
-use crate::route53::answer::{self, Outcome};
+use crate::route53::answer::{self, Resolution};
 use crate::route53::health::{self, HealthCheck};
 
 /// AWS: four seconds to connect, two more to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_MAX: u64 = 16 * 1024;
 /// Of a body, a checker looks at so much.
 const SEARCHED_BYTES: usize = 5120;
@@ -23,18 +23,18 @@ pub async fn run(double: Arc<Double>) {
     loop {
         let (checks, interval) = double.world(|world| {
             let all: Vec<HealthCheck> =
-                world.route53.health_checks.values().filter(|one| !one.disabled).cloned().collect();
+                world.route53.health_checks.values().filter(|candidate| !candidate.disabled).cloned().collect();
             (all, world.settings.health_check_interval_ms)
         });
         let mut round = JoinSet::new();
         for check in checks {
             let double = double.clone();
             round.spawn(async move {
-                let found = timeout(PATIENCE, probe(&double, &check)).await;
-                let found = found.unwrap_or_else(|_| Err("Failure: The health checker timed out.".to_owned()));
-                let passed = found.is_ok();
-                let what = found.unwrap_or_else(|why| why);
-                double.world(|world| health::record_finding(world, &check.id, passed, what));
+                let result = timeout(CHECK_TIMEOUT, probe(&double, &check)).await;
+                let result = result.unwrap_or_else(|_| Err("Failure: The health checker timed out.".to_owned()));
+                let passed = result.is_ok();
+                let status = result.unwrap_or_else(|reason| reason);
+                double.world(|world| health::record_result(world, &check.id, passed, status));
             });
         }
         while round.join_next().await.is_some() {}
@@ -65,7 +65,7 @@ async fn probe(double: &Double, check: &HealthCheck) -> Result<String, String> {
     let body = text.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     let searched: String = body.chars().take(SEARCHED_BYTES).collect();
     match &check.search {
-        Some(wanted) if check.kind == "HTTP_STR_MATCH" && !searched.contains(wanted.as_str()) => {
+        Some(expected) if check.kind == "HTTP_STR_MATCH" && !searched.contains(expected.as_str()) => {
             Err("Failure: the search string was not found.".to_owned())
         }
         _ => Ok(format!("Success: HTTP Status Code {status}, OK")),
@@ -78,10 +78,10 @@ fn address(double: &Double, check: &HealthCheck) -> Option<SocketAddr> {
     }
     let host = check.host.as_ref()?;
     match double.world(|world| answer::answer(world, host, "A")) {
-        Outcome::Found(answers) => {
-            let ip = answers.iter().find(|answer| answer.kind == "A")?.value.parse().ok()?;
+        Resolution::Found(answers) => {
+            let ip = answers.iter().find(|response| response.kind == "A")?.value.parse().ok()?;
             Some(SocketAddr::new(ip, check.port))
         }
-        Outcome::Empty(_) | Outcome::NoSuchName(_) | Outcome::Refused => None,
+        Resolution::Empty(_) | Resolution::NoSuchName(_) | Resolution::Refused => None,
     }
 }

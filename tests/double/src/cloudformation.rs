@@ -1,7 +1,7 @@
 //! CloudFormation: stacks that complete or roll back. The resources of a template are not created.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Span, Store, arn};
 use crate::wire::Node;
 use crate::wire::request::Call;
@@ -20,9 +20,9 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "CreateStack" => {
-            allow(input, &["StackName", "TemplateBody"])?;
-            let (name, uuid) = (input.need("StackName")?, world.uuid());
-            input.need("TemplateBody")?;
+            check_supported(input, &["StackName", "TemplateBody"])?;
+            let (name, uuid) = (input.required("StackName")?, world.uuid());
+            input.required("TemplateBody")?;
             let id = arn(world, call, &format!("stack/{name}/{uuid}"));
             let fails = world.settings.failing.contains(&name);
             let stack = Stack { id: id.clone(), creation: Span::creation(world), fails };
@@ -32,15 +32,16 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
             Ok(Node::map().with("StackId", id))
         }
         "DescribeStacks" => {
-            allow(input, &["StackName"])?;
-            let wanted = input.str("StackName");
-            let found = world.stacks.all(region);
-            let found = found.filter(|(name, stack)| wanted.as_ref().is_none_or(|it| it == name || *it == stack.id));
-            let shown: Vec<Node> = found.map(|(name, stack)| render(world, name, stack)).collect();
-            if let (true, Some(name)) = (shown.is_empty(), wanted) {
+            check_supported(input, &["StackName"])?;
+            let requested = input.str("StackName");
+            let matching = world.stacks.all(region);
+            let matching =
+                matching.filter(|(name, stack)| requested.as_ref().is_none_or(|it| it == name || *it == stack.id));
+            let rendered: Vec<Node> = matching.map(|(name, stack)| render(world, name, stack)).collect();
+            if let (true, Some(name)) = (rendered.is_empty(), requested) {
                 return Err(ApiError::bad("ValidationError", format!("Stack with id {name} does not exist")));
             }
-            Ok(Node::map().with("Stacks", Node::List("member", shown)))
+            Ok(Node::map().with("Stacks", Node::List("member", rendered)))
         }
         other => Err(ApiError::unsupported(format!("cloudformation {other}"))),
     }

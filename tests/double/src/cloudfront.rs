@@ -1,7 +1,7 @@
 //! CloudFront: distributions that become deployed. They serve nothing. The service is global.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::Span;
 use crate::wire::Node;
 use crate::wire::request::Call;
@@ -18,28 +18,29 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let input = &call.input;
     match call.operation.as_str() {
         "CreateDistribution" => {
-            allow(input, &["CallerReference", "Origins", "DefaultCacheBehavior", "Comment", "Enabled"])?;
-            let reference = Some(input.need("CallerReference")?);
-            if world.distributions.iter().any(|one| one.config.str("CallerReference") == reference) {
+            check_supported(input, &["CallerReference", "Origins", "DefaultCacheBehavior", "Comment", "Enabled"])?;
+            let reference = Some(input.required("CallerReference")?);
+            if world.distributions.iter().any(|distribution| distribution.config.str("CallerReference") == reference) {
                 return Err(ApiError::new(409, "DistributionAlreadyExists", "The caller reference is in use."));
             }
             let id = format!("E{}", world.random_id(13));
             let created = Distribution { id, deployment: Span::creation(world), config: Node::clone(input) };
-            let shown = render(world, &created)
+            let rendered = render(world, &created)
                 .with("InProgressInvalidationBatches", 0i64)
                 .with("DistributionConfig", created.config.clone());
             world.distributions.push(created);
-            Ok(Node::map().with("Distribution", shown))
+            Ok(Node::map().with("Distribution", rendered))
         }
         "ListDistributions" => {
-            allow(input, &[])?;
-            let shown: Vec<Node> = world.distributions.iter().map(|one| summarize(world, one)).collect();
+            check_supported(input, &[])?;
+            let rendered: Vec<Node> =
+                world.distributions.iter().map(|distribution| summarize(world, distribution)).collect();
             let list = Node::map()
                 .with("Marker", "")
                 .with("MaxItems", 100i64)
                 .with("IsTruncated", false)
-                .with("Quantity", shown.len())
-                .with_some("Items", (!shown.is_empty()).then_some(Node::List("DistributionSummary", shown)));
+                .with("Quantity", rendered.len())
+                .with_some("Items", (!rendered.is_empty()).then_some(Node::List("DistributionSummary", rendered)));
             Ok(Node::map().with("DistributionList", list))
         }
         other => Err(ApiError::unsupported(format!("cloudfront {other}"))),
@@ -59,8 +60,8 @@ fn render(world: &World, distribution: &Distribution) -> Node {
 /// What the configuration cannot set here has its default.
 fn summarize(world: &World, distribution: &Distribution) -> Node {
     let none = || Node::map().with("Quantity", 0i64);
-    let given = ["Origins", "DefaultCacheBehavior", "Comment", "Enabled"].into_iter();
-    given
+    let provided = ["Origins", "DefaultCacheBehavior", "Comment", "Enabled"].into_iter();
+    provided
         .fold(render(world, distribution), |node, name| node.with_some(name, distribution.config.get(name).cloned()))
         .with("Aliases", none())
         .with("CacheBehaviors", none())

@@ -41,11 +41,11 @@ pub struct Datum {
 }
 
 impl Datum {
-    pub fn one(at_ms: u64, value: f64) -> Self {
+    pub fn single(at_ms: u64, value: f64) -> Self {
         Self { at_ms, count: 1.0, sum: value, min: value, max: value, values: Some(vec![(value, 1.0)]) }
     }
 
-    fn with(&self, other: &Self) -> Self {
+    fn merge(&self, other: &Self) -> Self {
         Self {
             at_ms: self.at_ms,
             count: self.count + other.count,
@@ -59,12 +59,12 @@ impl Datum {
     /// The least value that so many of a hundred values do not exceed. CloudWatch interpolates; nobody may depend on it.
     fn percentile(&self, rank: f64) -> Option<f64> {
         let mut values = self.values.clone()?;
-        values.sort_by(|(one, _), (other, _)| one.total_cmp(other));
-        let wanted = self.count * rank / 100.0;
+        values.sort_by(|(left, _), (other, _)| left.total_cmp(other));
+        let target_count = self.count * rank / 100.0;
         let mut passed = 0.0;
         for (value, count) in values {
             passed += count;
-            if passed >= wanted {
+            if passed >= target_count {
                 return Some(value);
             }
         }
@@ -129,7 +129,7 @@ pub fn sample(world: &mut World) {
         .collect();
     for (key, value) in lags {
         // Only a world of more instances than METRICS_MAX can fail here.
-        let _ = world.cloudwatch.record(key, "Seconds", Datum::one(now_ms, value));
+        let _ = world.cloudwatch.record(key, "Seconds", Datum::single(now_ms, value));
     }
     publication::published(world);
     for (key, datum) in crate::dynamodb::replication::latencies(world) {
@@ -162,8 +162,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 }
 
 /// A parameter that is not modelled must not be taken as done.
-fn allow(input: &Node, known: &[&str]) -> Result<(), ApiError> {
-    match input.keys().into_iter().find(|name| !["Action", "Version"].contains(name) && !known.contains(name)) {
+fn check_supported(input: &Node, supported: &[&str]) -> Result<(), ApiError> {
+    match input.keys().into_iter().find(|name| !["Action", "Version"].contains(name) && !supported.contains(name)) {
         Some(name) => Err(ApiError::unsupported(format!("the parameter {name}"))),
         None => Ok(()),
     }

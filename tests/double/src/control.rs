@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::cloudwatch::{Datum, MetricKey};
 use crate::double::Double;
-use crate::faults::Order;
+use crate::faults::FaultSpec;
 use crate::http as web;
 use crate::rds::{Instance, Write, replication};
 use crate::world::{RegionState, World};
@@ -36,9 +36,9 @@ pub fn handle(double: &Double, request: &Request<Bytes>) -> Response<Body> {
         ("POST", ["zones", id]) => lock_zone(double, id, request.body()),
         ("POST", ["rds", region, id]) => optimize_storage(double, region, id, request.body()),
         ("POST", ["links"]) => set_links(double, request.body()),
-        ("GET", ["queues", name]) => Ok(double.world(|world| arrived(world, name))),
+        ("GET", ["queues", name]) => Ok(double.world(|world| queue_messages(world, name))),
         ("POST", ["eks", region, cluster, group]) => {
-            compute::order_node_group(double, region, cluster, group, request.body())
+            compute::patch_node_group(double, region, cluster, group, request.body())
         }
         ("POST", ["kubernetes", region, cluster, namespace]) => {
             compute::set_quota(double, region, cluster, namespace, request.body())
@@ -48,29 +48,29 @@ pub fn handle(double: &Double, request: &Request<Bytes>) -> Response<Body> {
         ("POST", ["policies", name]) => compute::set_policy(double, name, request.body()),
         ("POST", ["tables", region, name]) => data::table(double, region, name, request.body()),
         ("POST", ["buckets", name]) => data::bucket(double, name, request.body()),
-        ("GET", ["tables", name, one, other]) => data::compare_tables(double, name, one, other),
-        ("GET", ["buckets", one, other]) => data::compare_buckets(double, one, other),
+        ("GET", ["tables", name, first, other]) => data::compare_tables(double, name, first, other),
+        ("GET", ["buckets", first, other]) => data::compare_buckets(double, first, other),
         ("GET", ["health"]) => Ok(json!({ "status": "UP" })),
         _ => Err((StatusCode::NOT_FOUND, format!("no such control: {} {path}", request.method()))),
     };
     match result {
         Ok(value) => web::json(StatusCode::OK, &value),
-        Err((status, why)) => web::json(status, &json!({ "error": why })),
+        Err((status, reason)) => web::json(status, &json!({ "error": reason })),
     }
 }
 
-type Answer = Result<Value, (StatusCode, String)>;
+type ControlResult = Result<Value, (StatusCode, String)>;
 
-fn bad(why: impl ToString) -> (StatusCode, String) {
-    (StatusCode::BAD_REQUEST, why.to_string())
+fn bad(reason: impl ToString) -> (StatusCode, String) {
+    (StatusCode::BAD_REQUEST, reason.to_string())
 }
 
-fn add_fault(double: &Double, body: &[u8]) -> Answer {
-    let order: Order = serde_json::from_slice(body).map_err(bad)?;
-    double.faults(|faults| faults.add(order)).map(|id| json!({ "id": id })).map_err(bad)
+fn add_fault(double: &Double, body: &[u8]) -> ControlResult {
+    let spec: FaultSpec = serde_json::from_slice(body).map_err(bad)?;
+    double.faults(|faults| faults.add(spec)).map(|id| json!({ "id": id })).map_err(bad)
 }
 
-fn remove_fault(double: &Double, id: &str) -> Answer {
+fn remove_fault(double: &Double, id: &str) -> ControlResult {
     let id = id.parse().map_err(bad)?;
     if double.faults(|faults| faults.remove(id)) {
         Ok(json!({ "id": id }))
@@ -79,7 +79,7 @@ fn remove_fault(double: &Double, id: &str) -> Answer {
     }
 }
 
-fn set_region(double: &Double, region: &str, body: &[u8]) -> Answer {
+fn set_region(double: &Double, region: &str, body: &[u8]) -> ControlResult {
     let body: Value = serde_json::from_slice(body).map_err(bad)?;
     let state = body.get("state").cloned().unwrap_or_default();
     let state: RegionState = serde_json::from_value(state).map_err(bad)?;
@@ -90,7 +90,7 @@ fn set_region(double: &Double, region: &str, body: &[u8]) -> Answer {
     }
 }
 
-fn lock_zone(double: &Double, id: &str, body: &[u8]) -> Answer {
+fn lock_zone(double: &Double, id: &str, body: &[u8]) -> ControlResult {
     let locked = flag(body, "locked")?;
     double.world(|world| {
         world.route53.zones.get_mut(id).ok_or_else(|| bad(format!("no zone {id}")))?.locked = locked;
@@ -98,7 +98,7 @@ fn lock_zone(double: &Double, id: &str, body: &[u8]) -> Answer {
     })
 }
 
-fn optimize_storage(double: &Double, region: &str, id: &str, body: &[u8]) -> Answer {
+fn optimize_storage(double: &Double, region: &str, id: &str, body: &[u8]) -> ControlResult {
     let optimizing = flag(body, "storage_optimization")?;
     double.world(|world| {
         world.rds.find_mut(region, id).map_err(|error| bad(error.message))?.optimizing_storage = optimizing;
@@ -112,7 +112,7 @@ fn flag(body: &[u8], name: &str) -> Result<bool, (StatusCode, String)> {
 }
 
 /// All pairs of regions that do not reach each other; the others do from now on.
-fn set_links(double: &Double, body: &[u8]) -> Answer {
+fn set_links(double: &Double, body: &[u8]) -> ControlResult {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Links {
@@ -126,10 +126,10 @@ fn set_links(double: &Double, body: &[u8]) -> Answer {
 }
 
 /// A value of a metric for each minute from so many before now to so many after: AWS's own services publish without a call.
-fn publish(double: &Double, body: &[u8]) -> Answer {
+fn publish(double: &Double, body: &[u8]) -> ControlResult {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
-    struct Published {
+    struct MetricRequest {
         region: String,
         namespace: String,
         metric: String,
@@ -138,20 +138,20 @@ fn publish(double: &Double, body: &[u8]) -> Answer {
         minutes: u64,
     }
     const MINUTE_MS: u64 = 60_000;
-    let Published { region, namespace, metric, dimensions, value, minutes } =
+    let MetricRequest { region, namespace, metric, dimensions, value, minutes } =
         serde_json::from_slice(body).map_err(bad)?;
     double.world(|world| {
         let first = world.now_ms.saturating_sub(minutes.saturating_mul(MINUTE_MS));
         let key = MetricKey { region, namespace, name: metric, dimensions: dimensions.into_iter().collect() };
         for minute in 0..=minutes.saturating_mul(2) {
-            let datum = Datum::one(first + minute * MINUTE_MS, value);
+            let datum = Datum::single(first + minute * MINUTE_MS, value);
             world.cloudwatch.record(key.clone(), "None", datum).map_err(|error| bad(error.message))?;
         }
         Ok(json!({ "published": minutes * 2 + 1 }))
     })
 }
 
-fn change_settings(double: &Double, body: &[u8]) -> Answer {
+fn change_settings(double: &Double, body: &[u8]) -> ControlResult {
     let patch: Value = serde_json::from_slice(body).map_err(bad)?;
     double.world(|world| {
         world.settings = world.settings.patched(&patch).map_err(bad)?;
@@ -178,7 +178,7 @@ fn state(world: &mut World) -> Value {
                 "security_groups": groups,
                 "backup_retention": instance.backup_retention,
                 "writes": instance.writes.len(),
-                "lost_writes": lost(world, instance),
+                "lost_writes": lost_writes(world, instance),
                 "replica_lag_ms": replication::lag_ms(instance, world.now_ms),
             })
         })
@@ -190,8 +190,8 @@ fn state(world: &mut World) -> Value {
         .map(|zone| json!({ "id": zone.id, "name": zone.name, "records": zone.records, "published": zone.published }))
         .collect();
     let checks = world.route53.health_checks.values();
-    let checks =
-        checks.map(|one| json!({ "id": one.id, "path": one.path, "healthy": one.is_healthy(), "last": one.last }));
+    let checks = checks
+        .map(|check| json!({ "id": check.id, "path": check.path, "healthy": check.is_healthy(), "last": check.last }));
     let checks: Vec<Value> = checks.collect();
     json!({
         "now_ms": world.now_ms,
@@ -215,14 +215,14 @@ fn state(world: &mut World) -> Value {
 }
 
 /// How many, and when the first and the last of them were accepted.
-fn lost(world: &World, instance: &Instance) -> Value {
-    let lost = replication::lost(world, instance);
+fn lost_writes(world: &World, instance: &Instance) -> Value {
+    let lost = replication::lost_writes(world, instance);
     let at = |write: Option<&Write>| write.map(|write| write.at_ms);
     json!({ "count": lost.len(), "first_at_ms": at(lost.first()), "last_at_ms": at(lost.last()) })
 }
 
 /// Every message that ever arrived in the queues of that name, also those that a client has deleted.
-fn arrived(world: &mut World, name: &str) -> Value {
+fn queue_messages(world: &mut World, name: &str) -> Value {
     let queues = world.sqs.queues.iter().filter(|(key, _)| key.name == name);
     let messages = queues.flat_map(|(key, queue)| {
         queue.arrived.iter().map(|message| {

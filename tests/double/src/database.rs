@@ -22,7 +22,7 @@ const SESSIONS_MAX: usize = 1000;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often databases that were created since are looked for.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Gives each database that has no port yet one: where it is, `DescribeDBInstances` tells.
 pub async fn serve_new(double: Arc<Double>, binding: Binding) {
@@ -36,7 +36,7 @@ pub async fn serve_new(double: Arc<Double>, binding: Binding) {
             let Ok(port) = Port::in_region(listener, &double, &key.region) else { continue };
             listeners.spawn(serve(double.clone(), port, key));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -50,37 +50,37 @@ pub async fn serve(double: Arc<Double>, mut port: Port, key: InstanceKey) {
         let double = double.clone();
         tokio::spawn(async move {
             let (mut input, mut output) = stream.into_split();
-            if let Err(error) = converse(&double, &mut input, &mut output, &session).await {
+            if let Err(error) = serve_connection(&double, &mut input, &mut output, &session).await {
                 tracing::debug!(%error, "a database session broke");
             }
             // Nobody in a lost region closes a connection.
             if !double.world(|world| world.is_alive(&session.instance.region)) {
-                double.silence(&session.instance.region).await;
+                double.blackhole(&session.instance.region).await;
             }
             drop(slot);
         });
     }
 }
 
-async fn converse(
+async fn serve_connection(
     double: &Double,
     input: &mut OwnedReadHalf,
     output: &mut OwnedWriteHalf,
     session: &Session,
 ) -> std::io::Result<()> {
-    let mut cuts = double.cuts();
+    let mut disconnects = double.disconnects();
     let mut input = BufReader::new(input);
     loop {
         let line = tokio::select! {
             line = read_line(&mut input) => line?,
-            changed = cuts.changed() => {
+            changed = disconnects.changed() => {
                 if changed.is_err() || double.world(|world| data::check(world, session).is_err()) {
                     return Ok(());
                 }
                 continue;
             }
         };
-        let Some(reply) = line.and_then(|line| answer(double, session, line.trim())) else { return Ok(()) };
+        let Some(reply) = line.and_then(|line| execute(double, session, line.trim())) else { return Ok(()) };
         tokio::time::timeout(WRITE_TIMEOUT, output.write_all(reply.as_bytes())).await??;
     }
 }
@@ -93,7 +93,7 @@ async fn read_line(input: &mut (impl AsyncBufRead + Unpin)) -> std::io::Result<O
 }
 
 /// None where the session is over.
-fn answer(double: &Double, session: &Session, line: &str) -> Option<String> {
+fn execute(double: &Double, session: &Session, line: &str) -> Option<String> {
     let (verb, argument) = line.split_once(' ').unwrap_or((line, ""));
     match verb {
         "WRITE" if !argument.is_empty() => match double.world(|world| data::write(world, session, argument)) {

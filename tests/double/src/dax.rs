@@ -1,16 +1,16 @@
 //! DynamoDB Accelerator: clusters that become available. They cache nothing.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Span, Store, arn};
 use crate::wire::Node;
 use crate::wire::request::Call;
 use crate::world::World;
 
-pub type Clusters = Store<Cluster>;
+pub type DaxClusters = Store<DaxCluster>;
 
 #[derive(Debug)]
-pub struct Cluster {
+pub struct DaxCluster {
     creation: Span,
     nodes: i64,
 }
@@ -19,22 +19,22 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "CreateCluster" => {
-            allow(input, &["ClusterName", "NodeType", "ReplicationFactor", "IamRoleArn"])?;
-            let name = input.need("ClusterName")?.to_lowercase();
+            check_supported(input, &["ClusterName", "NodeType", "ReplicationFactor", "IamRoleArn"])?;
+            let name = input.required("ClusterName")?.to_lowercase();
             let nodes = input.int("ReplicationFactor")?.unwrap_or(1);
-            if !world.dax.add(region, &name, Cluster { creation: Span::creation(world), nodes }) {
+            if !world.dax.add(region, &name, DaxCluster { creation: Span::creation(world), nodes }) {
                 return Err(ApiError::bad("ClusterAlreadyExistsFault", "Cluster already exists."));
             }
             Ok(Node::map().with("Cluster", describe(world, call, &name)?))
         }
         "DescribeClusters" => {
-            allow(input, &["ClusterNames"])?;
+            check_supported(input, &["ClusterNames"])?;
             let mut names = input.str_list("ClusterNames");
             if names.is_empty() {
                 names = world.dax.all(region).map(|(name, _)| name.to_owned()).collect();
             }
-            let shown = names.iter().map(|name| describe(world, call, name)).collect::<Result<_, _>>()?;
-            Ok(Node::map().with("Clusters", Node::List("member", shown)))
+            let rendered = names.iter().map(|name| describe(world, call, name)).collect::<Result<_, _>>()?;
+            Ok(Node::map().with("Clusters", Node::List("member", rendered)))
         }
         other => Err(ApiError::unsupported(format!("dax {other}"))),
     }

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 
 use crate::double::Double;
-use crate::route53::answer::{self, Answer, Outcome};
+use crate::route53::answer::{self, DnsAnswer, Resolution};
 
 const UDP_PLAIN_MAX: u16 = 512;
 const UDP_EDNS_MAX: u16 = 1232;
@@ -97,13 +97,13 @@ fn respond(double: &Double, request: &Message) -> Message {
     }
     let (name, kind) = (query.name().to_ascii(), query.query_type().to_string());
     match double.world(|world| answer::answer(world, &name, &kind)) {
-        Outcome::Found(answers) => {
+        Resolution::Found(answers) => {
             reply.metadata.authoritative = true;
             reply.add_answers(answers.iter().filter_map(|answer| record(query, answer)));
         }
-        Outcome::Empty(zone) => deny(double, &mut reply, &zone, ResponseCode::NoError),
-        Outcome::NoSuchName(zone) => deny(double, &mut reply, &zone, ResponseCode::NXDomain),
-        Outcome::Refused => reply.metadata.response_code = ResponseCode::Refused,
+        Resolution::Empty(zone) => deny(double, &mut reply, &zone, ResponseCode::NoError),
+        Resolution::NoSuchName(zone) => deny(double, &mut reply, &zone, ResponseCode::NXDomain),
+        Resolution::Refused => reply.metadata.response_code = ResponseCode::Refused,
     }
     reply
 }
@@ -125,7 +125,7 @@ fn deny(double: &Double, reply: &mut Message, zone: &str, code: ResponseCode) {
 }
 
 /// The question's own spelling of the name is kept, as resolvers that vary its case require.
-fn record(query: &Query, answer: &Answer) -> Option<Record> {
+fn record(query: &Query, answer: &DnsAnswer) -> Option<Record> {
     let own = Name::from_ascii(&answer.name).ok()?;
     let name = if own == *query.name() { query.name().clone() } else { own };
     Some(Record::from_rdata(name, answer.ttl, rdata_of(&answer.kind, &answer.value)?))

@@ -11,7 +11,7 @@ use crate::world::{RegionState, World};
 
 /// Those that are not up, and how each meets callers whom it does not hear.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Regions(BTreeMap<String, (RegionState, Unreachable)>);
+pub struct RegionOutages(BTreeMap<String, (RegionState, Unreachable)>);
 
 /// The running double: the world and what stands around it.
 pub struct Double {
@@ -19,47 +19,47 @@ pub struct Double {
     faults: Mutex<Faults>,
     log: Mutex<EffectLog>,
     /// Changes whenever some database server or region went down, so that its sessions look up.
-    cuts: watch::Sender<u64>,
-    regions: watch::Sender<Regions>,
+    disconnects: watch::Sender<u64>,
+    regions: watch::Sender<RegionOutages>,
 }
 
 impl Double {
     pub fn new(world: World) -> Self {
-        let regions = watch::Sender::new(Regions::default());
-        let (faults, log, cuts) = (Mutex::default(), Mutex::default(), watch::Sender::new(0));
-        Self { world: Mutex::new(world), faults, log, cuts, regions }
+        let regions = watch::Sender::new(RegionOutages::default());
+        let (faults, log, disconnects) = (Mutex::default(), Mutex::default(), watch::Sender::new(0));
+        Self { world: Mutex::new(world), faults, log, disconnects, regions }
     }
 
     /// The world, brought to the present.
-    pub fn world<T>(&self, see: impl FnOnce(&mut World) -> T) -> T {
+    pub fn world<T>(&self, access: impl FnOnce(&mut World) -> T) -> T {
         let mut world = lock(&self.world);
         world.advance(now_ms());
-        let seen = see(&mut world);
+        let result = access(&mut world);
         let boots = world.rds.instances.values().map(|instance| instance.boot).sum();
-        self.regions.send_if_modified(|known| known.follow(&world));
+        self.regions.send_if_modified(|regions| regions.sync(&world));
         drop(world);
-        self.cuts.send_if_modified(|last| std::mem::replace(last, boots) != boots);
-        seen
+        self.disconnects.send_if_modified(|last| std::mem::replace(last, boots) != boots);
+        result
     }
 
-    pub fn faults<T>(&self, see: impl FnOnce(&mut Faults) -> T) -> T {
-        see(&mut lock(&self.faults))
+    pub fn faults<T>(&self, access: impl FnOnce(&mut Faults) -> T) -> T {
+        access(&mut lock(&self.faults))
     }
 
-    pub fn log<T>(&self, see: impl FnOnce(&mut EffectLog) -> T) -> T {
-        see(&mut lock(&self.log))
+    pub fn log<T>(&self, access: impl FnOnce(&mut EffectLog) -> T) -> T {
+        access(&mut lock(&self.log))
     }
 
-    pub fn cuts(&self) -> watch::Receiver<u64> {
-        self.cuts.subscribe()
+    pub fn disconnects(&self) -> watch::Receiver<u64> {
+        self.disconnects.subscribe()
     }
 
-    pub fn regions(&self) -> watch::Receiver<Regions> {
+    pub fn regions(&self) -> watch::Receiver<RegionOutages> {
         self.regions.subscribe()
     }
 
     /// Waits as a connection into a lost region waits for an answer: until the region is back, or the caller gives up.
-    pub async fn silence(&self, region: &str) {
+    pub async fn blackhole(&self, region: &str) {
         let mut regions = self.regions();
         let until_back = regions.wait_for(|regions| !regions.is_silent(region));
         let lost_reply = Duration::from_millis(self.world(|world| world.settings.lost_reply_ms));
@@ -68,25 +68,25 @@ impl Double {
     }
 }
 
-impl Regions {
+impl RegionOutages {
     /// How a dead region meets whoever dials; None while it lives.
-    pub fn dead(&self, region: &str) -> Option<Unreachable> {
-        self.0.get(region).filter(|(state, _)| *state == RegionState::Down).map(|(_, how)| *how)
+    pub fn outage_mode(&self, region: &str) -> Option<Unreachable> {
+        self.0.get(region).filter(|(state, _)| *state == RegionState::Down).map(|(_, mode)| *mode)
     }
 
     fn is_silent(&self, region: &str) -> bool {
-        self.0.get(region).is_some_and(|(_, how)| *how == Unreachable::Silent)
+        self.0.get(region).is_some_and(|(_, mode)| *mode == Unreachable::Silent)
     }
 
     /// True if something has changed. A region stays as it was lost, whatever the settings say later.
-    fn follow(&mut self, world: &World) -> bool {
+    fn sync(&mut self, world: &World) -> bool {
         let lost = || world.regions.iter().filter(|(_, state)| **state != RegionState::Up);
         if lost().map(|(region, state)| (region, *state)).eq(self.0.iter().map(|(region, (state, _))| (region, *state)))
         {
             return false;
         }
-        let how = |region: &String| self.0.get(region).map_or(world.settings.unreachable, |(_, how)| *how);
-        self.0 = lost().map(|(region, state)| (region.clone(), (*state, how(region)))).collect();
+        let mode = |region: &String| self.0.get(region).map_or(world.settings.unreachable, |(_, mode)| *mode);
+        self.0 = lost().map(|(region, state)| (region.clone(), (*state, mode(region)))).collect();
         true
     }
 }

@@ -30,7 +30,7 @@ use crate::error::ApiError;
 use crate::wire::Node;
 use crate::wire::request::Call;
 use crate::world::World;
-use table::{Status, Table};
+use table::{Table, TableStatus};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TableKey {
@@ -63,7 +63,7 @@ impl DynamoDb {
 
     /// A table that takes reads and writes: one that is being made or taken away is not there for them.
     pub fn open(&self, region: &str, name: &str) -> Result<&Table, ApiError> {
-        let open = |table: &&Table| matches!(table.status, Status::Active | Status::Updating);
+        let open = |table: &&Table| matches!(table.status, TableStatus::Active | TableStatus::Updating);
         self.table(region, name).ok().filter(open).ok_or_else(no_resource)
     }
 }
@@ -73,7 +73,7 @@ pub fn key(region: &str, name: &str) -> TableKey {
 }
 
 pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
-    dispatch(world, call).map_err(own)
+    dispatch(world, call).map_err(translate_error)
 }
 
 fn dispatch(world: &mut World, call: &Call) -> Result<Node, ApiError> {
@@ -87,7 +87,7 @@ fn dispatch(world: &mut World, call: &Call) -> Result<Node, ApiError> {
         "DescribeTable" => describe::table(world, region, input),
         "DescribeTimeToLive" => describe::time_to_live(world, region, input),
         "ListTables" => describe::list(world, region, input),
-        "PutItem" | "UpdateItem" | "DeleteItem" => write::one(world, region, &call.operation, input),
+        "PutItem" | "UpdateItem" | "DeleteItem" => write::execute(world, region, &call.operation, input),
         "BatchWriteItem" => batch::write(world, region, input),
         "TransactWriteItems" => transact::write(world, region, input),
         "GetItem" => read::get(world, region, input),
@@ -103,7 +103,7 @@ fn dispatch(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 }
 
 /// What the protocols' common checks call by the names of the older services.
-fn own(error: ApiError) -> ApiError {
+fn translate_error(error: ApiError) -> ApiError {
     match error.code.as_str() {
         "MissingParameter" => ApiError { code: "ValidationException".to_owned(), ..error },
         "InvalidParameterValue" => ApiError { code: "SerializationException".to_owned(), ..error },
@@ -124,8 +124,8 @@ fn no_resource() -> ApiError {
 }
 
 /// A parameter that is not modelled must not be taken as done.
-fn allow(input: &Node, known: &[&str]) -> Result<(), ApiError> {
-    match input.keys().into_iter().find(|name| !known.contains(name)) {
+fn check_supported(input: &Node, supported: &[&str]) -> Result<(), ApiError> {
+    match input.keys().into_iter().find(|name| !supported.contains(name)) {
         Some(name) => Err(ApiError::unsupported(format!("the parameter {name}"))),
         None => Ok(()),
     }
@@ -134,14 +134,14 @@ fn allow(input: &Node, known: &[&str]) -> Result<(), ApiError> {
 /// The calls without capacity in their answers, which is all that a client sees who does not ask for it.
 fn no_metrics(input: &Node) -> Result<(), ApiError> {
     no_collections(input)?;
-    match input.str("ReturnConsumedCapacity").is_some_and(|wanted| wanted != "NONE") {
+    match input.str("ReturnConsumedCapacity").is_some_and(|requested| requested != "NONE") {
         true => Err(ApiError::unsupported("ReturnConsumedCapacity")),
         false => Ok(()),
     }
 }
 
 fn no_collections(input: &Node) -> Result<(), ApiError> {
-    match input.str("ReturnItemCollectionMetrics").is_some_and(|wanted| wanted != "NONE") {
+    match input.str("ReturnItemCollectionMetrics").is_some_and(|requested| requested != "NONE") {
         true => Err(ApiError::unsupported("ReturnItemCollectionMetrics")),
         false => Ok(()),
     }
@@ -149,7 +149,7 @@ fn no_collections(input: &Node) -> Result<(), ApiError> {
 
 /// The name in `TableName`, which AWS also takes as an ARN.
 fn table_name(input: &Node) -> Result<String, ApiError> {
-    let name = input.need("TableName")?;
+    let name = input.required("TableName")?;
     if name.starts_with("arn:") {
         return Err(ApiError::unsupported("tables named by ARN"));
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Span, Store};
 use crate::wire::Node;
 use crate::wire::request::Call;
@@ -53,29 +53,32 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "CreateVpc" => {
-            allow(input, &["CidrBlock", "TagSpecification"])?;
-            let vpc = Vpc { creation: Span::creation(world), cidr: input.need("CidrBlock")?, tags: tags(input) };
+            check_supported(input, &["CidrBlock", "TagSpecification"])?;
+            let vpc = Vpc { creation: Span::creation(world), cidr: input.required("CidrBlock")?, tags: tags(input) };
             let id = new_id(world, "vpc");
-            let shown = render_vpc(world, &id, &vpc);
+            let rendered = render_vpc(world, &id, &vpc);
             world.ec2.vpcs.set(region, &id, vpc);
-            Ok(Node::map().with("vpc", shown))
+            Ok(Node::map().with("vpc", rendered))
         }
         "DescribeVpcs" => {
             let filters = filters(input, |name| name.starts_with("tag:"))?;
-            let found = world.ec2.vpcs.all(region).filter(|(_, vpc)| {
-                filters.iter().all(|(name, values)| fits(values, vpc.tags.get(name.trim_start_matches("tag:"))))
+            let matching = world.ec2.vpcs.all(region).filter(|(_, vpc)| {
+                filters
+                    .iter()
+                    .all(|(name, values)| matches_filter(values, vpc.tags.get(name.trim_start_matches("tag:"))))
             });
-            let shown = found.map(|(id, vpc)| render_vpc(world, id, vpc)).collect();
-            Ok(Node::map().with("vpcSet", Node::List("item", shown)))
+            let rendered = matching.map(|(id, vpc)| render_vpc(world, id, vpc)).collect();
+            Ok(Node::map().with("vpcSet", Node::List("item", rendered)))
         }
         "CreateSecurityGroup" => create_group(world, region, input),
         "AuthorizeSecurityGroupIngress" => authorize(world, region, input),
         "DescribeSecurityGroups" => {
             let filters = filters(input, |name| name == "group-name")?;
-            let found = world.ec2.groups.all(region);
-            let found = found.filter(|(_, group)| filters.iter().all(|(_, values)| fits(values, Some(&group.name))));
-            let shown = found.map(|(id, group)| render_group(id, group)).collect();
-            Ok(Node::map().with("securityGroupInfo", Node::List("item", shown)))
+            let matching = world.ec2.groups.all(region);
+            let matching = matching
+                .filter(|(_, group)| filters.iter().all(|(_, values)| matches_filter(values, Some(&group.name))));
+            let rendered = matching.map(|(id, group)| render_group(id, group)).collect();
+            Ok(Node::map().with("securityGroupInfo", Node::List("item", rendered)))
         }
         "RunInstances" => run_instances(world, region, input),
         other => Err(ApiError::unsupported(format!("ec2 {other}"))),
@@ -84,12 +87,17 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 
 /// The tags of each running instance of a region.
 pub fn running<'a>(world: &'a World, region: &'a str) -> impl Iterator<Item = &'a Tags> {
-    world.ec2.instances.all(region).filter(|(_, one)| one.creation.is_over(world)).map(|(_, one)| &one.tags)
+    world
+        .ec2
+        .instances
+        .all(region)
+        .filter(|(_, instance)| instance.creation.is_over(world))
+        .map(|(_, instance)| &instance.tags)
 }
 
 fn create_group(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["GroupName", "GroupDescription", "VpcId"])?;
-    let (name, vpc) = (input.need("GroupName")?, input.need("VpcId")?);
+    check_supported(input, &["GroupName", "GroupDescription", "VpcId"])?;
+    let (name, vpc) = (input.required("GroupName")?, input.required("VpcId")?);
     if world.ec2.vpcs.get(region, &vpc).is_none() {
         return Err(ApiError::bad("InvalidVpcID.NotFound", format!("The vpc ID '{vpc}' does not exist")));
     }
@@ -102,9 +110,9 @@ fn create_group(world: &mut World, region: &str, input: &Node) -> Result<Node, A
 }
 
 fn authorize(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["GroupId", "IpProtocol", "FromPort", "ToPort", "CidrIp"])?;
-    let (id, ports) = (input.need("GroupId")?, (input.int("FromPort")?, input.int("ToPort")?));
-    let rule = Rule { protocol: input.need("IpProtocol")?, ports, cidr: input.need("CidrIp")? };
+    check_supported(input, &["GroupId", "IpProtocol", "FromPort", "ToPort", "CidrIp"])?;
+    let (id, ports) = (input.required("GroupId")?, (input.int("FromPort")?, input.int("ToPort")?));
+    let rule = Rule { protocol: input.required("IpProtocol")?, ports, cidr: input.required("CidrIp")? };
     let missing = || ApiError::bad("InvalidGroup.NotFound", format!("The security group '{id}' does not exist"));
     let group = world.ec2.groups.get_mut(region, &id).ok_or_else(missing)?;
     if group.ingress.contains(&rule) {
@@ -116,17 +124,17 @@ fn authorize(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
 
 /// SDKs always send a `ClientToken`. A repeated one is not recognized.
 fn run_instances(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["ImageId", "MinCount", "MaxCount", "TagSpecification", "ClientToken"])?;
+    check_supported(input, &["ImageId", "MinCount", "MaxCount", "TagSpecification", "ClientToken"])?;
     let count = input.int("MaxCount")?.filter(|count| (1..=INSTANCES_MAX).contains(count));
     let count = count.ok_or_else(|| ApiError::unsupported(format!("a MaxCount outside 1 to {INSTANCES_MAX}")))?;
-    let mut shown = Vec::new();
+    let mut rendered = Vec::new();
     for _ in 0..count {
         let (id, instance) = (new_id(world, "i"), Instance { creation: Span::creation(world), tags: tags(input) });
         world.ec2.instances.set(region, &id, instance);
         let state = Node::map().with("code", 0i64).with("name", "pending");
-        shown.push(Node::map().with("instanceId", id).with("instanceState", state));
+        rendered.push(Node::map().with("instanceId", id).with("instanceState", state));
     }
-    Ok(Node::map().with("instancesSet", Node::List("item", shown)))
+    Ok(Node::map().with("instancesSet", Node::List("item", rendered)))
 }
 
 fn new_id(world: &mut World, prefix: &str) -> String {
@@ -134,16 +142,16 @@ fn new_id(world: &mut World, prefix: &str) -> String {
 }
 
 fn tags(input: &Node) -> Tags {
-    let given = input.list("TagSpecification").into_iter().flat_map(|one| one.list("Tag"));
-    given.filter_map(|tag| tag.str("Key").zip(tag.str("Value"))).collect()
+    let provided = input.list("TagSpecification").into_iter().flat_map(|spec| spec.list("Tag"));
+    provided.filter_map(|tag| tag.str("Key").zip(tag.str("Value"))).collect()
 }
 
 /// The name and the values of each filter.
-fn filters(input: &Node, is_known: fn(&str) -> bool) -> Result<Vec<(String, Vec<String>)>, ApiError> {
-    allow(input, &["Filter"])?;
+fn filters(input: &Node, is_supported: fn(&str) -> bool) -> Result<Vec<(String, Vec<String>)>, ApiError> {
+    check_supported(input, &["Filter"])?;
     let read = |filter: &Node| {
-        let (name, values) = (filter.need("Name")?, filter.str_list("Value"));
-        if !is_known(&name) || values.iter().any(|value| value.trim_end_matches('*').contains(['*', '?'])) {
+        let (name, values) = (filter.required("Name")?, filter.str_list("Value"));
+        if !is_supported(&name) || values.iter().any(|value| value.trim_end_matches('*').contains(['*', '?'])) {
             return Err(ApiError::unsupported(format!("the filter {name}={}", values.join(","))));
         }
         Ok((name, values))
@@ -152,7 +160,7 @@ fn filters(input: &Node, is_known: fn(&str) -> bool) -> Result<Vec<(String, Vec<
 }
 
 /// A value may end with the wildcard `*`.
-fn fits(values: &[String], actual: Option<&String>) -> bool {
+fn matches_filter(values: &[String], actual: Option<&String>) -> bool {
     let Some(actual) = actual else { return false };
     values.iter().any(|value| value.strip_suffix('*').map_or(value == actual, |start| actual.starts_with(start)))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Store, arn};
 use crate::wire::Node;
 use crate::wire::digest::{hex, sha256};
@@ -18,8 +18,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let missing = |name: &str| ApiError::bad("RepositoryNotFoundException", format!("Repository {name} not found."));
     match call.operation.as_str() {
         "CreateRepository" => {
-            allow(input, &["repositoryName"])?;
-            let name = input.need("repositoryName")?;
+            check_supported(input, &["repositoryName"])?;
+            let name = input.required("repositoryName")?;
             if !world.repositories.add(region, &name, BTreeMap::new()) {
                 return Err(ApiError::bad("RepositoryAlreadyExistsException", format!("{name} already exists.")));
             }
@@ -27,9 +27,9 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
             Ok(Node::map().with("repository", Node::map().with("repositoryName", name).with("repositoryArn", id)))
         }
         "PutImage" => {
-            allow(input, &["repositoryName", "imageManifest", "imageTag"])?;
-            let (name, tag) = (input.need("repositoryName")?, input.need("imageTag")?);
-            let digest = format!("sha256:{}", hex(&sha256(input.need("imageManifest")?.as_bytes())));
+            check_supported(input, &["repositoryName", "imageManifest", "imageTag"])?;
+            let (name, tag) = (input.required("repositoryName")?, input.required("imageTag")?);
+            let digest = format!("sha256:{}", hex(&sha256(input.required("imageManifest")?.as_bytes())));
             let images = world.repositories.get_mut(region, &name).ok_or_else(|| missing(&name))?;
             if images.insert(tag.clone(), digest.clone()).as_ref() == Some(&digest) {
                 return Err(ApiError::bad("ImageAlreadyExistsException", format!("{tag} is {digest} already.")));
@@ -38,23 +38,23 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
             Ok(Node::map().with("image", Node::map().with("repositoryName", name).with("imageId", id)))
         }
         "DescribeImages" => {
-            allow(input, &["repositoryName", "imageIds"])?;
-            let name = input.need("repositoryName")?;
+            check_supported(input, &["repositoryName", "imageIds"])?;
+            let name = input.required("repositoryName")?;
             let images = world.repositories.get(region, &name).ok_or_else(|| missing(&name))?;
-            let shown = input.list("imageIds").into_iter().map(|id| describe(&name, images, id));
-            let shown: Vec<Node> = shown.collect::<Result<_, _>>()?;
-            if shown.is_empty() {
+            let rendered = input.list("imageIds").into_iter().map(|id| describe(&name, images, id));
+            let rendered: Vec<Node> = rendered.collect::<Result<_, _>>()?;
+            if rendered.is_empty() {
                 return Err(ApiError::unsupported("DescribeImages without imageIds"));
             }
-            Ok(Node::map().with("imageDetails", Node::List("member", shown)))
+            Ok(Node::map().with("imageDetails", Node::List("member", rendered)))
         }
         other => Err(ApiError::unsupported(format!("ecr {other}"))),
     }
 }
 
 fn describe(repository: &str, images: &BTreeMap<String, String>, id: &Node) -> Result<Node, ApiError> {
-    allow(id, &["imageTag"])?;
-    let tag = id.need("imageTag")?;
+    check_supported(id, &["imageTag"])?;
+    let tag = id.required("imageTag")?;
     let missing = || ApiError::bad("ImageNotFoundException", format!("{repository} has no image {tag}."));
     let digest = images.get(&tag).ok_or_else(missing)?;
     let tags = images.iter().filter(|(_, other)| *other == digest).map(|(tag, _)| tag);

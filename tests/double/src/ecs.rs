@@ -13,12 +13,12 @@ use crate::wire::Node;
 use crate::wire::request::Call;
 use crate::world::World;
 
-pub use change::{Due, due};
+pub use change::{TaskTimer, due};
 
 /// A cluster in the world file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Entry {
+pub struct EcsClusterEntry {
     pub region: String,
     pub cluster: String,
     #[serde(default)]
@@ -53,7 +53,7 @@ pub struct Task {
 }
 
 #[derive(Clone, Debug)]
-pub struct Service {
+pub struct EcsService {
     pub desired: u32,
     pub tasks: Vec<Task>,
     pub created_ms: u64,
@@ -64,7 +64,7 @@ pub struct Service {
     pub events: Vec<(u64, String, String)>,
 }
 
-impl Service {
+impl EcsService {
     pub fn running(&self) -> usize {
         self.tasks.iter().filter(|task| task.running).count()
     }
@@ -78,10 +78,10 @@ impl Service {
 pub struct Ecs {
     /// Region and name.
     pub clusters: BTreeMap<(String, String), u64>,
-    pub services: BTreeMap<ServiceKey, Service>,
+    pub services: BTreeMap<ServiceKey, EcsService>,
 }
 
-pub fn add(world: &mut World, entry: &Entry) {
+pub fn add(world: &mut World, entry: &EcsClusterEntry) {
     let now_ms = world.now_ms;
     world.ecs.clusters.insert((entry.region.clone(), entry.cluster.clone()), now_ms);
     for service in &entry.services {
@@ -91,7 +91,7 @@ pub fn add(world: &mut World, entry: &Entry) {
             .map(|_| Task { id: change::task_id(world), running: true, created_ms: now_ms })
             .collect();
         let deployment = format!("ecs-svc/{:019}", world.next_number());
-        let settled = Service {
+        let settled = EcsService {
             desired: service.desired,
             tasks,
             created_ms: now_ms,
@@ -108,31 +108,31 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "ListClusters" => {
-            allow(input, &["maxResults", "nextToken"])?;
+            check_supported(input, &["maxResults", "nextToken"])?;
             describe::list_clusters(world, region, input)
         }
         "DescribeClusters" => {
-            allow(input, &["clusters", "include"])?;
+            check_supported(input, &["clusters", "include"])?;
             Ok(describe::clusters(world, region, input))
         }
         "ListServices" => {
-            allow(input, &["cluster", "maxResults", "nextToken", "launchType", "schedulingStrategy"])?;
+            check_supported(input, &["cluster", "maxResults", "nextToken", "launchType", "schedulingStrategy"])?;
             describe::list_services(world, region, input)
         }
         "DescribeServices" => {
-            allow(input, &["cluster", "services", "include"])?;
+            check_supported(input, &["cluster", "services", "include"])?;
             describe::services(world, region, input)
         }
         "DescribeTaskDefinition" => {
-            allow(input, &["taskDefinition", "include"])?;
+            check_supported(input, &["taskDefinition", "include"])?;
             describe::task_definition(world, region, input)
         }
         "ListTasks" => {
-            allow(input, &["cluster", "serviceName", "desiredStatus", "maxResults", "nextToken"])?;
+            check_supported(input, &["cluster", "serviceName", "desiredStatus", "maxResults", "nextToken"])?;
             describe::list_tasks(world, region, input)
         }
         "UpdateService" => {
-            allow(input, &["cluster", "service", "desiredCount"])?;
+            check_supported(input, &["cluster", "service", "desiredCount"])?;
             change::update(world, region, input)
         }
         other => Err(ApiError::unsupported(format!("ecs {other}"))),
@@ -141,7 +141,7 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 
 /// By name or ARN; without one, the cluster named `default`.
 pub fn cluster_of(world: &World, region: &str, input: &Node) -> Result<String, ApiError> {
-    let name = short(&input.str("cluster").unwrap_or_else(|| "default".to_owned())).to_owned();
+    let name = short_name(&input.str("cluster").unwrap_or_else(|| "default".to_owned())).to_owned();
     if world.ecs.clusters.contains_key(&(region.to_owned(), name.clone())) {
         Ok(name)
     } else {
@@ -150,17 +150,17 @@ pub fn cluster_of(world: &World, region: &str, input: &Node) -> Result<String, A
 }
 
 /// The name in an ARN, or the name itself.
-pub fn short(text: &str) -> &str {
+pub fn short_name(text: &str) -> &str {
     if text.starts_with("arn:") { text.rsplit_once('/').map_or(text, |(_, name)| name) } else { text }
 }
 
-pub fn invalid(why: impl Into<String>) -> ApiError {
-    ApiError::bad("InvalidParameterException", why)
+pub fn invalid(reason: impl Into<String>) -> ApiError {
+    ApiError::bad("InvalidParameterException", reason)
 }
 
 /// A parameter that is not modelled must not be taken as done.
-fn allow(input: &Node, known: &[&str]) -> Result<(), ApiError> {
-    match input.keys().into_iter().find(|name| !known.contains(name)) {
+fn check_supported(input: &Node, supported: &[&str]) -> Result<(), ApiError> {
+    match input.keys().into_iter().find(|name| !supported.contains(name)) {
         Some(name) => Err(ApiError::unsupported(format!("the parameter {name}"))),
         None => Ok(()),
     }

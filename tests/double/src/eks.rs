@@ -12,16 +12,16 @@ use crate::error::ApiError;
 use crate::kubernetes::access::Access;
 use crate::kubernetes::workload::autoscaler::Range;
 use crate::kubernetes::workload::quota::Quota;
-use crate::kubernetes::workload::{self, Deployment, Machine, Pod};
+use crate::kubernetes::workload::{self, Deployment, Pod, WorkerNode};
 use crate::wire::Node;
 use crate::wire::request::Call;
 use crate::world::World;
-use nodegroup::{NodeGroup, Update};
+use nodegroup::{NodeGroup, NodeGroupUpdate};
 
 /// A cluster in the world file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Entry {
+pub struct EksClusterEntry {
     pub region: String,
     pub cluster: String,
     #[serde(default)]
@@ -67,11 +67,11 @@ pub struct Cluster {
     pub endpoint: String,
     pub authority_pem: String,
     pub groups: BTreeMap<String, NodeGroup>,
-    pub updates: Vec<Update>,
+    pub updates: Vec<NodeGroupUpdate>,
     pub access: Option<BTreeMap<String, Access>>,
     /// The last resourceVersion given out; each change of any object takes the next.
     pub revision: u64,
-    pub machines: Vec<Machine>,
+    pub machines: Vec<WorkerNode>,
     pub namespaces: BTreeMap<String, BTreeMap<String, Deployment>>,
     pub pods: Vec<Pod>,
     /// By namespace and deployment.
@@ -92,15 +92,15 @@ pub struct Eks {
     pub clusters: BTreeMap<ClusterKey, Cluster>,
 }
 
-/// What happens in a cluster by itself.
+/// What happens in a cluster automatically.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Due {
+pub struct ClusterTimer {
     pub cluster: ClusterKey,
-    pub what: What,
+    pub event: ClusterEvent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum ClusterEvent {
     GroupUpdated { group: String, update: String },
     MachineReady { machine: String },
     Observed { namespace: String, deployment: String },
@@ -108,20 +108,22 @@ pub enum What {
     Autoscaled { namespace: String, deployment: String },
 }
 
-pub fn due(world: &mut World, due: Due) {
-    match due.what {
-        What::GroupUpdated { group, update } => nodegroup::updated(world, &due.cluster, &group, &update),
-        What::MachineReady { machine } => nodegroup::machines::joined(world, &due.cluster, &machine),
-        What::Observed { namespace, deployment } => workload::observe(world, &due.cluster, &namespace, &deployment),
-        What::Autoscaled { namespace, deployment } => {
+pub fn due(world: &mut World, due: ClusterTimer) {
+    match due.event {
+        ClusterEvent::GroupUpdated { group, update } => nodegroup::updated(world, &due.cluster, &group, &update),
+        ClusterEvent::MachineReady { machine } => nodegroup::machines::joined(world, &due.cluster, &machine),
+        ClusterEvent::Observed { namespace, deployment } => {
+            workload::observe(world, &due.cluster, &namespace, &deployment)
+        }
+        ClusterEvent::Autoscaled { namespace, deployment } => {
             workload::autoscaler::adjust(world, &due.cluster, &namespace, &deployment);
         }
-        What::PodReady { uid } => workload::scheduler::pod_ready(world, &due.cluster, &uid),
+        ClusterEvent::PodReady { uid } => workload::scheduler::pod_ready(world, &due.cluster, &uid),
     }
 }
 
 /// The cluster as it is when all its machines are there and all pods that have room are ready.
-pub fn add(world: &mut World, entry: &Entry) -> Result<(), String> {
+pub fn add(world: &mut World, entry: &EksClusterEntry) -> Result<(), String> {
     let key = ClusterKey { region: entry.region.clone(), name: entry.cluster.clone() };
     let autoscalers = entry
         .autoscalers
@@ -159,43 +161,43 @@ pub fn find<'a>(world: &'a World, region: &str, name: &str) -> Result<(ClusterKe
     }
 }
 
-pub fn not_found(why: String) -> ApiError {
-    ApiError::new(404, "ResourceNotFoundException", why)
+pub fn not_found(reason: String) -> ApiError {
+    ApiError::new(404, "ResourceNotFoundException", reason)
 }
 
-pub fn invalid(why: impl Into<String>) -> ApiError {
-    ApiError::bad("InvalidParameterException", why)
+pub fn invalid(reason: impl Into<String>) -> ApiError {
+    ApiError::bad("InvalidParameterException", reason)
 }
 
 pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "ListClusters" => {
-            allow(input, &["maxResults", "nextToken", "include"])?;
+            check_supported(input, &["maxResults", "nextToken", "include"])?;
             describe::list_clusters(world, region, input)
         }
         "DescribeCluster" => {
-            allow(input, &["name"])?;
+            check_supported(input, &["name"])?;
             describe::cluster(world, region, input)
         }
         "ListNodegroups" => {
-            allow(input, &["clusterName", "maxResults", "nextToken"])?;
+            check_supported(input, &["clusterName", "maxResults", "nextToken"])?;
             describe::list_groups(world, region, input)
         }
         "DescribeNodegroup" => {
-            allow(input, &["clusterName", "nodegroupName"])?;
+            check_supported(input, &["clusterName", "nodegroupName"])?;
             describe::group(world, region, input)
         }
         "ListUpdates" => {
-            allow(input, &["name", "nodegroupName", "maxResults", "nextToken"])?;
+            check_supported(input, &["name", "nodegroupName", "maxResults", "nextToken"])?;
             describe::list_updates(world, region, input)
         }
         "DescribeUpdate" => {
-            allow(input, &["name", "updateId", "nodegroupName"])?;
+            check_supported(input, &["name", "updateId", "nodegroupName"])?;
             describe::update(world, region, input)
         }
         "UpdateNodegroupConfig" => {
-            allow(input, &["clusterName", "nodegroupName", "scalingConfig", "clientRequestToken"])?;
+            check_supported(input, &["clusterName", "nodegroupName", "scalingConfig", "clientRequestToken"])?;
             nodegroup::update_config(world, region, input)
         }
         other => Err(ApiError::unsupported(format!("eks {other}"))),
@@ -203,8 +205,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 }
 
 /// A parameter that is not modelled must not be taken as done.
-fn allow(input: &Node, known: &[&str]) -> Result<(), ApiError> {
-    match input.keys().into_iter().find(|name| !known.contains(name)) {
+fn check_supported(input: &Node, supported: &[&str]) -> Result<(), ApiError> {
+    match input.keys().into_iter().find(|name| !supported.contains(name)) {
         Some(name) => Err(ApiError::unsupported(format!("the parameter {name}"))),
         None => Ok(()),
     }

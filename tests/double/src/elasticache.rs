@@ -1,4 +1,4 @@
-//! ElastiCache Global Datastores: replication groups of several regions, of which one takes writes.
+//! ElastiCache Global Datastores: replication groups of several regions, of which one accepts writes.
 
 pub mod groups;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
-use crate::rds::{allow, events};
+use crate::rds::{check_supported, events};
 use crate::wire::Node;
 use crate::wire::request::Call;
 use crate::world::World;
@@ -16,9 +16,9 @@ use crate::world::World;
 /// A Global Datastore in the world file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Entry {
+pub struct DatastoreEntry {
     pub id: String,
-    /// The region that takes writes.
+    /// The region that accepts writes.
     pub primary: String,
     /// The replication group of each region.
     pub groups: BTreeMap<String, String>,
@@ -26,7 +26,7 @@ pub struct Entry {
 
 #[derive(Clone, Debug)]
 pub struct Datastore {
-    /// The region whose group takes writes, from `moved_ms` on.
+    /// The region whose group accepts writes, from `moved_ms` on.
     pub primary: String,
     pub former: String,
     pub moved_ms: u64,
@@ -43,8 +43,8 @@ impl Datastore {
     }
 }
 
-pub fn add(world: &mut World, entry: &Entry) {
-    let Entry { id, primary, groups } = entry.clone();
+pub fn add(world: &mut World, entry: &DatastoreEntry) {
+    let DatastoreEntry { id, primary, groups } = entry.clone();
     let datastore = Datastore { former: primary.clone(), primary, moved_ms: 0, groups };
     world.caches.insert(id, datastore);
 }
@@ -53,11 +53,11 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "DescribeGlobalReplicationGroups" => {
-            allow(input, &["GlobalReplicationGroupId", "ShowMemberInfo", "MaxRecords", "Marker"])?;
+            check_supported(input, &["GlobalReplicationGroupId", "ShowMemberInfo", "MaxRecords", "Marker"])?;
             describe(world, region, input)
         }
         "FailoverGlobalReplicationGroup" => {
-            allow(input, &["GlobalReplicationGroupId", "PrimaryRegion", "PrimaryReplicationGroupId"])?;
+            check_supported(input, &["GlobalReplicationGroupId", "PrimaryRegion", "PrimaryReplicationGroupId"])?;
             fail_over(world, region, input)
         }
         "CreateReplicationGroup" => groups::create(world, call),
@@ -68,30 +68,30 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 
 fn describe(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let members = input.bool("ShowMemberInfo")? == Some(true);
-    let wanted = input.str("GlobalReplicationGroupId");
-    let found = world.caches.iter().filter(|(id, datastore)| {
-        datastore.groups.contains_key(region) && wanted.as_ref().is_none_or(|wanted| wanted == *id)
+    let requested = input.str("GlobalReplicationGroupId");
+    let matching = world.caches.iter().filter(|(id, datastore)| {
+        datastore.groups.contains_key(region) && requested.as_ref().is_none_or(|requested| requested == *id)
     });
-    let shown: Vec<Node> = found.map(|(id, datastore)| render(world, id, datastore, members)).collect();
-    if let (true, Some(wanted)) = (shown.is_empty(), wanted) {
-        return Err(missing(&wanted));
+    let rendered: Vec<Node> = matching.map(|(id, datastore)| render(world, id, datastore, members)).collect();
+    if let (true, Some(requested)) = (rendered.is_empty(), requested) {
+        return Err(missing(&requested));
     }
-    let (page, marker) = events::page(shown, input)?;
+    let (page, marker) = events::page(rendered, input)?;
     let list = Node::List("GlobalReplicationGroup", page);
     Ok(Node::map().with("GlobalReplicationGroups", list).with_some("Marker", marker))
 }
 
 fn fail_over(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let id = input.need("GlobalReplicationGroupId")?;
-    let (to, group) = (input.need("PrimaryRegion")?, input.need("PrimaryReplicationGroupId")?);
-    let reached = world.reaches(Some(region), &to);
+    let id = input.required("GlobalReplicationGroupId")?;
+    let (to, group) = (input.required("PrimaryRegion")?, input.required("PrimaryReplicationGroupId")?);
+    let reachable = world.reaches(Some(region), &to);
     let (now_ms, delay) = (world.now_ms, world.settings.cache_failover_ms);
     let datastore = world.caches.get_mut(&id).filter(|datastore| datastore.groups.contains_key(region));
     let datastore = datastore.ok_or_else(|| missing(&id))?;
     if datastore.groups.get(&to) != Some(&group) {
         return Err(ApiError::bad("InvalidParameterValue", format!("{group} of {to} is no member of {id}.")));
     }
-    if datastore.is_moving(now_ms) || !reached {
+    if datastore.is_moving(now_ms) || !reachable {
         let message = format!("Global Datastore {id} is not in available state.");
         return Err(ApiError::bad("InvalidGlobalReplicationGroupState", message));
     }
@@ -130,14 +130,14 @@ fn render(world: &World, id: &str, datastore: &Datastore, members: bool) -> Node
 
 /// For the control API.
 pub fn state(world: &World) -> Value {
-    let one = world.caches.iter().map(|(id, datastore)| {
+    let entries = world.caches.iter().map(|(id, datastore)| {
         json!({
             "id": id,
             "primary": datastore.primary(world.now_ms),
             "moving": datastore.is_moving(world.now_ms),
         })
     });
-    one.collect()
+    entries.collect()
 }
 
 fn missing(id: &str) -> ApiError {

@@ -9,12 +9,12 @@ pub struct ApiError {
     pub code: String,
     pub message: String,
     /// Members of the error's body beside its message.
-    pub more: Vec<(String, Node)>,
+    pub details: Vec<(String, Node)>,
 }
 
 impl ApiError {
     pub fn new(status: u16, code: &str, message: impl Into<String>) -> Self {
-        Self { status, code: code.into(), message: message.into(), more: Vec::new() }
+        Self { status, code: code.into(), message: message.into(), details: Vec::new() }
     }
 
     pub fn bad(code: &str, message: impl Into<String>) -> Self {
@@ -22,8 +22,8 @@ impl ApiError {
     }
 
     /// A call or parameter that AWS has and the double does not: said aloud, so that no test passes by its being ignored.
-    pub fn unsupported(what: impl fmt::Display) -> Self {
-        Self::new(400, "UnsupportedByDouble", format!("the AWS double does not implement {what}"))
+    pub fn unsupported(description: impl fmt::Display) -> Self {
+        Self::new(400, "UnsupportedByDouble", format!("the AWS double does not implement {description}"))
     }
 }
 

@@ -7,7 +7,7 @@ const FAULTS_MAX: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum FaultKind {
     Error,
     Throttle,
     /// Neither the request arrives nor a reply.
@@ -25,13 +25,13 @@ pub enum Kind {
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Order {
+pub struct FaultSpec {
     pub service: String,
     #[serde(default)]
     pub region: Option<String>,
     #[serde(default)]
     pub operation: Option<String>,
-    pub kind: Kind,
+    pub kind: FaultKind,
     /// How many calls it strikes; 0 is all of them.
     #[serde(default = "once")]
     pub count: u64,
@@ -53,7 +53,7 @@ pub struct Fault {
     pub service: String,
     pub region: Option<String>,
     pub operation: Option<String>,
-    pub kind: Kind,
+    pub kind: FaultKind,
     pub count: u64,
     pub delay_ms: Option<u64>,
     pub code: Option<String>,
@@ -65,16 +65,16 @@ pub struct Fault {
 
 /// A fault that strikes one call.
 #[derive(Clone, Debug)]
-pub struct Strike {
+pub struct Injection {
     pub fault: u64,
-    pub kind: Kind,
+    pub kind: FaultKind,
     pub delay_ms: Option<u64>,
     pub code: Option<String>,
     pub status: Option<u16>,
     released: watch::Receiver<bool>,
 }
 
-impl Strike {
+impl Injection {
     /// Until the fault is deleted, or its delay (where it has one) is over.
     pub async fn released(&mut self) {
         let released = async {
@@ -99,27 +99,27 @@ pub struct Faults {
 }
 
 impl Faults {
-    pub fn add(&mut self, order: Order) -> Result<u64, String> {
+    pub fn add(&mut self, spec: FaultSpec) -> Result<u64, String> {
         if self.all.len() >= FAULTS_MAX {
             return Err("too many faults".to_owned());
         }
-        if order.service != "*" && crate::wire::request::Service::named(&order.service).is_none() {
-            return Err(format!("unknown service {}", order.service));
+        if spec.service != "*" && crate::wire::request::Service::named(&spec.service).is_none() {
+            return Err(format!("unknown service {}", spec.service));
         }
-        if matches!(order.kind, Kind::Slow | Kind::Late) && order.delay_ms.is_none() {
+        if matches!(spec.kind, FaultKind::Slow | FaultKind::Late) && spec.delay_ms.is_none() {
             return Err("slow and late need delay_ms".to_owned());
         }
         self.count += 1;
         self.all.push(Fault {
             id: self.count,
-            service: order.service,
-            region: order.region,
-            operation: order.operation,
-            kind: order.kind,
-            count: order.count,
-            delay_ms: order.delay_ms,
-            code: order.code,
-            status: order.status,
+            service: spec.service,
+            region: spec.region,
+            operation: spec.operation,
+            kind: spec.kind,
+            count: spec.count,
+            delay_ms: spec.delay_ms,
+            code: spec.code,
+            status: spec.status,
             fired: 0,
             released: watch::Sender::new(false),
         });
@@ -127,21 +127,21 @@ impl Faults {
     }
 
     /// The oldest fault that still strikes such a call.
-    pub fn strike(
+    pub fn inject(
         &mut self,
         service: crate::wire::request::Service,
         regions: [&str; 2],
         operation: &str,
-    ) -> Option<Strike> {
-        let fits = |fault: &&mut Fault| {
+    ) -> Option<Injection> {
+        let matches = |fault: &&mut Fault| {
             (fault.service == "*" || crate::wire::request::Service::named(&fault.service) == Some(service))
                 && fault.region.as_deref().is_none_or(|region| regions.contains(&region))
                 && fault.operation.as_deref().is_none_or(|name| name == operation)
                 && (fault.count == 0 || fault.fired < fault.count)
         };
-        let fault = self.all.iter_mut().find(fits)?;
+        let fault = self.all.iter_mut().find(matches)?;
         fault.fired += 1;
-        Some(Strike {
+        Some(Injection {
             fault: fault.id,
             kind: fault.kind,
             delay_ms: fault.delay_ms,

@@ -1,29 +1,29 @@
 //! Data Firehose: delivery streams that become active. They deliver nothing.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Span, Store, arn};
 use crate::wire::Node;
 use crate::wire::request::Call;
 use crate::world::World;
 
-pub type Streams = Store<Span>;
+pub type DeliveryStreams = Store<Span>;
 
 pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     let stream_arn = |world: &World, name: &str| arn(world, call, &format!("deliverystream/{name}"));
     match call.operation.as_str() {
         "CreateDeliveryStream" => {
-            allow(input, &["DeliveryStreamName", "ExtendedS3DestinationConfiguration"])?;
-            let name = input.need("DeliveryStreamName")?;
+            check_supported(input, &["DeliveryStreamName", "ExtendedS3DestinationConfiguration"])?;
+            let name = input.required("DeliveryStreamName")?;
             if !world.firehose.add(region, &name, Span::creation(world)) {
                 return Err(ApiError::bad("ResourceInUseException", format!("Firehose {name} already exists.")));
             }
             Ok(Node::map().with("DeliveryStreamARN", stream_arn(world, &name)))
         }
         "DescribeDeliveryStream" => {
-            allow(input, &["DeliveryStreamName"])?;
-            let name = input.need("DeliveryStreamName")?;
+            check_supported(input, &["DeliveryStreamName"])?;
+            let name = input.required("DeliveryStreamName")?;
             let missing = || ApiError::bad("ResourceNotFoundException", format!("Firehose {name} not found."));
             let creation = world.firehose.get(region, &name).ok_or_else(missing)?;
             let destination = Node::map().with("DestinationId", "destinationId-000000000001");

@@ -19,21 +19,21 @@ const CONNECTIONS_MAX: usize = 4096;
 
 /// The connection closes and the caller never learns what came of its request.
 #[derive(Debug)]
-pub struct Lost;
+pub struct ReplyLost;
 
-impl fmt::Display for Lost {
+impl fmt::Display for ReplyLost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the reply is lost")
     }
 }
 
-impl std::error::Error for Lost {}
+impl std::error::Error for ReplyLost {}
 
 /// Serves until the task is dropped.
 pub async fn serve<H, F>(mut port: Port, handler: H)
 where
     H: Fn(Request<Bytes>) -> F + Clone + Send + Sync + 'static,
-    F: Future<Output = Result<Response<Body>, Lost>> + Send + 'static,
+    F: Future<Output = Result<Response<Body>, ReplyLost>> + Send + 'static,
 {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
@@ -41,18 +41,18 @@ where
         let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
         let handler = handler.clone();
         tokio::spawn(async move {
-            converse(stream, handler).await;
+            serve_connection(stream, handler).await;
             drop(slot);
         });
     }
 }
 
 /// Serves one connection, until either side ends it.
-pub async fn converse<S, H, F>(stream: S, handler: H)
+pub async fn serve_connection<S, H, F>(stream: S, handler: H)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     H: Fn(Request<Bytes>) -> F + Clone + Send + Sync + 'static,
-    F: Future<Output = Result<Response<Body>, Lost>> + Send + 'static,
+    F: Future<Output = Result<Response<Body>, ReplyLost>> + Send + 'static,
 {
     let service = service_fn(move |request: Request<Incoming>| {
         let handler = handler.clone();

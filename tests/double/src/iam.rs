@@ -18,31 +18,31 @@ pub fn authorize(world: &World, call: &Call) -> Result<(), ApiError> {
     if call.service == Service::Sts && call.operation == "GetCallerIdentity" {
         return Ok(());
     }
-    let policy = Policy::read(document).map_err(|why| ApiError::new(500, "InternalFailure", why))?;
+    let policy = Policy::read(document).map_err(|reason| ApiError::new(500, "InternalFailure", reason))?;
     let user = format!("arn:aws:iam::{}:user/{}", world.account, key.name);
     let context = resources::context(world, call, &user);
-    if let Some(source) = resources::copied(call) {
+    if let Some(source) = resources::copy_source(call) {
         policy
             .check("s3:GetObject", &source, &context)
-            .map_err(|verdict| denied(call, &user, "s3:GetObject", &source, verdict))?;
+            .map_err(|denial| denied(call, &user, "s3:GetObject", &source, denial))?;
     }
-    for action in actions::of(call) {
-        for resource in resources::of(world, call) {
+    for action in actions::for_call(call) {
+        for resource in resources::for_call(world, call) {
             policy
                 .check(&action, &resource, &context)
-                .map_err(|verdict| denied(call, &user, &action, &resource, verdict))?;
+                .map_err(|denial| denied(call, &user, &action, &resource, denial))?;
         }
     }
     Ok(())
 }
 
-fn denied(call: &Call, user: &str, action: &str, resource: &str, verdict: policy::Refusal) -> ApiError {
-    let why = match verdict {
-        policy::Refusal::NotAllowed => format!("because no identity-based policy allows the {action} action"),
-        policy::Refusal::Denied => "with an explicit deny in an identity-based policy".to_owned(),
+fn denied(call: &Call, user: &str, action: &str, resource: &str, denial: policy::Denial) -> ApiError {
+    let reason = match denial {
+        policy::Denial::NotAllowed => format!("because no identity-based policy allows the {action} action"),
+        policy::Denial::Denied => "with an explicit deny in an identity-based policy".to_owned(),
     };
     let on = if resource == "*" { String::new() } else { format!(" on resource: {resource}") };
-    let message = format!("User: {user} is not authorized to perform: {action}{on} {why}");
+    let message = format!("User: {user} is not authorized to perform: {action}{on} {reason}");
     match call.service {
         Service::Sns => ApiError::new(403, "AuthorizationError", message),
         Service::Route53 | Service::Rds | Service::Sts => ApiError::new(403, "AccessDenied", message),

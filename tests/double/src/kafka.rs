@@ -15,13 +15,13 @@ const PAGE_MAX: usize = 100;
 /// A cluster in the world file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Entry {
+pub struct MskClusterEntry {
     pub region: String,
     pub name: String,
 }
 
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub struct MskCluster {
     pub region: String,
     pub name: String,
     pub arn: String,
@@ -31,12 +31,12 @@ pub struct Cluster {
 
 #[derive(Debug, Default)]
 pub struct Kafka {
-    pub clusters: Vec<Cluster>,
+    pub clusters: Vec<MskCluster>,
 }
 
-pub fn add(world: &mut World, entry: &Entry) {
+pub fn add(world: &mut World, entry: &MskClusterEntry) {
     let id = world.uuid();
-    world.kafka.clusters.push(Cluster {
+    world.kafka.clusters.push(MskCluster {
         region: entry.region.clone(),
         name: entry.name.clone(),
         arn: format!("arn:aws:kafka:{}:{}:cluster/{}/{id}-1", entry.region, world.account, entry.name),
@@ -50,7 +50,8 @@ pub fn set_state(world: &mut World, region: &str, name: &str, state: &str) -> Re
     if !STATES.contains(&state) {
         return Err(format!("an MSK cluster's state is one of {}", STATES.join(", ")));
     }
-    let cluster = world.kafka.clusters.iter_mut().find(|one| one.region == region && one.name == name);
+    let cluster =
+        world.kafka.clusters.iter_mut().find(|candidate| candidate.region == region && candidate.name == name);
     state.clone_into(&mut cluster.ok_or_else(|| format!("no MSK cluster {region}/{name}"))?.state);
     Ok(())
 }
@@ -58,25 +59,26 @@ pub fn set_state(world: &mut World, region: &str, name: &str, state: &str) -> Re
 pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
-        "ListClusters" => list(world, region, input, described),
-        "ListClustersV2" => list(world, region, input, described_v2),
-        "DescribeCluster" => Ok(Node::map().with("clusterInfo", described(find(world, region, input)?))),
-        "DescribeClusterV2" => Ok(Node::map().with("clusterInfo", described_v2(find(world, region, input)?))),
+        "ListClusters" => list(world, region, input, render_v1),
+        "ListClustersV2" => list(world, region, input, render_v2),
+        "DescribeCluster" => Ok(Node::map().with("clusterInfo", render_v1(find(world, region, input)?))),
+        "DescribeClusterV2" => Ok(Node::map().with("clusterInfo", render_v2(find(world, region, input)?))),
         other => Err(ApiError::unsupported(format!("kafka {other}"))),
     }
 }
 
 /// The filter is a prefix of the name, as on AWS: what it finds need not be what was meant.
-fn list(world: &World, region: &str, input: &Node, render: fn(&Cluster) -> Node) -> Result<Node, ApiError> {
-    let known = ["clusterNameFilter", "clusterTypeFilter", "maxResults", "nextToken"];
-    if let Some(name) = input.keys().into_iter().find(|name| !known.contains(name)) {
+fn list(world: &World, region: &str, input: &Node, render: fn(&MskCluster) -> Node) -> Result<Node, ApiError> {
+    let supported = ["clusterNameFilter", "clusterTypeFilter", "maxResults", "nextToken"];
+    if let Some(name) = input.keys().into_iter().find(|name| !supported.contains(name)) {
         return Err(ApiError::unsupported(format!("the parameter {name}")));
     }
     if let Some(kind) = input.str("clusterTypeFilter").filter(|kind| kind != "PROVISIONED") {
         return Err(ApiError::unsupported(format!("the cluster type {kind}")));
     }
     let prefix = input.str("clusterNameFilter").unwrap_or_default();
-    let bad = |what: &str| ApiError::bad("BadRequestException", format!("The parameter value is invalid: {what}."));
+    let bad =
+        |parameter: &str| ApiError::bad("BadRequestException", format!("The parameter value is invalid: {parameter}."));
     let page = match input.int("maxResults").map_err(|_| bad("maxResults"))? {
         None => PAGE_MAX,
         Some(number) => usize::try_from(number)
@@ -88,23 +90,27 @@ fn list(world: &World, region: &str, input: &Node, render: fn(&Cluster) -> Node)
         None => 0,
         Some(text) => text.parse().map_err(|_| bad("nextToken"))?,
     };
-    let found: Vec<&Cluster> =
-        world.kafka.clusters.iter().filter(|one| one.region == region && one.name.starts_with(&prefix)).collect();
-    let next = (found.len() > from.saturating_add(page)).then(|| (from + page).to_string());
-    let shown = found.into_iter().skip(from).take(page).map(render).collect();
-    Ok(Node::map().with("clusterInfoList", Node::List("member", shown)).with_some("nextToken", next))
+    let matching: Vec<&MskCluster> = world
+        .kafka
+        .clusters
+        .iter()
+        .filter(|candidate| candidate.region == region && candidate.name.starts_with(&prefix))
+        .collect();
+    let next = (matching.len() > from.saturating_add(page)).then(|| (from + page).to_string());
+    let rendered = matching.into_iter().skip(from).take(page).map(render).collect();
+    Ok(Node::map().with("clusterInfoList", Node::List("member", rendered)).with_some("nextToken", next))
 }
 
-fn find<'a>(world: &'a World, region: &str, input: &Node) -> Result<&'a Cluster, ApiError> {
+fn find<'a>(world: &'a World, region: &str, input: &Node) -> Result<&'a MskCluster, ApiError> {
     let arn = input.str("clusterArn").unwrap_or_default();
     if !arn.starts_with("arn:aws:kafka:") {
         return Err(ApiError::bad("BadRequestException", "One or more of the parameters are not valid."));
     }
-    let found = world.kafka.clusters.iter().find(|one| one.region == region && one.arn == arn);
-    found.ok_or_else(|| ApiError::new(404, "NotFoundException", "The requested resource doesn't exist."))
+    let matching = world.kafka.clusters.iter().find(|candidate| candidate.region == region && candidate.arn == arn);
+    matching.ok_or_else(|| ApiError::new(404, "NotFoundException", "The requested resource doesn't exist."))
 }
 
-fn head(cluster: &Cluster) -> Node {
+fn head(cluster: &MskCluster) -> Node {
     Node::map()
         .with("clusterArn", &cluster.arn)
         .with("clusterName", &cluster.name)
@@ -114,14 +120,14 @@ fn head(cluster: &Cluster) -> Node {
         .with("tags", Node::map())
 }
 
-fn described(cluster: &Cluster) -> Node {
+fn render_v1(cluster: &MskCluster) -> Node {
     head(cluster)
         .with("enhancedMonitoring", "DEFAULT")
         .with("numberOfBrokerNodes", BROKERS)
         .with("currentBrokerSoftwareInfo", Node::map().with("kafkaVersion", "3.6.0"))
 }
 
-fn described_v2(cluster: &Cluster) -> Node {
+fn render_v2(cluster: &MskCluster) -> Node {
     let provisioned = Node::map()
         .with("enhancedMonitoring", "DEFAULT")
         .with("numberOfBrokerNodes", BROKERS)

@@ -1,7 +1,7 @@
 //! Kinesis Data Streams: streams whose shards open when they become active. They hold no records.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Span, Store, arn};
 use crate::wire::Node;
 use crate::wire::request::Call;
@@ -19,8 +19,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "CreateStream" => {
-            allow(input, &["StreamName", "ShardCount"])?;
-            let name = input.need("StreamName")?;
+            check_supported(input, &["StreamName", "ShardCount"])?;
+            let name = input.required("StreamName")?;
             let shards = input.int("ShardCount")?.ok_or_else(|| ApiError::unsupported("on-demand streams"))?;
             if !world.kinesis.add(region, &name, Stream { creation: Span::creation(world), shards }) {
                 return Err(ApiError::bad("ResourceInUseException", format!("Stream {name} already exists.")));
@@ -28,8 +28,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
             Ok(Node::map())
         }
         "DescribeStreamSummary" => {
-            allow(input, &["StreamName"])?;
-            let name = input.need("StreamName")?;
+            check_supported(input, &["StreamName"])?;
+            let name = input.required("StreamName")?;
             let missing = || ApiError::bad("ResourceNotFoundException", format!("Stream {name} not found."));
             let stream = world.kinesis.get(region, &name).ok_or_else(missing)?;
             let summary = Node::map()

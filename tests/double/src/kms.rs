@@ -1,7 +1,7 @@
 //! KMS: keys, their aliases and their rotation. Nothing is encrypted.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Store, arn};
 use crate::wire::Node;
 use crate::wire::request::Call;
@@ -25,18 +25,18 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "CreateKey" => {
-            allow(input, &[])?;
+            check_supported(input, &[])?;
             let (id, key) = (world.uuid(), Key { created_ms: world.now_ms, enabled: true, rotates: false });
             world.kms.keys.set(region, &id, key);
             Ok(render(world, call, &id, key))
         }
         "CreateAlias" => {
-            allow(input, &["AliasName", "TargetKeyId"])?;
-            let alias = input.need("AliasName")?;
+            check_supported(input, &["AliasName", "TargetKeyId"])?;
+            let alias = input.required("AliasName")?;
             if !alias.starts_with("alias/") || alias.starts_with("alias/aws/") {
                 return Err(ApiError::bad("InvalidAliasNameException", format!("{alias} is not a valid alias name.")));
             }
-            let (id, _) = find(world, call, &input.need("TargetKeyId")?)?;
+            let (id, _) = find(world, call, &input.required("TargetKeyId")?)?;
             if !world.kms.aliases.add(region, &alias, id) {
                 return Err(ApiError::bad("AlreadyExistsException", format!("{alias} already exists")));
             }
@@ -44,19 +44,19 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
         }
         // The only one of these operations that accepts an alias.
         "DescribeKey" => {
-            allow(input, &["KeyId"])?;
-            let given = input.need("KeyId")?;
-            let alias = given.strip_prefix(&arn(world, call, "")).unwrap_or(&given);
-            let (id, key) = find(world, call, world.kms.aliases.get(region, alias).unwrap_or(&given))?;
+            check_supported(input, &["KeyId"])?;
+            let provided = input.required("KeyId")?;
+            let alias = provided.strip_prefix(&arn(world, call, "")).unwrap_or(&provided);
+            let (id, key) = find(world, call, world.kms.aliases.get(region, alias).unwrap_or(&provided))?;
             Ok(render(world, call, &id, key))
         }
         operation @ ("GetKeyRotationStatus" | "EnableKeyRotation" | "DisableKey") => {
-            allow(input, &["KeyId"])?;
-            let given = input.need("KeyId")?;
-            if given.contains("alias/") {
+            check_supported(input, &["KeyId"])?;
+            let provided = input.required("KeyId")?;
+            if provided.contains("alias/") {
                 return Err(ApiError::bad("InvalidArnException", "Key Aliases are not supported for this operation."));
             }
-            let (id, mut key) = find(world, call, &given)?;
+            let (id, mut key) = find(world, call, &provided)?;
             match operation {
                 "GetKeyRotationStatus" => return Ok(Node::map().with("KeyRotationEnabled", key.rotates)),
                 "DisableKey" => key.enabled = false,
@@ -71,10 +71,10 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 }
 
 /// By key id or key ARN.
-fn find(world: &World, call: &Call, given: &str) -> Result<(String, Key), ApiError> {
-    let id = given.strip_prefix(&arn(world, call, "key/")).unwrap_or(given);
-    let found = world.kms.keys.get(&call.region, id).map(|key| (id.to_owned(), *key));
-    found.ok_or_else(|| ApiError::bad("NotFoundException", format!("Key '{given}' does not exist")))
+fn find(world: &World, call: &Call, provided: &str) -> Result<(String, Key), ApiError> {
+    let id = provided.strip_prefix(&arn(world, call, "key/")).unwrap_or(provided);
+    let matching = world.kms.keys.get(&call.region, id).map(|key| (id.to_owned(), *key));
+    matching.ok_or_else(|| ApiError::bad("NotFoundException", format!("Key '{provided}' does not exist")))
 }
 
 fn render(world: &World, call: &Call, id: &str, key: Key) -> Node {

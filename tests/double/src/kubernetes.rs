@@ -20,45 +20,49 @@ use crate::eks::ClusterKey;
 use crate::eks::describe::VERSION;
 use crate::world::World;
 use objects::{autoscalers, deployments, nodes, pods, quotas};
-use request::{Ask, Page, Scope, Target, Verb};
+use request::{ApiRequest, Page, Scope, Target, Verb};
 use status::Status;
 
 /// Carries out what an identity that is known and allowed asks.
-pub fn call(world: &mut World, key: &ClusterKey, ask: &Ask) -> Result<Value, Status> {
+pub fn call(world: &mut World, key: &ClusterKey, request: &ApiRequest) -> Result<Value, Status> {
     if !world.eks.clusters.contains_key(key) {
         return Err(Status::internal("the cluster is gone"));
     }
-    let Scope { namespace, name } = &ask.scope;
-    match (ask.verb, ask.target) {
+    let Scope { namespace, name } = &request.scope;
+    match (request.verb, request.target) {
         (Verb::Get, Target::Version) => Ok(version()),
-        (Verb::List, Target::Nodes) => list(world, key, ask, "NodeList", "v1", nodes::nodes(world, key)),
-        (Verb::Get, Target::Nodes) => one(nodes::nodes(world, key), name, "Node", "v1", "nodes"),
-        (Verb::List, Target::Namespaces) => list(world, key, ask, "NamespaceList", "v1", nodes::namespaces(world, key)),
-        (Verb::Get, Target::Namespaces) => one(nodes::namespaces(world, key), name, "Namespace", "v1", "namespaces"),
-        (Verb::List, Target::Pods) => list(world, key, ask, "PodList", "v1", pods::pods(world, key, namespace)),
-        (Verb::Get, Target::Pods) => one(pods::pods(world, key, namespace), name, "Pod", "v1", "pods"),
-        (Verb::List, Target::Events) => list(world, key, ask, "EventList", "v1", pods::events(world, key, namespace)),
+        (Verb::List, Target::Nodes) => list(world, key, request, "NodeList", "v1", nodes::nodes(world, key)),
+        (Verb::Get, Target::Nodes) => get(nodes::nodes(world, key), name, "Node", "v1", "nodes"),
+        (Verb::List, Target::Namespaces) => {
+            list(world, key, request, "NamespaceList", "v1", nodes::namespaces(world, key))
+        }
+        (Verb::Get, Target::Namespaces) => get(nodes::namespaces(world, key), name, "Namespace", "v1", "namespaces"),
+        (Verb::List, Target::Pods) => list(world, key, request, "PodList", "v1", pods::pods(world, key, namespace)),
+        (Verb::Get, Target::Pods) => get(pods::pods(world, key, namespace), name, "Pod", "v1", "pods"),
+        (Verb::List, Target::Events) => {
+            list(world, key, request, "EventList", "v1", pods::events(world, key, namespace))
+        }
         (Verb::List, Target::Deployments) => {
-            list(world, key, ask, "DeploymentList", "apps/v1", deployments::deployments(world, key, namespace))
+            list(world, key, request, "DeploymentList", "apps/v1", deployments::deployments(world, key, namespace))
         }
         (Verb::Get, Target::Deployments) => deployments::deployment(world, key, namespace, name),
         (Verb::List, Target::Autoscalers) => {
             let all = autoscalers::autoscalers(world, key, namespace);
-            list(world, key, ask, "HorizontalPodAutoscalerList", "autoscaling/v2", all)
+            list(world, key, request, "HorizontalPodAutoscalerList", "autoscaling/v2", all)
         }
         (Verb::List, Target::Quotas) => {
-            list(world, key, ask, "ResourceQuotaList", "v1", quotas::quotas(world, key, namespace))
+            list(world, key, request, "ResourceQuotaList", "v1", quotas::quotas(world, key, namespace))
         }
-        (Verb::List, Target::StatefulSets) => list(world, key, ask, "StatefulSetList", "apps/v1", Vec::new()),
+        (Verb::List, Target::StatefulSets) => list(world, key, request, "StatefulSetList", "apps/v1", Vec::new()),
         (Verb::Get, Target::Autoscalers) => {
             let all = autoscalers::autoscalers(world, key, namespace);
-            one(all, name, "HorizontalPodAutoscaler", "autoscaling/v2", "horizontalpodautoscalers")
+            get(all, name, "HorizontalPodAutoscaler", "autoscaling/v2", "horizontalpodautoscalers")
         }
         (Verb::Get, Target::Scale) => deployments::scale(world, key, namespace, name),
         (Verb::Patch, Target::Deployments | Target::Scale) | (Verb::Update, Target::Scale) => {
-            patch::apply(world, key, ask)
+            patch::apply(world, key, request)
         }
-        _ => Err(Status::unsupported(&format!("{} of {:?}", ask.operation(), ask.target))),
+        _ => Err(Status::unsupported(&format!("{} of {:?}", request.operation(), request.target))),
     }
 }
 
@@ -81,15 +85,15 @@ fn version() -> Value {
 fn list(
     world: &World,
     key: &ClusterKey,
-    ask: &Ask,
+    request: &ApiRequest,
     kind: &str,
     version: &str,
     all: Vec<Value>,
 ) -> Result<Value, Status> {
-    let all: Vec<Value> = all.into_iter().filter(|object| ask.selector.matches(object)).collect();
+    let all: Vec<Value> = all.into_iter().filter(|object| request.selector.matches(object)).collect();
     let revision = world.eks.clusters.get(key).map_or(0, |cluster| cluster.revision);
     let mut metadata = json!({ "resourceVersion": revision.to_string() });
-    let Page { from, limit } = ask.page;
+    let Page { from, limit } = request.page;
     let limit = limit.unwrap_or(usize::MAX);
     let rest = all.len().saturating_sub(from.saturating_add(limit));
     if rest > 0 {
@@ -103,9 +107,10 @@ fn list(
     Ok(json!({ "kind": kind, "apiVersion": version, "metadata": metadata, "items": items }))
 }
 
-fn one(all: Vec<Value>, name: &str, kind: &str, version: &str, resource: &str) -> Result<Value, Status> {
-    let found = all.into_iter().find(|object| object.pointer("/metadata/name").and_then(Value::as_str) == Some(name));
+fn get(all: Vec<Value>, name: &str, kind: &str, version: &str, resource: &str) -> Result<Value, Status> {
+    let matching =
+        all.into_iter().find(|object| object.pointer("/metadata/name").and_then(Value::as_str) == Some(name));
     let group = version.split_once('/').map_or("", |(group, _)| group);
-    let found = found.ok_or_else(|| Status::not_found(group, resource, name))?;
-    Ok(objects::typed(found, kind, version))
+    let matching = matching.ok_or_else(|| Status::not_found(group, resource, name))?;
+    Ok(objects::typed(matching, kind, version))
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::wire::Node;
 use crate::wire::request::Call;
 use crate::world::World;
@@ -16,7 +16,7 @@ use crate::world::World;
 /// A mapping in the world file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Entry {
+pub struct MappingEntry {
     pub region: String,
     pub uuid: String,
     pub function: String,
@@ -44,7 +44,7 @@ impl Mapping {
     }
 
     /// Functions get events until it is disabled, and from when it is enabled.
-    fn works(&self, now_ms: u64) -> bool {
+    fn is_delivering(&self, now_ms: u64) -> bool {
         self.enabled == (now_ms >= self.settled_ms)
     }
 }
@@ -52,8 +52,8 @@ impl Mapping {
 /// By UUID.
 pub type Mappings = BTreeMap<String, Mapping>;
 
-pub fn add(world: &mut World, entry: &Entry) {
-    let Entry { region, uuid, function, enabled } = entry.clone();
+pub fn add(world: &mut World, entry: &MappingEntry) {
+    let MappingEntry { region, uuid, function, enabled } = entry.clone();
     let mapping = Mapping { region, function, enabled, settled_ms: 0, modified_ms: world.now_ms };
     world.mappings.insert(uuid, mapping);
 }
@@ -62,19 +62,19 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "GetEventSourceMapping" => {
-            allow(input, &["UUID"])?;
-            let uuid = input.need("UUID")?;
+            check_supported(input, &["UUID"])?;
+            let uuid = input.required("UUID")?;
             let mapping = find(world, region, &uuid)?;
             Ok(render(world, &uuid, mapping))
         }
         "ListEventSourceMappings" => {
-            allow(input, &[])?;
-            let here = world.mappings.iter().filter(|(_, mapping)| mapping.region == region);
-            let shown = here.map(|(uuid, mapping)| render(world, uuid, mapping)).collect();
-            Ok(Node::map().with("EventSourceMappings", Node::List("member", shown)))
+            check_supported(input, &[])?;
+            let in_region = world.mappings.iter().filter(|(_, mapping)| mapping.region == region);
+            let rendered = in_region.map(|(uuid, mapping)| render(world, uuid, mapping)).collect();
+            Ok(Node::map().with("EventSourceMappings", Node::List("member", rendered)))
         }
         "UpdateEventSourceMapping" => {
-            allow(input, &["UUID", "Enabled"])?;
+            check_supported(input, &["UUID", "Enabled"])?;
             update(world, region, input)
         }
         "CreateFunction" => functions::create(world, call),
@@ -85,7 +85,7 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 }
 
 fn update(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let uuid = input.need("UUID")?;
+    let uuid = input.required("UUID")?;
     let enabled = input.bool("Enabled")?;
     let now_ms = world.now_ms;
     if find(world, region, &uuid)?.settled_ms > now_ms {
@@ -103,9 +103,9 @@ fn update(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErro
 }
 
 fn find<'a>(world: &'a World, region: &str, uuid: &str) -> Result<&'a Mapping, ApiError> {
-    let found = world.mappings.get(uuid).filter(|mapping| mapping.region == region);
+    let matching = world.mappings.get(uuid).filter(|mapping| mapping.region == region);
     let message = "The resource you requested does not exist.";
-    found.ok_or_else(|| ApiError::new(404, "ResourceNotFoundException", message))
+    matching.ok_or_else(|| ApiError::new(404, "ResourceNotFoundException", message))
 }
 
 fn render(world: &World, uuid: &str, mapping: &Mapping) -> Node {
@@ -121,14 +121,14 @@ fn render(world: &World, uuid: &str, mapping: &Mapping) -> Node {
 
 /// For the control API.
 pub fn state(world: &World) -> Value {
-    let one = world.mappings.iter().map(|(uuid, mapping)| {
+    let entries = world.mappings.iter().map(|(uuid, mapping)| {
         json!({
             "region": mapping.region,
             "uuid": uuid,
             "function": mapping.function,
             "state": mapping.state(world.now_ms),
-            "works": mapping.works(world.now_ms),
+            "works": mapping.is_delivering(world.now_ms),
         })
     });
-    one.collect()
+    entries.collect()
 }

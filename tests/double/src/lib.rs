@@ -55,5 +55,5 @@ pub mod wafv2;
 pub mod wire;
 pub mod world;
 
-pub use running::{Addresses, Binding, Running};
+pub use running::{Addresses, Binding, RunningDouble};
 pub use world::file::WorldFile;

@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Parser;
-use mesh_double::{Binding, Running, WorldFile};
+use mesh_double::{Binding, RunningDouble, WorldFile};
 use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -43,8 +43,8 @@ async fn main() -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("watching for SIGTERM")?;
     let workloads = arguments.workload_ip.into_iter().collect();
     let binding = Binding { ip: arguments.bind_ip, dns: arguments.dns_ip, workloads };
-    let mut running = Running::start_at(&read(&arguments.world)?, binding).await?;
-    announce(&arguments.ready_file, &running)?;
+    let mut running = RunningDouble::start_at(&read(&arguments.world)?, binding).await?;
+    write_ready_file(&arguments.ready_file, &running)?;
     tracing::info!(aws = running.addresses.aws, dns = %running.addresses.dns, "the double stands");
     tokio::select! {
         _ = terminate.recv() => {}
@@ -66,11 +66,11 @@ fn read(path: &Path) -> anyhow::Result<WorldFile> {
     serde_json::from_str(&text).with_context(|| format!("{} is no world file", path.display()))
 }
 
-fn announce(path: &Path, running: &Running) -> anyhow::Result<()> {
-    let beside = path.with_extension("writing");
+fn write_ready_file(path: &Path, running: &RunningDouble) -> anyhow::Result<()> {
+    let temporary = path.with_extension("writing");
     let text = serde_json::to_string_pretty(&running.addresses)?;
-    std::fs::write(&beside, text).with_context(|| format!("writing {}", beside.display()))?;
-    std::fs::rename(&beside, path).with_context(|| format!("writing {}", path.display()))
+    std::fs::write(&temporary, text).with_context(|| format!("writing {}", temporary.display()))?;
+    std::fs::rename(&temporary, path).with_context(|| format!("writing {}", path.display()))
 }
 
 async fn stdin_closed(watched: bool) {

@@ -1,7 +1,7 @@
 //! OpenSearch Service: domains that become active. They hold no index.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Span, Store, arn};
 use crate::wire::Node;
 use crate::wire::request::Call;
@@ -10,8 +10,8 @@ use crate::world::World;
 pub type Domains = Store<Span>;
 
 pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
-    allow(&call.input, &["DomainName"])?;
-    let name = call.input.need("DomainName")?;
+    check_supported(&call.input, &["DomainName"])?;
+    let name = call.input.required("DomainName")?;
     match call.operation.as_str() {
         "CreateDomain" if world.domains.add(&call.region, &name, Span::creation(world)) => describe(world, call, &name),
         "CreateDomain" => Err(ApiError::new(409, "ResourceAlreadyExistsException", format!("{name} already exists"))),

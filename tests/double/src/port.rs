@@ -13,18 +13,18 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::double::{Double, Regions};
+use crate::double::{Double, RegionOutages};
 use crate::world::settings::Unreachable;
 
 const BACKLOG: u32 = 1024;
 /// A connection within this machine takes far less; where the queue was full already it never comes.
-const FILLED_WITHIN: Duration = Duration::from_millis(50);
-const AGAIN: Duration = Duration::from_millis(10);
+const FILL_TIMEOUT: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 pub struct Port {
     address: SocketAddr,
     /// Where it is, and how all regions are. None: it is in no region and always open.
-    place: Option<(String, watch::Receiver<Regions>)>,
+    location: Option<(String, watch::Receiver<RegionOutages>)>,
     state: State,
 }
 
@@ -43,24 +43,24 @@ enum State {
 
 impl Port {
     pub fn always_open(listener: TcpListener) -> io::Result<Self> {
-        Ok(Self { address: listener.local_addr()?, place: None, state: State::Open(listener) })
+        Ok(Self { address: listener.local_addr()?, location: None, state: State::Open(listener) })
     }
 
     pub fn in_region(listener: TcpListener, double: &Double, region: &str) -> io::Result<Self> {
-        let place = Some((region.to_owned(), double.regions()));
-        Ok(Self { place, ..Self::always_open(listener)? })
+        let location = Some((region.to_owned(), double.regions()));
+        Ok(Self { location, ..Self::always_open(listener)? })
     }
 
     /// The next connection that gets through.
     pub async fn accept(&mut self) -> TcpStream {
         loop {
-            if let Err(error) = self.follow().await {
+            if let Err(error) = self.sync_with_region().await {
                 tracing::warn!(%error, address = %self.address, "a port cannot follow its region");
-                sleep(AGAIN).await;
+                sleep(RETRY_INTERVAL).await;
                 continue;
             }
             let changed = async {
-                let has_changed = match &mut self.place {
+                let has_changed = match &mut self.location {
                     Some((_, regions)) => regions.changed().await.is_ok(),
                     None => false,
                 };
@@ -81,8 +81,8 @@ impl Port {
     }
 
     /// Becomes what the state of its region asks for.
-    async fn follow(&mut self) -> io::Result<()> {
-        let dead = self.place.as_mut().and_then(|(region, regions)| regions.borrow_and_update().dead(region));
+    async fn sync_with_region(&mut self) -> io::Result<()> {
+        let dead = self.location.as_mut().and_then(|(region, regions)| regions.borrow_and_update().outage_mode(region));
         let state = std::mem::replace(&mut self.state, State::Closed);
         self.state = match (dead, state) {
             (None, State::Silent { listener, .. }) => {
@@ -91,9 +91,9 @@ impl Port {
             }
             (None, State::Refusing(socket)) => State::Open(socket.listen(BACKLOG)?),
             (None, State::Closed) => State::Open(self.bind()?.listen(BACKLOG)?),
-            (Some(Unreachable::Silent), State::Open(listener)) => self.silence(listener).await?,
-            (Some(Unreachable::Silent), State::Refusing(socket)) => self.silence(socket.listen(BACKLOG)?).await?,
-            (Some(Unreachable::Silent), State::Closed) => self.silence(self.bind()?.listen(BACKLOG)?).await?,
+            (Some(Unreachable::Silent), State::Open(listener)) => self.blackhole(listener).await?,
+            (Some(Unreachable::Silent), State::Refusing(socket)) => self.blackhole(socket.listen(BACKLOG)?).await?,
+            (Some(Unreachable::Silent), State::Closed) => self.blackhole(self.bind()?.listen(BACKLOG)?).await?,
             (Some(Unreachable::Reset), State::Open(listener) | State::Silent { listener, .. }) => {
                 drop(listener);
                 State::Refusing(self.bind()?)
@@ -113,9 +113,9 @@ impl Port {
         Ok(socket)
     }
 
-    async fn silence(&self, listener: TcpListener) -> io::Result<State> {
+    async fn blackhole(&self, listener: TcpListener) -> io::Result<State> {
         SockRef::from(&listener).listen(0)?;
-        let filler = timeout(FILLED_WITHIN, TcpStream::connect(self.address)).await;
+        let filler = timeout(FILL_TIMEOUT, TcpStream::connect(self.address)).await;
         Ok(State::Silent { listener, _filler: filler.ok().and_then(Result::ok) })
     }
 }
@@ -129,7 +129,7 @@ mod tests {
 
     const SILENT_FOR: Duration = Duration::from_millis(100);
     /// A lost packet is sent again after a second, then two.
-    const ANSWER: Duration = Duration::from_secs(20);
+    const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
     async fn dial(address: SocketAddr, within: Duration) -> Result<(), ErrorKind> {
         match timeout(within, TcpStream::connect(address)).await {
@@ -151,18 +151,18 @@ mod tests {
                 drop(port.accept().await);
             }
         });
-        for (how, refused_with) in
+        for (mode, refused_with) in
             [(Unreachable::Silent, ErrorKind::TimedOut), (Unreachable::Reset, ErrorKind::ConnectionRefused)]
         {
-            assert_eq!(dial(address, ANSWER).await, Ok(()));
+            assert_eq!(dial(address, CONNECT_TIMEOUT).await, Ok(()));
             double.world(|world| {
-                world.settings.unreachable = how;
+                world.settings.unreachable = mode;
                 world.set_region("east", RegionState::Down)
             });
             while dial(address, SILENT_FOR).await != Err(refused_with) {}
             assert_eq!(dial(address, SILENT_FOR).await, Err(refused_with), "it stays so");
             double.world(|world| world.set_region("east", RegionState::Up));
-            while dial(address, ANSWER).await.is_err() {}
+            while dial(address, CONNECT_TIMEOUT).await.is_err() {}
         }
     }
 }

@@ -35,7 +35,7 @@ impl fmt::Display for InstanceKey {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
+pub enum InstanceStatus {
     Creating,
     Available,
     Modifying,
@@ -46,7 +46,7 @@ pub enum Status {
     StorageOptimization,
 }
 
-impl Status {
+impl InstanceStatus {
     pub fn name(self) -> &'static str {
         match self {
             Self::Creating => "creating",
@@ -87,7 +87,7 @@ pub struct Write {
 pub struct Instance {
     pub key: InstanceKey,
     pub engine: String,
-    pub shape: shape::Shape,
+    pub shape: shape::InstanceConfig,
     /// Another parameter group takes effect with the next reboot.
     pub group_pending: bool,
     /// Its identifier from the end of a rename on.
@@ -96,7 +96,7 @@ pub struct Instance {
     pub created_ms: u64,
     /// Where somebody listens for it, once somebody does.
     pub address: Option<SocketAddr>,
-    pub status: Status,
+    pub status: InstanceStatus,
     /// Until then, describing it still shows `available`.
     pub status_hidden_until_ms: u64,
     /// It serves, is modified and rebooted, and is not promoted. It shows that in place of `available`.
@@ -123,9 +123,13 @@ pub struct Instance {
 }
 
 impl Instance {
-    pub fn shown_status(&self, now_ms: u64) -> Status {
-        let shown = if now_ms < self.status_hidden_until_ms { Status::Available } else { self.status };
-        if self.optimizing_storage && shown == Status::Available { Status::StorageOptimization } else { shown }
+    pub fn reported_status(&self, now_ms: u64) -> InstanceStatus {
+        let reported = if now_ms < self.status_hidden_until_ms { InstanceStatus::Available } else { self.status };
+        if self.optimizing_storage && reported == InstanceStatus::Available {
+            InstanceStatus::StorageOptimization
+        } else {
+            reported
+        }
     }
 }
 
@@ -143,10 +147,10 @@ pub struct Rds {
     pub snapshots: Vec<snapshot::Snapshot>,
     /// Replicas whose source restarted at this time, and whose lag was not published since they reached it.
     pub unpublished: BTreeMap<InstanceKey, u64>,
-    pub writing: writing::Writing,
+    pub writing: writing::WriteLog,
     /// Aurora's, by identifier.
-    pub globals: BTreeMap<String, global::Global>,
-    pub cluster_snapshots: Vec<global::Snapshot>,
+    pub globals: BTreeMap<String, global::GlobalCluster>,
+    pub cluster_snapshots: Vec<global::ClusterSnapshot>,
 }
 
 impl Instance {
@@ -202,16 +206,16 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "DescribeDBInstances" => {
-            allow(input, &["DBInstanceIdentifier", "Filters", "MaxRecords", "Marker"])?;
+            check_supported(input, &["DBInstanceIdentifier", "Filters", "MaxRecords", "Marker"])?;
             describe::instances(world, region, input)
         }
         "DescribeEvents" => {
-            let known = ["SourceIdentifier", "SourceType", "StartTime", "EndTime", "Duration", "EventCategories"];
-            allow(input, &[&known[..], &["MaxRecords", "Marker"]].concat())?;
+            let supported = ["SourceIdentifier", "SourceType", "StartTime", "EndTime", "Duration", "EventCategories"];
+            check_supported(input, &[&supported[..], &["MaxRecords", "Marker"]].concat())?;
             events::describe(world, region, input)
         }
         "ModifyDBInstance" => {
-            allow(
+            check_supported(
                 input,
                 &[
                     "DBInstanceIdentifier",
@@ -225,48 +229,48 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
             change::modify(world, region, input)
         }
         "RebootDBInstance" => {
-            allow(input, &["DBInstanceIdentifier", "ForceFailover"])?;
+            check_supported(input, &["DBInstanceIdentifier", "ForceFailover"])?;
             change::reboot(world, region, input)
         }
         "PromoteReadReplica" => {
-            allow(input, &["DBInstanceIdentifier", "BackupRetentionPeriod", "PreferredBackupWindow"])?;
+            check_supported(input, &["DBInstanceIdentifier", "BackupRetentionPeriod", "PreferredBackupWindow"])?;
             change::promote(world, region, input)
         }
         "CreateDBSnapshot" => {
-            allow(input, &["DBInstanceIdentifier", "DBSnapshotIdentifier"])?;
+            check_supported(input, &["DBInstanceIdentifier", "DBSnapshotIdentifier"])?;
             snapshot::create(world, region, input)
         }
         "DescribeDBSnapshots" => {
-            allow(input, &["DBInstanceIdentifier", "DBSnapshotIdentifier", "MaxRecords", "Marker"])?;
+            check_supported(input, &["DBInstanceIdentifier", "DBSnapshotIdentifier", "MaxRecords", "Marker"])?;
             snapshot::describe(world, region, input)
         }
         "CreateDBInstanceReadReplica" => {
-            let known =
+            let supported =
                 ["DBInstanceIdentifier", "SourceDBInstanceIdentifier", "DBInstanceClass", "VpcSecurityGroupIds"];
             let shape =
                 ["DBSubnetGroupName", "DBParameterGroupName", "KmsKeyId", "MultiAZ", "DeletionProtection", "Tags"];
             let flags = ["PubliclyAccessible", "CopyTagsToSnapshot", "EnableIAMDatabaseAuthentication", "PreSignedUrl"];
-            allow(input, &[&known[..], &shape[..], &flags[..]].concat())?;
+            check_supported(input, &[&supported[..], &shape[..], &flags[..]].concat())?;
             create::read_replica(world, region, input)
         }
         "DescribeGlobalClusters" => {
-            allow(input, &["GlobalClusterIdentifier", "MaxRecords", "Marker"])?;
+            check_supported(input, &["GlobalClusterIdentifier", "MaxRecords", "Marker"])?;
             global::describe(world, region, input)
         }
         "DescribeDBClusters" => {
-            allow(input, &["DBClusterIdentifier", "MaxRecords", "Marker"])?;
+            check_supported(input, &["DBClusterIdentifier", "MaxRecords", "Marker"])?;
             global::clusters(world, region, input)
         }
         "DescribeDBClusterSnapshots" => {
-            allow(input, &["DBClusterIdentifier", "SnapshotType", "MaxRecords", "Marker"])?;
+            check_supported(input, &["DBClusterIdentifier", "SnapshotType", "MaxRecords", "Marker"])?;
             global::snapshots(world, region, input)
         }
         "SwitchoverGlobalCluster" => {
-            allow(input, &["GlobalClusterIdentifier", "TargetDbClusterIdentifier"])?;
+            check_supported(input, &["GlobalClusterIdentifier", "TargetDbClusterIdentifier"])?;
             global::switch_over(world, region, input)
         }
         "FailoverGlobalCluster" => {
-            allow(input, &["GlobalClusterIdentifier", "TargetDbClusterIdentifier", "AllowDataLoss"])?;
+            check_supported(input, &["GlobalClusterIdentifier", "TargetDbClusterIdentifier", "AllowDataLoss"])?;
             global::fail_over(world, region, input)
         }
         other => Err(ApiError::unsupported(format!("rds {other}"))),
@@ -274,8 +278,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 }
 
 /// A parameter that is not modelled must not be taken as done.
-pub(crate) fn allow(input: &Node, known: &[&str]) -> Result<(), ApiError> {
-    match input.keys().into_iter().find(|name| !["Action", "Version"].contains(name) && !known.contains(name)) {
+pub(crate) fn check_supported(input: &Node, supported: &[&str]) -> Result<(), ApiError> {
+    match input.keys().into_iter().find(|name| !["Action", "Version"].contains(name) && !supported.contains(name)) {
         Some(name) => Err(ApiError::unsupported(format!("the parameter {name}"))),
         None => Ok(()),
     }

@@ -75,12 +75,12 @@ pub struct Route53 {
 }
 
 impl Route53 {
-    pub fn note_home(&mut self, lost: bool, now_ms: u64) {
+    pub fn record_control_plane_state(&mut self, lost: bool, now_ms: u64) {
         self.lost_at_ms = lost.then(|| self.lost_at_ms.unwrap_or(now_ms));
     }
 
     /// Where its control plane answers.
-    pub fn home<'a>(&self, settings: &'a Settings, now_ms: u64) -> &'a str {
+    pub fn control_plane_region<'a>(&self, settings: &'a Settings, now_ms: u64) -> &'a str {
         if self.is_recovered(settings, now_ms) { RECOVERY_REGION } else { &settings.route53_control_plane_region }
     }
 
@@ -91,7 +91,7 @@ impl Route53 {
     }
 
     pub fn zone(&self, id: &str) -> Result<&Zone, ApiError> {
-        self.zones.get(bare(id)).ok_or_else(|| no_zone(id))
+        self.zones.get(bare_id(id)).ok_or_else(|| no_zone(id))
     }
 }
 
@@ -136,10 +136,10 @@ pub fn throttle(world: &mut World) -> Result<(), ApiError> {
 }
 
 /// An id without the `/hostedzone/` or `/change/` that answers put before it.
-pub fn bare(id: &str) -> &str {
+pub fn bare_id(id: &str) -> &str {
     id.rsplit('/').next().unwrap_or(id)
 }
 
 pub fn no_zone(id: &str) -> ApiError {
-    ApiError::new(404, "NoSuchHostedZone", format!("No hosted zone found with ID: {}", bare(id)))
+    ApiError::new(404, "NoSuchHostedZone", format!("No hosted zone found with ID: {}", bare_id(id)))
 }

@@ -54,13 +54,13 @@ impl Binding {
 }
 
 /// A double with all its listeners; they end when it is dropped.
-pub struct Running {
+pub struct RunningDouble {
     pub addresses: Addresses,
     pub double: Arc<Double>,
     tasks: JoinSet<()>,
 }
 
-impl Running {
+impl RunningDouble {
     pub async fn start(file: &WorldFile, ip: IpAddr) -> anyhow::Result<Self> {
         Self::start_at(file, Binding::all_at(ip)).await
     }
@@ -68,7 +68,7 @@ impl Running {
     pub async fn start_at(file: &WorldFile, binding: Binding) -> anyhow::Result<Self> {
         let ip = binding.ip;
         let mut world =
-            World::build(file, now_ms()).map_err(|why| anyhow!("the world file does not fit together: {why}"))?;
+            World::build(file, now_ms()).map_err(|reason| anyhow!("the world file does not fit together: {reason}"))?;
         let aws = TcpListener::bind(SocketAddr::new(ip, 0)).await.context("binding the AWS endpoint")?;
         let (udp, tcp) = dns::bind(binding.dns.unwrap_or(ip)).await.context("binding the name server")?;
         let regions: Vec<String> = world.app_regions().into_keys().collect();
@@ -123,7 +123,7 @@ impl Running {
         Ok(Self { addresses, double, tasks })
     }
 
-    /// Until some listener ends, which none does by itself.
+    /// Until some listener ends, which none does automatically.
     pub async fn wait(&mut self) {
         // A listener that ended, however it did, means that the double is no longer whole.
         let _ = self.tasks.join_next().await;
@@ -151,7 +151,7 @@ async fn bind_clusters(
 async fn endpoint(
     double: Arc<Double>,
     request: Request<Bytes>,
-) -> Result<::http::Response<axum::body::Body>, http::Lost> {
+) -> Result<::http::Response<axum::body::Body>, http::ReplyLost> {
     if request.uri().path().starts_with(control::PREFIX) {
         return Ok(control::handle(&double, &request));
     }

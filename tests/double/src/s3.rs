@@ -21,7 +21,7 @@ use crate::world::World;
 pub struct S3 {
     /// Their names are unique among all regions and accounts.
     pub buckets: BTreeMap<String, Bucket>,
-    pub ways: Vec<replication::Way>,
+    pub transfers: Vec<replication::Transfer>,
 }
 
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub struct Bucket {
     pub created_ms: u64,
     pub is_versioned: bool,
     /// The versions of each key, the current one last. Without versioning there is one.
-    pub objects: BTreeMap<String, Vec<Version>>,
+    pub objects: BTreeMap<String, Vec<ObjectVersion>>,
     pub uploads: BTreeMap<String, upload::Upload>,
     /// By the root element of each part.
     pub settings: BTreeMap<&'static str, Node>,
@@ -39,7 +39,7 @@ pub struct Bucket {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Version {
+pub struct ObjectVersion {
     pub id: String,
     pub modified_ms: u64,
     /// None: a delete marker.
@@ -59,7 +59,7 @@ pub struct Object {
 }
 
 impl Bucket {
-    pub fn current(&self, key: &str) -> Option<(&Version, &Object)> {
+    pub fn current(&self, key: &str) -> Option<(&ObjectVersion, &Object)> {
         let version = self.objects.get(key)?.last()?;
         Some((version, version.object.as_ref()?))
     }
@@ -75,7 +75,7 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
         _ => {}
     }
     bucket::in_region(world, region, input)?;
-    replication::arrive(world);
+    replication::deliver(world);
     match call.operation.as_str() {
         "PutBucketVersioning" => bucket::set_versioning(world, input),
         "GetBucketVersioning" => bucket::versioning(world, input),
@@ -137,6 +137,6 @@ fn no_key() -> ApiError {
     ApiError::new(404, "NoSuchKey", "The specified key does not exist.")
 }
 
-fn failed() -> ApiError {
+fn precondition_failed() -> ApiError {
     ApiError::new(412, "PreconditionFailed", "At least one of the pre-conditions you specified did not hold")
 }

@@ -63,8 +63,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     }
 }
 
-fn allow(input: &Node, known: &[&str]) -> Result<(), ApiError> {
-    match input.keys().into_iter().find(|name| !known.contains(name)) {
+fn check_supported(input: &Node, supported: &[&str]) -> Result<(), ApiError> {
+    match input.keys().into_iter().find(|name| !supported.contains(name)) {
         Some(name) => Err(ApiError::unsupported(format!("the parameter {name}"))),
         None => Ok(()),
     }
@@ -76,30 +76,30 @@ fn invalid(message: impl Into<String>) -> ApiError {
 
 /// By name or ARN.
 fn key(world: &World, region: &str, input: &Node) -> Result<SecretKey, ApiError> {
-    let id = input.need("SecretId").map_err(|error| invalid(error.message))?;
-    let mut own = world.secretsmanager.secrets.iter().filter(|((of, _), _)| of == region);
-    let found = own.find(|(key, secret)| key.1 == id || arn(world, key, secret) == id);
+    let id = input.required("SecretId").map_err(|error| invalid(error.message))?;
+    let mut own = world.secretsmanager.secrets.iter().filter(|((secret_region, _), _)| secret_region == region);
+    let matching = own.find(|(key, secret)| key.1 == id || arn(world, key, secret) == id);
     let none = "Secrets Manager can't find the specified secret.";
-    found.map(|(key, _)| key.clone()).ok_or_else(|| ApiError::bad("ResourceNotFoundException", none))
+    matching.map(|(key, _)| key.clone()).ok_or_else(|| ApiError::bad("ResourceNotFoundException", none))
 }
 
 fn secret<'a>(world: &'a mut World, key: &SecretKey) -> Result<&'a mut Secret, ApiError> {
-    let found = world.secretsmanager.secrets.get_mut(key);
-    found.ok_or_else(|| ApiError::bad("ResourceNotFoundException", "Secrets Manager can't find the specified secret."))
+    let entry = world.secretsmanager.secrets.get_mut(key);
+    entry.ok_or_else(|| ApiError::bad("ResourceNotFoundException", "Secrets Manager can't find the specified secret."))
 }
 
 /// One that does not wait for its deletion.
-fn living<'a>(world: &'a mut World, key: &SecretKey) -> Result<&'a mut Secret, ApiError> {
-    let found = secret(world, key)?;
+fn active_secret<'a>(world: &'a mut World, key: &SecretKey) -> Result<&'a mut Secret, ApiError> {
+    let entry = secret(world, key)?;
     let text = "You can't perform this operation on the secret because it was marked for deletion.";
-    if found.deleted_ms.is_some() { Err(ApiError::bad("InvalidRequestException", text)) } else { Ok(found) }
+    if entry.deleted_ms.is_some() { Err(ApiError::bad("InvalidRequestException", text)) } else { Ok(entry) }
 }
 
 fn arn(world: &World, (region, name): &SecretKey, secret: &Secret) -> String {
     format!("arn:aws:secretsmanager:{region}:{}:secret:{name}-{}", world.account, secret.suffix)
 }
 
-fn given(input: &Node) -> Result<Option<(&'static str, String)>, ApiError> {
+fn secret_value(input: &Node) -> Result<Option<(&'static str, String)>, ApiError> {
     match (input.str("SecretString"), input.str("SecretBinary")) {
         (Some(text), None) => Ok(Some(("SecretString", text))),
         (None, Some(text)) => Ok(Some(("SecretBinary", text))),
@@ -115,28 +115,28 @@ fn token(input: &Node) -> Result<String, ApiError> {
 }
 
 fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let known = ["Name", "ClientRequestToken", "Description", "KmsKeyId", "SecretString", "SecretBinary", "Tags"];
-    allow(input, &known)?;
-    let key = (region.to_owned(), input.need("Name").map_err(|error| invalid(error.message))?);
+    let supported = ["Name", "ClientRequestToken", "Description", "KmsKeyId", "SecretString", "SecretBinary", "Tags"];
+    check_supported(input, &supported)?;
+    let key = (region.to_owned(), input.required("Name").map_err(|error| invalid(error.message))?);
     let kms_key = input.str("KmsKeyId");
     if kms_key.as_ref().is_some_and(|key| key.starts_with("arn:") && !key.contains(&format!(":{region}:"))) {
         return Err(invalid("The KMS key must be in the region of the secret."));
     }
-    let given = given(input)?;
-    let version = given.map(|value| Ok::<_, ApiError>((token(input)?, value))).transpose()?;
-    if let Some(there) = world.secretsmanager.secrets.get(&key) {
-        if there.deleted_ms.is_some() {
+    let provided = secret_value(input)?;
+    let version = provided.map(|value| Ok::<_, ApiError>((token(input)?, value))).transpose()?;
+    if let Some(existing) = world.secretsmanager.secrets.get(&key) {
+        if existing.deleted_ms.is_some() {
             let text =
                 "You can't create this secret because a secret with this name is already scheduled for deletion.";
             return Err(ApiError::bad("InvalidRequestException", text));
         }
-        let is_repeated = version.as_ref().is_some_and(|(id, value)| there.versions.get(id) == Some(value));
+        let is_repeated = version.as_ref().is_some_and(|(id, value)| existing.versions.get(id) == Some(value));
         if !is_repeated {
             let text = format!("The operation failed because the secret {} already exists.", key.1);
             return Err(ApiError::bad("ResourceExistsException", text));
         }
     } else {
-        let made = Secret {
+        let created = Secret {
             suffix: world.random_id(6),
             created_ms: world.now_ms,
             deleted_ms: None,
@@ -148,40 +148,40 @@ fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErro
             primary_region: region.to_owned(),
             replicas: BTreeMap::new(),
         };
-        world.secretsmanager.secrets.insert(key.clone(), made);
+        world.secretsmanager.secrets.insert(key.clone(), created);
     }
-    answer(world, &key)
+    response(world, &key)
 }
 
-fn answer(world: &mut World, key: &SecretKey) -> Result<Node, ApiError> {
+fn response(world: &mut World, key: &SecretKey) -> Result<Node, ApiError> {
     let secret = secret(world, key)?.clone();
     let version = secret.stages.get(CURRENT);
     Ok(Node::map().with("ARN", arn(world, key, &secret)).with("Name", &key.1).with_some("VersionId", version))
 }
 
 fn put(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["SecretId", "ClientRequestToken", "SecretString", "SecretBinary"])?;
+    check_supported(input, &["SecretId", "ClientRequestToken", "SecretString", "SecretBinary"])?;
     let key = key(world, region, input)?;
     let id = token(input)?;
-    let value = given(input)?.ok_or_else(|| invalid("You must provide either SecretString or SecretBinary."))?;
-    let found = living(world, &key)?;
-    if found.primary_region != region {
+    let value = secret_value(input)?.ok_or_else(|| invalid("You must provide either SecretString or SecretBinary."))?;
+    let entry = active_secret(world, &key)?;
+    if entry.primary_region != region {
         return Err(ApiError::bad("InvalidRequestException", "You can't modify a replica secret. Modify the primary."));
     }
-    match found.versions.get(&id) {
+    match entry.versions.get(&id) {
         // The same again changes nothing, not even which version is current.
-        Some(held) if *held == value => {}
+        Some(stored) if *stored == value => {}
         Some(_) => {
             let text = "You can't use ClientRequestToken of a version that exists with another value.";
             return Err(ApiError::bad("ResourceExistsException", text));
         }
         None => {
-            found.versions.insert(id.clone(), value);
-            make_current(found, &id);
+            entry.versions.insert(id.clone(), value);
+            make_current(entry, &id);
         }
     }
     replica::send(world, &key);
-    answer(world, &key)
+    response(world, &key)
 }
 
 fn make_current(secret: &mut Secret, id: &str) {
@@ -191,80 +191,80 @@ fn make_current(secret: &mut Secret, id: &str) {
 }
 
 fn promote(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["SecretId", "VersionStage", "MoveToVersionId", "RemoveFromVersionId"])?;
+    check_supported(input, &["SecretId", "VersionStage", "MoveToVersionId", "RemoveFromVersionId"])?;
     if input.str("VersionStage").as_deref() != Some(CURRENT) {
         return Err(ApiError::unsupported("staging labels other than AWSCURRENT"));
     }
     let key = key(world, region, input)?;
     let (to, from) = (input.str("MoveToVersionId").unwrap_or_default(), input.str("RemoveFromVersionId"));
-    let found = living(world, &key)?;
-    if found.stages.get(CURRENT) != from.as_ref() {
+    let entry = active_secret(world, &key)?;
+    if entry.stages.get(CURRENT) != from.as_ref() {
         return Err(invalid(
             "The staging label AWSCURRENT is attached to another version: name that in RemoveFromVersionId.",
         ));
     }
-    if !found.versions.contains_key(&to) {
+    if !entry.versions.contains_key(&to) {
         return Err(ApiError::bad(
             "ResourceNotFoundException",
             "Secrets Manager can't find the specified secret version.",
         ));
     }
-    make_current(found, &to);
+    make_current(entry, &to);
     replica::send(world, &key);
-    answer(world, &key)
+    response(world, &key)
 }
 
 fn value(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["SecretId", "VersionId"])?;
+    check_supported(input, &["SecretId", "VersionId"])?;
     let key = key(world, region, input)?;
-    let found = living(world, &key)?.clone();
-    let wanted = input.str("VersionId").or_else(|| found.stages.get(CURRENT).cloned());
-    let version = wanted.and_then(|id| found.versions.get(&id).map(|value| (id, value)));
+    let entry = active_secret(world, &key)?.clone();
+    let requested = input.str("VersionId").or_else(|| entry.stages.get(CURRENT).cloned());
+    let version = requested.and_then(|id| entry.versions.get(&id).map(|value| (id, value)));
     let none = "Secrets Manager can't find the specified secret value.";
     let (id, (member, text)) = version.ok_or_else(|| ApiError::bad("ResourceNotFoundException", none))?;
-    let stages = found.stages.iter().filter(|(_, of)| **of == id).map(|(stage, _)| stage);
-    let node = Node::map().with("ARN", arn(world, &key, &found)).with("Name", &key.1).with("VersionId", &id);
+    let stages = entry.stages.iter().filter(|(_, version_id)| **version_id == id).map(|(stage, _)| stage);
+    let node = Node::map().with("ARN", arn(world, &key, &entry)).with("Name", &key.1).with("VersionId", &id);
     Ok(node.with(member, text).with("VersionStages", Node::texts("member", stages)))
 }
 
 fn tag(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["SecretId", "Tags"])?;
+    check_supported(input, &["SecretId", "Tags"])?;
     let key = key(world, region, input)?;
-    let found = living(world, &key)?;
-    let before = Node::map().with_some("Tags", found.tags.clone());
+    let entry = active_secret(world, &key)?;
+    let before = Node::map().with_some("Tags", entry.tags.clone());
     let all = before.list("Tags").into_iter().chain(input.list("Tags"));
     let tags: BTreeMap<Option<String>, Node> = all.map(|tag| (tag.str("Key"), tag.clone())).collect();
-    found.tags = Some(Node::List("member", tags.into_values().collect()));
+    entry.tags = Some(Node::List("member", tags.into_values().collect()));
     Ok(Node::map())
 }
 
 fn delete(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["SecretId", "RecoveryWindowInDays"])?;
+    check_supported(input, &["SecretId", "RecoveryWindowInDays"])?;
     let days = input.int("RecoveryWindowInDays")?.unwrap_or(*RECOVERY_DAYS.end());
     if !RECOVERY_DAYS.contains(&days) {
         return Err(invalid("The RecoveryWindowInDays value must be between 7 and 30 days (inclusive)."));
     }
     let (key, now_ms) = (key(world, region, input)?, world.now_ms);
-    let found = living(world, &key)?;
-    if found.primary_region != region || !found.replicas.is_empty() {
+    let entry = active_secret(world, &key)?;
+    if entry.primary_region != region || !entry.replicas.is_empty() {
         return Err(ApiError::unsupported("the deletion of a replicated secret"));
     }
-    found.deleted_ms = Some(now_ms);
-    Ok(answer(world, &key)?.with("DeletionDate", Node::Time(now_ms + days.unsigned_abs() * DAY_MS)))
+    entry.deleted_ms = Some(now_ms);
+    Ok(response(world, &key)?.with("DeletionDate", Node::Time(now_ms + days.unsigned_abs() * DAY_MS)))
 }
 
 fn restore(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["SecretId"])?;
+    check_supported(input, &["SecretId"])?;
     let key = key(world, region, input)?;
     secret(world, &key)?.deleted_ms = None;
-    answer(world, &key)
+    response(world, &key)
 }
 
 fn describe(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["SecretId"])?;
+    check_supported(input, &["SecretId"])?;
     let key = key(world, region, input)?;
-    let found = secret(world, &key)?.clone();
-    Ok(render(world, &key, &found, "VersionIdsToStages"))
+    let entry = secret(world, &key)?.clone();
+    Ok(render(world, &key, &entry, "VersionIdsToStages"))
 }
 
 fn render(world: &World, key: &SecretKey, secret: &Secret, versions: &str) -> Node {
@@ -285,7 +285,7 @@ fn render(world: &World, key: &SecretKey, secret: &Secret, versions: &str) -> No
 }
 
 fn list(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["MaxResults", "NextToken", "Filters"])?;
+    check_supported(input, &["MaxResults", "NextToken", "Filters"])?;
     let mut prefixes = Vec::new();
     for filter in input.list("Filters") {
         if filter.str("Key").as_deref() != Some("name") {
@@ -293,13 +293,17 @@ fn list(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
         }
         prefixes.extend(filter.str_list("Values"));
     }
-    let fits = |name: &String| prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix));
+    let matches = |name: &String| prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix));
     let after = input.str("NextToken").unwrap_or_default();
-    let own = world.secretsmanager.secrets.iter().filter(|((of, name), _)| of == region && fits(name) && *name > after);
+    let own = world
+        .secretsmanager
+        .secrets
+        .iter()
+        .filter(|((secret_region, name), _)| secret_region == region && matches(name) && *name > after);
     let own = own.filter(|(_, secret)| secret.deleted_ms.is_none());
     let size = input.int("MaxResults")?.and_then(|size| usize::try_from(size).ok()).unwrap_or(PAGE_MAX).min(PAGE_MAX);
-    let found: Vec<_> = own.take(size + 1).collect();
-    let more = found.get(size.saturating_sub(1)).filter(|_| found.len() > size).map(|((_, name), _)| name);
-    let shown = found.iter().take(size).map(|(key, secret)| render(world, key, secret, "SecretVersionsToStages"));
-    Ok(Node::map().with("SecretList", Node::List("member", shown.collect())).with_some("NextToken", more))
+    let matching: Vec<_> = own.take(size + 1).collect();
+    let more = matching.get(size.saturating_sub(1)).filter(|_| matching.len() > size).map(|((_, name), _)| name);
+    let rendered = matching.iter().take(size).map(|(key, secret)| render(world, key, secret, "SecretVersionsToStages"));
+    Ok(Node::map().with("SecretList", Node::List("member", rendered.collect())).with_some("NextToken", more))
 }

@@ -22,14 +22,22 @@ pub struct Topic {
     pub content_based_deduplication: bool,
     pub published: u64,
     /// Deduplication id to when it was first seen and under which sequence number.
-    seen: BTreeMap<String, (u64, String)>,
+    deduplication_ids: BTreeMap<String, (u64, String)>,
     sequence: u64,
 }
 
 impl Topic {
     pub fn new(region: String, name: String, subscriptions: Vec<sqs::QueueKey>, by_content: bool) -> Self {
-        let seen = BTreeMap::new();
-        Self { region, name, subscriptions, content_based_deduplication: by_content, published: 0, seen, sequence: 0 }
+        let deduplication_ids = BTreeMap::new();
+        Self {
+            region,
+            name,
+            subscriptions,
+            content_based_deduplication: by_content,
+            published: 0,
+            deduplication_ids,
+            sequence: 0,
+        }
     }
 
     pub fn is_fifo(&self) -> bool {
@@ -50,8 +58,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     match call.operation.as_str() {
         "Publish" => publish(world, region, input),
         "ListTopics" => {
-            let here = world.sns.topics.iter().filter(|(_, topic)| topic.region == region);
-            let topics = here.map(|(arn, _)| Node::map().with("TopicArn", arn)).collect();
+            let in_region = world.sns.topics.iter().filter(|(_, topic)| topic.region == region);
+            let topics = in_region.map(|(arn, _)| Node::map().with("TopicArn", arn)).collect();
             Ok(Node::map().with("Topics", Node::List("member", topics)))
         }
         "GetTopicAttributes" => attributes(world, region, input),
@@ -95,14 +103,14 @@ fn publish(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErr
         let id = key.clone().ok_or_else(|| {
             invalid("The topic should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly")
         })?;
-        topic.seen.retain(|_, (at, _)| *at + lifetime > now_ms);
-        if let Some((_, first)) = topic.seen.get(&id) {
+        topic.deduplication_ids.retain(|_, (at, _)| *at + lifetime > now_ms);
+        if let Some((_, first)) = topic.deduplication_ids.get(&id) {
             // Accepted, as AWS does, and not delivered again.
             return Ok(Node::map().with("MessageId", message_id).with("SequenceNumber", first));
         }
         topic.sequence += 1;
         let number = format!("{:020}", 10_000_000_000_000_000_000u64 + topic.sequence);
-        topic.seen.insert(id, (now_ms, number.clone()));
+        topic.deduplication_ids.insert(id, (now_ms, number.clone()));
         sequence = Some(number);
     } else if key.is_some() {
         return Err(invalid(
@@ -161,7 +169,7 @@ pub fn deliver(world: &mut World) {
     }
     if !world.sns.waiting.is_empty() && world.sns.retry_at_ms <= world.now_ms {
         world.sns.retry_at_ms = world.now_ms + RETRY_MS;
-        world.timers.set(world.sns.retry_at_ms, Timer::DeliverNotices);
+        world.timers.set(world.sns.retry_at_ms, Timer::DeliverNotifications);
     }
 }
 
@@ -198,14 +206,14 @@ fn topic_arn(world: &World, region: &str, input: &Node) -> Result<String, ApiErr
         .ok_or_else(|| invalid("TopicArn or TargetArn Reason: no value for required parameter"))?;
     let parts: Vec<&str> = arn.split(':').collect();
     match parts.as_slice() {
-        ["arn", "aws", "sns", of, _, _] if *of == region => {}
+        ["arn", "aws", "sns", topic_region, _, _] if *topic_region == region => {}
         _ => return Err(invalid("TopicArn")),
     }
     if world.sns.topics.contains_key(&arn) { Ok(arn) } else { Err(missing()) }
 }
 
-fn invalid(why: &str) -> ApiError {
-    ApiError::bad("InvalidParameter", format!("Invalid parameter: {why}"))
+fn invalid(reason: &str) -> ApiError {
+    ApiError::bad("InvalidParameter", format!("Invalid parameter: {reason}"))
 }
 
 fn missing() -> ApiError {

@@ -1,4 +1,4 @@
-//! SQS, as far as a subscriber of notices needs it: standard and FIFO queues, visibility, deduplication.
+//! SQS, as far as a subscriber of notifications needs it: standard and FIFO queues, visibility, deduplication.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub struct Queue {
     pub arrived: Vec<Message>,
     /// Wakes one of the receive calls that wait.
     arrival: Arc<Notify>,
-    seen: BTreeMap<String, (u64, String, u64)>,
+    deduplication_ids: BTreeMap<String, (u64, String, u64)>,
     sequence: u64,
 }
 
@@ -85,11 +85,11 @@ impl Sqs {
         let queue = self.queues.get_mut(key)?;
         let fifo = is_fifo(&key.name);
         if let Some(id) = message.deduplication.clone().filter(|_| fifo) {
-            queue.seen.retain(|_, (at, _, _)| *at + lifetime_ms > now_ms);
-            if let Some((_, first, number)) = queue.seen.get(&id) {
+            queue.deduplication_ids.retain(|_, (at, _, _)| *at + lifetime_ms > now_ms);
+            if let Some((_, first, number)) = queue.deduplication_ids.get(&id) {
                 return Some((first.clone(), *number));
             }
-            queue.seen.insert(id, (now_ms, message.id.clone(), queue.sequence + 1));
+            queue.deduplication_ids.insert(id, (now_ms, message.id.clone(), queue.sequence + 1));
         }
         if queue.arrived.len() >= MESSAGES_MAX {
             return None;
@@ -97,11 +97,11 @@ impl Sqs {
         queue.sequence += 1;
         message.sent_ms = now_ms;
         message.sequence = queue.sequence;
-        let answer = (message.id.clone(), message.sequence);
+        let response = (message.id.clone(), message.sequence);
         queue.arrived.push(message.clone());
         queue.messages.push(message);
         queue.arrival.notify_one();
-        Some(answer)
+        Some(response)
     }
 }
 
@@ -109,7 +109,7 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let (region, input) = (call.region.as_str(), &call.input);
     match call.operation.as_str() {
         "GetQueueUrl" => {
-            let key = QueueKey { region: region.to_owned(), name: input.need("QueueName")? };
+            let key = QueueKey { region: region.to_owned(), name: input.required("QueueName")? };
             find(world, &key)?;
             Ok(Node::map()
                 .with("QueueUrl", format!("http://sqs.{region}.amazonaws.com/{}/{}", world.account, key.name)))
@@ -137,7 +137,7 @@ pub fn arrival(world: &World, call: &Call) -> Arc<Notify> {
 
 fn send(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let key = queue_key(world, region, input)?;
-    let body = input.need("MessageBody")?;
+    let body = input.required("MessageBody")?;
     if body.len() > BODY_BYTES_MAX {
         return Err(ApiError::bad(
             "InvalidParameterValue",
@@ -174,21 +174,22 @@ fn send(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError>
 /// A FIFO queue gives nothing of a group while an earlier message of it is in flight.
 pub fn receive(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let key = queue_key(world, region, input)?;
-    let most = input.int("MaxNumberOfMessages")?.unwrap_or(1);
-    if !(1..=RECEIVE_MAX).contains(&most) {
+    let limit = input.int("MaxNumberOfMessages")?.unwrap_or(1);
+    if !(1..=RECEIVE_MAX).contains(&limit) {
         return Err(ApiError::bad("InvalidParameterValue", "MaxNumberOfMessages must be between 1 and 10."));
     }
     let timeout = visibility(input)?.unwrap_or(find(world, &key)?.visibility_timeout_ms);
     let (now_ms, fifo) = (world.now_ms, is_fifo(&key.name));
-    let receipts: Vec<String> = (0..most).map(|_| world.random_id(40)).collect();
+    let receipts: Vec<String> = (0..limit).map(|_| world.random_id(40)).collect();
     let Some(queue) = world.sqs.queues.get_mut(&key) else { return Err(missing()) };
     let mut blocked: Vec<Option<String>> = if fifo {
-        let in_flight = queue.messages.iter().filter(|one| one.visible_from_ms > now_ms && one.receipt.is_some());
-        in_flight.map(|one| one.group.clone()).collect()
+        let in_flight =
+            queue.messages.iter().filter(|queued| queued.visible_from_ms > now_ms && queued.receipt.is_some());
+        in_flight.map(|queued| queued.group.clone()).collect()
     } else {
         Vec::new()
     };
-    let mut given = Vec::new();
+    let mut messages = Vec::new();
     let mut receipts = receipts.into_iter();
     for message in &mut queue.messages {
         if message.visible_from_ms > now_ms || blocked.contains(&message.group) {
@@ -199,9 +200,13 @@ pub fn receive(world: &mut World, region: &str, input: &Node) -> Result<Node, Ap
         message.visible_from_ms = now_ms + timeout;
         message.receipt = Some(receipt);
         message.received += 1;
-        given.push(render(message, fifo));
+        messages.push(render(message, fifo));
     }
-    if given.is_empty() { Ok(Node::map()) } else { Ok(Node::map().with("Messages", Node::List("Message", given))) }
+    if messages.is_empty() {
+        Ok(Node::map())
+    } else {
+        Ok(Node::map().with("Messages", Node::List("Message", messages)))
+    }
 }
 
 fn render(message: &Message, fifo: bool) -> Node {
@@ -224,22 +229,25 @@ fn render(message: &Message, fifo: bool) -> Node {
 
 fn delete(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let key = queue_key(world, region, input)?;
-    let receipt = input.need("ReceiptHandle")?;
+    let receipt = input.required("ReceiptHandle")?;
     let (now_ms, fifo) = (world.now_ms, is_fifo(&key.name));
     let queue = world.sqs.queues.get_mut(&key).ok_or_else(missing)?;
     // A FIFO queue takes no receipt whose visibility is over.
-    queue.messages.retain(|one| one.receipt.as_ref() != Some(&receipt) || (fifo && one.visible_from_ms <= now_ms));
+    queue
+        .messages
+        .retain(|queued| queued.receipt.as_ref() != Some(&receipt) || (fifo && queued.visible_from_ms <= now_ms));
     Ok(Node::map())
 }
 
 fn change_visibility(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let key = queue_key(world, region, input)?;
-    let receipt = input.need("ReceiptHandle")?;
+    let receipt = input.required("ReceiptHandle")?;
     let timeout =
         visibility(input)?.ok_or_else(|| ApiError::bad("MissingParameter", "VisibilityTimeout is missing"))?;
     let now_ms = world.now_ms;
     let queue = world.sqs.queues.get_mut(&key).ok_or_else(missing)?;
-    let in_flight = |one: &&mut Message| one.receipt.as_ref() == Some(&receipt) && one.visible_from_ms > now_ms;
+    let in_flight =
+        |queued: &&mut Message| queued.receipt.as_ref() == Some(&receipt) && queued.visible_from_ms > now_ms;
     let message = queue
         .messages
         .iter_mut()
@@ -252,7 +260,7 @@ fn change_visibility(world: &mut World, region: &str, input: &Node) -> Result<No
 fn attributes(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let key = queue_key(world, region, input)?;
     let queue = find(world, &key)?;
-    let in_flight = queue.messages.iter().filter(|one| one.visible_from_ms > world.now_ms).count();
+    let in_flight = queue.messages.iter().filter(|queued| queued.visible_from_ms > world.now_ms).count();
     let visible = queue.messages.len() - in_flight;
     let mut all = vec![
         ("QueueArn", key.arn(&world.account)),
@@ -265,9 +273,9 @@ fn attributes(world: &World, region: &str, input: &Node) -> Result<Node, ApiErro
         all.push(("ContentBasedDeduplication", queue.content_based_deduplication.to_string()));
     }
     let names = input.str_list("AttributeNames");
-    let wanted = |name: &str| names.iter().any(|one| one == "All" || one == name);
-    let found = all.into_iter().filter(|(name, _)| wanted(name));
-    Ok(Node::map().with("Attributes", found.fold(Node::map(), |node, (name, value)| node.with(name, value))))
+    let is_requested = |name: &str| names.iter().any(|requested| requested == "All" || requested == name);
+    let matching = all.into_iter().filter(|(name, _)| is_requested(name));
+    Ok(Node::map().with("Attributes", matching.fold(Node::map(), |node, (name, value)| node.with(name, value))))
 }
 
 fn visibility(input: &Node) -> Result<Option<u64>, ApiError> {
@@ -279,7 +287,7 @@ fn visibility(input: &Node) -> Result<Option<u64>, ApiError> {
 }
 
 fn queue_key(world: &World, region: &str, input: &Node) -> Result<QueueKey, ApiError> {
-    let url = input.need("QueueUrl")?;
+    let url = input.required("QueueUrl")?;
     let name = url.rsplit('/').next().unwrap_or_default().to_owned();
     let key = QueueKey { region: region.to_owned(), name };
     find(world, &key)?;

@@ -1,7 +1,7 @@
 //! Systems Manager: parameters, and documents that Run Command sends to the instances with a tag. Nothing is executed.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Span, Store, arn};
 use crate::wire::Node;
 use crate::wire::request::Call;
@@ -30,8 +30,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     match call.operation.as_str() {
         "PutParameter" => put_parameter(world, region, input),
         "GetParameter" => {
-            allow(input, &["Name"])?;
-            let name = input.need("Name")?;
+            check_supported(input, &["Name"])?;
+            let name = input.required("Name")?;
             let missing = || ApiError::bad("ParameterNotFound", format!("Parameter {name} not found."));
             let (value, version) = world.ssm.parameters.get(region, &name).ok_or_else(missing)?;
             let parameter = Node::map()
@@ -43,8 +43,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
             Ok(Node::map().with("Parameter", parameter))
         }
         "CreateDocument" => {
-            allow(input, &["Name", "Content", "DocumentType", "DocumentFormat"])?;
-            let name = input.need("Name")?;
+            check_supported(input, &["Name", "Content", "DocumentType", "DocumentFormat"])?;
+            let name = input.required("Name")?;
             if !world.ssm.documents.add(region, &name, Span::creation(world)) {
                 return Err(ApiError::bad("DocumentAlreadyExists", format!("Document {name} already exists")));
             }
@@ -52,39 +52,40 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
         }
         "SendCommand" => send(world, region, input),
         "ListCommands" => {
-            allow(input, &["CommandId"])?;
-            let wanted = input.str("CommandId");
-            let found = world.ssm.commands.all(region).filter(|(id, _)| wanted.as_ref().is_none_or(|it| it == id));
-            let mut found: Vec<_> = found.collect();
-            if found.is_empty() && wanted.is_some() {
+            check_supported(input, &["CommandId"])?;
+            let requested = input.str("CommandId");
+            let matching =
+                world.ssm.commands.all(region).filter(|(id, _)| requested.as_ref().is_none_or(|it| it == id));
+            let mut matching: Vec<_> = matching.collect();
+            if matching.is_empty() && requested.is_some() {
                 return Err(ApiError::bad("InvalidCommandId", "The specified command ID isn't valid."));
             }
-            found.sort_by_key(|(_, command)| std::cmp::Reverse(command.run.start_ms));
-            let shown = found.into_iter().map(|(id, command)| render(world, id, command));
-            Ok(Node::map().with("Commands", Node::List("member", shown.collect())))
+            matching.sort_by_key(|(_, command)| std::cmp::Reverse(command.run.start_ms));
+            let rendered = matching.into_iter().map(|(id, command)| render(world, id, command));
+            Ok(Node::map().with("Commands", Node::List("member", rendered.collect())))
         }
         other => Err(ApiError::unsupported(format!("ssm {other}"))),
     }
 }
 
 fn put_parameter(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["Name", "Value", "Type", "Overwrite"])?;
-    if input.need("Type")? != "String" {
+    check_supported(input, &["Name", "Value", "Type", "Overwrite"])?;
+    if input.required("Type")? != "String" {
         return Err(ApiError::unsupported("parameters of another type than String"));
     }
-    let name = input.need("Name")?;
+    let name = input.required("Name")?;
     let version = world.ssm.parameters.get(region, &name).map_or(1, |(_, version)| version + 1);
     if version > 1 && input.bool("Overwrite")? != Some(true) {
         return Err(ApiError::bad("ParameterAlreadyExists", "The parameter already exists."));
     }
-    world.ssm.parameters.set(region, &name, (input.need("Value")?, version));
+    world.ssm.parameters.set(region, &name, (input.required("Value")?, version));
     Ok(Node::map().with("Version", version))
 }
 
 /// There is no idempotency token: each call is another command.
 fn send(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["DocumentName", "Targets", "Comment"])?;
-    let document = input.need("DocumentName")?;
+    check_supported(input, &["DocumentName", "Targets", "Comment"])?;
+    let document = input.required("DocumentName")?;
     if !world.ssm.documents.get(region, &document).is_some_and(|creation| creation.is_over(world)) {
         return Err(ApiError::bad(
             "InvalidDocument",
@@ -92,11 +93,11 @@ fn send(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError>
         ));
     }
     let tag = |target: &Node| Some((target.str("Key")?.strip_prefix("tag:")?.to_owned(), target.str_list("Values")));
-    let wanted: Option<Vec<_>> = input.list("Targets").into_iter().map(tag).collect();
-    let wanted =
-        wanted.filter(|tags| !tags.is_empty()).ok_or_else(|| ApiError::unsupported("targets other than tags"))?;
+    let requested: Option<Vec<_>> = input.list("Targets").into_iter().map(tag).collect();
+    let requested =
+        requested.filter(|tags| !tags.is_empty()).ok_or_else(|| ApiError::unsupported("targets other than tags"))?;
     let instances = crate::ec2::running(world, region)
-        .filter(|tags| wanted.iter().all(|(key, values)| tags.get(key).is_some_and(|value| values.contains(value))))
+        .filter(|tags| requested.iter().all(|(key, values)| tags.get(key).is_some_and(|value| values.contains(value))))
         .count();
     let command = Command {
         fails: world.settings.failing.contains(&document),
@@ -106,9 +107,9 @@ fn send(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError>
         run: Span::from_now(world, world.settings.execution_ms),
     };
     let id = world.uuid();
-    let shown = render(world, &id, &command);
+    let rendered = render(world, &id, &command);
     world.ssm.commands.set(region, &id, command);
-    Ok(Node::map().with("Command", shown))
+    Ok(Node::map().with("Command", rendered))
 }
 
 fn render(world: &World, id: &str, command: &Command) -> Node {

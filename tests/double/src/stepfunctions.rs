@@ -1,17 +1,17 @@
 //! Step Functions: standard workflows, whose executions succeed or fail after a time. Definitions are not read.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Span, Store, arn};
 use crate::wire::Node;
 use crate::wire::request::Call;
 use crate::world::World;
 
 /// By ARN.
-pub type Machines = Store<Machine>;
+pub type StateMachines = Store<StateMachine>;
 
 #[derive(Debug)]
-pub struct Machine {
+pub struct StateMachine {
     name: String,
     definition: String,
     created_ms: u64,
@@ -32,7 +32,7 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
         "CreateStateMachine" => create(world, call),
         "StartExecution" => start(world, call),
         "ListExecutions" => {
-            allow(&call.input, &["stateMachineArn"])?;
+            check_supported(&call.input, &["stateMachineArn"])?;
             let (id, machine) = find(world, call)?;
             let newest_first = machine.executions.iter().rev().map(|execution| render(world, &id, execution));
             Ok(Node::map().with("executions", Node::List("member", newest_first.collect())))
@@ -43,28 +43,31 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 
 /// Idempotent for the same name and definition.
 fn create(world: &mut World, call: &Call) -> Result<Node, ApiError> {
-    allow(&call.input, &["name", "definition", "roleArn"])?;
-    let (name, definition) = (call.input.need("name")?, call.input.need("definition")?);
+    check_supported(&call.input, &["name", "definition", "roleArn"])?;
+    let (name, definition) = (call.input.required("name")?, call.input.required("definition")?);
     let id = arn(world, call, &format!("stateMachine:{name}"));
-    let machine = Machine { name, definition: definition.clone(), created_ms: world.now_ms, executions: Vec::new() };
+    let machine =
+        StateMachine { name, definition: definition.clone(), created_ms: world.now_ms, executions: Vec::new() };
     world.machines.add(&call.region, &id, machine);
     let taken = || ApiError::bad("StateMachineAlreadyExists", format!("State Machine Already Exists: '{id}'"));
-    let machine = world.machines.get(&call.region, &id).filter(|one| one.definition == definition).ok_or_else(taken)?;
+    let machine =
+        world.machines.get(&call.region, &id).filter(|existing| existing.definition == definition).ok_or_else(taken)?;
     Ok(Node::map().with("stateMachineArn", &id).with("creationDate", Node::Time(machine.created_ms)))
 }
 
 /// Idempotent for the same name and input, but only while that execution runs.
 fn start(world: &mut World, call: &Call) -> Result<Node, ApiError> {
-    allow(&call.input, &["stateMachineArn", "name", "input"])?;
+    check_supported(&call.input, &["stateMachineArn", "name", "input"])?;
     let name = call.input.str("name").unwrap_or_else(|| world.uuid());
     let input = call.input.str("input").unwrap_or_else(|| "{}".to_owned());
     if serde_json::from_str::<serde_json::Value>(&input).is_err() {
         return Err(ApiError::bad("InvalidExecutionInput", "Invalid State Machine Execution Input"));
     }
     let (id, machine) = find(world, call)?;
-    let started =
-        |one: &Execution| Node::map().with("executionArn", &one.arn).with("startDate", Node::Time(one.run.start_ms));
-    if let Some(earlier) = machine.executions.iter().find(|one| one.name == name) {
+    let started = |entry: &Execution| {
+        Node::map().with("executionArn", &entry.arn).with("startDate", Node::Time(entry.run.start_ms))
+    };
+    if let Some(earlier) = machine.executions.iter().find(|entry| entry.name == name) {
         if earlier.input == input && !earlier.run.is_over(world) {
             return Ok(started(earlier));
         }
@@ -77,15 +80,15 @@ fn start(world: &mut World, call: &Call) -> Result<Node, ApiError> {
         run: Span::from_now(world, world.settings.execution_ms),
         fails: world.settings.failing.contains(&machine.name),
     };
-    let shown = started(&execution);
+    let rendered = started(&execution);
     if let Some(machine) = world.machines.get_mut(&call.region, &id) {
         machine.executions.push(execution);
     }
-    Ok(shown)
+    Ok(rendered)
 }
 
-fn find<'a>(world: &'a World, call: &Call) -> Result<(String, &'a Machine), ApiError> {
-    let id = call.input.need("stateMachineArn")?;
+fn find<'a>(world: &'a World, call: &Call) -> Result<(String, &'a StateMachine), ApiError> {
+    let id = call.input.required("stateMachineArn")?;
     if !id.starts_with("arn:aws:states:") {
         return Err(ApiError::bad("InvalidArn", format!("Invalid Arn: '{id}'")));
     }

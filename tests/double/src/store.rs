@@ -62,7 +62,10 @@ impl<T> Store<T> {
 
     /// Sorted by name.
     pub fn all(&self, region: &str) -> impl Iterator<Item = (&str, &T)> {
-        self.0.iter().filter(move |((home, _), _)| home == region).map(|((_, name), one)| (name.as_str(), one))
+        self.0
+            .iter()
+            .filter(move |((resource_region, _), _)| resource_region == region)
+            .map(|((_, name), resource)| (name.as_str(), resource))
     }
 }
 

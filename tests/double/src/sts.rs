@@ -24,16 +24,16 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 
 /// Any role of any account, with no policy. `mfa` of the settings says which roles want a code.
 fn assume(world: &mut World, input: &Node) -> Result<Node, ApiError> {
-    let (role, session) = (input.need("RoleArn")?, input.need("RoleSessionName")?);
+    let (role, session) = (input.required("RoleArn")?, input.required("RoleSessionName")?);
     let parts: Vec<&str> = role.splitn(6, ':').collect();
     let ["arn", _, "iam", "", account, name] = parts.as_slice() else {
         return Err(ApiError::bad("ValidationError", format!("{role} is invalid")));
     };
-    let shown = (input.str("SerialNumber"), input.str("TokenCode"));
-    let denied = |why: &str| ApiError::new(403, "AccessDenied", why);
-    match (world.settings.mfa.get(&role), shown) {
+    let mfa = (input.str("SerialNumber"), input.str("TokenCode"));
+    let denied = |reason: &str| ApiError::new(403, "AccessDenied", reason);
+    match (world.settings.mfa.get(&role), mfa) {
         (None, (None, None)) => {}
-        (Some(wanted), (Some(_), Some(code))) if *wanted == code => {}
+        (Some(expected), (Some(_), Some(code))) if *expected == code => {}
         (_, (Some(_), Some(_))) => {
             return Err(denied("MultiFactorAuthentication failed with invalid MFA one time pass code. "));
         }

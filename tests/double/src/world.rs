@@ -63,7 +63,7 @@ pub struct App {
 }
 
 /// The region with the control planes of IAM and CloudFront.
-const GLOBAL_HOME: &str = "us-east-1";
+const GLOBAL_CONTROL_PLANE: &str = "us-east-1";
 
 pub struct World {
     pub now_ms: u64,
@@ -88,22 +88,22 @@ pub struct World {
     pub secretsmanager: SecretsManager,
     pub caches: BTreeMap<String, elasticache::Datastore>,
     /// Of EC2 Auto Scaling.
-    pub groups: autoscaling::Groups,
+    pub groups: autoscaling::AutoScalingGroups,
     pub mappings: lambda::Mappings,
     pub functions: lambda::functions::Functions,
-    pub cache_groups: elasticache::groups::Groups,
+    pub cache_groups: elasticache::groups::ReplicationGroups,
     pub kms: kms::Kms,
     pub stacks: cloudformation::Stacks,
     pub ec2: ec2::Ec2,
-    pub dax: dax::Clusters,
+    pub dax: dax::DaxClusters,
     pub domains: opensearch::Domains,
     pub kinesis: kinesis::Streams,
-    pub firehose: firehose::Streams,
-    pub machines: stepfunctions::Machines,
+    pub firehose: firehose::DeliveryStreams,
+    pub machines: stepfunctions::StateMachines,
     pub web_acls: wafv2::WebAcls,
-    pub log_groups: logs::Groups,
+    pub log_groups: logs::LogGroups,
     pub ssm: ssm::Ssm,
-    pub rules: events::Rules,
+    pub rules: events::EventRules,
     pub repositories: ecr::Repositories,
     pub distributions: Vec<cloudfront::Distribution>,
     pub roles: iam::roles::Roles,
@@ -180,7 +180,7 @@ impl World {
             Service::SecretsManager => secretsmanager::call(self, call),
             Service::ElastiCache => elasticache::call(self, call),
             Service::AutoScaling => autoscaling::call(self, call),
-            Service::ElasticLoadBalancing => autoscaling::balancing(self, call),
+            Service::ElasticLoadBalancing => autoscaling::call_elb(self, call),
             Service::Lambda => lambda::call(self, call),
             Service::Account => account::call(self, call),
             Service::Kms => kms::call(self, call),
@@ -203,9 +203,9 @@ impl World {
     }
 
     /// The region whose control plane answers a call.
-    pub fn home_of(&self, service: Service, region: &str) -> String {
+    pub fn control_plane_of(&self, service: Service, region: &str) -> String {
         match service {
-            Service::Route53 => self.route53.home(&self.settings, self.now_ms).to_owned(),
+            Service::Route53 => self.route53.control_plane_region(&self.settings, self.now_ms).to_owned(),
             Service::Rds | Service::Sns | Service::Sqs | Service::Sts | Service::CloudWatch => region.to_owned(),
             Service::DynamoDb | Service::Eks | Service::Ecs | Service::Kafka | Service::Kubernetes => region.to_owned(),
             Service::ApiGateway | Service::S3 | Service::SecretsManager | Service::Account => region.to_owned(),
@@ -214,7 +214,7 @@ impl World {
             Service::Kms | Service::CloudFormation | Service::Ec2 | Service::Dax | Service::Ecr => region.to_owned(),
             Service::OpenSearch | Service::Kinesis | Service::Firehose | Service::StepFunctions => region.to_owned(),
             Service::Waf | Service::Logs | Service::Ssm | Service::EventBridge => region.to_owned(),
-            Service::CloudFront | Service::Iam => GLOBAL_HOME.to_owned(),
+            Service::CloudFront | Service::Iam => GLOBAL_CONTROL_PLANE.to_owned(),
         }
     }
 
@@ -231,22 +231,22 @@ impl World {
         let cut_off = |region: &str| self.region_state(region) == RegionState::Partitioned;
         let from_is_down = from.is_some_and(|from| !self.is_alive(from));
         let inside = from == Some(to);
-        let parted = cut_off(to) || from.is_some_and(|from| cut_off(from) || self.is_cut(from, to));
-        self.is_alive(to) && !from_is_down && (inside || !parted)
+        let partitioned = cut_off(to) || from.is_some_and(|from| cut_off(from) || self.is_cut(from, to));
+        self.is_alive(to) && !from_is_down && (inside || !partitioned)
     }
 
-    pub fn is_cut(&self, one: &str, other: &str) -> bool {
-        self.links_cut.contains(&pair(one, other))
+    pub fn is_cut(&self, from: &str, to: &str) -> bool {
+        self.links_cut.contains(&pair(from, to))
     }
 
     /// These are cut and no others. An unknown region is an error, and nothing changes.
     pub fn set_links(&mut self, cut: &[(String, String)]) -> Result<(), String> {
-        let mut named = cut.iter().flat_map(|(one, other)| [one, other]);
+        let mut named = cut.iter().flat_map(|(from, to)| [from, to]);
         if let Some(unknown) = named.find(|region| !self.regions.contains_key(*region)) {
             return Err(unknown.clone());
         }
         self.replicate();
-        self.links_cut = cut.iter().map(|(one, other)| pair(one, other)).collect();
+        self.links_cut = cut.iter().map(|(from, to)| pair(from, to)).collect();
         self.replicate();
         Ok(())
     }
@@ -257,17 +257,17 @@ impl World {
             None => return false,
         }
         if region == self.settings.route53_control_plane_region {
-            self.route53.note_home(state != RegionState::Up, self.now_ms);
+            self.route53.record_control_plane_state(state != RegionState::Up, self.now_ms);
         }
         match state {
-            RegionState::Down => rds::data::cut_sessions(self, region),
-            RegionState::Up | RegionState::Partitioned => self.timers.wake(region, self.now_ms),
+            RegionState::Down => rds::data::drop_sessions(self, region),
+            RegionState::Up | RegionState::Partitioned => self.timers.resume(region, self.now_ms),
         }
         self.replicate();
         true
     }
 
-    /// Whatever crosses regions by itself comes as far as it can by now.
+    /// Whatever crosses regions automatically comes as far as it can by now.
     pub fn replicate(&mut self) {
         rds::replication::replicate(self);
         dynamodb::replication::replicate(self);
@@ -297,7 +297,7 @@ impl World {
     }
 }
 
-fn pair(one: &str, other: &str) -> (String, String) {
-    let (first, second) = if one <= other { (one, other) } else { (other, one) };
+fn pair(from: &str, to: &str) -> (String, String) {
+    let (first, second) = if from <= to { (from, to) } else { (to, from) };
     (first.to_owned(), second.to_owned())
 }

@@ -2,20 +2,20 @@
 
 #![allow(clippy::indexing_slicing, clippy::panic, reason = "a helper that finds something else fails its test")]
 
-#[path = "rules/asking.rs"]
-mod asking;
 #[path = "rules/clusters.rs"]
 mod clusters;
 #[path = "rules/databases.rs"]
 mod databases;
+#[path = "rules/helpers.rs"]
+mod helpers;
 #[path = "rules/kinds.rs"]
 mod kinds;
 #[path = "rules/metrics.rs"]
 mod metrics;
 #[path = "rules/names.rs"]
 mod names;
-#[path = "rules/notices.rs"]
-mod notices;
+#[path = "rules/notifications.rs"]
+mod notifications;
 #[path = "rules/permissions.rs"]
 mod permissions;
 #[path = "rules/read_replicas.rs"]

@@ -14,27 +14,27 @@ use aws_sdk_dynamodb::types::{AttributeValue, ConditionCheck, ReplicaStatus, Tab
 use aws_sdk_route53::types::{
     Change, ChangeAction, ChangeBatch, ChangeStatus, ResourceRecord, ResourceRecordSet, RrType,
 };
-use mesh_double::{Running, WorldFile};
+use mesh_double::{RunningDouble, WorldFile};
 use serde_json::json;
 
-const REPLICA: &str = "maip-prod-postgres-replica";
+const REPLICA: &str = "shop-prod-postgres-replica";
 const ZONE: &str = "ZMAIP0000000000";
-const TABLE: &str = "maip-prod-merchant-analytics";
+const TABLE: &str = "shop-prod-merchant-analytics";
 const POLLS_MAX: usize = 500;
 const POLL: Duration = Duration::from_millis(20);
 
-async fn double() -> Running {
+async fn double() -> RunningDouble {
     let mut file: WorldFile =
-        serde_json::from_str(include_str!("../worlds/maip.json")).expect("the shipped world is well formed");
+        serde_json::from_str(include_str!("../worlds/shop.json")).expect("the shipped world is well formed");
     file.settings.promotion_ms = 100;
     file.settings.route53_insync_ms = 100;
     file.settings.metric_period_ms = 50;
     file.settings.replica_creation_ms = 100;
     file.settings.route53_requests_per_second = 0;
-    Running::start(&file, IpAddr::V4(Ipv4Addr::LOCALHOST)).await.expect("the double starts")
+    RunningDouble::start(&file, IpAddr::V4(Ipv4Addr::LOCALHOST)).await.expect("the double starts")
 }
 
-async fn config(double: &Running, region: &'static str, secret: &str) -> SdkConfig {
+async fn config(double: &RunningDouble, region: &'static str, secret: &str) -> SdkConfig {
     aws_config::defaults(BehaviorVersion::latest())
         .region(Region::from_static(region))
         .retry_config(RetryConfig::disabled())
@@ -46,7 +46,7 @@ async fn config(double: &Running, region: &'static str, secret: &str) -> SdkConf
 
 fn token(value: &str) -> ResourceRecordSet {
     ResourceRecordSet::builder()
-        .name("_mesh.api.maip.example.com")
+        .name("_mesh.api.shop.example.com")
         .r#type(RrType::Txt)
         .ttl(60)
         .resource_records(ResourceRecord::builder().value(format!("\"{value}\"")).build().expect("complete"))
@@ -62,7 +62,7 @@ fn batch(changes: impl IntoIterator<Item = (ChangeAction, ResourceRecordSet)>) -
 }
 
 #[tokio::test]
-async fn route53_is_understood() {
+async fn the_route53_sdk_is_compatible() {
     let double = double().await;
     let client = aws_sdk_route53::Client::new(&config(&double, "us-east-1", "test").await);
     let create = batch([(ChangeAction::Create, token("1.a"))]);
@@ -86,7 +86,7 @@ async fn route53_is_understood() {
     assert!(
         listed.resource_record_sets.contains(
             &ResourceRecordSet::builder()
-                .name("_mesh.api.maip.example.com.")
+                .name("_mesh.api.shop.example.com.")
                 .r#type(RrType::Txt)
                 .ttl(60)
                 .resource_records(ResourceRecord::builder().value("\"1.a\"").build().expect("complete"))
@@ -97,33 +97,33 @@ async fn route53_is_understood() {
 }
 
 #[tokio::test]
-async fn rds_is_understood() {
+async fn the_rds_sdk_is_compatible() {
     let double = double().await;
     let client = aws_sdk_rds::Client::new(&config(&double, "us-west-2", "test").await);
     client.promote_read_replica().db_instance_identifier(REPLICA).send().await.expect("a replica");
     let again = client.promote_read_replica().db_instance_identifier(REPLICA).send().await;
     assert!(again.expect_err("promoting").into_service_error().is_invalid_db_instance_state_fault());
-    let gone = client.describe_db_instances().db_instance_identifier("gone").send().await;
-    assert!(gone.expect_err("gone").into_service_error().is_db_instance_not_found_fault());
-    let found = client.describe_db_instances().db_instance_identifier(REPLICA).send().await.expect("described");
-    let instance = found.db_instances().first().expect("one");
+    let missing = client.describe_db_instances().db_instance_identifier("gone").send().await;
+    assert!(missing.expect_err("gone").into_service_error().is_db_instance_not_found_fault());
+    let response = client.describe_db_instances().db_instance_identifier(REPLICA).send().await.expect("described");
+    let instance = response.db_instances().first().expect("one");
     assert_eq!(instance.vpc_security_groups().first().and_then(|group| group.status()), Some("active"));
 }
 
 #[tokio::test]
-async fn sns_is_understood() {
+async fn the_sns_sdk_is_compatible() {
     let double = double().await;
     let client = aws_sdk_sns::Client::new(&config(&double, "us-west-2", "test").await);
     let publish = |arn: &str| {
         client.publish().topic_arn(arn).message("m").message_group_id("g").message_deduplication_id("k").send()
     };
-    publish("arn:aws:sns:us-west-2:123456789012:maip-prod-alerts.fifo").await.expect("published");
-    let gone = publish("arn:aws:sns:us-west-2:123456789012:gone.fifo").await;
-    assert!(gone.expect_err("gone").into_service_error().is_not_found_exception());
+    publish("arn:aws:sns:us-west-2:123456789012:shop-prod-alerts.fifo").await.expect("published");
+    let missing = publish("arn:aws:sns:us-west-2:123456789012:gone.fifo").await;
+    assert!(missing.expect_err("gone").into_service_error().is_not_found_exception());
 }
 
 #[tokio::test]
-async fn dynamodb_is_understood() {
+async fn the_dynamodb_sdk_is_compatible() {
     let double = double().await;
     let east = aws_sdk_dynamodb::Client::new(&config(&double, "us-east-1", "test").await);
     let west = aws_sdk_dynamodb::Client::new(&config(&double, "us-west-2", "test").await);
@@ -137,8 +137,8 @@ async fn dynamodb_is_understood() {
     assert!(again.is_conditional_check_failed_exception(), "{again:?}");
     let mut arrived = false;
     for _ in 0..POLLS_MAX {
-        let found = west.get_item().table_name(TABLE).key("merchant_id", id.clone()).send().await.expect("answered");
-        arrived = found.item().is_some();
+        let response = west.get_item().table_name(TABLE).key("merchant_id", id.clone()).send().await.expect("answered");
+        arrived = response.item().is_some();
         if arrived {
             break;
         }
@@ -150,9 +150,9 @@ async fn dynamodb_is_understood() {
     assert!(table.creation_date_time().is_some());
     let replica = table.replicas().first().expect("the other region's");
     assert_eq!((replica.region_name(), replica.replica_status()), (Some("us-east-1"), Some(&ReplicaStatus::Active)));
-    let gone = west.describe_table().table_name("gone").send().await.expect_err("gone").into_service_error();
-    assert!(gone.is_resource_not_found_exception(), "{gone:?}");
-    let known = TransactWriteItem::builder()
+    let missing = west.describe_table().table_name("gone").send().await.expect_err("gone").into_service_error();
+    assert!(missing.is_resource_not_found_exception(), "{missing:?}");
+    let check = TransactWriteItem::builder()
         .condition_check(
             ConditionCheck::builder()
                 .table_name(TABLE)
@@ -162,7 +162,7 @@ async fn dynamodb_is_understood() {
                 .expect("complete"),
         )
         .build();
-    let cancelled = east.transact_write_items().transact_items(known).send().await.expect_err("it exists");
+    let cancelled = east.transact_write_items().transact_items(check).send().await.expect_err("it exists");
     let cancelled = cancelled.into_service_error();
     let reasons = match &cancelled {
         TransactWriteItemsError::TransactionCanceledException(error) => error.cancellation_reasons(),
@@ -172,10 +172,10 @@ async fn dynamodb_is_understood() {
 }
 
 #[tokio::test]
-async fn a_new_read_replica_is_where_it_says() {
+async fn a_new_read_replica_listens_on_its_reported_port() {
     let double = double().await;
     let client = aws_sdk_rds::Client::new(&config(&double, "us-west-2", "test").await);
-    let source = "arn:aws:rds:us-east-1:123456789012:db:maip-prod-postgres";
+    let source = "arn:aws:rds:us-east-1:123456789012:db:shop-prod-postgres";
     let create = |id: &str| {
         let create = client.create_db_instance_read_replica().db_instance_identifier(id);
         create.source_db_instance_identifier(source).vpc_security_group_ids("sg-open-us-west-2").send()
@@ -185,8 +185,8 @@ async fn a_new_read_replica_is_where_it_says() {
     create("new").await.expect("the source has backups");
     let mut port = None;
     for _ in 0..POLLS_MAX {
-        let found = client.describe_db_instances().db_instance_identifier("new").send().await.expect("described");
-        let instance = found.db_instances().first().expect("one");
+        let response = client.describe_db_instances().db_instance_identifier("new").send().await.expect("described");
+        let instance = response.db_instances().first().expect("one");
         if instance.db_instance_status() == Some("available") {
             port = instance.endpoint().and_then(|endpoint| endpoint.port());
             break;
@@ -207,7 +207,7 @@ async fn a_wrong_secret_is_refused() {
 }
 
 #[tokio::test]
-async fn a_policys_refusal_is_understood() {
+async fn the_sdks_parse_access_denied() {
     let double = double().await;
     double.double.world(|world| {
         let policy = json!({ "Version": "2012-10-17", "Statement": [

@@ -17,7 +17,7 @@ pub fn regressions_dir(target: &str) -> PathBuf {
 }
 
 /// Seeds, corpus and regressions of a target, always in the same order.
-pub fn of(target: &Target) -> Vec<Vec<u8>> {
+pub fn load(target: &Target) -> Vec<Vec<u8>> {
     let mut inputs = (target.seeds)();
     inputs.extend(files(&dir(target.name)));
     inputs.extend(files(&regressions_dir(target.name)));

@@ -13,13 +13,13 @@ static TARGET: LazyLock<Target> = LazyLock::new(|| {
     mesh_fuzz::find(&name).expect("MESH_FUZZ_TARGET names a target: `mesh-fuzz list`")
 });
 /// Others to take parts of.
-static POOL: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| corpus::of(&TARGET));
+static POOL: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| corpus::load(&TARGET));
 
 fuzz_target!(|input: &[u8]| {
     let allocated = allocation_counter::measure(|| {
         (TARGET.check)(input);
     });
-    let bound = TARGET.allocates.of(input);
+    let bound = TARGET.allocates.load(input);
     assert!(allocated.bytes_max <= bound, "{} bytes were allocated at once, {bound} are allowed", allocated.bytes_max);
 });
 

@@ -8,7 +8,7 @@
 
 pub mod corpus;
 pub mod edits;
-pub mod examine;
+pub mod executor;
 pub mod mutate;
 pub mod planted;
 pub mod rng;
@@ -17,7 +17,7 @@ pub mod session;
 pub mod target;
 mod targets;
 
-pub use target::{Shape, Target};
+pub use target::{InputFormat, Target};
 
 /// Every target; `planted` ones apart, which are wrong on purpose.
 pub fn all() -> Vec<Target> {

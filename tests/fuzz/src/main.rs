@@ -10,15 +10,15 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use mesh_fuzz::examine::examine;
+use mesh_fuzz::executor::execute;
 use mesh_fuzz::{Target, session};
 
 const USAGE: &str =
     "mesh-fuzz list | run TARGET [INPUTS] [SEED] | repeat TARGET FILE | seeds TARGET DIR | length TARGET";
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    match answer(&words.iter().map(String::as_str).collect::<Vec<_>>()) {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    match dispatch(&args.iter().map(String::as_str).collect::<Vec<_>>()) {
         Ok(text) => {
             println!("{text}");
             ExitCode::SUCCESS
@@ -30,29 +30,29 @@ fn main() -> ExitCode {
     }
 }
 
-fn answer(words: &[&str]) -> Result<String, String> {
-    match words {
+fn dispatch(args: &[&str]) -> Result<String, String> {
+    match args {
         ["list"] => {
-            let line = |target: &Target| format!("{:20} {}", target.name, target.reads);
+            let line = |target: &Target| format!("{:20} {}", target.name, target.description);
             Ok(mesh_fuzz::all().iter().map(line).collect::<Vec<_>>().join("\n"))
         }
         ["run", name, rest @ ..] => {
-            let target = known(name)?;
+            let target = find_target(name)?;
             let number = |nth: usize| rest.get(nth).map(|text| text.parse::<u32>().map_err(|error| error.to_string()));
             let inputs = number(0).transpose()?.unwrap_or(target.inputs);
             let seed = number(1).transpose()?.unwrap_or(1);
-            let report = session::run(&target, seed.into(), inputs).map_err(|found| found.to_string())?;
+            let report = session::run(&target, seed.into(), inputs).map_err(|crash| crash.to_string())?;
             Ok(format!("{name}: {report:?}"))
         }
         ["repeat", name, file] => {
             let input = std::fs::read(file).map_err(|error| format!("{file}: {error}"))?;
-            examine(&known(name)?, &input).map(|seen| format!("{name}: no rule is broken: {seen:?}"))
+            execute(&find_target(name)?, &input).map(|stats| format!("{name}: no rule is broken: {stats:?}"))
         }
-        ["length", name] => Ok(known(name)?.bytes_max.to_string()),
+        ["length", name] => Ok(find_target(name)?.bytes_max.to_string()),
         ["seeds", name, dir] => {
-            let seeds = (known(name)?.seeds)();
+            let seeds = (find_target(name)?.seeds)();
             for (nth, seed) in seeds.iter().enumerate() {
-                mesh_fuzz::examine::write(&Path::new(dir).join(format!("seed-{nth:03}")), seed);
+                mesh_fuzz::executor::write(&Path::new(dir).join(format!("seed-{nth:03}")), seed);
             }
             Ok(format!("{} seeds", seeds.len()))
         }
@@ -60,6 +60,6 @@ fn answer(words: &[&str]) -> Result<String, String> {
     }
 }
 
-fn known(name: &str) -> Result<Target, String> {
+fn find_target(name: &str) -> Result<Target, String> {
     mesh_fuzz::find(name).ok_or_else(|| format!("no target {name}: `mesh-fuzz list`"))
 }

@@ -3,7 +3,7 @@
 
 use crate::Target;
 use crate::rng::Rng;
-use crate::target::Shape;
+use crate::target::InputFormat;
 
 mod bytes;
 mod message;
@@ -28,18 +28,20 @@ fn once(target: &Target, input: Vec<u8>, pool: &[Vec<u8>], rng: &mut Rng) -> Vec
     let other = rng.pick(pool).map(Vec::as_slice).unwrap_or_default();
     // A shape is a help and no limit: now and then anything is changed.
     if rng.one_in(8) {
-        return bytes::mutate(input, other, target.words, rng);
+        return bytes::mutate(input, other, target.dictionary, rng);
     }
-    match target.shape {
-        Shape::Bytes => bytes::mutate(input, other, target.words, rng),
-        Shape::Text => text::mutate(input, other, target.words, rng),
-        Shape::Message => message::mutate(&input, other, target.words, rng),
-        Shape::Messages => message::mutate_list(&input, other, target.words, rng),
-        Shape::Edits => bytes::mutate_blocks(input, other, rng),
-        Shape::ChosenMessage => {
-            chosen(input, other, rng, |rest, other, rng| message::mutate(&rest, other, target.words, rng))
+    match target.format {
+        InputFormat::Bytes => bytes::mutate(input, other, target.dictionary, rng),
+        InputFormat::Text => text::mutate(input, other, target.dictionary, rng),
+        InputFormat::Message => message::mutate(&input, other, target.dictionary, rng),
+        InputFormat::Messages => message::mutate_list(&input, other, target.dictionary, rng),
+        InputFormat::Edits => bytes::mutate_blocks(input, other, rng),
+        InputFormat::ChosenMessage => {
+            chosen(input, other, rng, |rest, other, rng| message::mutate(&rest, other, target.dictionary, rng))
         }
-        Shape::ChosenText => chosen(input, other, rng, |rest, other, rng| text::mutate(rest, other, target.words, rng)),
+        InputFormat::ChosenText => {
+            chosen(input, other, rng, |rest, other, rng| text::mutate(rest, other, target.dictionary, rng))
+        }
     }
 }
 

@@ -6,31 +6,36 @@ use mesh_core::plan::Plan;
 use mesh_proto::v1;
 use prost::Message;
 
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
 pub fn all() -> Vec<Target> {
     let planted = |name, check| {
-        let target = Target::new(name, "a decoder with a mistake", Shape::Bytes, seeds, check);
+        let target = Target::new(name, "a decoder with a mistake", InputFormat::Bytes, seeds, check);
         target.allocates(64 * 1024, 16)
     };
     vec![
-        planted("planted-panic", |input| records(input, Mistake::TrustsTheLength)),
-        planted("planted-allocation", |input| records(input, Mistake::ReservesTheLength)),
-        planted("planted-checksum", |input| records(input, Mistake::ForgetsTheSumOfLongOnes)),
-        planted("planted-unstable", |input| records(input, Mistake::DropsEmptyOnes)),
-        planted("planted-loop", |input| records(input, Mistake::StaysAtEmptyOnes)),
+        planted("planted-panic", |input| records(input, Bug::TrustsTheLength)),
+        planted("planted-allocation", |input| records(input, Bug::ReservesTheLength)),
+        planted("planted-checksum", |input| records(input, Bug::SkipsLongChecksums)),
+        planted("planted-unstable", |input| records(input, Bug::DropsEmptyRecords)),
+        planted("planted-loop", |input| records(input, Bug::LoopsOnEmptyRecords)),
         planted("planted-recursion", |input| depth(input) < 3),
-        Target { check: lost_field, shape: Shape::Message, seeds: plans, ..planted("planted-lost-field", lost_field) },
+        Target {
+            check: lost_field,
+            format: InputFormat::Message,
+            seeds: plans,
+            ..planted("planted-lost-field", lost_field)
+        },
     ]
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mistake {
+enum Bug {
     TrustsTheLength,
     ReservesTheLength,
-    ForgetsTheSumOfLongOnes,
-    DropsEmptyOnes,
-    StaysAtEmptyOnes,
+    SkipsLongChecksums,
+    DropsEmptyRecords,
+    LoopsOnEmptyRecords,
 }
 
 fn seeds() -> Vec<Vec<u8>> {
@@ -45,12 +50,12 @@ fn sum(body: &[u8]) -> u8 {
     body.iter().fold(0, |sum, byte| sum.wrapping_mul(31).wrapping_add(*byte))
 }
 
-fn records(input: &[u8], mistake: Mistake) -> bool {
-    let Some(list) = read(input, mistake) else { return false };
-    assert!(list.iter().all(|(known, body)| sum(body) == *known), "a damaged record was accepted");
+fn records(input: &[u8], bug: Bug) -> bool {
+    let Some(list) = read(input, bug) else { return false };
+    assert!(list.iter().all(|(expected, body)| sum(body) == *expected), "a damaged record was accepted");
     let written: Vec<u8> = list
         .iter()
-        .filter(|(_, body)| mistake != Mistake::DropsEmptyOnes || !body.is_empty())
+        .filter(|(_, body)| bug != Bug::DropsEmptyRecords || !body.is_empty())
         .flat_map(|(_, body)| {
             let length = u16::try_from(body.len()).unwrap_or_default().to_be_bytes();
             [&length, [sum(body)].as_slice(), body].concat()
@@ -60,23 +65,23 @@ fn records(input: &[u8], mistake: Mistake) -> bool {
     true
 }
 
-fn read(mut input: &[u8], mistake: Mistake) -> Option<Vec<(u8, Vec<u8>)>> {
+fn read(mut input: &[u8], bug: Bug) -> Option<Vec<(u8, Vec<u8>)>> {
     let mut list = Vec::new();
     while !input.is_empty() {
         let (head, rest) = input.split_first_chunk::<3>()?;
         let length = usize::from(u16::from_be_bytes([head[0], head[1]]));
-        if mistake == Mistake::ReservesTheLength {
+        if bug == Bug::ReservesTheLength {
             drop(std::hint::black_box(Vec::<[u8; 64]>::with_capacity(length)));
         }
-        let body = match mistake {
-            Mistake::TrustsTheLength => &rest[..length],
+        let body = match bug {
+            Bug::TrustsTheLength => &rest[..length],
             _ => rest.get(..length)?,
         };
-        let forgets = mistake == Mistake::ForgetsTheSumOfLongOnes && length > 20;
-        if sum(body) != head[2] && !forgets {
+        let skips_checksum = bug == Bug::SkipsLongChecksums && length > 20;
+        if sum(body) != head[2] && !skips_checksum {
             return None;
         }
-        if mistake == Mistake::StaysAtEmptyOnes && length == 0 {
+        if bug == Bug::LoopsOnEmptyRecords && length == 0 {
             continue;
         }
         list.push((head[2], body.to_vec()));

@@ -7,7 +7,7 @@ impl Rng {
         Self(seed)
     }
 
-    pub fn draw(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -17,11 +17,11 @@ impl Rng {
 
     /// Below `end`; 0 where there is nothing to choose from.
     pub fn below(&mut self, end: usize) -> usize {
-        usize::try_from(self.draw() % (end.max(1) as u64)).unwrap_or_default()
+        usize::try_from(self.next_u64() % (end.max(1) as u64)).unwrap_or_default()
     }
 
     pub fn byte(&mut self) -> u8 {
-        self.draw().to_le_bytes()[0]
+        self.next_u64().to_le_bytes()[0]
     }
 
     pub fn one_in(&mut self, many: usize) -> bool {
@@ -41,7 +41,7 @@ impl Rng {
             2 => power.wrapping_sub(1),
             3 => power.wrapping_add(1),
             4 => u64::MAX - self.below(4) as u64,
-            _ => self.draw(),
+            _ => self.next_u64(),
         }
     }
 }

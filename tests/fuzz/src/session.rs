@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::examine::{examine, found_dir, write};
+use crate::executor::{artifacts_dir, execute, write};
 use crate::mutate::mutate;
 use crate::rng::Rng;
 use crate::{Target, corpus};
@@ -10,11 +10,11 @@ use crate::{Target, corpus};
 /// Accepted inputs that are mutated further, beside those that are kept.
 const POOL_MAX: usize = 512;
 /// Inputs that are tried to make a found one smaller.
-const SMALLER_TRIES_MAX: usize = 2_000;
+const MINIMIZE_ATTEMPTS_MAX: usize = 2_000;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Report {
-    pub kept: u64,
+    pub corpus_size: u64,
     pub inputs: u64,
     pub accepted: u64,
     /// The most that one input allocated at once.
@@ -28,7 +28,7 @@ pub struct Report {
      keep it once it is mended: cp {} {}/",
     input.len(), path.display(), path.display(), path.display(), corpus::regressions_dir(target).display()
 )]
-pub struct Found {
+pub struct Crash {
     pub target: &'static str,
     pub reason: String,
     pub input: Vec<u8>,
@@ -36,56 +36,56 @@ pub struct Found {
 }
 
 /// Every kept input, then `inputs` mutated ones.
-pub fn run(target: &Target, seed: u64, inputs: u32) -> Result<Report, Found> {
-    let mut pool = corpus::of(target);
-    let mut report = Report { kept: pool.len() as u64, ..Report::default() };
+pub fn run(target: &Target, seed: u64, inputs: u32) -> Result<Report, Crash> {
+    let mut pool = corpus::load(target);
+    let mut report = Report { corpus_size: pool.len() as u64, ..Report::default() };
     for input in &pool {
-        report.take(target, input)?;
+        report.run_input(target, input)?;
     }
-    let kept = pool.len();
+    let corpus_size = pool.len();
     let mut rng = Rng::new(target.name.bytes().fold(seed, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())));
     for _ in 0..inputs {
         let from = rng.pick(&pool).cloned().unwrap_or_default();
         let input = mutate(target, &from, &pool, &mut rng);
-        let accepted = report.take(target, &input)?;
-        if accepted && pool.len() < kept + POOL_MAX {
+        let accepted = report.run_input(target, &input)?;
+        if accepted && pool.len() < corpus_size + POOL_MAX {
             pool.push(input);
         } else if accepted {
-            let place = kept + rng.below(POOL_MAX);
-            pool[place] = input;
+            let position = corpus_size + rng.below(POOL_MAX);
+            pool[position] = input;
         }
     }
     Ok(report)
 }
 
 impl Report {
-    fn take(&mut self, target: &Target, input: &[u8]) -> Result<bool, Found> {
-        let seen = examine(target, input).map_err(|reason| found(target, input, reason))?;
+    fn run_input(&mut self, target: &Target, input: &[u8]) -> Result<bool, Crash> {
+        let stats = execute(target, input).map_err(|reason| save_crash(target, input, reason))?;
         self.inputs += 1;
-        self.accepted += u64::from(seen.accepted);
-        self.bytes = self.bytes.max(seen.bytes);
-        Ok(seen.accepted)
+        self.accepted += u64::from(stats.accepted);
+        self.bytes = self.bytes.max(stats.bytes);
+        Ok(stats.accepted)
     }
 }
 
-fn found(target: &Target, input: &[u8], reason: String) -> Found {
-    let (input, reason) = smaller(target, input.to_vec(), reason);
-    let path = found_dir(target.name).join(format!("found-{}", mesh_proto::sha256(&input)));
+fn save_crash(target: &Target, input: &[u8], reason: String) -> Crash {
+    let (input, reason) = minimize(target, input.to_vec(), reason);
+    let path = artifacts_dir(target.name).join(format!("found-{}", mesh_proto::sha256(&input)));
     write(&path, &input);
-    Found { target: target.name, reason, input, path }
+    Crash { target: target.name, reason, input, path }
 }
 
 /// Takes away what the broken rule does not need.
-fn smaller(target: &Target, mut input: Vec<u8>, mut reason: String) -> (Vec<u8>, String) {
+fn minimize(target: &Target, mut input: Vec<u8>, mut reason: String) -> (Vec<u8>, String) {
     let mut length = input.len() / 2;
     let mut tries = 0;
-    while length > 0 && tries < SMALLER_TRIES_MAX {
+    while length > 0 && tries < MINIMIZE_ATTEMPTS_MAX {
         let mut at = 0;
-        while at < input.len() && tries < SMALLER_TRIES_MAX {
+        while at < input.len() && tries < MINIMIZE_ATTEMPTS_MAX {
             let mut shorter = input.clone();
             shorter.drain(at..(at + length).min(input.len()));
             tries += 1;
-            match examine(target, &shorter) {
+            match execute(target, &shorter) {
                 Err(other) => (input, reason) = (shorter, other),
                 Ok(_) => at += length,
             }

@@ -2,7 +2,7 @@
 
 /// How inputs are built, so that mutations reach beyond the first length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum InputFormat {
     Bytes,
     /// UTF-8; other bytes are given to it as well.
     Text,
@@ -19,13 +19,13 @@ pub enum Shape {
 
 /// What an input may allocate at once.
 #[derive(Clone, Copy, Debug)]
-pub struct Bound {
+pub struct AllocationLimit {
     pub base: u64,
     pub per_byte: u64,
 }
 
-impl Bound {
-    pub fn of(self, input: &[u8]) -> u64 {
+impl AllocationLimit {
+    pub fn for_input(self, input: &[u8]) -> u64 {
         self.per_byte.saturating_mul(input.len() as u64).saturating_add(self.base)
     }
 }
@@ -34,36 +34,46 @@ impl Bound {
 pub struct Target {
     pub name: &'static str,
     /// What it decodes, and whose bytes they are.
-    pub reads: &'static str,
-    pub shape: Shape,
+    pub description: &'static str,
+    pub format: InputFormat,
     /// Inputs that are made by code and not kept as files: golden bytes, examples, what the encoders write.
     pub seeds: fn() -> Vec<Vec<u8>>,
     /// True if the input was accepted. Panics where a rule is broken.
     pub check: fn(&[u8]) -> bool,
     /// Words that mutations put in.
-    pub words: &'static [&'static str],
+    pub dictionary: &'static [&'static str],
     /// Mutated inputs of the short run.
     pub inputs: u32,
     pub bytes_max: usize,
-    pub allocates: Bound,
+    pub allocates: AllocationLimit,
 }
 
 impl Target {
     /// The bounds of a decoder that is quick and frugal; targets say where theirs differ.
     pub const fn new(
         name: &'static str,
-        reads: &'static str,
-        shape: Shape,
+        description: &'static str,
+        format: InputFormat,
         seeds: fn() -> Vec<Vec<u8>>,
         check: fn(&[u8]) -> bool,
     ) -> Self {
-        let allocates = Bound { base: 1024 * 1024, per_byte: 1024 };
-        Self { name, reads, shape, seeds, check, words: &[], inputs: 2_000, bytes_max: 16 * 1024, allocates }
+        let allocates = AllocationLimit { base: 1024 * 1024, per_byte: 1024 };
+        Self {
+            name,
+            description,
+            format,
+            seeds,
+            check,
+            dictionary: &[],
+            inputs: 2_000,
+            bytes_max: 16 * 1024,
+            allocates,
+        }
     }
 
     #[must_use]
-    pub const fn words(self, words: &'static [&'static str]) -> Self {
-        Self { words, ..self }
+    pub const fn dictionary(self, dictionary: &'static [&'static str]) -> Self {
+        Self { dictionary, ..self }
     }
 
     #[must_use]
@@ -78,6 +88,6 @@ impl Target {
 
     #[must_use]
     pub const fn allocates(self, base: u64, per_byte: u64) -> Self {
-        Self { allocates: Bound { base, per_byte }, ..self }
+        Self { allocates: AllocationLimit { base, per_byte }, ..self }
     }
 }

@@ -9,10 +9,10 @@ mod cli;
 mod config;
 mod damage;
 mod domain;
+mod external;
 mod history;
 mod manifest;
 mod mesh;
-mod outside;
 mod raft;
 mod rpc;
 mod state;
@@ -29,6 +29,6 @@ pub fn all() -> Vec<Target> {
     targets.extend([agent_journal::target(), agent_journal::damage(), agent_journal::watchlist()]);
     targets.extend([manifest::target(), text::target(), config::target(), cli::arguments()]);
     targets.extend([audit::target(), audit::damage(), cli::plan_file()]);
-    targets.extend([outside::certificate(), outside::dns(), outside::answers()]);
+    targets.extend([external::certificate(), external::dns(), external::responses()]);
     targets
 }

@@ -3,14 +3,14 @@
 
 use std::process::Command;
 
-use mesh_fuzz::{all, corpus, examine, find, session};
+use mesh_fuzz::{all, corpus, executor, find, session};
 
 const SEED: u64 = 1;
 
 /// Decoders that could refuse everything, or nothing, would pass every rule.
-fn holds(name: &str) {
+fn assert_passes(name: &str) {
     let target = find(name).expect("the target is listed");
-    let report = session::run(&target, SEED, target.inputs).unwrap_or_else(|found| panic!("{found}"));
+    let report = session::run(&target, SEED, target.inputs).unwrap_or_else(|crash| panic!("{crash}"));
     println!("{name}: {report:?}");
     assert!(report.accepted > 0, "nothing was accepted, so nothing was tested behind the first check: {report:?}");
     assert!(report.accepted < report.inputs, "nothing was refused, so no input was strange: {report:?}");
@@ -21,7 +21,7 @@ macro_rules! targets {
         const NAMES: &[&str] = &[$($name),+];
         $(#[test]
         fn $test() {
-            holds($name);
+            assert_passes($name);
         })+
     };
 }
@@ -73,8 +73,8 @@ fn the_corpora_stay_small() {
 
 /// Within the number of inputs that a real target gets by default.
 #[test]
-fn every_planted_mistake_is_found() {
-    for (name, says) in [
+fn every_planted_bug_is_detected() {
+    for (name, expected) in [
         ("planted-panic", "out of range"),
         ("planted-allocation", "allocated at once"),
         ("planted-checksum", "a damaged record was accepted"),
@@ -82,24 +82,24 @@ fn every_planted_mistake_is_found() {
         ("planted-lost-field", "a field was lost"),
     ] {
         let target = find(name).expect("it is listed");
-        let found = session::run(&target, SEED, target.inputs).expect_err(name);
-        assert!(found.reason.contains(says), "{name}: {}", found.reason);
-        assert!(examine::examine(&target, &found.input).is_err(), "{name}: the smaller input breaks the rule, too");
-        std::fs::remove_file(&found.path).expect("the input was left for people");
+        let crash = session::run(&target, SEED, target.inputs).expect_err(name);
+        assert!(crash.reason.contains(expected), "{name}: {}", crash.reason);
+        assert!(executor::execute(&target, &crash.input).is_err(), "{name}: the smaller input breaks the rule, too");
+        std::fs::remove_file(&crash.path).expect("the input was left for people");
     }
 }
 
 /// Mistakes that end the process, or never end: in a process of their own.
 #[test]
-fn what_does_not_come_back_leaves_its_input() {
-    for (name, code) in [("planted-loop", Some(examine::ENDLESS)), ("planted-recursion", None)] {
+fn a_hang_or_abort_saves_its_input() {
+    for (name, code) in [("planted-loop", Some(executor::TIMEOUT_EXIT_CODE)), ("planted-recursion", None)] {
         let mut run = Command::new(env!("CARGO_BIN_EXE_mesh-fuzz"));
         let mut child = run.args(["run", name]).env("MESH_FUZZ_INPUT_SECONDS", "2").spawn().expect("it starts");
         let id = child.id();
-        let ended = child.wait().expect("it ends");
-        assert!(!ended.success() && code.is_none_or(|code| ended.code() == Some(code)), "{name}: {ended}");
-        let left = examine::found_dir(name).join(format!("last-{id}"));
-        assert!(left.is_file(), "{name}: {} is missing", left.display());
-        std::fs::remove_file(left).expect("it can be removed");
+        let status = child.wait().expect("it ends");
+        assert!(!status.success() && code.is_none_or(|code| status.code() == Some(code)), "{name}: {status}");
+        let artifact = executor::artifacts_dir(name).join(format!("last-{id}"));
+        assert!(artifact.is_file(), "{name}: {} is missing", artifact.display());
+        std::fs::remove_file(artifact).expect("it can be removed");
     }
 }

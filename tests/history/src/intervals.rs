@@ -3,30 +3,30 @@
 //!
 //! Time is counted in lines: moment n lies before line n, and any number of things can happen in it, in any order.
 
+use crate::checker::CheckResult;
 use crate::line::Op;
 use crate::operation::Operation;
-use crate::verdict::Verdict;
 
 mod versions;
 mod zones;
 
 /// This checker has no word on the history.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unsuited {
+pub enum UnsupportedHistory {
     #[error("{0} is written, or applied with another expected version, a second time")]
     NotUnique(u64),
     #[error("one object is written and applied to")]
     Mixed,
     #[error("too many ways to fill versions that nobody saw")]
-    TooManyWays,
+    TooManyCombinations,
 }
 
-pub fn check(operations: &[Operation]) -> Result<Verdict, Unsuited> {
-    let counted: Vec<Operation> = operations.iter().filter(|one| one.counts()).copied().collect();
-    let any = |kind: fn(&Op) -> bool| counted.iter().any(|one| kind(&one.op));
+pub fn check(operations: &[Operation]) -> Result<CheckResult, UnsupportedHistory> {
+    let counted: Vec<Operation> = operations.iter().filter(|operation| operation.is_relevant()).copied().collect();
+    let any = |kind: fn(&Op) -> bool| counted.iter().any(|operation| kind(&operation.op));
     let (writes, applies) = (any(|op| matches!(op, Op::Write { .. })), any(|op| matches!(op, Op::Apply { .. })));
     match (writes, applies) {
-        (true, true) => Err(Unsuited::Mixed),
+        (true, true) => Err(UnsupportedHistory::Mixed),
         (true, false) => zones::check(&counted),
         (false, _) => versions::check(&counted),
     }

@@ -5,6 +5,7 @@
 //! [`intervals`] computes when each value must have been there. A history on which they differ is a mistake in one of them.
 //! An object is judged for itself: a history is linearizable if each of its objects is.
 
+pub mod checker;
 pub mod committed;
 pub mod intervals;
 pub mod line;
@@ -12,9 +13,8 @@ pub mod operation;
 pub mod recorder;
 pub mod search;
 pub mod tally;
-pub mod verdict;
 
+pub use checker::{CheckReport, CheckResult, check};
 pub use line::{Line, Op, Outcome};
 pub use operation::{Operation, operations};
 pub use recorder::Recorder;
-pub use verdict::{Judged, Verdict, judge};

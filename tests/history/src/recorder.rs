@@ -13,12 +13,12 @@ impl Recorder {
         self.lines().push(Line::Invoke { process, object: object.to_owned(), op });
     }
 
-    pub fn answer(&self, process: u64, object: &str, outcome: Outcome) {
+    pub fn complete(&self, process: u64, object: &str, outcome: Outcome) {
         self.lines().push(Line::Return { process, object: object.to_owned(), outcome });
     }
 
-    pub fn note(&self, what: impl Into<String>) {
-        self.lines().push(Line::Note(what.into()));
+    pub fn note(&self, text: impl Into<String>) {
+        self.lines().push(Line::Note(text.into()));
     }
 
     pub fn take(&self) -> Vec<Line> {

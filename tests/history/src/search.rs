@@ -5,17 +5,17 @@ use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action, History};
 use todc_utils::specifications::Specification;
 
+use crate::checker::CheckResult;
 use crate::line::{Op, Outcome};
 use crate::operation::Operation;
-use crate::verdict::Verdict;
 
 /// The object, one operation after the other.
-struct Cell;
+struct Register;
 
 /// Version and value.
 type State = (u64, Option<u64>);
 
-impl Specification for Cell {
+impl Specification for Register {
     type State = State;
     type Operation = (Op, Option<Outcome>);
 
@@ -24,9 +24,9 @@ impl Specification for Cell {
     }
 
     fn apply((op, outcome): &Self::Operation, state: &State) -> (bool, State) {
-        let (next, answer) = step(*op, *state);
-        let fits = outcome.is_none_or(|outcome| outcome == answer);
-        (fits, if fits { next } else { *state })
+        let (next, expected) = step(*op, *state);
+        let matches = outcome.is_none_or(|outcome| outcome == expected);
+        (matches, if matches { next } else { *state })
     }
 }
 
@@ -43,11 +43,13 @@ fn step(op: Op, state: State) -> (State, Outcome) {
     }
 }
 
-pub fn check(operations: &[Operation]) -> Verdict {
-    let counted: Vec<&Operation> =
-        operations.iter().filter(|one| one.counts() && !is_unseen(one, operations)).collect();
+pub fn check(operations: &[Operation]) -> CheckResult {
+    let counted: Vec<&Operation> = operations
+        .iter()
+        .filter(|candidate| candidate.is_relevant() && !is_unobserved(candidate, operations))
+        .collect();
     if counted.is_empty() {
-        return Verdict::Linearizable;
+        return CheckResult::Linearizable;
     }
     let mut events: Vec<(usize, usize, bool)> = Vec::with_capacity(2 * counted.len());
     for (nth, operation) in counted.iter().enumerate() {
@@ -58,21 +60,21 @@ pub fn check(operations: &[Operation]) -> Verdict {
     events.sort_unstable();
     let actions = events.into_iter().filter_map(|(_, nth, ends)| {
         let operation = counted.get(nth)?;
-        let said = (operation.op, operation.outcome());
+        let call = (operation.op, operation.outcome());
         // Each operation is a process of its own: the checker orders by time alone.
-        Some((nth, if ends { Action::Response(said) } else { Action::Call(said) }))
+        Some((nth, if ends { Action::Response(call) } else { Action::Call(call) }))
     });
-    if WGLChecker::<Cell>::is_linearizable(History::from_actions(actions.collect())) {
-        Verdict::Linearizable
+    if WGLChecker::<Register>::is_linearizable(History::from_actions(actions.collect())) {
+        CheckResult::Linearizable
     } else {
-        Verdict::Not("no order of the operations explains every answer".to_owned())
+        CheckResult::Violation("no order of the operations explains every answer".to_owned())
     }
 }
 
 /// A write that nobody knows of and nobody read: with or without it the history is as good, and the search is spared each
 /// place at which it might have been.
-fn is_unseen(operation: &Operation, all: &[Operation]) -> bool {
+fn is_unobserved(operation: &Operation, all: &[Operation]) -> bool {
     let Op::Write { value: written } = operation.op else { return false };
-    let found = |one: &Operation| matches!(one.outcome(), Some(Outcome::Found { value, .. }) if value == Some(written));
-    operation.returned.is_none() && !all.iter().any(found)
+    let reads_value = |candidate: &Operation| matches!(candidate.outcome(), Some(Outcome::Found { value, .. }) if value == Some(written));
+    operation.returned.is_none() && !all.iter().any(reads_value)
 }

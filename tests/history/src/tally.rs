@@ -15,7 +15,7 @@ pub struct Tally {
     /// Changes of which nobody knows whether they were made.
     pub unknown: usize,
     /// Reads without an answer, and what never left its client.
-    pub nothing: usize,
+    pub no_effect: usize,
     /// Answered reads that were under way at the same time as a change that was answered, too.
     pub overlapping: usize,
 }
@@ -23,17 +23,17 @@ pub struct Tally {
 impl Tally {
     pub fn of(operations: &[Operation]) -> Self {
         let mut tally = Self::default();
-        for one in operations {
-            match (one.outcome(), one.op) {
+        for operation in operations {
+            match (operation.outcome(), operation.op) {
                 (Some(Outcome::Found { .. }), _) => {
                     tally.reads += 1;
-                    let mut changes = operations.iter().filter(|other| other.op != Op::Read && other.counts());
-                    tally.overlapping += usize::from(changes.any(|change| overlap(one, change)));
+                    let mut changes = operations.iter().filter(|other| other.op != Op::Read && other.is_relevant());
+                    tally.overlapping += usize::from(changes.any(|change| overlap(operation, change)));
                 }
                 (Some(Outcome::Written), _) => tally.written += 1,
                 (Some(Outcome::Applied { .. }), _) => tally.applied += 1,
                 (Some(Outcome::Refused), _) => tally.refused += 1,
-                (Some(Outcome::NotSent), _) | (None, Op::Read) => tally.nothing += 1,
+                (Some(Outcome::NotSent), _) | (None, Op::Read) => tally.no_effect += 1,
                 (None, Op::Write { .. } | Op::Apply { .. }) => tally.unknown += 1,
             }
         }
@@ -41,13 +41,14 @@ impl Tally {
     }
 
     pub fn operations(&self) -> usize {
-        self.reads + self.written + self.applied + self.refused + self.unknown + self.nothing
+        self.reads + self.written + self.applied + self.refused + self.unknown + self.no_effect
     }
 }
 
-fn overlap(one: &Operation, other: &Operation) -> bool {
-    let begins_in = |one: &Operation, other: &Operation| other.returned.is_some_and(|(line, _)| one.invoked < line);
-    begins_in(one, other) && begins_in(other, one)
+fn overlap(operation: &Operation, other: &Operation) -> bool {
+    let begins_in =
+        |operation: &Operation, other: &Operation| other.returned.is_some_and(|(line, _)| operation.invoked < line);
+    begins_in(operation, other) && begins_in(other, operation)
 }
 
 impl AddAssign for Tally {
@@ -57,18 +58,18 @@ impl AddAssign for Tally {
         self.applied += other.applied;
         self.refused += other.refused;
         self.unknown += other.unknown;
-        self.nothing += other.nothing;
+        self.no_effect += other.no_effect;
         self.overlapping += other.overlapping;
     }
 }
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { reads, written, applied, refused, unknown, nothing, overlapping } = self;
+        let Self { reads, written, applied, refused, unknown, no_effect, overlapping } = self;
         write!(
             f,
             "{} operations: {reads} reads ({overlapping} during a change), {written} writes, {applied} applied, {refused} \
-             refused, {unknown} of unknown outcome, {nothing} without any",
+             refused, {unknown} of unknown outcome, {no_effect} without any",
             self.operations()
         )
     }

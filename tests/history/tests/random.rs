@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use mesh_history::{Judged, Line, Op, Outcome, operations};
+use mesh_history::{CheckReport, Line, Op, Outcome, operations};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -24,7 +24,7 @@ const MUTANTS: usize = 4;
 #[derive(Clone, Copy)]
 enum Stage {
     Idle,
-    Asked(Op),
+    Invoked(Op),
     Done(Outcome),
 }
 
@@ -37,7 +37,7 @@ struct World {
     next_process: u64,
     clients: Vec<(u64, Stage)>,
     /// Nobody waits for them any more; they may still be carried out.
-    given_up: Vec<Op>,
+    abandoned: Vec<Op>,
     /// Values that were proposed, with what they expected.
     proposed: Vec<Op>,
     lines: Vec<Line>,
@@ -53,7 +53,7 @@ impl World {
             next_value: 1,
             next_process: CLIENTS as u64 + 1,
             clients,
-            given_up: Vec::new(),
+            abandoned: Vec::new(),
             proposed: Vec::new(),
             lines: Vec::new(),
         }
@@ -65,36 +65,36 @@ impl World {
             let (process, stage) = self.clients[at];
             self.clients[at] = match stage {
                 Stage::Idle => {
-                    let op = self.draw();
+                    let op = self.random_op();
                     self.lines.push(Line::Invoke { process, object: "o".to_owned(), op });
-                    (process, Stage::Asked(op))
+                    (process, Stage::Invoked(op))
                 }
-                Stage::Asked(op) if self.rng.random_bool(0.08) => {
-                    self.given_up.push(op);
-                    self.fresh()
+                Stage::Invoked(op) if self.rng.random_bool(0.08) => {
+                    self.abandoned.push(op);
+                    self.new_client()
                 }
-                Stage::Asked(op) => (process, Stage::Done(self.carry_out(op))),
-                Stage::Done(_) if self.rng.random_bool(0.05) => self.fresh(),
+                Stage::Invoked(op) => (process, Stage::Done(self.execute(op))),
+                Stage::Done(_) if self.rng.random_bool(0.05) => self.new_client(),
                 Stage::Done(outcome) => {
                     self.lines.push(Line::Return { process, object: "o".to_owned(), outcome });
                     (process, Stage::Idle)
                 }
             };
-            if !self.given_up.is_empty() && self.rng.random_bool(0.1) {
-                let late = self.rng.random_range(0..self.given_up.len());
-                let late = self.given_up.swap_remove(late);
-                self.carry_out(late);
+            if !self.abandoned.is_empty() && self.rng.random_bool(0.1) {
+                let late = self.rng.random_range(0..self.abandoned.len());
+                let late = self.abandoned.swap_remove(late);
+                self.execute(late);
             }
         }
         self.lines
     }
 
-    fn fresh(&mut self) -> (u64, Stage) {
+    fn new_client(&mut self) -> (u64, Stage) {
         self.next_process += 1;
         (self.next_process, Stage::Idle)
     }
 
-    fn draw(&mut self) -> Op {
+    fn random_op(&mut self) -> Op {
         if self.rng.random_bool(0.4) {
             return Op::Read;
         }
@@ -113,7 +113,7 @@ impl World {
         op
     }
 
-    fn carry_out(&mut self, op: Op) -> Outcome {
+    fn execute(&mut self, op: Op) -> Outcome {
         match op {
             Op::Read => Outcome::Found { version: self.state.0, value: self.state.1 },
             Op::Write { value } => {
@@ -130,15 +130,15 @@ impl World {
     }
 }
 
-fn judged(lines: &[Line]) -> Judged {
-    Judged::of(operations(lines).expect("a sound recording").remove("o").unwrap_or_default())
+fn check(lines: &[Line]) -> CheckReport {
+    CheckReport::of(operations(lines).expect("a sound recording").remove("o").unwrap_or_default())
 }
 
 #[test]
-fn what_a_sequential_object_answers_is_linearizable() {
+fn a_sequential_objects_history_is_linearizable() {
     for seed in 0..SEEDS {
-        let judged = judged(&World::new(seed).play());
-        assert!(judged.is_linearizable(), "seed {seed}: {judged}");
+        let report = check(&World::new(seed).play());
+        assert!(report.is_linearizable(), "seed {seed}: {report}");
     }
 }
 
@@ -154,14 +154,14 @@ fn mutate(lines: &mut Vec<Line>, rng: &mut StdRng) {
 
 /// An answer to a read becomes that to another one.
 fn exchange(lines: &mut [Line], at: usize, rng: &mut StdRng) {
-    let is_found = |line: &Line| matches!(line, Line::Return { outcome: Outcome::Found { .. }, .. });
-    let found: Vec<usize> = (0..lines.len()).filter(|nth| is_found(&lines[*nth])).collect();
-    let (Some(&one), Some(&other)) = (found.iter().find(|nth| **nth >= at), found.choose(rng)) else { return };
+    let is_read = |line: &Line| matches!(line, Line::Return { outcome: Outcome::Found { .. }, .. });
+    let reads: Vec<usize> = (0..lines.len()).filter(|nth| is_read(&lines[*nth])).collect();
+    let (Some(&target), Some(&other)) = (reads.iter().find(|nth| **nth >= at), reads.choose(rng)) else { return };
     let taken = match &lines[other] {
         Line::Return { outcome, .. } => *outcome,
         _ => unreachable!("it was found"),
     };
-    if let Line::Return { outcome, .. } = &mut lines[one] {
+    if let Line::Return { outcome, .. } = &mut lines[target] {
         *outcome = taken;
     }
 }
@@ -184,19 +184,19 @@ fn change(lines: &mut [Line], at: usize, rng: &mut StdRng) {
 /// Later or earlier, as far as its process allows; an answer may get lost.
 fn shift(lines: &mut Vec<Line>, at: usize, rng: &mut StdRng) {
     let line = lines.remove(at);
-    let of = |line: &Line| match line {
+    let process_of = |line: &Line| match line {
         Line::Invoke { process, .. } | Line::Return { process, .. } => *process,
         Line::Note(_) => 0,
     };
-    let own = of(&line);
-    let earliest = lines.iter().take(at).rposition(|other| of(other) == own).map_or(0, |nth| nth + 1);
-    let latest = lines.iter().skip(at).position(|other| of(other) == own).map_or(lines.len(), |nth| nth + at);
+    let own = process_of(&line);
+    let earliest = lines.iter().take(at).rposition(|other| process_of(other) == own).map_or(0, |nth| nth + 1);
+    let latest = lines.iter().skip(at).position(|other| process_of(other) == own).map_or(lines.len(), |nth| nth + at);
     lines.insert(rng.random_range(earliest..=latest), line);
 }
 
 #[test]
-fn both_checkers_say_the_same_of_whatever_is_changed() {
-    let mut said: BTreeMap<(bool, bool), usize> = BTreeMap::new();
+fn both_checkers_agree_on_mutated_histories() {
+    let mut counts: BTreeMap<(bool, bool), usize> = BTreeMap::new();
     for seed in 0..SEEDS {
         let mut rng = StdRng::seed_from_u64(seed);
         for mutant in 0..MUTANTS {
@@ -204,12 +204,12 @@ fn both_checkers_say_the_same_of_whatever_is_changed() {
             for _ in 0..rng.random_range(1..5) {
                 mutate(&mut lines, &mut rng);
             }
-            let judged = judged(&lines);
-            assert!(judged.is_agreed(), "seed {seed}, mutant {mutant}: {judged}\n{lines:#?}");
-            *said.entry((seed.is_multiple_of(2), judged.is_linearizable())).or_default() += 1;
+            let report = check(&lines);
+            assert!(report.is_agreed(), "seed {seed}, mutant {mutant}: {report}\n{lines:#?}");
+            *counts.entry((seed.is_multiple_of(2), report.is_linearizable())).or_default() += 1;
         }
     }
-    println!("(with versions, linearizable): {said:?}");
+    println!("(with versions, linearizable): {counts:?}");
     let enough = usize::try_from(SEEDS / 10).expect("a small number");
-    assert!(said.len() == 4 && said.values().all(|times| *times > enough), "one-sided: {said:?}");
+    assert!(counts.len() == 4 && counts.values().all(|times| *times > enough), "one-sided: {counts:?}");
 }

@@ -6,20 +6,20 @@ use crate::world::{Event, World};
 
 const ONE_WRITER: &str = "at most one region writes";
 /// A space in which none of this ever comes about shows nothing.
-const SITUATIONS: [(&str, Seen); 6] = [
+const SITUATIONS: [(&str, Predicate); 6] = [
     ("a region writes again after an outage", |_, world| world.has_resumed()),
     ("a run is granted", |_, world| world.is_moved()),
-    ("a hold goes on", |_, world| world.is_held() || !world.can_be_held()),
+    ("a hold goes on", |_, world| world.is_extended() || !world.can_extend()),
     ("a region's right ends", |_, world| world.is_ending()),
     ("a region that was named after a restore writes", |_, world| world.is_named_writer() || !world.can_be_restored()),
-    ("a region that was given up is proven closed", |_, world| world.is_returned() || !world.can_be_given_up()),
+    ("a region that was given up is proven closed", |_, world| world.is_returned() || !world.can_approve_loss()),
 ];
 
-type Seen = fn(&Space, &World) -> bool;
+type Predicate = fn(&StateSpace, &World) -> bool;
 
 /// What an exploration found.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct Exploration {
     /// Different ones.
     pub states: usize,
     pub transitions: usize,
@@ -28,12 +28,12 @@ pub struct Found {
     /// The events that lead to two writers.
     pub violation: Option<Vec<Event>>,
     /// Situations that never came about. All of the space has been seen, unless there is a violation.
-    pub never: Vec<&'static str>,
+    pub unreached: Vec<&'static str>,
 }
 
-struct Space(World);
+struct StateSpace(World);
 
-impl Model for Space {
+impl Model for StateSpace {
     type State = World;
     type Action = Event;
 
@@ -50,27 +50,27 @@ impl Model for Space {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let one_writer: Seen = |_, world| world.writers() <= 1;
-        let situations = SITUATIONS.into_iter().map(|(name, seen)| Property::sometimes(name, seen));
+        let one_writer: Predicate = |_, world| world.writers() <= 1;
+        let situations = SITUATIONS.into_iter().map(|(name, predicate)| Property::sometimes(name, predicate));
         std::iter::once(Property::always(ONE_WRITER, one_writer)).chain(situations).collect()
     }
 }
 
 /// Visits every state that can be reached. `None` if there are more transitions than that.
-pub fn explore(start: World, transitions_max: usize) -> Option<Found> {
-    let checker = Space(start).checker().finish_when(HasDiscoveries::AnyFailures);
+pub fn explore(start: World, transitions_max: usize) -> Option<Exploration> {
+    let checker = StateSpace(start).checker().finish_when(HasDiscoveries::AnyFailures);
     let checker = checker.target_state_count(transitions_max).spawn_bfs().join();
     let violation = checker.discovery(ONE_WRITER).map(|path| path.into_actions());
     if violation.is_none() && checker.state_count() >= transitions_max {
         return None;
     }
-    let never = SITUATIONS.iter().map(|(name, _)| *name).filter(|name| checker.discovery(name).is_none());
-    Some(Found {
+    let unreached = SITUATIONS.iter().map(|(name, _)| *name).filter(|name| checker.discovery(name).is_none());
+    Some(Exploration {
         states: checker.unique_state_count(),
         // No transition leads to the first.
         transitions: checker.state_count().saturating_sub(1),
         depth: checker.max_depth(),
-        never: never.collect(),
+        unreached: unreached.collect(),
         violation,
     })
 }

@@ -12,7 +12,7 @@ pub mod rules;
 pub mod runs;
 pub mod world;
 
-pub use explore::{Found, explore};
+pub use explore::{Exploration, explore};
 pub use rules::Rules;
 pub use world::{Scenario, World};
 

@@ -20,7 +20,7 @@ pub enum Rules {
     /// One promise is a hold.
     OnePromiseIsEnough,
     /// Only the newest ask list is looked at when a region is closed.
-    AskListNotVersioned,
+    LeasePeersNotVersioned,
     /// A giver takes a newer lease while its promise runs.
     TakesNewerWhilePromised,
     /// A call that lets a region write is sent whether or not the agent's right outlasts it.
@@ -35,7 +35,7 @@ pub enum Rules {
     EmptyDiskAdmitted,
     /// An agent is retired while its last promise may still run.
     RetiredTooSoon,
-    /// An agent that is gone for good has no right from the moment on at which the others have acknowledged.
+    /// An agent that is gone permanently has no right from the moment on at which the others have acknowledged.
     GoneNotWaitedFor,
     /// After a restore the region of the backup gets leases, though nobody has said that it still writes.
     BackupNamesTheWriter,

@@ -7,16 +7,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use mesh_core::controller::leases::closing::{Case, Closing, FenceSeen, closing};
-use mesh_core::controller::leases::continuity::{Continuity, Limits};
-use mesh_core::controller::leases::due::{case_of_returned, givers};
-use mesh_core::controller::leases::naming::{Naming, naming};
-use mesh_core::controller::leases::{Ledger, floor};
-use mesh_core::lease::{Ack, Ask, AskList, Holder, MergedAsks, News, Proof, Refused, Stamp, StandingKind, Terms};
+use mesh_core::controller::leases::continuity::{ContinuityLimits, ContinuityTracker};
+use mesh_core::controller::leases::due::{deferred_proof_input, promiser_sets};
+use mesh_core::controller::leases::fence_proof::{FenceStepStatus, ProofInput, ProofStatus, prove_fenced};
+use mesh_core::controller::leases::writer_designation::{DesignationStatus, designation_status};
+use mesh_core::controller::leases::{LeaseTable, min_generation};
+use mesh_core::lease::{
+    ClockReading, FenceProof, LeaseAck, LeaseHolder, LeasePeers, LeaseSource, LeaseTerms, LeaseUpdate,
+    MergedLeasePeers, PromiseRefusal, PromiseRequest,
+};
 use mesh_core::manifest::{Fence, Fencing};
 use mesh_core::model::ids::{AgentId, Generation, KeyId, RegionId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
-use mesh_core::state::{AgentRecord, Authority, AuthorityState, Command, EnrolledKey, Fleet, Reply, Service};
+use mesh_core::state::{AgentRecord, Authority, AuthorityState, ClusterState, Command, EnrolledKey, Reply, Service};
 
 use crate::rules::Rules;
 
@@ -31,7 +34,8 @@ const RETIRED_AFTER: u64 = 4;
 /// Beyond all generations that anybody can have had since the backup.
 const RESTORED: Generation = Generation(1_000);
 /// An outage is longer than any scenario, and a report is valid in its own tick.
-const LIMITS: Limits = Limits { outage: Duration::from_nanos(100), agent_silence: Duration::from_nanos(1) };
+const LIMITS: ContinuityLimits =
+    ContinuityLimits { outage: Duration::from_nanos(100), agent_timeout: Duration::from_nanos(1) };
 
 /// What can happen, and how often.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +48,7 @@ pub struct Scenario {
     pub merging: bool,
     /// Agents that may restart, once together.
     pub restarting: Vec<&'static str>,
-    /// Agents that may stop for good, and be retired.
+    /// Agents that may stop permanently, and be retired.
     pub leaving: Vec<&'static str>,
     /// Agents that may begin anew with an empty disk under their name.
     pub wiped: Vec<&'static str>,
@@ -58,10 +62,10 @@ pub struct Scenario {
     pub runs: u8,
     pub aborts: u8,
     /// Grants by the consent of two people, without a proof.
-    pub consents: u8,
+    pub loss_approvals: u8,
     pub calls: u8,
     /// Rounds of asking for promises.
-    pub asks: u8,
+    pub promise_rounds: u8,
     pub ticks: u64,
 }
 
@@ -69,13 +73,13 @@ pub struct Scenario {
 pub enum Event {
     Tick,
     Ping(AgentId),
-    LeaderAnswers(AgentId),
-    FormerLeaderAnswers(AgentId),
-    Hears(AgentId),
-    Asks(AgentId),
+    LeaderReplies(AgentId),
+    FormerLeaderReplies(AgentId),
+    ReceivesReply(AgentId),
+    RequestsPromises(AgentId),
     /// The giver, of the asker, who hears the promise at once: it counts from the asking anyway.
     Promises(AgentId, AgentId),
-    Told(AgentId),
+    ReceivesRevocation(AgentId),
     /// The leader hears it at once: what is acknowledged stays true, so that it is late makes no difference.
     Acknowledges(AgentId),
     Restarts(AgentId),
@@ -83,7 +87,7 @@ pub enum Event {
     Retired(AgentId),
     LosesDisk(AgentId),
     /// The steps that close region `y` are done and were read back.
-    FenceSeen,
+    FenceVerified,
     Restore,
     /// The coordinators are lost and return. `true`: meanwhile two people have ordered region `x` to write.
     Outage(bool),
@@ -92,11 +96,11 @@ pub enum Event {
     /// A person says which region writes, rightly or not.
     WriterNamed(RegionId),
     /// The leader does what is due for the region that was named.
-    NamingGoesOn,
+    AdvanceNaming,
     Election,
     Revoke,
-    CloseAndGrant,
-    Consent,
+    FenceAndGrant,
+    ApproveLoss,
     /// What was given up by consent is proven closed.
     ProveReturned,
     Abort,
@@ -107,7 +111,7 @@ pub enum Event {
 
 #[derive(Clone, Debug)]
 pub struct World {
-    fixed: Arc<Fixed>,
+    constants: Arc<Constants>,
     state: State,
 }
 
@@ -125,7 +129,7 @@ impl std::hash::Hash for World {
 }
 
 #[derive(Debug)]
-struct Fixed {
+struct Constants {
     scenario: Scenario,
     rules: Rules,
     id: ServiceId,
@@ -134,16 +138,16 @@ struct Fixed {
     run: RunId,
     service: Service,
     /// As the core has them: there are few, and a manifest is long.
-    services: Mutex<HashMap<Committed, Arc<Service>>>,
+    services: Mutex<HashMap<CommittedState, Arc<Service>>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     now: u64,
-    committed: Committed,
+    committed: CommittedState,
     /// What the leader before the last election knew.
-    former: Option<Committed>,
-    ledger: Ledger,
+    former: Option<CommittedState>,
+    lease_table: LeaseTable,
     nodes: BTreeMap<AgentId, Node>,
     wire: BTreeSet<Packet>,
     /// When each region last lost its right.
@@ -152,13 +156,13 @@ struct State {
     calls: BTreeMap<AgentId, u64>,
     arrived: Option<(RegionId, u64)>,
     restarted: bool,
-    /// When agents stopped for good.
+    /// When agents stopped permanently.
     stopped: BTreeMap<AgentId, u64>,
     retired: BTreeSet<AgentId>,
     wiped: BTreeSet<AgentId>,
-    fence_seen: bool,
+    fence_verified: bool,
     /// What the leader knows since the outage.
-    continuity: Option<Continuity>,
+    continuity: Option<ContinuityTracker>,
     /// Region `x` writes by an order.
     ordered: bool,
     /// Changes of the ask list.
@@ -167,17 +171,17 @@ struct State {
     elections: u8,
     runs: u8,
     aborts: u8,
-    consents: u8,
-    begun: u8,
-    asks: u8,
+    loss_approvals: u8,
+    calls_left: u8,
+    promise_rounds: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Committed {
+struct CommittedState {
     generation: Generation,
     authority: BTreeMap<RegionId, Authority>,
-    asks: Vec<AskList>,
-    merged: Option<MergedAsks>,
+    lease_peers: Vec<LeasePeers>,
+    merged: Option<MergedLeasePeers>,
     phase: Phase,
     /// As in the core's [`Service`].
     active: RegionId,
@@ -190,14 +194,14 @@ enum Phase {
     Idle,
     Revoked,
     Granted,
-    Unwinding,
+    RollingBack,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Node {
-    holder: Holder,
-    pinged: Option<u64>,
-    asked: Option<u64>,
+    holder: LeaseHolder,
+    pinged_at: Option<u64>,
+    requested_at: Option<u64>,
     /// The newest generation at which it was told to make its region one that writes.
     intent: Option<Generation>,
 }
@@ -205,13 +209,13 @@ struct Node {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Packet {
     Nonce(AgentId, u64),
-    Answer(AgentId, u64, Told),
-    Ask(AgentId, AgentId, Wanted),
+    Reply(AgentId, u64, ReplyBody),
+    PromiseRequest(AgentId, AgentId, RequestBody),
 }
 
 /// As the core's, with an order.
-type Told = (Generation, Option<(Generation, u64, BTreeSet<AgentId>)>);
-type Wanted = (Generation, u64);
+type ReplyBody = (Generation, Option<(Generation, u64, BTreeSet<AgentId>)>);
+type RequestBody = (Generation, u64);
 
 impl World {
     pub fn new(scenario: Scenario, rules: Rules) -> Self {
@@ -228,22 +232,22 @@ impl World {
         let generation = Generation(1);
         let granted = Authority { generation, state: AuthorityState::Granted };
         // All have heard who writes at first.
-        let mut holder = Holder::default();
-        holder.end(generation);
+        let mut holder = LeaseHolder::default();
+        holder.revoke(generation);
         let node = |record: &AgentRecord| Node {
             holder: holder.clone(),
-            pinged: None,
-            asked: None,
+            pinged_at: None,
+            requested_at: None,
             intent: (record.region == region("y")).then_some(generation),
         };
         let mut state = State {
             now: 0,
-            committed: Committed {
+            committed: CommittedState {
                 generation,
                 authority: BTreeMap::from([(region("y"), granted)]),
-                asks: lists
+                lease_peers: lists
                     .first()
-                    .map(|members| AskList { version: 1, members: members.clone() })
+                    .map(|members| LeasePeers { version: 1, members: members.clone() })
                     .into_iter()
                     .collect(),
                 merged: None,
@@ -253,7 +257,7 @@ impl World {
                 named: false,
             },
             former: None,
-            ledger: Ledger::elected(Duration::ZERO),
+            lease_table: LeaseTable::elected(Duration::ZERO),
             nodes: agents.iter().map(|(id, record)| (id.clone(), node(record))).collect(),
             wire: BTreeSet::new(),
             ended: BTreeMap::new(),
@@ -263,7 +267,7 @@ impl World {
             stopped: BTreeMap::new(),
             retired: BTreeSet::new(),
             wiped: BTreeSet::new(),
-            fence_seen: false,
+            fence_verified: false,
             continuity: None,
             ordered: false,
             changes: 0,
@@ -271,26 +275,26 @@ impl World {
             elections: scenario.elections,
             runs: scenario.runs,
             aborts: scenario.aborts,
-            consents: scenario.consents,
-            begun: scenario.calls,
-            asks: scenario.asks,
+            loss_approvals: scenario.loss_approvals,
+            calls_left: scenario.calls,
+            promise_rounds: scenario.promise_rounds,
         };
         let id = ServiceId::new("s").expect("a name");
         let run = RunId::new("s-g2").expect("a name");
         let service = service();
-        state.ledger.take_over(std::iter::once((&id, &service)));
+        state.lease_table.take_over(std::iter::once((&id, &service)));
         let services = Mutex::default();
-        Self { fixed: Arc::new(Fixed { scenario, rules, id, agents, lists, run, service, services }), state }
+        Self { constants: Arc::new(Constants { scenario, rules, id, agents, lists, run, service, services }), state }
     }
 
     /// Regions of which somebody may write at this moment. Whoever is granted counts from the commit on, which is stricter
     /// than what its agents can do, and spares their part of the space.
     pub fn writers(&self) -> usize {
         if self.state.ordered {
-            return 1 + usize::from(self.has_right(&y()));
+            return 1 + usize::from(self.has_lease(&y()));
         }
-        if self.fixed.scenario.consents > 0 {
-            return self.despite_consent();
+        if self.constants.scenario.loss_approvals > 0 {
+            return self.writers_after_loss_approval();
         }
         ["y", "x"].into_iter().filter(|name| self.writes(&region(name))).count()
     }
@@ -301,60 +305,63 @@ impl World {
     }
 
     pub fn is_ending(&self) -> bool {
-        self.wanted().is_some()
+        self.revocation().is_some()
     }
 
     /// Somebody goes on by others' promises alone.
-    pub fn is_held(&self) -> bool {
+    pub fn is_extended(&self) -> bool {
         let now = stamp(self.state.now);
-        let held = |node: &Node| node.holder.standing(now).is_some_and(|own| own.kind == StandingKind::Hold);
-        self.state.nodes.values().any(held)
+        let is_extended =
+            |node: &Node| node.holder.active_lease(now).is_some_and(|lease| lease.kind == LeaseSource::Extension);
+        self.state.nodes.values().any(is_extended)
     }
 
-    pub fn can_be_held(&self) -> bool {
-        self.fixed.scenario.asks > 0
+    pub fn can_extend(&self) -> bool {
+        self.constants.scenario.promise_rounds > 0
     }
 
     /// The region that a person named after a restore has got its right.
     pub fn is_named_writer(&self) -> bool {
-        self.state.restores < self.fixed.scenario.restores && !self.state.committed.unconfirmed
+        self.state.restores < self.constants.scenario.restores && !self.state.committed.unconfirmed
     }
 
     /// Without an order, the outage ends with a lease.
     pub fn has_resumed(&self) -> bool {
-        !self.fixed.scenario.outage || self.state.continuity.is_some() && self.has_right(&y())
+        !self.constants.scenario.outage || self.state.continuity.is_some() && self.has_lease(&y())
     }
 
     pub fn can_be_restored(&self) -> bool {
-        self.fixed.scenario.restores > 0
+        self.constants.scenario.restores > 0
     }
 
     /// Two people may accept that the old region still has a lease. Its hold is another matter: while that lasts, nobody who
     /// promised it takes anything newer.
-    fn despite_consent(&self) -> usize {
+    fn writers_after_loss_approval(&self) -> usize {
         let now = stamp(self.state.now);
         // The proof that came later is as good as any.
         if self.is_proven(&region("y")) && self.writes(&region("y")) {
             return 2;
         }
-        let held = |node: &Node| node.holder.standing(now).is_some_and(|own| own.kind == StandingKind::Hold);
-        usize::from(self.of(&region("y")).any(|(_, node)| held(node))) + usize::from(self.has_right(&region("x")))
+        let is_extended =
+            |node: &Node| node.holder.active_lease(now).is_some_and(|lease| lease.kind == LeaseSource::Extension);
+        usize::from(self.nodes_in(&region("y")).any(|(_, node)| is_extended(node)))
+            + usize::from(self.has_lease(&region("x")))
     }
 
     /// Was it given up by consent, and what generation is wanted since?
-    fn given_up(&self) -> Option<Generation> {
+    fn loss_approved_generation(&self) -> Option<Generation> {
         let authority = self.state.committed.authority.get(&region("y"))?;
-        let by_consent = matches!(authority.state, AuthorityState::ClosedByConsent { .. });
-        by_consent.then_some(self.state.committed.generation)
+        let is_loss_approved = matches!(authority.state, AuthorityState::AssumedFenced { .. });
+        is_loss_approved.then_some(self.state.committed.generation)
     }
 
-    pub fn can_be_given_up(&self) -> bool {
-        self.fixed.scenario.consents > 0
+    pub fn can_approve_loss(&self) -> bool {
+        self.constants.scenario.loss_approvals > 0
     }
 
     /// Given up by consent, and proven closed since.
     pub fn is_returned(&self) -> bool {
-        self.state.consents < self.fixed.scenario.consents && self.is_proven(&region("y"))
+        self.state.loss_approvals < self.constants.scenario.loss_approvals && self.is_proven(&region("y"))
     }
 
     fn is_proven(&self, region: &RegionId) -> bool {
@@ -365,18 +372,18 @@ impl World {
     fn writes(&self, region: &RegionId) -> bool {
         let state = &self.state;
         let granted = state.committed.authority.get(region).is_some_and(|at| at.state == AuthorityState::Granted);
-        // Its database takes writes until the steps have closed it, and whoever may still open it again.
-        let by_lease = !self.fixed.scenario.fenced_by_steps || *region != y();
+        // Its database accepts writes until the steps have closed it, and whoever may still open it again.
+        let by_lease = !self.constants.scenario.fenced_by_steps || *region != y();
         granted && !state.committed.unconfirmed
-            || by_lease && self.has_right(region)
-            || !by_lease && !state.fence_seen
+            || by_lease && self.has_lease(region)
+            || !by_lease && !state.fence_verified
             || by_lease && state.ended.get(region).is_some_and(|ended| state.now < ended + REACTION)
             || state.arrived.as_ref().is_some_and(|(at, when)| at == region && *when == state.now)
     }
 
-    fn has_right(&self, region: &RegionId) -> bool {
+    fn has_lease(&self, region: &RegionId) -> bool {
         let now = stamp(self.state.now);
-        self.of(region).any(|(id, node)| !self.is_gone(id) && node.holder.standing(now).is_some())
+        self.nodes_in(region).any(|(id, node)| !self.is_gone(id) && node.holder.active_lease(now).is_some())
     }
 
     fn is_gone(&self, id: &AgentId) -> bool {
@@ -384,79 +391,88 @@ impl World {
     }
 
     /// The leader keeps no session with an agent that is not the one that it registered.
-    fn is_turned_away(&self, id: &AgentId) -> bool {
-        self.state.wiped.contains(id) && self.fixed.rules != Rules::EmptyDiskAdmitted
+    fn is_rejected(&self, id: &AgentId) -> bool {
+        self.state.wiped.contains(id) && self.constants.rules != Rules::EmptyDiskAdmitted
     }
 
     /// Who has nothing to renew hears what is new when it is told.
     fn is_granted(&self, id: &AgentId) -> bool {
         let authority = self.region_of(id).and_then(|region| self.state.committed.authority.get(&region));
-        let scenario = &self.fixed.scenario;
-        let renews = id.as_str().starts_with('y') || scenario.aborts + scenario.consents + scenario.restores > 0;
-        renews && !self.waits_for_a_name() && authority.is_some_and(|at| at.state == AuthorityState::Granted)
+        let scenario = &self.constants.scenario;
+        let renews = id.as_str().starts_with('y') || scenario.aborts + scenario.loss_approvals + scenario.restores > 0;
+        renews && !self.awaits_writer() && authority.is_some_and(|at| at.state == AuthorityState::Granted)
     }
 
     /// No region gets a lease.
-    fn waits_for_a_name(&self) -> bool {
-        self.state.committed.unconfirmed && self.fixed.rules != Rules::BackupNamesTheWriter
+    fn awaits_writer(&self) -> bool {
+        self.state.committed.unconfirmed && self.constants.rules != Rules::BackupNamesTheWriter
     }
 
-    fn of<'a>(&'a self, region: &'a RegionId) -> impl Iterator<Item = (&'a AgentId, &'a Node)> {
-        self.state.nodes.iter().filter(move |(id, _)| self.fixed.agents.get(*id).is_some_and(|a| a.region == *region))
+    fn nodes_in<'a>(&'a self, region: &'a RegionId) -> impl Iterator<Item = (&'a AgentId, &'a Node)> {
+        self.state
+            .nodes
+            .iter()
+            .filter(move |(id, _)| self.constants.agents.get(*id).is_some_and(|a| a.region == *region))
     }
 
     /// All that can happen next; some of it may turn out not to. What is left out here costs no copy of the world.
     pub fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
-        let (state, rules) = (&self.state, self.fixed.rules);
-        let (floor, acknowledged) = (floor(&self.service(&state.committed)), self.acknowledged_from());
+        let (state, rules) = (&self.state, self.constants.rules);
+        let (min_generation, acknowledged) =
+            (min_generation(&self.service(&state.committed)), self.acknowledged_from());
         for (id, stopped) in &state.stopped {
-            let silent = state.now >= stopped + RETIRED_AFTER || self.fixed.rules == Rules::RetiredTooSoon;
+            let silent = state.now >= stopped + RETIRED_AFTER || self.constants.rules == Rules::RetiredTooSoon;
             if silent && !state.retired.contains(id) {
                 events.push(Event::Retired(id.clone()));
             }
         }
         for (id, node) in state.nodes.iter().filter(|(id, _)| !self.is_gone(id)) {
-            if self.fixed.scenario.leaving.contains(&id.as_str()) {
+            if self.constants.scenario.leaving.contains(&id.as_str()) {
                 events.push(Event::Stops(id.clone()));
             }
-            if self.fixed.scenario.wiped.contains(&id.as_str()) && !state.wiped.contains(id) {
+            if self.constants.scenario.wiped.contains(&id.as_str()) && !state.wiped.contains(id) {
                 events.push(Event::LosesDisk(id.clone()));
             }
-            if node.pinged.is_none_or(|at| at < state.now) && self.is_granted(id) {
+            if node.pinged_at.is_none_or(|at| at < state.now) && self.is_granted(id) {
                 events.push(Event::Ping(id.clone()));
             }
-            if state.asks > 0 && node.asked.is_none_or(|at| at < state.now) && node.holder.may_ask() {
-                events.push(Event::Asks(id.clone()));
+            if state.promise_rounds > 0
+                && node.requested_at.is_none_or(|at| at < state.now)
+                && node.holder.can_request_extension()
+            {
+                events.push(Event::RequestsPromises(id.clone()));
             }
             if state.continuity.is_some() {
                 events.push(Event::Reports(id.clone()));
             }
-            let known = node.holder.record().floor;
-            if known < floor {
-                events.push(Event::Told(id.clone()));
+            let current = node.holder.record().min_generation;
+            if current < min_generation {
+                events.push(Event::ReceivesRevocation(id.clone()));
             }
-            if acknowledged.is_some_and(|from| known >= from || rules == Rules::RightKeptAfterAck) {
+            if acknowledged.is_some_and(|from| current >= from || rules == Rules::RightKeptAfterAck) {
                 events.push(Event::Acknowledges(id.clone()));
             }
-            if !state.restarted && self.fixed.scenario.restarting.contains(&id.as_str()) {
+            if !state.restarted && self.constants.scenario.restarting.contains(&id.as_str()) {
                 events.push(Event::Restarts(id.clone()));
             }
-            if state.begun > 0 && node.intent.is_some() && !state.calls.contains_key(id) {
+            if state.calls_left > 0 && node.intent.is_some() && !state.calls.contains_key(id) {
                 events.push(Event::CallBegins(id.clone()));
             }
         }
         for packet in &state.wire {
             match packet {
                 Packet::Nonce(id, _) => {
-                    events.push(Event::LeaderAnswers(id.clone()));
+                    events.push(Event::LeaderReplies(id.clone()));
                     if state.former.is_some() {
-                        events.push(Event::FormerLeaderAnswers(id.clone()));
+                        events.push(Event::FormerLeaderReplies(id.clone()));
                     }
                 }
-                Packet::Answer(id, _, _) => events.push(Event::Hears(id.clone())),
-                Packet::Ask(_, giver, _) if self.is_gone(giver) => {}
-                Packet::Ask(asker, giver, _) => events.push(Event::Promises(asker.clone(), giver.clone())),
+                Packet::Reply(id, _, _) => events.push(Event::ReceivesReply(id.clone())),
+                Packet::PromiseRequest(_, peer, _) if self.is_gone(peer) => {}
+                Packet::PromiseRequest(requester, peer, _) => {
+                    events.push(Event::Promises(requester.clone(), peer.clone()))
+                }
             }
         }
         events.extend(state.calls.keys().cloned().map(Event::CallArrives));
@@ -465,27 +481,27 @@ impl World {
             (state.elections > 0, Event::Election),
             (state.runs > 0 && is_idle, Event::Revoke),
             (state.aborts > 0 && !is_idle, Event::Abort),
-            (self.wanted().is_some(), Event::CloseAndGrant),
-            (state.changes + 1 < self.fixed.lists.len(), Event::ChangeList),
-            (self.fixed.scenario.fenced_by_steps && !state.fence_seen, Event::FenceSeen),
+            (self.revocation().is_some(), Event::FenceAndGrant),
+            (state.changes + 1 < self.constants.lists.len(), Event::ChangeList),
+            (self.constants.scenario.fenced_by_steps && !state.fence_verified, Event::FenceVerified),
             (state.restores > 0, Event::Restore),
-            (state.committed.named, Event::NamingGoesOn),
+            (state.committed.named, Event::AdvanceNaming),
         ] {
             events.extend(can_happen.then_some(event));
         }
         if state.committed.unconfirmed && !state.committed.named {
             events.extend(["y", "x"].map(|name| Event::WriterNamed(region(name))));
         }
-        if self.fixed.scenario.outage && state.continuity.is_none() && is_idle && !self.has_right(&y()) {
+        if self.constants.scenario.outage && state.continuity.is_none() && is_idle && !self.has_lease(&y()) {
             events.extend([false, true].map(Event::Outage));
         }
-        if state.consents > 0 && self.wanted().is_some() {
-            events.push(Event::Consent);
+        if state.loss_approvals > 0 && self.revocation().is_some() {
+            events.push(Event::ApproveLoss);
         }
-        if self.given_up().is_some() {
+        if self.loss_approved_generation().is_some() {
             events.push(Event::ProveReturned);
         }
-        if state.now < self.fixed.scenario.ticks {
+        if state.now < self.constants.scenario.ticks {
             events.push(Event::Tick);
         }
         events
@@ -497,57 +513,57 @@ impl World {
         if let Event::Acknowledges(id) = event {
             self.acknowledged(id)?;
         }
-        if *event == Event::CloseAndGrant {
-            self.closed()?;
+        if *event == Event::FenceAndGrant {
+            self.fence_proof()?;
         }
         if *event == Event::ProveReturned {
-            self.returned()?;
+            self.returned_region_proof()?;
         }
-        if *event == Event::NamingGoesOn {
-            self.due_of_naming()?;
+        if *event == Event::AdvanceNaming {
+            self.naming_command()?;
         }
         let mut next = self.clone();
-        next.happen(event)?;
+        next.apply(event)?;
         for name in ["y", "x"] {
             let region = region(name);
-            if self.has_right(&region) && !next.has_right(&region) {
+            if self.has_lease(&region) && !next.has_lease(&region) {
                 next.state.ended.insert(region, next.state.now);
             }
         }
-        next.forget();
+        next.normalize();
         Some(next)
     }
 
     /// What can make no difference any more is made equal.
-    fn forget(&mut self) {
+    fn normalize(&mut self) {
         let now = self.state.now;
         self.state.ended.retain(|_, ended| now < *ended + REACTION);
         self.state.arrived.take_if(|(_, when)| *when < now);
         self.state.calls.retain(|_, until| *until >= now);
         for node in self.state.nodes.values_mut() {
-            node.pinged.take_if(|at| *at < now);
-            node.asked.take_if(|at| *at < now);
+            node.pinged_at.take_if(|at| *at < now);
+            node.requested_at.take_if(|at| *at < now);
         }
     }
 
-    fn happen(&mut self, event: &Event) -> Option<()> {
+    fn apply(&mut self, event: &Event) -> Option<()> {
         match event {
             Event::Tick => self.state.now += 1,
             Event::Ping(id) => self.ping(id)?,
-            Event::LeaderAnswers(id) => self.leader_answers(id, false)?,
-            Event::FormerLeaderAnswers(id) => self.leader_answers(id, true)?,
-            Event::Hears(id) => self.hears(id)?,
-            Event::Asks(id) => self.asks(id)?,
-            Event::Promises(asker, giver) => self.promises(asker, giver)?,
-            Event::Told(id) => self.told(id)?,
+            Event::LeaderReplies(id) => self.reply_to_ping(id, false)?,
+            Event::FormerLeaderReplies(id) => self.reply_to_ping(id, true)?,
+            Event::ReceivesReply(id) => self.receive_reply(id)?,
+            Event::RequestsPromises(id) => self.request_promises(id)?,
+            Event::Promises(requester, peer) => self.promises(requester, peer)?,
+            Event::ReceivesRevocation(id) => self.receive_revocation(id)?,
             Event::Acknowledges(id) => self.acknowledges(id)?,
             Event::Restarts(id) => self.restarts(id)?,
             Event::Stops(id) => self.stops(id),
             Event::Retired(id) => self.state.retired.insert(id.clone()).then_some(())?,
             Event::LosesDisk(id) => self.loses_disk(id)?,
-            Event::FenceSeen => {
-                self.wanted()?;
-                self.state.fence_seen = true;
+            Event::FenceVerified => {
+                self.revocation()?;
+                self.state.fence_verified = true;
                 // It closes what was opened before.
                 self.state.arrived.take_if(|(at, _)| *at == y());
             }
@@ -555,14 +571,14 @@ impl World {
             Event::Outage(ordered) => self.outage(*ordered),
             Event::Reports(id) => self.reports(id)?,
             Event::WriterNamed(writer) => self.name_writer(writer)?,
-            Event::NamingGoesOn => {
-                let due = self.due_of_naming()?;
+            Event::AdvanceNaming => {
+                let due = self.naming_command()?;
                 self.commit(&due)?;
             }
             Event::Election => self.election()?,
             Event::Revoke => self.revoke()?,
-            Event::CloseAndGrant => self.close_and_grant()?,
-            Event::Consent => self.consent()?,
+            Event::FenceAndGrant => self.fence_and_grant()?,
+            Event::ApproveLoss => self.approve_loss()?,
             Event::ProveReturned => self.prove_returned()?,
             Event::Abort => self.abort()?,
             Event::ChangeList => self.change_list()?,
@@ -579,108 +595,110 @@ impl World {
 
     fn ping(&mut self, id: &AgentId) -> Option<()> {
         let now = self.state.now;
-        self.state.wire.retain(|packet| !matches!(packet, Packet::Nonce(of, _) | Packet::Answer(of, _, _) if of == id));
+        self.state
+            .wire
+            .retain(|packet| !matches!(packet, Packet::Nonce(owner, _) | Packet::Reply(owner, _, _) if owner == id));
         self.state.wire.insert(Packet::Nonce(id.clone(), now));
-        self.state.nodes.get_mut(id)?.pinged = Some(now);
+        self.state.nodes.get_mut(id)?.pinged_at = Some(now);
         Some(())
     }
 
-    fn leader_answers(&mut self, id: &AgentId, former: bool) -> Option<()> {
-        if self.is_turned_away(id) {
+    fn reply_to_ping(&mut self, id: &AgentId, former: bool) -> Option<()> {
+        if self.is_rejected(id) {
             return None;
         }
         let sent = self.take(|packet| match packet {
-            Packet::Nonce(of, sent) if of == id => Some(*sent),
+            Packet::Nonce(owner, sent) if owner == id => Some(*sent),
             _ => None,
         })?;
         // ReadIndex: who leads no more cannot confirm that it does.
-        let service = match (former, self.fixed.rules) {
+        let service = match (former, self.constants.rules) {
             (true, Rules::AnsweredWithoutReadIndex) => self.service(self.state.former.as_ref()?),
             (true, _) => return None,
             (false, _) => self.service(&self.state.committed),
         };
-        if self.awaits_reports(id)? && self.fixed.rules != Rules::OrdersNotRuledOut {
+        if self.awaits_reports(id)? && self.constants.rules != Rules::OrdersNotRuledOut {
             return Some(());
         }
-        let (mut other, at) = (Ledger::default(), self.mono());
-        let ledger = if former { &mut other } else { &mut self.state.ledger };
-        let news = ledger.news(&self.fixed.id, &service, id, &self.fixed.agents, at)?;
-        let lease = news.lease.map(|lease| (lease.generation, lease.asks.version, lease.asks.members));
-        self.state.wire.retain(|packet| !matches!(packet, Packet::Answer(of, _, _) if of == id));
-        self.state.wire.insert(Packet::Answer(id.clone(), sent, (news.floor, lease)));
+        let (mut other, at) = (LeaseTable::default(), self.mono());
+        let lease_table = if former { &mut other } else { &mut self.state.lease_table };
+        let update = lease_table.lease_update(&self.constants.id, &service, id, &self.constants.agents, at)?;
+        let lease = update.lease.map(|lease| (lease.generation, lease.peers.version, lease.peers.members));
+        self.state.wire.retain(|packet| !matches!(packet, Packet::Reply(owner, _, _) if owner == id));
+        self.state.wire.insert(Packet::Reply(id.clone(), sent, (update.min_generation, lease)));
         Some(())
     }
 
-    fn hears(&mut self, id: &AgentId) -> Option<()> {
-        let (sent, (floor, lease)) = self.take(|packet| match packet {
-            Packet::Answer(of, sent, told) if of == id => Some((*sent, told.clone())),
+    fn receive_reply(&mut self, id: &AgentId) -> Option<()> {
+        let (sent, (min_generation, lease)) = self.take(|packet| match packet {
+            Packet::Reply(owner, sent, body) if owner == id => Some((*sent, body.clone())),
             _ => None,
         })?;
-        let (now, rules) = (stamp(self.state.now), self.fixed.rules);
+        let (now, rules) = (stamp(self.state.now), self.constants.rules);
         let sent = if rules == Rules::LeaseFromTheAnswer { now } else { stamp(sent) };
         let lease = lease.map(|(generation, version, members)| mesh_core::lease::Lease {
             generation,
             length: LENGTH,
-            asks: AskList { version, members },
+            peers: LeasePeers { version, members },
         });
         let node = self.state.nodes.get_mut(id)?;
         if rules == Rules::TakesNewerWhilePromised {
-            let record = mesh_core::lease::Record { promise: None, ..node.holder.record().clone() };
-            node.holder = Holder::restarted(record, now);
+            let record = mesh_core::lease::LeaseRecord { promise: None, ..node.holder.record().clone() };
+            node.holder = LeaseHolder::restarted(record, now);
         }
-        node.holder.hear(&News { floor, lease }, sent, now);
+        node.holder.handle_update(&LeaseUpdate { min_generation, lease }, sent, now);
         Some(())
     }
 
-    fn asks(&mut self, id: &AgentId) -> Option<()> {
+    fn request_promises(&mut self, id: &AgentId) -> Option<()> {
         let now = self.state.now;
         let node = self.state.nodes.get_mut(id)?;
-        let (ask, members) = node.holder.ask(stamp(now))?;
-        node.asked = Some(now);
-        self.state.asks = self.state.asks.checked_sub(1)?;
-        self.state.wire.retain(|packet| !matches!(packet, Packet::Ask(of, _, _) if of == id));
-        for giver in members {
-            self.state.wire.insert(Packet::Ask(id.clone(), giver, (ask.generation, ask.round)));
+        let (request, members) = node.holder.request_extension(stamp(now))?;
+        node.requested_at = Some(now);
+        self.state.promise_rounds = self.state.promise_rounds.checked_sub(1)?;
+        self.state.wire.retain(|packet| !matches!(packet, Packet::PromiseRequest(owner, _, _) if owner == id));
+        for peer in members {
+            self.state.wire.insert(Packet::PromiseRequest(id.clone(), peer, (request.generation, request.round)));
         }
         Some(())
     }
 
-    fn promises(&mut self, asker: &AgentId, giver: &AgentId) -> Option<()> {
+    fn promises(&mut self, requester: &AgentId, peer: &AgentId) -> Option<()> {
         let (generation, round) = self.take(|packet| match packet {
-            Packet::Ask(from, to, wanted) if from == asker && to == giver => Some(*wanted),
+            Packet::PromiseRequest(from, to, body) if from == requester && to == peer => Some(*body),
             _ => None,
         })?;
-        let (now, rules) = (stamp(self.state.now), self.fixed.rules);
-        let ask = Ask { generation, length: LENGTH, round };
+        let (now, rules) = (stamp(self.state.now), self.constants.rules);
+        let request = PromiseRequest { generation, length: LENGTH, round };
         if rules == Rules::PromisesUnreported {
-            self.state.nodes.get_mut(giver)?.holder.end(generation);
+            self.state.nodes.get_mut(peer)?.holder.revoke(generation);
         }
-        match self.state.nodes.get_mut(giver)?.holder.promise(&ask, now) {
+        match self.state.nodes.get_mut(peer)?.holder.promise(&request, now) {
             Ok(()) => {}
-            Err(Refused::Newer(_)) if rules == Rules::FloorNotChecked => {}
+            Err(PromiseRefusal::Newer(_)) if rules == Rules::FloorNotChecked => {}
             Err(_) => return Some(()),
         }
-        let holder = &mut self.state.nodes.get_mut(asker)?.holder;
-        let members = holder.asks().members.clone();
-        holder.promised(giver, round, now);
+        let holder = &mut self.state.nodes.get_mut(requester)?.holder;
+        let members = holder.peers().members.clone();
+        holder.record_promise(peer, round, now);
         if rules == Rules::OnePromiseIsEnough {
             members.iter().for_each(|member| {
-                holder.promised(member, round, now);
+                holder.record_promise(member, round, now);
             });
         }
         Some(())
     }
 
-    fn told(&mut self, id: &AgentId) -> Option<()> {
-        let wanted = floor(&self.service(&self.state.committed));
-        if self.fixed.rules == Rules::RightKeptAfterAck || self.is_turned_away(id) {
+    fn receive_revocation(&mut self, id: &AgentId) -> Option<()> {
+        let generation = min_generation(&self.service(&self.state.committed));
+        if self.constants.rules == Rules::RightKeptAfterAck || self.is_rejected(id) {
             return None;
         }
-        self.state.nodes.get_mut(id)?.holder.end(wanted).then_some(())
+        self.state.nodes.get_mut(id)?.holder.revoke(generation).then_some(())
     }
 
     fn acknowledges(&mut self, id: &AgentId) -> Option<()> {
-        self.state.ledger = self.acknowledged(id)?;
+        self.state.lease_table = self.acknowledged(id)?;
         Some(())
     }
 
@@ -688,65 +706,67 @@ impl World {
     fn acknowledged_from(&self) -> Option<Generation> {
         // To whoever waits for a name it says where somebody writes.
         let named = self.state.committed.named.then(Generation::default);
-        named.or_else(|| self.wanted().map(|(_, wanted)| wanted)).or_else(|| self.given_up())
+        named
+            .or_else(|| self.revocation().map(|(_, min_generation)| min_generation))
+            .or_else(|| self.loss_approved_generation())
     }
 
     /// What the leader knows then, if it is more.
-    fn acknowledged(&self, id: &AgentId) -> Option<Ledger> {
-        if self.is_turned_away(id) {
+    fn acknowledged(&self, id: &AgentId) -> Option<LeaseTable> {
+        if self.is_rejected(id) {
             return None;
         }
-        let wanted = self.acknowledged_from()?;
-        let (now, rules) = (stamp(self.state.now), self.fixed.rules);
+        let min_generation = self.acknowledged_from()?;
+        let (now, rules) = (stamp(self.state.now), self.constants.rules);
         let mut ack = self.state.nodes.get(id)?.holder.ack(now);
         match rules {
-            Rules::RightKeptAfterAck => ack = Ack { floor: wanted, writes: None, ..ack },
-            Rules::PromisesNotWaitedFor => ack.promise_left = Duration::ZERO,
+            Rules::RightKeptAfterAck => ack = LeaseAck { min_generation, writes: None, ..ack },
+            Rules::PromisesNotWaitedFor => ack.promise_remaining = Duration::ZERO,
             Rules::PromisesDenied => {
-                ack.promise_left = Duration::ZERO;
-                ack.free_for = Duration::MAX;
+                ack.promise_remaining = Duration::ZERO;
+                ack.promise_expired_for = Duration::MAX;
             }
             _ => {}
         }
-        if ack.floor < wanted {
+        if ack.min_generation < min_generation {
             return None;
         }
-        let mut ledger = self.state.ledger.clone();
-        ledger.acknowledged(&self.fixed.id, id, ack, self.mono());
-        (ledger != self.state.ledger).then_some(ledger)
+        let mut lease_table = self.state.lease_table.clone();
+        lease_table.record_ack(&self.constants.id, id, ack, self.mono());
+        (lease_table != self.state.lease_table).then_some(lease_table)
     }
 
     fn restarts(&mut self, id: &AgentId) -> Option<()> {
-        let (now, rules) = (stamp(self.state.now), self.fixed.rules);
+        let (now, rules) = (stamp(self.state.now), self.constants.rules);
         let node = self.state.nodes.get_mut(id)?;
         let mut record = node.holder.record().clone();
         if rules == Rules::PromiseNotOnDisk {
             record.promise = None;
         }
-        node.holder = Holder::restarted(record, now);
+        node.holder = LeaseHolder::restarted(record, now);
         self.state.restarted = true;
-        self.unsay(id);
+        self.drop_messages(id);
         Some(())
     }
 
     fn stops(&mut self, id: &AgentId) {
         self.state.stopped.insert(id.clone(), self.state.now);
-        self.unsay(id);
+        self.drop_messages(id);
     }
 
     /// It begins as one that has never heard of anything.
     fn loses_disk(&mut self, id: &AgentId) -> Option<()> {
-        self.state.nodes.get_mut(id)?.holder = Holder::default();
+        self.state.nodes.get_mut(id)?.holder = LeaseHolder::default();
         self.state.wiped.insert(id.clone());
-        self.unsay(id);
+        self.drop_messages(id);
         Some(())
     }
 
     /// What was said to a process that is no more is lost.
-    fn unsay(&mut self, id: &AgentId) {
+    fn drop_messages(&mut self, id: &AgentId) {
         self.state.wire.retain(|packet| match packet {
-            Packet::Answer(of, _, _) | Packet::Nonce(of, _) => of != id,
-            Packet::Ask(..) => true,
+            Packet::Reply(owner, _, _) | Packet::Nonce(owner, _) => owner != id,
+            Packet::PromiseRequest(..) => true,
         });
     }
 
@@ -754,15 +774,15 @@ impl World {
     fn restore(&mut self) -> Option<()> {
         self.state.restores = self.state.restores.checked_sub(1)?;
         // The sessions ended with the coordinators.
-        self.state.wire.retain(|packet| matches!(packet, Packet::Ask(..)));
+        self.state.wire.retain(|packet| matches!(packet, Packet::PromiseRequest(..)));
         let committed = &mut self.state.committed;
         let granted = Authority { generation: Generation(1), state: AuthorityState::Granted };
         committed.authority = BTreeMap::from([(y(), granted)]);
-        committed.asks = self
-            .fixed
+        committed.lease_peers = self
+            .constants
             .lists
             .first()
-            .map(|members| AskList { version: 1, members: members.clone() })
+            .map(|members| LeasePeers { version: 1, members: members.clone() })
             .into_iter()
             .collect();
         (committed.generation, committed.phase, committed.merged) = (RESTORED, Phase::Idle, None);
@@ -776,18 +796,18 @@ impl World {
     /// An order waits until no lease can be alive, so no message from before it still has an effect.
     fn outage(&mut self, ordered: bool) {
         self.state.wire.clear();
-        (self.state.continuity, self.state.ordered, self.state.runs) = (Some(Continuity::default()), ordered, 0);
-        let conductor = self.state.nodes.get_mut(&agent("x1")).filter(|_| ordered);
-        if let Some(conductor) = conductor {
-            conductor.holder.end(RESTORED);
+        (self.state.continuity, self.state.ordered, self.state.runs) = (Some(ContinuityTracker::default()), ordered, 0);
+        let executor = self.state.nodes.get_mut(&agent("x1")).filter(|_| ordered);
+        if let Some(executor) = executor {
+            executor.holder.revoke(RESTORED);
         }
         self.elect(self.mono());
     }
 
     fn reports(&mut self, id: &AgentId) -> Option<()> {
         let (ack, now) = (self.state.nodes.get(id)?.holder.ack(stamp(self.state.now)), self.mono());
-        self.state.ledger.acknowledged(&self.fixed.id, id, ack, now);
-        self.state.continuity.as_mut()?.note_report(id, None, LIMITS, now);
+        self.state.lease_table.record_ack(&self.constants.id, id, ack, now);
+        self.state.continuity.as_mut()?.record_report(id, None, LIMITS, now);
         Some(())
     }
 
@@ -801,72 +821,77 @@ impl World {
                 EnrolledKey { owner: owner.to_owned(), public_key, enrolled_by, enrolled_at },
             ))
         };
-        let fleet = Fleet { keys: BTreeMap::from([key("ann")?, key("bob")?]), ..self.fleet() };
-        continuity.update(&fleet, &self.state.ledger, LIMITS, self.mono());
-        let permitted = continuity.permits_lease(&self.fixed.id, &self.region_of(id)?);
+        let cluster = ClusterState { keys: BTreeMap::from([key("ann")?, key("bob")?]), ..self.cluster() };
+        continuity.update(&cluster, &self.state.lease_table, LIMITS, self.mono());
+        let permitted = continuity.permits_lease(&self.constants.id, &self.region_of(id)?);
         self.state.continuity = Some(continuity);
         Some(!permitted)
     }
 
-    fn fleet(&self) -> Fleet {
+    fn cluster(&self) -> ClusterState {
         let service = Service::clone(&self.service(&self.state.committed));
-        let services = BTreeMap::from([(self.fixed.id.clone(), service)]);
-        Fleet { services, agents: self.fixed.agents.clone(), ..Fleet::default() }
+        let services = BTreeMap::from([(self.constants.id.clone(), service)]);
+        ClusterState { services, agents: self.constants.agents.clone(), ..ClusterState::default() }
     }
 
     fn name_writer(&mut self, writer: &RegionId) -> Option<()> {
-        let (service, writer, by) = (self.fixed.id.clone(), Some(writer.clone()), "ann".to_owned());
-        self.commit(&Command::SetArmed { service, armed: true, writer, by })
+        let (service, writer, by) = (self.constants.id.clone(), Some(writer.clone()), "ann".to_owned());
+        self.commit(&Command::SetEnabled { service, enabled: true, writer, by })
     }
 
-    fn due_of_naming(&self) -> Option<Command> {
-        let (id, known) = (self.fixed.id.clone(), self.service(&self.state.committed));
-        let due = match self.fixed.rules {
+    fn naming_command(&self) -> Option<Command> {
+        let (id, current) = (self.constants.id.clone(), self.service(&self.state.committed));
+        let due = match self.constants.rules {
             Rules::NamedWritesAtOnce => {
-                let unseen = |region| (region, Proof::Fenced { agents: BTreeSet::new() });
-                Naming::Closed(known.others().into_iter().map(unseen).collect())
+                let unverified = |region| (region, FenceProof::Fenced { agents: BTreeSet::new() });
+                DesignationStatus::Fenced(current.other_regions().into_iter().map(unverified).collect())
             }
-            _ => naming(&known, &self.fixed.agents, &self.state.ledger, LENGTH, self.mono()),
+            _ => designation_status(&current, &self.constants.agents, &self.state.lease_table, LENGTH, self.mono()),
         };
         match due {
-            Naming::EndOthers { wanted } => Some(Command::EndOthers { service: id, wanted }),
-            Naming::Closed(closed) => Some(Command::ConfirmWriter { service: id, closed, closing: Vec::new() }),
-            Naming::Waiting { .. } => None,
+            DesignationStatus::RevokeOthers { next_generation: min_generation } => {
+                Some(Command::RevokeOthers { service: id, next_generation: min_generation })
+            }
+            DesignationStatus::Fenced(fenced) => {
+                Some(Command::ConfirmWriter { service: id, fence_proofs: fenced, fence_plans: Vec::new() })
+            }
+            DesignationStatus::Waiting { .. } => None,
         }
     }
 
     /// What the core makes of a command.
     fn commit(&mut self, command: &Command) -> Option<()> {
-        let mut fleet = self.fleet();
-        if matches!(fleet.apply(Timestamp::default(), command).reply, Reply::Refused(_)) {
+        let mut cluster = self.cluster();
+        if matches!(cluster.apply(Timestamp::default(), command).reply, Reply::Refused(_)) {
             return None;
         }
-        let service = fleet.services.remove(&self.fixed.id)?;
+        let service = cluster.services.remove(&self.constants.id)?;
         let committed = &mut self.state.committed;
         committed.generation = service.generation;
         committed.authority = service.authority;
-        committed.asks = service.asks;
-        committed.merged = service.merged_asks;
+        committed.lease_peers = service.lease_peers;
+        committed.merged = service.merged_lease_peers;
         (committed.active, committed.unconfirmed, committed.named) =
-            (service.active, service.unconfirmed, service.named);
+            (service.active, service.unconfirmed, service.writer_designated);
         Some(())
     }
 
     fn election(&mut self) -> Option<()> {
         self.state.elections = self.state.elections.checked_sub(1)?;
-        self.state.former = (self.fixed.rules == Rules::AnsweredWithoutReadIndex).then(|| self.state.committed.clone());
-        let since = if self.fixed.rules == Rules::NoWaitAfterElection { Duration::ZERO } else { self.mono() };
+        self.state.former =
+            (self.constants.rules == Rules::AnsweredWithoutReadIndex).then(|| self.state.committed.clone());
+        let since = if self.constants.rules == Rules::NoWaitAfterElection { Duration::ZERO } else { self.mono() };
         self.elect(since);
         Some(())
     }
 
     fn elect(&mut self, since: Duration) {
         let mut service = self.service(&self.state.committed);
-        if self.fixed.rules == Rules::GrantsForgotten {
+        if self.constants.rules == Rules::GrantsForgotten {
             Arc::make_mut(&mut service).authority.clear();
         }
-        self.state.ledger = Ledger::elected(since);
-        self.state.ledger.take_over(std::iter::once((&self.fixed.id, &*service)));
+        self.state.lease_table = LeaseTable::elected(since);
+        self.state.lease_table.take_over(std::iter::once((&self.constants.id, &*service)));
     }
 
     fn revoke(&mut self) -> Option<()> {
@@ -874,177 +899,183 @@ impl World {
             return None;
         }
         self.state.runs = self.state.runs.checked_sub(1)?;
-        let wanted = self.state.committed.generation.next();
-        self.state.committed.generation = wanted;
+        let min_generation = self.state.committed.generation.next();
+        self.state.committed.generation = min_generation;
         self.state.committed.phase = Phase::Revoked;
-        self.state.committed.authority.get_mut(&region("y"))?.state = AuthorityState::Ending { wanted };
+        self.state.committed.authority.get_mut(&region("y"))?.state =
+            AuthorityState::Revoking { next_generation: min_generation };
         Some(())
     }
 
     /// The proof, and the grant that it allows.
-    fn close_and_grant(&mut self) -> Option<()> {
-        let (ending, wanted, proof) = self.closed()?;
+    fn fence_and_grant(&mut self) -> Option<()> {
+        let (ending, min_generation, proof) = self.fence_proof()?;
         // What has arrived by now was a write of before.
         self.state.arrived = None;
         let other = region(if ending == region("y") { "x" } else { "y" });
-        let closed = AuthorityState::Proven { run: self.fixed.run.clone(), proof };
+        let fenced = AuthorityState::Proven { run: self.constants.run.clone(), proof };
         let committed = &mut self.state.committed;
-        committed.authority.get_mut(&ending)?.state = closed;
-        committed.authority.insert(other.clone(), Authority { generation: wanted, state: AuthorityState::Granted });
-        let older = committed.asks.len().saturating_sub(1);
-        committed.asks.drain(..older);
+        committed.authority.get_mut(&ending)?.state = fenced;
+        committed
+            .authority
+            .insert(other.clone(), Authority { generation: min_generation, state: AuthorityState::Granted });
+        let older = committed.lease_peers.len().saturating_sub(1);
+        committed.lease_peers.drain(..older);
         committed.merged = None;
         committed.phase = if committed.phase == Phase::Revoked { Phase::Granted } else { Phase::Idle };
-        self.intend(&other, wanted);
+        self.assign_intent(&other, min_generation);
         Some(())
     }
 
     /// The region whose right has ended, for which generation, and how that is proven.
-    fn closed(&self) -> Option<(RegionId, Generation, Proof)> {
-        let (ending, wanted) = self.wanted()?;
-        let (committed, rules) = (&self.state.committed, self.fixed.rules);
+    fn fence_proof(&self) -> Option<(RegionId, Generation, FenceProof)> {
+        let (ending, min_generation) = self.revocation()?;
+        let (committed, rules) = (&self.state.committed, self.constants.rules);
         let is_retired = |id: &AgentId| self.state.retired.contains(id);
-        let mut lists = givers(&self.service(committed), &ending, &self.fixed.agents, is_retired);
-        if rules == Rules::AskListNotVersioned {
-            lists.drain(..committed.asks.len().saturating_sub(1));
+        let mut peer_lists = promiser_sets(&self.service(committed), &ending, &self.constants.agents, is_retired);
+        if rules == Rules::LeasePeersNotVersioned {
+            peer_lists.drain(..committed.lease_peers.len().saturating_sub(1));
         }
         if rules == Rules::MergedListsAsOne && committed.merged.is_some() {
-            let of_merged = lists.split_off(committed.asks.len());
-            lists.push(of_merged.into_iter().flatten().collect());
+            let merged_lists = peer_lists.split_off(committed.lease_peers.len());
+            peer_lists.push(merged_lists.into_iter().flatten().collect());
         }
         let merged = committed.merged.iter().flat_map(|merged| &merged.members);
-        let on_lists: BTreeSet<&AgentId> = committed.asks.iter().flat_map(|list| &list.members).chain(merged).collect();
+        let on_lists: BTreeSet<&AgentId> =
+            committed.lease_peers.iter().flat_map(|list| &list.members).chain(merged).collect();
         let reaction = if rules == Rules::NoTimeToReact { 0 } else { REACTION };
-        let by_steps = self.fixed.scenario.fenced_by_steps && ending == y();
-        let fence = match (by_steps, self.state.fence_seen) {
-            (false, _) => FenceSeen::NoSteps,
-            (true, false) => FenceSeen::Open,
-            (true, true) => FenceSeen::Closed,
+        let by_steps = self.constants.scenario.fenced_by_steps && ending == y();
+        let fence = match (by_steps, self.state.fence_verified) {
+            (false, _) => FenceStepStatus::NoSteps,
+            (true, false) => FenceStepStatus::Unfenced,
+            (true, true) => FenceStepStatus::Fenced,
         };
-        let given_up = |id: &AgentId| {
-            let acked = self.state.ledger.acked(&self.fixed.id, id);
-            rules != Rules::GoneNotWaitedFor || acked.is_some_and(|acked| acked.ack.floor >= wanted)
+        let is_awaited = |id: &AgentId| {
+            let acked = self.state.lease_table.last_ack(&self.constants.id, id);
+            rules != Rules::GoneNotWaitedFor || acked.is_some_and(|acked| acked.ack.min_generation >= min_generation)
         };
-        let case = Case {
-            service: &self.fixed.id,
+        let case = ProofInput {
+            service: &self.constants.id,
             region: &ending,
-            wanted,
+            next_generation: min_generation,
             holders: self
-                .of(&ending)
+                .nodes_in(&ending)
                 .map(|(id, _)| id)
-                .filter(|id| on_lists.contains(id) && !is_retired(id) && given_up(id))
+                .filter(|id| on_lists.contains(id) && !is_retired(id) && is_awaited(id))
                 .cloned()
                 .collect(),
-            lists,
-            terms: Terms { length: LENGTH, margin: Duration::ZERO },
+            peer_lists,
+            terms: LeaseTerms { length: LENGTH, margin: Duration::ZERO },
             dead_man: (!by_steps).then_some(Duration::from_nanos(reaction)),
             fence,
-            needs_agent: by_steps && !self.state.fence_seen,
-            is_written: self.state.ledger.is_written(&self.fixed.id, &ending),
+            needs_agent: by_steps && !self.state.fence_verified,
+            may_have_lease: self.state.lease_table.may_have_lease(&self.constants.id, &ending),
         };
-        match closing(&case, &self.state.ledger, self.mono()) {
-            Closing::Proven(proof) => Some((ending.clone(), wanted, proof)),
-            Closing::Waiting { .. } => None,
+        match prove_fenced(&case, &self.state.lease_table, self.mono()) {
+            ProofStatus::Proven(proof) => Some((ending.clone(), min_generation, proof)),
+            ProofStatus::Waiting { .. } => None,
         }
     }
 
-    fn consent(&mut self) -> Option<()> {
-        let (ending, wanted) = self.wanted()?;
-        self.state.consents = self.state.consents.checked_sub(1)?;
-        let closed = AuthorityState::ClosedByConsent { run: self.fixed.run.clone(), keys: Vec::new() };
+    fn approve_loss(&mut self) -> Option<()> {
+        let (ending, min_generation) = self.revocation()?;
+        self.state.loss_approvals = self.state.loss_approvals.checked_sub(1)?;
+        let fenced = AuthorityState::AssumedFenced { run: self.constants.run.clone(), keys: Vec::new() };
         let target = region("x");
         let committed = &mut self.state.committed;
-        committed.authority.get_mut(&ending)?.state = closed;
-        committed.authority.insert(target.clone(), Authority { generation: wanted, state: AuthorityState::Granted });
+        committed.authority.get_mut(&ending)?.state = fenced;
+        committed
+            .authority
+            .insert(target.clone(), Authority { generation: min_generation, state: AuthorityState::Granted });
         committed.phase = Phase::Granted;
-        self.intend(&target, wanted);
+        self.assign_intent(&target, min_generation);
         Some(())
     }
 
     fn prove_returned(&mut self) -> Option<()> {
-        let proven = AuthorityState::Proven { run: self.fixed.run.clone(), proof: self.returned()? };
+        let proven = AuthorityState::Proven { run: self.constants.run.clone(), proof: self.returned_region_proof()? };
         self.state.committed.authority.get_mut(&y())?.state = proven;
         Some(())
     }
 
     /// The proof that the region which was given up by consent is closed.
-    fn returned(&self) -> Option<Proof> {
-        let (wanted, returned) = (self.given_up()?, y());
-        let fencing = &self.fixed.service.manifest.fence;
-        let case = case_of_returned(&self.fixed.id, &returned, wanted, &self.fixed.agents, fencing);
-        let mut case = Case { terms: Terms { length: LENGTH, margin: Duration::ZERO }, ..case };
-        if self.fixed.rules == Rules::ReturnedUnasked {
-            (case.holders, case.lists) = (BTreeSet::new(), Vec::new());
+    fn returned_region_proof(&self) -> Option<FenceProof> {
+        let (min_generation, returned) = (self.loss_approved_generation()?, y());
+        let fencing = &self.constants.service.manifest.fence;
+        let case = deferred_proof_input(&self.constants.id, &returned, min_generation, &self.constants.agents, fencing);
+        let mut case = ProofInput { terms: LeaseTerms { length: LENGTH, margin: Duration::ZERO }, ..case };
+        if self.constants.rules == Rules::ReturnedUnasked {
+            (case.holders, case.peer_lists) = (BTreeSet::new(), Vec::new());
         }
-        match closing(&case, &self.state.ledger, self.mono()) {
-            Closing::Proven(proof) => Some(proof),
-            Closing::Waiting { .. } => None,
+        match prove_fenced(&case, &self.state.lease_table, self.mono()) {
+            ProofStatus::Proven(proof) => Some(proof),
+            ProofStatus::Waiting { .. } => None,
         }
     }
 
     fn abort(&mut self) -> Option<()> {
         let x = region("x");
-        let h = self.state.committed.generation;
+        let current = self.state.committed.generation;
         let may_have_called = self
-            .of(&x)
-            .any(|(id, node)| node.holder.record().open_call == Some(h) || self.state.calls.contains_key(id));
+            .nodes_in(&x)
+            .any(|(id, node)| node.holder.record().open_call == Some(current) || self.state.calls.contains_key(id));
         if may_have_called || self.state.arrived.as_ref().is_some_and(|(at, _)| *at == x) {
             return None;
         }
-        let generation = h.next();
+        let generation = current.next();
         let committed = &mut self.state.committed;
         match committed.phase {
-            Phase::Idle | Phase::Unwinding => return None,
+            Phase::Idle | Phase::RollingBack => return None,
             Phase::Revoked => {
                 let granted = Authority { generation, state: AuthorityState::Granted };
                 committed.authority.insert(region("y"), granted);
                 committed.phase = Phase::Idle;
             }
             Phase::Granted => {
-                committed.authority.get_mut(&x)?.state = AuthorityState::Ending { wanted: generation };
-                committed.phase = Phase::Unwinding;
+                committed.authority.get_mut(&x)?.state = AuthorityState::Revoking { next_generation: generation };
+                committed.phase = Phase::RollingBack;
             }
         }
         committed.generation = generation;
         if committed.phase == Phase::Idle {
-            self.intend(&region("y"), generation);
+            self.assign_intent(&region("y"), generation);
         }
         self.state.aborts = self.state.aborts.checked_sub(1)?;
         Some(())
     }
 
     fn change_list(&mut self) -> Option<()> {
-        let members = self.fixed.lists.get(self.state.changes + 1)?.clone();
+        let members = self.constants.lists.get(self.state.changes + 1)?.clone();
         self.state.changes += 1;
         let committed = &mut self.state.committed;
         let merged = committed.merged.as_ref().map_or(0, |merged| merged.version);
-        let mut version = committed.asks.last()?.version.max(merged) + 1;
-        if self.fixed.scenario.merging {
-            let AskList { members: oldest, .. } = committed.asks.remove(0);
-            committed.merged = Some(MergedAsks::with(committed.merged.take(), oldest, version));
+        let mut version = committed.lease_peers.last()?.version.max(merged) + 1;
+        if self.constants.scenario.merging {
+            let LeasePeers { members: oldest, .. } = committed.lease_peers.remove(0);
+            committed.merged = Some(MergedLeasePeers::merge(committed.merged.take(), oldest, version));
             version += 1;
         }
-        committed.asks.push(AskList { version, members });
+        committed.lease_peers.push(LeasePeers { version, members });
         Some(())
     }
 
     /// A call that lets its region write, as its newest intent says.
     fn call_begins(&mut self, id: &AgentId) -> Option<()> {
         let now = self.state.now;
-        let rules = self.fixed.rules;
-        self.state.begun = self.state.begun.checked_sub(1)?;
+        let rules = self.constants.rules;
+        self.state.calls_left = self.state.calls_left.checked_sub(1)?;
         let node = self.state.nodes.get_mut(id)?;
         let generation = node.intent?;
-        let begun = node.holder.begin_call(generation, Duration::from_nanos(DEADLINE), stamp(now));
-        if begun.is_err() && rules != Rules::CallWithoutLease {
+        let result = node.holder.begin_call(generation, Duration::from_nanos(DEADLINE), stamp(now));
+        if result.is_err() && rules != Rules::CallWithoutLease {
             return None;
         }
         self.state.calls.insert(id.clone(), now + DEADLINE);
         Some(())
     }
 
-    fn intend(&mut self, region: &RegionId, generation: Generation) {
-        let agents = self.fixed.agents.iter().filter(|(_, record)| record.region == *region);
+    fn assign_intent(&mut self, region: &RegionId, generation: Generation) {
+        let agents = self.constants.agents.iter().filter(|(_, record)| record.region == *region);
         for (id, _) in agents {
             if let Some(node) = self.state.nodes.get_mut(id) {
                 node.intent = Some(generation);
@@ -1053,17 +1084,17 @@ impl World {
     }
 
     /// The region whose right ends for a run, and the generation that is wanted.
-    fn wanted(&self) -> Option<(RegionId, Generation)> {
+    fn revocation(&self) -> Option<(RegionId, Generation)> {
         let committed = &self.state.committed;
         let mut authority = committed.authority.iter().filter(|_| !committed.unconfirmed);
         authority.find_map(|(region, authority)| match authority.state {
-            AuthorityState::Ending { wanted } => Some((region.clone(), wanted)),
+            AuthorityState::Revoking { next_generation: min_generation } => Some((region.clone(), min_generation)),
             _ => None,
         })
     }
 
     fn region_of(&self, id: &AgentId) -> Option<RegionId> {
-        self.fixed.agents.get(id).map(|record| record.region.clone())
+        self.constants.agents.get(id).map(|record| record.region.clone())
     }
 
     fn mono(&self) -> Duration {
@@ -1077,46 +1108,46 @@ impl World {
         Some(taken)
     }
 
-    fn service(&self, committed: &Committed) -> Arc<Service> {
-        let mut services = self.fixed.services.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = services.get(committed) {
-            return Arc::clone(known);
+    fn service(&self, committed: &CommittedState) -> Arc<Service> {
+        let mut services = self.constants.services.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(current) = services.get(committed) {
+            return Arc::clone(current);
         }
         let service = Arc::new(Service {
             authority: committed.authority.clone(),
-            asks: committed.asks.clone(),
-            merged_asks: committed.merged.clone(),
+            lease_peers: committed.lease_peers.clone(),
+            merged_lease_peers: committed.merged.clone(),
             generation: committed.generation,
             active: committed.active.clone(),
-            unconfirmed: committed.unconfirmed && self.fixed.rules != Rules::BackupNamesTheWriter,
-            named: committed.named,
-            ..self.fixed.service.clone()
+            unconfirmed: committed.unconfirmed && self.constants.rules != Rules::BackupNamesTheWriter,
+            writer_designated: committed.named,
+            ..self.constants.service.clone()
         });
         services.insert(committed.clone(), Arc::clone(&service));
         service
     }
 }
 
-/// A service whose fence closes by itself.
+/// A service whose fence closes automatically.
 fn service() -> Service {
     let yaml = "apiVersion: mesh/v1\nservice: s\nwriter: single\nregions: {y: primary, x: standby}\n\
                 objectives: {rto: 1m, rpo: 0s}\nfence: [{lease-endpoint: {reaction: 1s}}]\n";
     let manifest = Box::new(mesh_manifest::parse(yaml, "model.yaml").expect("the manifest is valid"));
-    let mut fleet = Fleet::default();
+    let mut cluster = ClusterState::default();
     let command =
         Command::ApplyManifest { manifest, source: yaml.to_owned(), by: "model".to_owned(), expected_version: 0 };
-    fleet.apply(Timestamp::default(), &command);
-    let mut service = fleet.services.into_values().next().expect("it was applied");
+    cluster.apply(Timestamp::default(), &command);
+    let mut service = cluster.services.into_values().next().expect("it was applied");
     // Shorter than a manifest may say: a tick is a nanosecond.
     let fences = vec![Fence::LeaseEndpoint { reaction: Duration::from_nanos(REACTION) }];
     service.manifest.fence = Fencing { fences, length: LENGTH, margin: Duration::ZERO };
-    service.lease_longest = LENGTH;
+    service.longest_lease = LENGTH;
     service
 }
 
-fn stamp(now: u64) -> Stamp {
+fn stamp(now: u64) -> ClockReading {
     let now = Duration::from_nanos(now);
-    Stamp { boottime: now, monotonic: now, realtime: now }
+    ClockReading { boottime: now, monotonic: now, realtime: now }
 }
 
 fn region(name: &str) -> RegionId {

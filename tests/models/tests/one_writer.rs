@@ -1,29 +1,29 @@
 //! Invariant OneWriter over the whole space of each scenario, and a trace for each rule that is broken.
 
-use mesh_models::{Found, Rules, Scenario, World, explore};
+use mesh_models::{Exploration, Rules, Scenario, World, explore};
 
 /// Beyond this a scenario has grown by mistake.
 const TRANSITIONS_MAX: usize = 30_000_000;
 
-fn explored(scenario: Scenario, rules: Rules) -> Found {
-    let found = explore(World::new(scenario, rules), TRANSITIONS_MAX).expect("the space is bounded");
-    println!("{rules:?}: {} states, {} transitions, {} deep", found.states, found.transitions, found.depth);
-    if let Some(trace) = &found.violation {
+fn explored(scenario: Scenario, rules: Rules) -> Exploration {
+    let result = explore(World::new(scenario, rules), TRANSITIONS_MAX).expect("the space is bounded");
+    println!("{rules:?}: {} states, {} transitions, {} deep", result.states, result.transitions, result.depth);
+    if let Some(trace) = &result.violation {
         trace.iter().for_each(|event| println!("  {event:?}"));
     }
-    found
+    result
 }
 
-fn holds(scenario: Scenario) {
-    let found = explored(scenario, Rules::Kept);
-    assert_eq!(found.violation, None, "two regions may write");
-    assert!(found.never.is_empty(), "this never came about: {:?}", found.never);
+fn assert_safe(scenario: Scenario) {
+    let result = explored(scenario, Rules::Kept);
+    assert_eq!(result.violation, None, "two regions may write");
+    assert!(result.unreached.is_empty(), "this never came about: {:?}", result.unreached);
 }
 
 /// The same scenario holds with the rule kept: what breaks it is the rule alone.
-fn breaks(scenario: Scenario, rules: Rules) {
-    let found = explored(scenario, rules);
-    assert!(found.violation.is_some(), "the model does not see that {rules:?} is broken");
+fn assert_violated(scenario: Scenario, rules: Rules) {
+    let result = explored(scenario, rules);
+    assert!(result.violation.is_some(), "the model does not see that {rules:?} is broken");
 }
 
 /// A writer's agent and a witness's; a run from `y` to `x`.
@@ -41,14 +41,14 @@ fn plain() -> Scenario {
         elections: 0,
         runs: 1,
         aborts: 0,
-        consents: 0,
+        loss_approvals: 0,
         calls: 0,
-        asks: 1,
+        promise_rounds: 1,
         ticks: 4,
     }
 }
 
-fn with_two_givers() -> Scenario {
+fn with_two_peers() -> Scenario {
     Scenario { agents: vec!["y1", "x1", "w1"], lists: vec![vec!["y1", "x1", "w1"]], ticks: 3, ..plain() }
 }
 
@@ -59,140 +59,140 @@ fn with_another_list() -> Scenario {
 
 #[test]
 fn one_region_writes_when_leases_end_and_promises_run_out() {
-    holds(plain());
+    assert_safe(plain());
 }
 
 #[test]
 fn one_region_writes_when_all_must_promise() {
-    holds(Scenario { ticks: 2, ..with_two_givers() });
+    assert_safe(Scenario { ticks: 2, ..with_two_peers() });
 }
 
 #[test]
 fn one_region_writes_when_agents_restart() {
-    holds(Scenario { restarting: vec!["w1", "y1"], ticks: 3, ..plain() });
+    assert_safe(Scenario { restarting: vec!["w1", "y1"], ticks: 3, ..plain() });
 }
 
 #[test]
 fn one_region_writes_when_the_leader_changes() {
-    holds(Scenario { elections: 1, ticks: 3, ..plain() });
+    assert_safe(Scenario { elections: 1, ticks: 3, ..plain() });
 }
 
 #[test]
-fn one_region_writes_when_the_ask_list_changes() {
-    holds(Scenario { ticks: 2, ..with_another_list() });
+fn one_region_writes_when_the_lease_peers_change() {
+    assert_safe(Scenario { ticks: 2, ..with_another_list() });
 }
 
 #[test]
 fn one_region_writes_when_a_run_is_aborted() {
-    holds(Scenario { agents: vec!["y1", "x1"], lists: vec![vec!["y1", "x1"]], aborts: 1, ticks: 2, ..plain() });
+    assert_safe(Scenario { agents: vec!["y1", "x1"], lists: vec![vec!["y1", "x1"]], aborts: 1, ticks: 2, ..plain() });
 }
 
 #[test]
 fn one_region_writes_when_a_list_changes_an_agent_restarts_and_the_leader_changes() {
     let lists = vec![vec!["y1", "w1"], vec!["y1"]];
-    holds(Scenario { lists, restarting: vec!["w1"], elections: 1, ticks: 2, ..plain() });
+    assert_safe(Scenario { lists, restarting: vec!["w1"], elections: 1, ticks: 2, ..plain() });
 }
 
 #[test]
 fn one_region_writes_with_two_agents_a_region() {
     let agents = vec!["y1", "y2", "w1"];
-    holds(Scenario { lists: vec![agents.clone()], agents, ticks: 2, ..plain() });
+    assert_safe(Scenario { lists: vec![agents.clone()], agents, ticks: 2, ..plain() });
 }
 
 #[test]
-fn a_lease_counted_from_the_answer_is_too_long() {
-    breaks(plain(), Rules::LeaseFromTheAnswer);
+fn a_lease_counted_from_the_reply_is_too_long() {
+    assert_violated(plain(), Rules::LeaseFromTheAnswer);
 }
 
 #[test]
-fn a_leader_that_does_not_ask_whether_it_leads_answers_leases_that_nobody_waits_for() {
-    breaks(Scenario { elections: 1, ..plain() }, Rules::AnsweredWithoutReadIndex);
+fn a_leader_that_skips_read_index_issues_leases_that_nobody_waits_for() {
+    assert_violated(Scenario { elections: 1, ..plain() }, Rules::AnsweredWithoutReadIndex);
 }
 
 #[test]
-fn a_new_leader_that_does_not_wait_ends_nothing() {
-    breaks(Scenario { elections: 1, ..plain() }, Rules::NoWaitAfterElection);
+fn a_new_leader_must_wait_out_earlier_leases() {
+    assert_violated(Scenario { elections: 1, ..plain() }, Rules::NoWaitAfterElection);
 }
 
 /// Where the old region is proven closed, somebody's promise on every list has run out, and with it every hold: then it
 /// makes no difference whether the others still keep theirs. It does where people consent to go on without the proof.
-fn with_consent() -> Scenario {
-    Scenario { agents: vec!["y1", "x1"], lists: vec![vec!["y1", "x1"]], consents: 1, ticks: 3, ..plain() }
+fn with_loss_approval() -> Scenario {
+    Scenario { agents: vec!["y1", "x1"], lists: vec![vec!["y1", "x1"]], loss_approvals: 1, ticks: 3, ..plain() }
 }
 
 #[test]
-fn a_hold_ends_before_who_promised_it_may_write_though_people_consented() {
-    holds(with_consent());
+fn a_lease_extension_ends_before_its_peer_may_write_even_after_a_loss_approval() {
+    assert_safe(with_loss_approval());
 }
 
 #[test]
-fn a_region_that_was_given_up_counts_as_closed_only_when_nobody_there_can_write() {
-    breaks(with_consent(), Rules::ReturnedUnasked);
+fn after_a_loss_approval_a_region_counts_as_fenced_only_when_it_cannot_write() {
+    assert_violated(with_loss_approval(), Rules::ReturnedUnasked);
 }
 
 #[test]
-fn who_takes_what_is_newer_while_it_has_promised_writes_beside_a_hold() {
-    breaks(with_consent(), Rules::TakesNewerWhilePromised);
+fn a_newer_lease_taken_during_a_promise_overlaps_the_lease_extension() {
+    assert_violated(with_loss_approval(), Rules::TakesNewerWhilePromised);
 }
 
 #[test]
-fn promises_that_are_not_waited_for_prolong_a_right() {
-    breaks(plain(), Rules::PromisesNotWaitedFor);
+fn promises_that_are_not_waited_for_extend_a_lease() {
+    assert_violated(plain(), Rules::PromisesNotWaitedFor);
 }
 
 #[test]
-fn promises_that_are_denied_prolong_a_right() {
-    breaks(plain(), Rules::PromisesDenied);
+fn unreported_promises_extend_a_lease() {
+    assert_violated(plain(), Rules::PromisesDenied);
 }
 
 #[test]
-fn a_promise_that_a_restart_forgets_is_none() {
-    breaks(Scenario { restarting: vec!["w1"], ..plain() }, Rules::PromiseNotOnDisk);
+fn a_promise_must_survive_a_restart() {
+    assert_violated(Scenario { restarting: vec!["w1"], ..plain() }, Rules::PromiseNotOnDisk);
 }
 
 #[test]
-fn a_promise_below_the_floor_prolongs_what_has_ended() {
-    breaks(plain(), Rules::FloorNotChecked);
+fn a_promise_below_the_min_generation_extends_a_revoked_lease() {
+    assert_violated(plain(), Rules::FloorNotChecked);
 }
 
 #[test]
-fn one_promise_of_several_is_no_hold() {
-    breaks(with_two_givers(), Rules::OnePromiseIsEnough);
+fn one_promise_of_several_must_not_extend_a_lease() {
+    assert_violated(with_two_peers(), Rules::OnePromiseIsEnough);
 }
 
 #[test]
-fn an_older_ask_list_counts_as_long_as_it_may_be_used() {
-    breaks(with_another_list(), Rules::AskListNotVersioned);
+fn an_older_peer_list_counts_as_long_as_it_may_be_used() {
+    assert_violated(with_another_list(), Rules::LeasePeersNotVersioned);
 }
 
 #[test]
-fn a_call_without_a_lease_opens_what_was_closed() {
-    breaks(Scenario { calls: 1, ..plain() }, Rules::CallWithoutLease);
+fn a_call_without_a_lease_unfences_a_fenced_region() {
+    assert_violated(Scenario { calls: 1, ..plain() }, Rules::CallWithoutLease);
 }
 
 #[test]
 fn a_dead_man_fence_needs_its_time() {
-    breaks(plain(), Rules::NoTimeToReact);
+    assert_violated(plain(), Rules::NoTimeToReact);
 }
 
 #[test]
-fn what_was_acknowledged_was_given_up() {
-    breaks(plain(), Rules::RightKeptAfterAck);
+fn acknowledging_a_revocation_must_release_the_lease() {
+    assert_violated(plain(), Rules::RightKeptAfterAck);
 }
 
-/// The witness's agent stops for good and is retired, so that nobody waits for its word.
+/// The witness's agent stops permanently and is retired, so that nobody waits for its word.
 fn with_retirement() -> Scenario {
     Scenario { leaving: vec!["w1"], ticks: 5, ..plain() }
 }
 
 #[test]
 fn one_region_writes_when_an_agent_is_retired() {
-    holds(with_retirement());
+    assert_safe(with_retirement());
 }
 
 #[test]
 fn an_agent_that_is_retired_too_soon_has_promised_something() {
-    breaks(with_retirement(), Rules::RetiredTooSoon);
+    assert_violated(with_retirement(), Rules::RetiredTooSoon);
 }
 
 /// The witness's agent begins anew, without what it has heard and promised.
@@ -202,17 +202,17 @@ fn with_an_empty_disk() -> Scenario {
 
 #[test]
 fn one_region_writes_when_an_agent_loses_its_disk() {
-    holds(with_an_empty_disk());
+    assert_safe(with_an_empty_disk());
 }
 
 #[test]
 fn an_agent_that_lost_its_disk_denies_what_it_has_promised() {
-    breaks(with_an_empty_disk(), Rules::EmptyDiskAdmitted);
+    assert_violated(with_an_empty_disk(), Rules::EmptyDiskAdmitted);
 }
 
 #[test]
-fn an_agent_that_lost_its_disk_would_promise_what_has_ended() {
-    breaks(with_an_empty_disk(), Rules::PromisesUnreported);
+fn an_agent_that_lost_its_disk_would_extend_a_revoked_lease() {
+    assert_violated(with_an_empty_disk(), Rules::PromisesUnreported);
 }
 
 /// An agent of the old region is replaced under another name and never acknowledges anything. Steps close the region.
@@ -223,7 +223,7 @@ fn with_replacement() -> Scenario {
         leaving: vec!["y1"],
         fenced_by_steps: true,
         calls: 1,
-        asks: 0,
+        promise_rounds: 0,
         ticks: 2,
         ..plain()
     }
@@ -231,12 +231,12 @@ fn with_replacement() -> Scenario {
 
 #[test]
 fn one_region_writes_when_an_agent_is_replaced() {
-    holds(with_replacement());
+    assert_safe(with_replacement());
 }
 
 #[test]
-fn an_agent_that_is_gone_has_its_right_until_it_ends() {
-    breaks(with_replacement(), Rules::GoneNotWaitedFor);
+fn a_lost_agent_keeps_its_lease_until_it_expires() {
+    assert_violated(with_replacement(), Rules::GoneNotWaitedFor);
 }
 
 /// The witness is asked, then the target's agent, then nobody: the first two lists become one.
@@ -246,18 +246,18 @@ fn with_merged_lists() -> Scenario {
 }
 
 #[test]
-fn one_region_writes_when_ask_lists_become_one() {
-    holds(Scenario { ticks: 2, ..with_merged_lists() });
+fn one_region_writes_when_peer_lists_are_merged() {
+    assert_safe(Scenario { ticks: 2, ..with_merged_lists() });
 }
 
 #[test]
-fn of_lists_that_became_one_each_has_to_be_refused() {
-    breaks(with_merged_lists(), Rules::MergedListsAsOne);
+fn each_merged_peer_list_needs_its_own_refusal() {
+    assert_violated(with_merged_lists(), Rules::MergedListsAsOne);
 }
 
 #[test]
 fn a_new_leader_does_not_know_which_grants_were_used() {
-    breaks(Scenario { elections: 1, ..plain() }, Rules::GrantsForgotten);
+    assert_violated(Scenario { elections: 1, ..plain() }, Rules::GrantsForgotten);
 }
 
 /// A move to the other region that the backup does not know of. Then a person names one of the two, rightly or not.
@@ -267,30 +267,37 @@ fn with_restore() -> Scenario {
 
 #[test]
 fn one_region_writes_when_the_coordinators_are_restored_and_a_person_names_the_writer() {
-    holds(with_restore());
+    assert_safe(with_restore());
 }
 
 #[test]
-fn whoever_is_named_waits_for_the_end_of_what_others_have() {
-    breaks(with_restore(), Rules::NamedWritesAtOnce);
+fn a_named_writer_waits_for_other_leases_to_expire() {
+    assert_violated(with_restore(), Rules::NamedWritesAtOnce);
 }
 
 #[test]
 fn a_backup_does_not_know_who_writes() {
-    breaks(Scenario { asks: 0, ticks: 3, ..with_restore() }, Rules::BackupNamesTheWriter);
+    assert_violated(Scenario { promise_rounds: 0, ticks: 3, ..with_restore() }, Rules::BackupNamesTheWriter);
 }
 
 /// The coordinators return from an outage in which the other region's agent may have carried out an emergency order.
 fn with_outage() -> Scenario {
-    Scenario { agents: vec!["y1", "x1"], lists: vec![vec!["y1", "x1"]], outage: true, asks: 0, ticks: 2, ..plain() }
+    Scenario {
+        agents: vec!["y1", "x1"],
+        lists: vec![vec!["y1", "x1"]],
+        outage: true,
+        promise_rounds: 0,
+        ticks: 2,
+        ..plain()
+    }
 }
 
 #[test]
 fn one_region_writes_when_the_coordinators_return_after_an_emergency_order() {
-    holds(with_outage());
+    assert_safe(with_outage());
 }
 
 #[test]
 fn a_leader_that_does_not_rule_out_an_order_lets_the_old_region_write_too() {
-    breaks(with_outage(), Rules::OrdersNotRuledOut);
+    assert_violated(with_outage(), Rules::OrdersNotRuledOut);
 }

@@ -8,8 +8,8 @@ use std::fmt;
 use std::mem::{Discriminant, discriminant};
 
 use mesh_core::plan::PlanKind;
-use mesh_core::state::run::Cause;
-use mesh_core::state::{Command, Fleet};
+use mesh_core::state::run::RunCause;
+use mesh_core::state::{ClusterState, Command};
 
 use crate::people::verb;
 use crate::setup::RESOURCE_OPTIONS;
@@ -82,7 +82,7 @@ impl Coverage {
     pub(crate) fn record_line(&mut self, line: &str) {
         let verb = verb(line.strip_prefix("meshctl ").unwrap_or(line));
         *self.verbs.entry(verb.to_owned()).or_default() += 1;
-        self.meet(match verb {
+        self.record_pairs(match verb {
             "run approve" | "migrate cutover" | "migrate finish" => bit("approval"),
             "turn-on" | "turn-off" => bit("outsider"),
             "apply" => bit("manifest"),
@@ -92,46 +92,46 @@ impl Coverage {
         });
     }
 
-    pub(crate) fn record_round(&mut self, fleet: &Fleet, world: &World, has_emergency: bool) {
+    pub(crate) fn record_round(&mut self, cluster: &ClusterState, world: &World, has_emergency: bool) {
         let mut present = 0;
         let mut add = |feature: &str, is_present: bool| present |= if is_present { bit(feature) } else { 0 };
-        for (_, run) in fleet.live_runs() {
+        for (_, run) in cluster.live_runs() {
             add("failover", run.plan.kind == PlanKind::Failover);
             add("switchover", run.plan.kind == PlanKind::Switchover);
-            add("automatic", matches!(run.cause, Cause::Automatic { .. }));
-            add("protect", matches!(run.plan.kind, PlanKind::Protect | PlanKind::Rejoin));
+            add("automatic", matches!(run.cause, RunCause::Automatic { .. }));
+            add("protect", matches!(run.plan.kind, PlanKind::Reprotect | PlanKind::Rejoin));
             add("migration", run.plan.is_migration());
             add(
                 "procedure",
                 run.plan.kind == PlanKind::Procedure && !run.plan.is_migration() && run.plan.workflow.is_none(),
             );
             add("failback", run.plan.procedure.as_deref() == Some("failback"));
-            add("undo", run.unwind.is_some());
+            add("undo", run.rollback.is_some());
             add("freeze", run.paused.is_some());
         }
-        for (id, service) in &fleet.services {
+        for (id, service) in &cluster.services {
             add("shift", !service.shares.is_empty());
-            add("rollout", service.rolling().is_some());
+            add("rollout", service.active_rollout().is_some());
             add("drill", service.drill().is_some());
-            add("schedule", service.scheduled.as_ref().is_some_and(|it| it.missed.is_none()));
-            add("freeze", fleet.frozen(id, fleet.now).is_some());
+            add("schedule", service.scheduled.as_ref().is_some_and(|scheduled| scheduled.missed.is_none()));
+            add("freeze", cluster.active_freeze(id, cluster.now).is_some());
             add("restore", service.unconfirmed);
         }
         for option in RESOURCE_OPTIONS {
             add(option, world.setup.declares(option));
         }
         add("emergency", has_emergency);
-        add("services", fleet.services.len() > 1);
+        add("services", cluster.services.len() > 1);
         add("outage", world.regions.iter().any(|region| region.link != Link::Up || region.database.stopped));
-        add("outsider", world.regions.iter().any(|region| region.opened_by_hand));
+        add("outsider", world.regions.iter().any(|region| region.manually_unfenced));
         add("outsider", world.applications.iter().any(|application| application.name.edited));
         self.rounds += 1;
         if std::mem::replace(&mut self.present, present) != present {
-            self.meet(0);
+            self.record_pairs(0);
         }
     }
 
-    fn meet(&mut self, used: u32) {
+    fn record_pairs(&mut self, used: u32) {
         let features = || (0..FEATURES.len()).filter(|feature| (self.present | used) & (1 << feature) != 0);
         let pairs: Vec<(usize, usize)> = features().flat_map(|one| features().map(move |other| (one, other))).collect();
         pairs.into_iter().for_each(|(one, other)| self.pairs[one][other] = 1);
@@ -152,7 +152,7 @@ impl fmt::Display for Coverage {
 }
 
 fn bit(feature: &str) -> u32 {
-    1 << FEATURES.iter().position(|known| *known == feature).expect("a feature")
+    1 << FEATURES.iter().position(|name| *name == feature).expect("a feature")
 }
 
 /// The start of the debug text. Formatting ends there, because a whole plan would take longer than a round.

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mesh_core::apply::report_of_aws_event;
+use mesh_core::apply::aws_event_command;
 use mesh_core::state::Command;
-use mesh_core::state::aws_event::AwsFacts;
+use mesh_core::state::aws_event::AwsEventDetails;
 
 use crate::agent::CallFault;
 use crate::setup::{Engine, ORDERS, SERVICES, region_id, region_in};
 use crate::simulation::Simulation;
-use crate::world::{Gate, Link, Membership, Name, Resource, SECOND};
+use crate::world::{DnsName, Gate, Link, Membership, Resource, SECOND};
 
 impl Simulation {
     /// Returns an error if the fault hits nothing in this state.
@@ -37,17 +37,17 @@ impl Simulation {
                 return Err("the name has no records in a zone".to_owned());
             }
             ("reopen" | "fence", Some(region)) if self.world.setup.engine() == Some(Engine::Aurora) => {
-                self.switch_over_by_hand(region)?;
+                self.switch_over_manually(region)?;
             }
             ("move-record", Some(region)) => {
                 let shares = [0, 1, 2].map(|other| if other == region { 100 } else { 0 });
-                application.name = Name { shares, changed_at: self.world.now, edited: true, ..application.name };
+                application.name = DnsName { shares, changed_at: self.world.now, edited: true, ..application.name };
             }
             (verb @ ("turn-on" | "turn-off"), Some(region)) => {
                 self.resize_by_hand(words[1], region, verb == "turn-on")?
             }
             (verb, Some(region)) => self.fault_in(verb, region)?,
-            (verb, None) => self.report_trouble(verb)?,
+            (verb, None) => self.report_problem(verb)?,
         }
         Ok(())
     }
@@ -56,17 +56,19 @@ impl Simulation {
         let (now, agents) = (self.world.now, self.agents_of(region).collect::<Vec<_>>());
         // A hook is a fence only in a region that the mesh has left.
         let has_hook = self.world.setup.engine().is_none() && self.orders().authority.contains_key(&region_id(region));
-        let here = &mut self.world.regions[region];
+        let local = &mut self.world.regions[region];
         match verb {
-            "cut" if here.link == Link::Up => here.link = Link::Cut,
-            "lose" if here.link != Link::Lost => (here.link, here.database.old_sessions) = (Link::Lost, false),
-            "return" if here.link != Link::Up => {
-                if std::mem::take(&mut here.link) == Link::Lost {
+            "cut" if local.link == Link::Up => local.link = Link::Cut,
+            "lose" if local.link != Link::Lost => (local.link, local.database.old_sessions) = (Link::Lost, false),
+            "return" if local.link != Link::Up => {
+                if std::mem::take(&mut local.link) == Link::Lost {
                     agents.into_iter().for_each(|agent| self.agents[agent].restart(now));
                 }
             }
-            "block-health-checks" if self.world.setup.follows_health_checks(ORDERS) => here.blocks_health_checks = true,
-            "allow-health-checks" if here.blocks_health_checks => here.blocks_health_checks = false,
+            "block-health-checks" if self.world.setup.follows_health_checks(ORDERS) => {
+                local.blocks_health_checks = true
+            }
+            "allow-health-checks" if local.blocks_health_checks => local.blocks_health_checks = false,
             "kill-agent" => {
                 let agent = agents.into_iter().find(|agent| !self.agents[*agent].killed).ok_or("none runs")?;
                 self.agents[agent].killed = true;
@@ -75,27 +77,27 @@ impl Simulation {
                 let killed: Vec<usize> = agents.into_iter().filter(|agent| self.agents[*agent].killed).collect();
                 killed.into_iter().for_each(|agent| self.agents[agent].restart(now));
             }
-            "stop-database" if here.database.is_running() => {
-                (here.database.stopped, here.database.old_sessions) = (true, false);
+            "stop-database" if local.database.is_running() => {
+                (local.database.stopped, local.database.old_sessions) = (true, false);
             }
-            "start-database" if here.database.stopped => here.database.stopped = false,
-            "pause-replication" if here.database.source.is_some() => here.database.replication_paused = true,
-            "resume-replication" if here.database.replication_paused => here.database.replication_paused = false,
-            "promote" if here.link != Link::Lost && here.database.is_running() && here.database.source.is_some() => {
-                here.database.promote();
-                here.database.membership = Membership::Detached;
-                self.opened_by_hand(region);
+            "start-database" if local.database.stopped => local.database.stopped = false,
+            "pause-replication" if local.database.source.is_some() => local.database.replication_paused = true,
+            "resume-replication" if local.database.replication_paused => local.database.replication_paused = false,
+            "promote" if local.link != Link::Lost && local.database.is_running() && local.database.source.is_some() => {
+                local.database.promote();
+                local.database.membership = Membership::Detached;
+                self.record_manual_unfence(region);
             }
-            "reopen" if here.link != Link::Lost && here.database.is_running() && here.database.fenced => {
-                (here.database.fenced, here.database.old_sessions) = (false, false);
-                self.opened_by_hand(region);
+            "reopen" if local.link != Link::Lost && local.database.is_running() && local.database.fenced => {
+                (local.database.fenced, local.database.old_sessions) = (false, false);
+                self.record_manual_unfence(region);
             }
-            "reopen" if here.link != Link::Lost && has_hook && here.hook_closed && here.table.is_some() => {
-                here.hook_closed = false;
-                self.opened_by_hand(region);
+            "reopen" if local.link != Link::Lost && has_hook && local.hook_fenced && local.table.is_some() => {
+                local.hook_fenced = false;
+                self.record_manual_unfence(region);
             }
-            "fence" if here.link != Link::Lost && here.database.accepts_writes() => {
-                (here.database.fenced, here.database.old_sessions) = (true, false);
+            "fence" if local.link != Link::Lost && local.database.accepts_writes() => {
+                (local.database.fenced, local.database.old_sessions) = (true, false);
             }
             "deploy" if self.world.applications[ORDERS].destroyed[region] => self.world.deploy(region),
             _ => return Err(format!("nothing to {verb}")),
@@ -106,7 +108,7 @@ impl Simulation {
 
     /// Capacity that is turned on gets larger than the manifest asks.
     fn resize_by_hand(&mut self, name: &str, region: usize, is_on: bool) -> Result<(), String> {
-        let (resource, _) = Resource::ALL.into_iter().find(|(_, known)| *known == name).expect("a resource");
+        let (resource, _) = Resource::ALL.into_iter().find(|(_, existing)| *existing == name).expect("a resource");
         let world = &mut self.world;
         let size = if is_on { 1 + u32::from(resource.is_capacity()) } else { 0 };
         let exists = world.setup.declares(resource.option()) && !world.applications[ORDERS].destroyed[region];
@@ -118,33 +120,33 @@ impl Simulation {
     }
 
     /// Aurora has no fence of its own: an outsider opens a region by making it the writer, which closes another.
-    fn switch_over_by_hand(&mut self, region: usize) -> Result<(), String> {
+    fn switch_over_manually(&mut self, region: usize) -> Result<(), String> {
         self.world.switch_global_cluster(region)?;
-        self.opened_by_hand(region);
+        self.record_manual_unfence(region);
         Ok(())
     }
 
     /// The outsider connects directly, not through a proxy, and writes at once.
-    fn opened_by_hand(&mut self, region: usize) {
-        self.world.regions[region].opened_by_hand = true;
-        if self.world.is_open(region) {
+    fn record_manual_unfence(&mut self, region: usize) {
+        self.world.regions[region].manually_unfenced = true;
+        if self.world.is_writable(region) {
             self.world.write(region);
         }
     }
 
     /// Trouble of the mesh itself, and of AWS. It only leads to notifications.
-    fn report_trouble(&mut self, verb: &str) -> Result<(), String> {
+    fn report_problem(&mut self, verb: &str) -> Result<(), String> {
         self.leader.as_ref().ok_or("there is no leader")?;
         self.commit(match verb {
             "aws-event" => {
-                let event = (format!("event-{}", self.world.now), AwsFacts::default());
-                report_of_aws_event(&self.fleet, &self.view(), region_id(0), event, None)
+                let event = (format!("event-{}", self.world.now), AwsEventDetails::default());
+                aws_event_command(&self.cluster, &self.view(), region_id(0), event, None)
             }
             "certificate-expires" => {
                 let until = Some(self.now().plus(Duration::from_secs(3600)));
-                Command::NoteCertificate { until, programs: Vec::new() }
+                Command::RecordCertificateExpiry { until, components: Vec::new() }
             }
-            "replica-differs" => Command::NoteReplicas { differing: BTreeSet::from([3]), unclear: false },
+            "replica-differs" => Command::RecordDivergence { diverged: BTreeSet::from([3]), no_majority: false },
             _ => panic!("no such line: {verb}"),
         })
     }

@@ -3,8 +3,8 @@
 //! Each seed uses only some of the themes (Groce and others: "Swarm testing", ISSTA 2012). A sequence with few features gets
 //! further into each of them.
 
+use crate::checker::Violations;
 use crate::coverage::Coverage;
-use crate::judge::Violations;
 use crate::plant::Bug;
 use crate::script::{LAST_LINE, Script};
 use crate::setup::{KINDS, MODES, OPTIONS, ORDERS, REGIONS, RESOURCE_OPTIONS, ROUTINGS, SERVICES, Setup, region_of};
@@ -121,18 +121,18 @@ impl Rng {
     fn weighted<'l>(&mut self, lines: &[(u64, &'l str)]) -> &'l str {
         let total: u64 = lines.iter().map(|(weight, _)| weight).sum();
         let mut left = self.below(usize::try_from(total).expect("a small sum")) as u64;
-        let is_drawn = |(weight, _): &&(u64, &str)| left.checked_sub(*weight).map(|rest| left = rest).is_none();
-        lines.iter().find(is_drawn).expect("below the sum").1
+        let is_selected = |(weight, _): &&(u64, &str)| left.checked_sub(*weight).map(|rest| left = rest).is_none();
+        lines.iter().find(is_selected).expect("below the sum").1
     }
 }
 
-pub struct Played {
+pub struct SequenceResult {
     pub script: Script,
     pub violations: Violations,
     pub coverage: Coverage,
 }
 
-pub fn play(seed: u64, bug: Option<Bug>) -> Played {
+pub fn play(seed: u64, bug: Option<Bug>) -> SequenceResult {
     let mut rng = Rng(seed.wrapping_mul(0xd134_2543_de82_ef95));
     let options = u32::try_from(rng.below(1 << (OPTIONS.len() - RESOURCE_OPTIONS.len()))).expect("few options");
     // Half of the sequences have the default.
@@ -155,7 +155,7 @@ pub fn play(seed: u64, bug: Option<Bug>) -> Played {
     let mut simulation = Simulation::new(setup, bug, false);
     let mut script = Script { setup, lines: Vec::new() };
     for _ in 0..8 + rng.below(16) {
-        let line = draw(&simulation, &lines, &mut rng);
+        let line = sample_line(&simulation, &lines, &mut rng);
         let wait = Some(WAITS[rng.below(WAITS.len())]).filter(|seconds| *seconds > 0);
         for line in [line].into_iter().chain(wait.map(|seconds| format!("wait {seconds}s"))) {
             simulation.play(&line);
@@ -163,12 +163,12 @@ pub fn play(seed: u64, bug: Option<Bug>) -> Played {
         }
     }
     simulation.play(LAST_LINE);
-    Played { script, violations: simulation.judges.violations, coverage: simulation.coverage }
+    SequenceResult { script, violations: simulation.checkers.violations, coverage: simulation.coverage }
 }
 
-fn draw(simulation: &Simulation, themes: &[(u64, &str)], rng: &mut Rng) -> String {
+fn sample_line(simulation: &Simulation, themes: &[(u64, &str)], rng: &mut Rng) -> String {
     let services: Vec<usize> =
-        [ORDERS, ORDERS, 1, 2].into_iter().filter(|it| simulation.service(*it).is_some()).collect();
+        [ORDERS, ORDERS, 1, 2].into_iter().filter(|index| simulation.service(*index).is_some()).collect();
     let service = services[rng.below(services.len())];
     let regions = simulation.world.setup.regions();
     let active = simulation.service(service).map_or(0, |service| region_of(&service.active));
@@ -190,12 +190,12 @@ fn draw(simulation: &Simulation, themes: &[(u64, &str)], rng: &mut Rng) -> Strin
 /// The lines that apply to what is in progress, whatever the themes are.
 fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)> {
     let service = simulation.service(index).expect("it was drawn");
-    let run = |id| simulation.fleet.runs.get(id);
+    let run = |id| simulation.cluster.runs.get(id);
     let (current, procedure) = (service.current_run.as_ref().and_then(run), service.procedure.as_ref().and_then(run));
     let migrates = procedure.is_some_and(|run| run.plan.is_migration());
-    let is_blocked = service.rolling().is_some_and(|(rollout, _)| rollout.held);
+    let is_blocked = service.active_rollout().is_some_and(|(rollout, _)| rollout.blocked);
     let continue_rollout = if is_blocked { "meshctl run retry ROLLOUT:{s}" } else { "meshctl run resume ROLLOUT:{s}" };
-    let has_gate = migrates || service.rolling().is_some();
+    let has_gate = migrates || service.active_rollout().is_some();
     let conditions: [(bool, &[(u64, &str)]); 20] = [
         (true, &[(1, "wait 30s")]),
         (
@@ -218,15 +218,15 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
         ),
         (migrates, &[(3, "meshctl failover {s} --to {o}"), (1, "meshctl switchover {s} --to {o}"), (4, "wait 150s")]),
         (
-            !service.closing.is_empty(),
+            !service.fence_runs.is_empty(),
             &[(1, "meshctl run approve FENCE:{s} --skip STEP"), (1, "meshctl run abort FENCE:{s}")],
         ),
         (has_gate, &[(1, "gate-fails {s}"), (2, "gate-has-no-data {s}"), (2, "errors-rise {s}")]),
         (
-            service.rolling().is_some(),
+            service.active_rollout().is_some(),
             &[(1, "meshctl run pause ROLLOUT:{s}"), (1, continue_rollout), (2, "meshctl run abort ROLLOUT:{s}")],
         ),
-        (service.rolling().is_some_and(|(rollout, _)| rollout.paused.is_some()), &[(12, continue_rollout)]),
+        (service.active_rollout().is_some_and(|(rollout, _)| rollout.paused.is_some()), &[(12, continue_rollout)]),
         (
             !service.workflows.is_empty(),
             &[
@@ -236,7 +236,7 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
             ],
         ),
         (
-            simulation.fleet.workflows(service).any(|run| run.paused.is_some()),
+            simulation.cluster.workflows(service).any(|run| run.paused.is_some()),
             &[(8, "meshctl run resume WORKFLOW:{s}")],
         ),
         (
@@ -245,12 +245,12 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
         ),
         (service.drill().is_some(), &[(1, "meshctl run abort DRILL:{s}")]),
         (service.scheduled.is_some(), &[(1, "meshctl switchover {s} --cancel")]),
-        (service.unreconciled().next().is_some(), &[(2, "meshctl run resolve {s}")]),
+        (service.unresolved_lost_writes().next().is_some(), &[(2, "meshctl run resolve {s}")]),
         (
-            simulation.fleet.frozen(&service.manifest.service, simulation.now()).is_some(),
+            simulation.cluster.active_freeze(&service.manifest.service, simulation.now()).is_some(),
             &[(3, "meshctl unfreeze {s}"), (2, "meshctl unfreeze")],
         ),
-        (!service.armed, &[(20, "meshctl service enable {s}"), (10, "meshctl service enable {s} --writer {r}")]),
+        (!service.enabled, &[(20, "meshctl service enable {s}"), (10, "meshctl service enable {s} --writer {r}")]),
         (
             simulation.leader.is_none(),
             &[
@@ -260,7 +260,7 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
             ],
         ),
     ];
-    conditions.into_iter().filter(|(holds, _)| *holds).flat_map(|(_, lines)| lines).copied().collect()
+    conditions.into_iter().filter(|(condition, _)| *condition).flat_map(|(_, lines)| lines).copied().collect()
 }
 
 /// The lines that end a fault.
@@ -283,7 +283,8 @@ fn repairs(simulation: &Simulation) -> Vec<String> {
         let stopped = world.applications.iter().zip(SERVICES).filter(|(application, _)| application.stopped[index]);
         lines.extend(stopped.map(|(_, service)| format!("start-application {service} {name}")));
     }
-    let gated = world.applications.iter().zip(SERVICES).filter(|(it, _)| it.gate != Gate::Passes || it.has_errors);
+    let gated =
+        world.applications.iter().zip(SERVICES).filter(|(state, _)| state.gate != Gate::Passes || state.has_errors);
     lines.extend(gated.map(|(_, service)| format!("gate-passes {service}")));
     lines
 }

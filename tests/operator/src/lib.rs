@@ -13,13 +13,13 @@
 )]
 
 mod agent;
+pub mod checker;
 pub mod coverage;
+mod dns;
 mod emergency;
 mod faults;
 pub mod generate;
-pub mod judge;
 mod leader;
-mod names;
 mod people;
 pub mod plant;
 mod providers;

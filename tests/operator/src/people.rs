@@ -8,15 +8,15 @@ mod advice;
 use std::time::Duration;
 
 use mesh_core::auth;
-use mesh_core::controller::drill::Kind;
+use mesh_core::controller::drill::DrillKind;
 use mesh_core::controller::request::RunRequest;
 use mesh_core::model::ids::{KeyId, RunId, StepId};
 use mesh_core::plan::shift::Shares;
 use mesh_core::plan::workflow::Workflow;
 use mesh_core::plan::{MIGRATION, Plan, PlanKind};
 use mesh_core::policy::migration;
-use mesh_core::state::run::{Approval, Cause, Need, Run, RunState};
-use mesh_core::state::{Command, Fleet};
+use mesh_core::state::run::{Approval, RequiredAction, Run, RunCause, RunState};
+use mesh_core::state::{ClusterState, Command};
 
 use crate::setup::{ORDERS, SERVICES, Setup, region_id, region_in, region_of, service_id, service_of};
 use crate::simulation::Simulation;
@@ -30,7 +30,7 @@ pub struct People {
     pub refusal: String,
     manifests: [Setup; 3],
     saved_plan: Option<Plan>,
-    backup: Option<Fleet>,
+    backup: Option<ClusterState>,
 }
 
 /// A command line, split into words.
@@ -65,10 +65,10 @@ impl Simulation {
         let line = Line { service: named.unwrap_or(ORDERS), region: region_in(text), words };
         let (service, by, now) = (service_id(line.service), BY.to_owned(), self.now());
         let (reason, in_an_hour) = (|| "a reason".to_owned(), now.plus(Duration::from_secs(3600)));
-        let (known, soon) = (self.service(line.service), now.plus(Duration::from_secs(90)));
+        let (current, soon) = (self.service(line.service), now.plus(Duration::from_secs(90)));
         let command = match verb(text) {
             "switchover" if line.has("--cancel") || line.has("never") => {
-                let scheduled = known.and_then(|it| it.scheduled.as_ref()).ok_or("nothing is scheduled")?;
+                let scheduled = current.and_then(|state| state.scheduled.as_ref()).ok_or("nothing is scheduled")?;
                 Command::Abort { run: scheduled.run.clone(), by, reason: reason() }
             }
             "switchover" if line.has("--in") => {
@@ -77,7 +77,7 @@ impl Simulation {
             "failover" => return self.request(&line, PlanKind::Failover, None),
             "switchover" => return self.request(&line, PlanKind::Switchover, None),
             "service reprotect" if line.has("--postgresql-only") => return self.request(&line, PlanKind::Rejoin, None),
-            "service reprotect" => return self.request(&line, PlanKind::Protect, None),
+            "service reprotect" => return self.request(&line, PlanKind::Reprotect, None),
             "traffic shift" => return self.request(&line, PlanKind::Shift, None),
             "traffic init" => return self.request(&line, PlanKind::TrafficSetup, None),
             "traffic repair" => return self.request(&line, PlanKind::TrafficRepair, None),
@@ -85,18 +85,21 @@ impl Simulation {
             "migrate start" => return self.request(&line, PlanKind::Procedure, Some(MIGRATION)),
             "execute" => {
                 let plan = self.people.saved_plan.clone().ok_or("no plan was saved")?;
-                return self.start(plan, BY, Cause::Asked);
+                return self.start(plan, BY, RunCause::Manual);
             }
             "failback" => {
-                let confirmed =
-                    known.into_iter().flat_map(|it| it.unreconciled()).map(|lost| lost.run.clone()).collect();
+                let confirmed = current
+                    .into_iter()
+                    .flat_map(|state| state.unresolved_lost_writes())
+                    .map(|lost| lost.run.clone())
+                    .collect();
                 let (at, confirms_all) = (line.has("--in").then_some(soon), line.has("--yes"));
                 return self.workflow(&line, Workflow::Failback { at, confirmed, confirms_all });
             }
             "emergency" => return self.order_emergency(line.region.ok_or("no region")?, line.has("--give-up")),
             "run approve" => return self.approve(&self.run_of(&line)?.clone(), &line),
-            "migrate cutover" => return self.answer(line.service, migration::CUTOVER),
-            "migrate finish" => return self.answer(line.service, migration::FINISH),
+            "migrate cutover" => return self.approve_step(line.service, migration::CUTOVER),
+            "migrate finish" => return self.approve_step(line.service, migration::FINISH),
             "migrate rollback" => {
                 Command::Abort { run: self.migration(line.service)?.id.clone(), by, reason: reason() }
             }
@@ -105,54 +108,54 @@ impl Simulation {
             "run pause" => Command::Pause { run: self.run_of(&line)?.id.clone(), by },
             "run resume" => Command::Resume { run: self.run_of(&line)?.id.clone(), by },
             "run resolve" => {
-                let lost = self.service(line.service).and_then(|service| service.unreconciled().next());
-                let run = lost.map(|it| it.run.clone()).ok_or("no lost writes are listed")?;
-                Command::Reconcile { run, note: reason(), by }
+                let lost = self.service(line.service).and_then(|service| service.unresolved_lost_writes().next());
+                let run = lost.map(|writes| writes.run.clone()).ok_or("no lost writes are listed")?;
+                Command::ResolveLostWrites { run, note: reason(), by }
             }
             "traffic rollout start" => return self.workflow(&line, Workflow::Rollout { name: "west".to_owned() }),
             "drill" => {
-                let kind = if line.has("--rehearse") { Kind::Rehearse } else { Kind::Switchover };
+                let kind = if line.has("--rehearse") { DrillKind::Preflight } else { DrillKind::Switchover };
                 return self.workflow(&line, Workflow::Drill { kind, until: in_an_hour });
             }
             "freeze" => Command::Freeze { service: named.map(service_id), until: in_an_hour, by, reason: reason() },
             "unfreeze" => Command::Unfreeze { service: named.map(service_id), by },
             "service reset-cooldown" => Command::Acknowledge { service, by },
-            "alert test" => Command::TestNotices { service, by },
-            "alert ack" => Command::AcknowledgeNotices { service, by },
+            "alert test" => Command::TestNotifications { service, by },
+            "alert ack" => Command::AcknowledgeNotifications { service, by },
             other => return self.administer(other, &line),
         };
         self.commit(command)
     }
 
     fn request(&mut self, line: &Line<'_>, kind: PlanKind, procedure: Option<&str>) -> Result<(), String> {
-        let mut wanted = RunRequest::new(kind, line.region.map(region_id));
-        wanted.procedure = procedure.map(str::to_owned);
+        let mut request = RunRequest::new(kind, line.region.map(region_id));
+        request.procedure = procedure.map(str::to_owned);
         if kind == PlanKind::Shift {
             let shares = line.words.iter().filter_map(|word| word.split_once('='));
             let shares = shares.map(|(region, share)| (region.to_owned(), share.parse().expect("a share")));
-            (wanted.to, wanted.shares) = (None, Shares::new(shares).map_err(|error| error.to_string())?);
+            (request.to, request.shares) = (None, Shares::new(shares).map_err(|error| error.to_string())?);
         }
-        let plan = self.plan(&service_id(line.service), &wanted)?;
+        let plan = self.plan(&service_id(line.service), &request)?;
         if line.has("--save") {
             self.people.saved_plan = Some(plan);
             return Ok(());
         }
-        let despite_freeze = Cause::DespiteFreeze { reason: "a reason".to_owned() };
-        self.start(plan, BY, if line.has("--override-freeze") { despite_freeze } else { Cause::Asked })
+        let override_freeze = RunCause::OverrideFreeze { reason: "a reason".to_owned() };
+        self.start(plan, BY, if line.has("--override-freeze") { override_freeze } else { RunCause::Manual })
     }
 
     fn workflow(&mut self, line: &Line<'_>, workflow: Workflow) -> Result<(), String> {
-        let wanted = RunRequest::of_workflow(workflow, Some(region_id(line.region.unwrap_or(1))));
-        let plan = self.plan(&service_id(line.service), &wanted)?;
-        self.start(plan, BY, Cause::Asked)
+        let request = RunRequest::for_workflow(workflow, Some(region_id(line.region.unwrap_or(1))));
+        let plan = self.plan(&service_id(line.service), &request)?;
+        self.start(plan, BY, RunCause::Manual)
     }
 
     fn migration(&self, service: usize) -> Result<&Run, &'static str> {
-        let run = self.service(service).and_then(|service| self.fleet.runs.get(service.procedure.as_ref()?));
+        let run = self.service(service).and_then(|service| self.cluster.runs.get(service.procedure.as_ref()?));
         run.filter(|run| run.plan.is_migration()).ok_or("no migration is in progress")
     }
 
-    fn answer(&mut self, service: usize, step: &str) -> Result<(), String> {
+    fn approve_step(&mut self, service: usize, step: &str) -> Result<(), String> {
         let run = self.migration(service)?;
         let subject = auth::step_subject(&run.id, &StepId::new(step).expect("a name"), &run.plan_hash);
         self.sign(&run.id.clone(), &subject)
@@ -161,32 +164,37 @@ impl Simulation {
     /// Signs what the run asks for, as `meshctl run approve` does.
     fn approve(&mut self, run: &Run, line: &Line<'_>) -> Result<(), String> {
         let (id, hash) = (&run.id, &run.plan_hash);
-        let held_at = match &run.state {
-            RunState::Held { need: Need::Decision { step } | Need::Approval { step, .. }, .. } => Some(step),
+        let blocked_at = match &run.state {
+            RunState::Blocked {
+                need: RequiredAction::Decision { step } | RequiredAction::Approval { step, .. },
+                ..
+            } => Some(step),
             _ => run.open_intents().next().map(|(step, _, _)| &step.id),
         };
-        let step = |flag: &str| line.value(flag).and_then(|name| StepId::new(name).ok()).or_else(|| held_at.cloned());
-        let asks = matches!(run.state, RunState::Held { need: Need::Approval { .. }, .. });
+        let step =
+            |flag: &str| line.value(flag).and_then(|name| StepId::new(name).ok()).or_else(|| blocked_at.cloned());
+        let needs_approval = matches!(run.state, RunState::Blocked { need: RequiredAction::Approval { .. }, .. });
         if line.has("--skip") {
             self.sign(id, &auth::skip_subject(id, &step("--skip").ok_or("no step to skip")?, hash))?;
             // In an aborted run, the signers state that a silent target accepts no writes.
             let target = region_of(&run.plan.to);
             let is_silent = !self.agents_of(target).any(|agent| self.is_connected(agent));
-            self.world.regions[target].given_up |= run.unwind.is_some() && is_silent;
+            self.world.regions[target].loss_approved |= run.rollback.is_some() && is_silent;
             Ok(())
-        } else if let RunState::Held { need: Need::Discard { region, since, .. }, .. } = &run.state {
+        } else if let RunState::Blocked { need: RequiredAction::Discard { region, since, .. }, .. } = &run.state {
             self.sign(id, &auth::discard_subject(id, hash, region, *since))?;
             let region = region_of(region);
-            self.world.discarded = self.world.discarded | self.world.stored(region) | self.world.regions[region].kept;
+            self.world.discarded =
+                self.world.discarded | self.world.stored(region) | self.world.regions[region].retained;
             Ok(())
         } else if run.plan.kind == PlanKind::Procedure {
             self.sign(id, &auth::step_subject(id, &step("--step").ok_or("nothing is asked")?, hash))
-        } else if asks {
+        } else if needs_approval {
             self.sign(id, &auth::proceed_subject(id, hash, &run.loss))
         } else {
             self.sign(id, &auth::loss_subject(id, hash, &run.loss))?;
             let has_data = service_of(&run.plan.service) != crate::setup::FRONT;
-            self.world.regions[region_of(&run.plan.from)].given_up |= has_data && run.plan.kind.moves();
+            self.world.regions[region_of(&run.plan.from)].loss_approved |= has_data && run.plan.kind.moves();
             Ok(())
         }
     }

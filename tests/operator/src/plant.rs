@@ -2,11 +2,11 @@
 //!
 //! A bug changes the model, or the input or output of the core. The core has no switches for bugs.
 
-use mesh_core::controller::engine::View;
-use mesh_core::health::Sight;
+use mesh_core::controller::engine::LeaderView;
+use mesh_core::health::Observation;
 use mesh_core::health::signal::Reading;
-use mesh_core::plan::Role;
-use mesh_core::plan::job::{Job, Observation};
+use mesh_core::plan::StepRole;
+use mesh_core::plan::job::{Job, ResourceObservation};
 use mesh_core::state::Command;
 
 use crate::setup::region_id;
@@ -64,16 +64,16 @@ impl Simulation {
     pub fn plant_drops(&self, command: &Command) -> bool {
         matches!(
             (self.bug, command),
-            (Some(Bug::FenceIsNotRepeated), Command::FenceAgain { .. })
+            (Some(Bug::FenceIsNotRepeated), Command::Refence { .. })
                 | (Some(Bug::OutagesAreNotRaised), Command::RaiseAlert { .. })
         )
     }
 
     pub fn plant_in_state(&mut self) {
-        for service in self.fleet.services.values_mut() {
+        for service in self.cluster.services.values_mut() {
             match self.bug {
-                Some(Bug::OnlyCopyIsForgotten) => (service.unreplicated, service.left_behind) = Default::default(),
-                Some(Bug::LostWritesAreNotListed) => service.left_behind.clear(),
+                Some(Bug::OnlyCopyIsForgotten) => (service.unreplicated, service.lost_writes) = Default::default(),
+                Some(Bug::LostWritesAreNotListed) => service.lost_writes.clear(),
                 _ => {}
             }
         }
@@ -83,40 +83,41 @@ impl Simulation {
         for (region, before) in self.world.regions.iter_mut().zip(&before.regions) {
             match (self.bug, job.action.name()) {
                 (Some(Bug::FenceLeavesSessions), "postgres-fence") => region.database.old_sessions = true,
-                (Some(Bug::RewindKeepsNoCopy), "postgres-rejoin") => region.kept = before.kept,
+                (Some(Bug::RewindKeepsNoCopy), "postgres-rejoin") => region.retained = before.retained,
                 _ => {}
             }
         }
     }
 
-    pub fn plant_in_observation(&self, job: &Job, observation: Observation) -> Observation {
+    pub fn plant_in_observation(&self, job: &Job, observation: ResourceObservation) -> ResourceObservation {
         let is_assumed = match self.bug {
-            Some(Bug::ReplicaIsAssumed) => job.action.role() == Role::LookAtTarget,
-            Some(Bug::CatchUpIsAssumed) => job.action.role() == Role::CatchUp,
-            Some(Bug::ResourcesAreAssumed) => matches!(job.action.role(), Role::Capacity | Role::Admit),
+            Some(Bug::ReplicaIsAssumed) => job.action.role() == StepRole::TargetPreflight,
+            Some(Bug::CatchUpIsAssumed) => job.action.role() == StepRole::CatchUp,
+            Some(Bug::ResourcesAreAssumed) => matches!(job.action.role(), StepRole::Capacity | StepRole::Unfence),
             _ => false,
         };
-        if is_assumed { Observation::Satisfied { read_back: "{}".to_owned() } } else { observation }
+        if is_assumed { ResourceObservation::Satisfied { read_back: "{}".to_owned() } } else { observation }
     }
 
-    pub fn plant_in_sights(&self, sights: &mut Vec<Sight>) {
-        sights.retain_mut(|sight| match (self.bug, &sight.signal.reading) {
+    pub fn plant_in_evidence(&self, observations: &mut Vec<Observation>) {
+        observations.retain_mut(|observation| match (self.bug, &observation.signal.reading) {
             (Some(Bug::FencesAreNotRead | Bug::ResourcesAreAssumed), Reading::Fence { .. })
             | (Some(Bug::NamesAreNotRead), Reading::Drift { .. }) => false,
             (Some(Bug::NoDataPasses), Reading::Unknown { .. }) => {
-                std::sync::Arc::make_mut(&mut sight.signal).reading = Reading::Passing { latency: Default::default() };
+                std::sync::Arc::make_mut(&mut observation.signal).reading =
+                    Reading::Passing { latency: Default::default() };
                 true
             }
             _ => true,
         });
     }
 
-    pub fn plant_in_view(&self, view: &mut View) {
+    pub fn plant_in_view(&self, view: &mut LeaderView) {
         for health in view.health.values_mut().filter(|_| self.bug == Some(Bug::ReplicaIsAssumed)) {
             health.readings.writers.clear();
         }
         for health in view.health.values_mut().filter(|_| self.bug == Some(Bug::HealthIsAssumed)) {
-            health.serves = (0..3).map(|region| (region_id(region), true)).collect();
+            health.serving = (0..3).map(|region| (region_id(region), true)).collect();
         }
     }
 }

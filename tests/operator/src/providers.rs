@@ -9,17 +9,17 @@ mod resources;
 
 use mesh_core::kinds::ResourceStep;
 use mesh_core::kinds::dns::DnsStep;
-use mesh_core::manifest::{RecordData, RecordSet, Routing};
-use mesh_core::model::step_output::Findings;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::manifest::{RecordData, RecordSet, RoutingPolicy};
+use mesh_core::model::step_output::StepOutput;
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, Program};
-use mesh_core::policy::migration::BEGINS_COPY_BACK;
+use mesh_core::policy::migration::REVERSE_COPY_PREFIX;
 
 use crate::setup::{region_in, region_of, service_of};
-use crate::world::{Name, World};
+use crate::world::{DnsName, World};
 
 /// `accepted`: a call of this intent was accepted.
-pub fn observe(world: &World, job: &Job, accepted: bool) -> Observation {
+pub fn observe(world: &World, job: &Job, accepted: bool) -> ResourceObservation {
     let region = region_of(&job.region);
     match &job.action {
         Action::Resource(ResourceStep::Postgresql(step)) => postgres::observe(world, job, step),
@@ -30,10 +30,10 @@ pub fn observe(world: &World, job: &Job, accepted: bool) -> Observation {
             observe_name(&world.applications[service_of(&job.service)].name, job, step)
         }
         Action::Resource(step) => resources::observe(world, job, step),
-        Action::HookFence { .. } => done_if(world.regions[region].hook_closed),
-        Action::HookUnfence { .. } => done_if(!world.regions[region].hook_closed),
+        Action::HookFence { .. } => done_if(world.regions[region].hook_fenced),
+        Action::HookUnfence { .. } => done_if(!world.regions[region].hook_fenced),
         Action::RunProgram { .. } => done_if(accepted),
-        Action::ResolversAnswer { .. } => done_if(true),
+        Action::AwaitDnsPropagation { .. } => done_if(true),
         other => panic!("the model has no provider for {}", other.name()),
     }
 }
@@ -52,16 +52,16 @@ pub fn call(world: &mut World, job: &Job) -> CallResult {
             world.applications[service_of(&job.service)].name.edited = false
         }
         Action::Resource(ResourceStep::Dns(_)) => {
-            let (shares, ttl) = answers(job.action.published().expect("only a replacement calls").sets);
+            let (shares, ttl) = answers(job.action.replaced_record().expect("only a replacement calls").sets);
             let name = &mut world.applications[service_of(&job.service)].name;
             let changed_at = if shares == name.shares { name.changed_at } else { world.now };
-            *name = Name { shares, ttl, token: job.token, changed_at, edited: false };
+            *name = DnsName { shares, ttl, token: job.token, changed_at, edited: false };
         }
         Action::Resource(step) => resources::call(world, job, step),
-        Action::HookFence { .. } => world.regions[region].hook_closed = true,
-        Action::HookUnfence { .. } => world.regions[region].hook_closed = false,
+        Action::HookFence { .. } => world.regions[region].hook_fenced = true,
+        Action::HookUnfence { .. } => world.regions[region].hook_fenced = false,
         // It only notes where the copy back begins.
-        Action::RunProgram { .. } if job.step.as_str().starts_with(BEGINS_COPY_BACK) => {}
+        Action::RunProgram { .. } if job.step.as_str().starts_with(REVERSE_COPY_PREFIX) => {}
         Action::RunProgram { program } => {
             if let Err(reason) = run(world, region, program) {
                 return CallResult::Rejected { reason: reason.to_owned() };
@@ -77,7 +77,7 @@ pub fn answers(sets: &[RecordSet]) -> ([u32; 3], u64) {
     let (mut weights, mut ttl) = ([0; 3], 0);
     for set in sets {
         let RecordData::Values { ttl_seconds, values } = &set.data else { continue };
-        let weight = if let Routing::Weighted(weight) = set.routing { u32::from(weight) } else { 1 };
+        let weight = if let RoutingPolicy::Weighted(weight) = set.routing { u32::from(weight) } else { 1 };
         weights[region_in(&values[0]).expect("a region's address")] += weight;
         ttl = u64::from(*ttl_seconds);
     }
@@ -85,19 +85,19 @@ pub fn answers(sets: &[RecordSet]) -> ([u32; 3], u64) {
     (weights.map(|weight| weight * 100 / total), ttl)
 }
 
-fn observe_name(name: &Name, job: &Job, step: &DnsStep) -> Observation {
+fn observe_name(name: &DnsName, job: &Job, step: &DnsStep) -> ResourceObservation {
     if name.token.generation > job.token.generation {
-        return Observation::Superseded { found: name.token.to_string() };
+        return ResourceObservation::Superseded { current: name.token.to_string() };
     }
     match step {
-        DnsStep::SteerCheck { .. } if name.edited => return blocked("the name does not follow health checks"),
+        DnsStep::HealthRoutingCheck { .. } if name.edited => return blocked("the name does not follow health checks"),
         DnsStep::Route53SetUp { .. } => return done_if(!name.edited),
-        DnsStep::SteerMove { sets, .. } | DnsStep::MeshDnsAnswer { sets, .. } => {
+        DnsStep::HealthRoutingSwitch { sets, .. } | DnsStep::MeshDnsAnswer { sets, .. } => {
             return if answers(sets).0 == name.shares { done_if(true) } else { pending("the old answer") };
         }
         _ => {}
     }
-    match job.action.published().map(|name| name.sets) {
+    match job.action.replaced_record().map(|name| name.sets) {
         None => done_if(true),
         Some(_) if name.token.generation < job.token.generation => done_if(false),
         Some(sets) if answers(sets) == (name.shares, name.ttl) => done_if(true),
@@ -105,9 +105,9 @@ fn observe_name(name: &Name, job: &Job, step: &DnsStep) -> Observation {
     }
 }
 
-fn run(world: &mut World, here: usize, program: &Program) -> Result<(), &'static str> {
+fn run(world: &mut World, local: usize, program: &Program) -> Result<(), &'static str> {
     let regions: Vec<usize> = program.run.iter().filter_map(|word| region_in(word)).collect();
-    if !regions.iter().all(|region| world.reaches(here, *region)) {
+    if !regions.iter().all(|region| world.reaches(local, *region)) {
         return Err("a region does not answer");
     }
     match (program.run[0].as_str(), regions.as_slice()) {
@@ -128,29 +128,29 @@ fn run(world: &mut World, here: usize, program: &Program) -> Result<(), &'static
     Ok(())
 }
 
-fn done_if(is_done: bool) -> Observation {
+fn done_if(is_done: bool) -> ResourceObservation {
     match is_done {
-        true => Observation::Satisfied { read_back: "{}".to_owned() },
-        false => Observation::Ready { before: "{}".to_owned() },
+        true => ResourceObservation::Satisfied { read_back: "{}".to_owned() },
+        false => ResourceObservation::Ready { before: "{}".to_owned() },
     }
 }
 
-fn found(findings: &Findings) -> Observation {
-    Observation::Satisfied { read_back: serde_json::to_string(findings).expect("findings are JSON") }
+fn satisfied_with(output: &StepOutput) -> ResourceObservation {
+    ResourceObservation::Satisfied { read_back: serde_json::to_string(output).expect("findings are JSON") }
 }
 
-fn blocked(reason: &str) -> Observation {
-    Observation::blocked(reason)
+fn blocked(reason: &str) -> ResourceObservation {
+    ResourceObservation::blocked(reason)
 }
 
-fn pending(note: &str) -> Observation {
-    Observation::Pending { note: note.to_owned() }
+fn pending(note: &str) -> ResourceObservation {
+    ResourceObservation::Pending { note: note.to_owned() }
 }
 
-fn unreadable() -> Observation {
-    Observation::Unreadable { reason: "no answer".to_owned() }
+fn unreadable() -> ResourceObservation {
+    ResourceObservation::Unreadable { reason: "no answer".to_owned() }
 }
 
-fn writes_alone() -> Observation {
-    Observation::writes_alone("the target accepts writes of its own")
+fn diverged() -> ResourceObservation {
+    ResourceObservation::standalone("the target accepts writes of its own")
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::judge::{Violation, Violations};
+use crate::checker::{Violation, Violations};
 use crate::plant::Bug;
 use crate::setup::{OPTIONS, ROUTINGS, Setup};
 use crate::simulation::Simulation;
@@ -23,13 +23,13 @@ impl Script {
     pub fn play(&self, bug: Option<Bug>, is_traced: bool) -> Violations {
         let mut simulation = Simulation::new(self.setup, bug, is_traced);
         for line in self.lines.iter().map(String::as_str).chain([LAST_LINE]) {
-            let known = simulation.judges.violations.clone();
+            let existing = simulation.checkers.violations.clone();
             simulation.play(line);
-            for violation in simulation.judges.violations.difference(&known) {
+            for violation in simulation.checkers.violations.difference(&existing) {
                 simulation.trace(|| format!("VIOLATION {violation}"));
             }
         }
-        simulation.judges.violations
+        simulation.checkers.violations
     }
 
     /// Removes lines and options for as long as the violation remains.

@@ -62,7 +62,7 @@ pub enum Engine {
 impl Setup {
     /// Applies one word. An option with the prefix `no-` is turned off.
     pub fn with(mut self, word: &str) -> Option<Self> {
-        let position = |words: &[&str], word: &str| words.iter().position(|known| *known == word);
+        let position = |words: &[&str], word: &str| words.iter().position(|existing| *existing == word);
         if let Some(kind) = position(&KINDS, word) {
             self.kind = kind;
         } else if let Some(mode) = position(&MODES, word) {
@@ -78,7 +78,7 @@ impl Setup {
     }
 
     pub fn has(self, option: &str) -> bool {
-        self.options & (1 << OPTIONS.iter().position(|known| *known == option).expect("an option")) != 0
+        self.options & (1 << OPTIONS.iter().position(|existing| *existing == option).expect("an option")) != 0
     }
 
     pub const fn has_resources(self) -> bool {
@@ -173,7 +173,7 @@ checks:
   - {{ name: gate, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms, observe-only: true }}
   - {{ name: errors, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms, observe-only: true }}
 traffic: [{{ name: www, steer: {routing}, zone-id: {zone}, record: {name}.example.com, active: {records}{endpoints} }}]
-notices: [{{ name: oncall, severity: info, webhook: {{ payload: pagerduty, secret-file: pagerduty }} }}]
+notifications: [{{ name: oncall, severity: info, webhook: {{ payload: pagerduty, secret-file: pagerduty }} }}]
 procedures:
   maintain:
     steps:
@@ -183,7 +183,7 @@ procedures:
 policy:
   automatic: \"{mode}\"
   sustained: 5s
-  cool-down: 5m
+  cooldown: 5m
   fence-timeout: 30s
   catch-up-timeout: 30s
   promote-timeout: 1m
@@ -220,7 +220,7 @@ policy:
                 resources.push(format!("{{ name: database, postgresql: {{ instances: {servers} }} }}"));
             }
             Some(Engine::Rds) => {
-                let groups = "security-groups: [sg-open], closed-security-group: sg-closed, subnet-group: private";
+                let groups = "security-groups: [sg-open], fence-security-group: sg-closed, subnet-group: private";
                 let instances = each(&|region| format!("{{ instance: db-{region}, {groups} }}"));
                 resources.push(format!("{{ name: database, rds: {{ instances: {instances} }} }}"));
             }
@@ -293,10 +293,10 @@ policy:
             lines.push(
                 r#"migration:
   build: [{ name: region, region: target, run: "create {target}", undo: "destroy {target}", repeatable: true }]
-  ttl-ahead: 5s
+  ttl-lead-time: 5s
   watch: 120s
   gates: [gate]
-  keep-old: 30s
+  retain-source: 30s
   clean-up: [{ name: destroy, run: "destroy {source}", repeatable: true }]"#,
             );
         }

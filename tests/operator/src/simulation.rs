@@ -7,12 +7,12 @@
 use mesh_core::controller::drift;
 use mesh_core::model::ids::{JournalId, RunId};
 use mesh_core::model::time::Timestamp;
-use mesh_core::state::{Command, Fleet, Reply, Service};
+use mesh_core::state::{ClusterState, Command, Reply, Service};
 
 use crate::agent::{Agent, CallFault};
+use crate::checker::{Checkers, Round};
 use crate::coverage::Coverage;
 use crate::emergency::Emergency;
-use crate::judge::{Judges, Round};
 use crate::leader::Leader;
 use crate::people::People;
 use crate::plant::Bug;
@@ -24,7 +24,7 @@ const ROUNDS_MAX: u32 = 120;
 
 pub struct Simulation {
     pub world: World,
-    pub fleet: Fleet,
+    pub cluster: ClusterState,
     pub leader: Option<Leader>,
     pub coordinators_stopped: bool,
     pub agents: Vec<Agent>,
@@ -35,7 +35,7 @@ pub struct Simulation {
     pub fences: Vec<String>,
     pub call_fault: Option<CallFault>,
     pub bug: Option<Bug>,
-    pub judges: Judges,
+    pub checkers: Checkers,
     pub coverage: Coverage,
     /// Something was committed or called since the last round began.
     pub is_busy: bool,
@@ -48,17 +48,17 @@ impl Simulation {
     pub fn new(setup: Setup, bug: Option<Bug>, is_traced: bool) -> Self {
         let mut simulation = Self {
             world: World::new(setup),
-            fleet: Fleet::default(),
+            cluster: ClusterState::default(),
             leader: None,
             coordinators_stopped: false,
             agents: Vec::new(),
             emergency: None,
             people: People::new(setup),
             notifications: Vec::new(),
-            fences: drift::watched(&setup.manifest(ORDERS), &region_id(0)).iter().map(drift::subject).collect(),
+            fences: drift::watched_fences(&setup.manifest(ORDERS), &region_id(0)).iter().map(drift::subject).collect(),
             call_fault: None,
             bug,
-            judges: Judges::default(),
+            checkers: Checkers::default(),
             coverage: Coverage::default(),
             is_busy: false,
             is_traced,
@@ -89,7 +89,7 @@ impl Simulation {
         let (id, region) = (self.agents[agent].id.clone(), region_id(self.agents[agent].region));
         self.propose(Command::RegisterAgent { agent: id.clone(), region });
         self.propose(Command::BindJournal { agent: id.clone(), journal: JournalId([1; 16]) });
-        self.propose(Command::NoteAddress { address: Some(format!("{id}:7101")), agent: id });
+        self.propose(Command::RecordAddress { address: Some(format!("{id}:7101")), agent: id });
     }
 
     /// Plays one line of a script.
@@ -102,7 +102,7 @@ impl Simulation {
         match result {
             Ok(()) => {
                 self.coverage.record_line(line);
-                self.judges.record_line(line);
+                self.checkers.record_line(line);
             }
             Err(refusal) => {
                 self.trace(|| format!("  refused: {refusal}"));
@@ -128,7 +128,7 @@ impl Simulation {
         let was_idle = !std::mem::take(&mut self.is_busy);
         let previous = self.world.now;
         self.world.now += step;
-        self.judges.record_time(step, &self.fleet, &self.world);
+        self.checkers.record_time(step, &self.cluster, &self.world);
         self.elect();
         self.renew_leases(previous);
         for region in 0..3 {
@@ -139,16 +139,16 @@ impl Simulation {
         self.world.advance();
         self.lead();
         self.publish_name();
-        self.conduct_emergency();
+        self.run_emergency();
         self.run_agents();
-        self.coverage.record_round(&self.fleet, &self.world, self.emergency.is_some());
+        self.coverage.record_round(&self.cluster, &self.world, self.emergency.is_some());
         let has_agent = [0, 1, 2].map(|region| self.agents_of(region).any(|agent| self.is_connected(agent)));
         let runs_agent =
             |region| self.world.is_up(region) && self.agents_of(region).any(|agent| self.is_running(agent));
         let is_observed = if self.leader.is_some() { has_agent } else { [0, 1, 2].map(runs_agent) };
-        self.judges.record_round(&Round {
+        self.checkers.record_round(&Round {
             world: &self.world,
-            fleet: &self.fleet,
+            cluster: &self.cluster,
             notifications: &self.notifications,
             has_agent,
             is_observed,
@@ -166,32 +166,32 @@ impl Simulation {
             return Ok(());
         }
         let was_active = self.service(ORDERS).map(|orders| region_of(&orders.active));
-        let applied = self.fleet.apply(self.now(), &command);
+        let applied = self.cluster.apply(self.now(), &command);
         if let Reply::Refused(refusal) = applied.reply {
             return Err(refusal.message);
         }
         self.plant_in_state();
         // The checkpoints of a soak time would otherwise keep the rounds a second apart.
         self.is_busy |= !matches!(command, Command::RecordGates { .. });
-        self.trace(|| format!("{}: {}", applied.note.kind, applied.note.text));
+        self.trace(|| format!("{}: {}", applied.summary.kind, applied.summary.text));
         self.coverage.record_command(&command);
         if let Some(active) = self.service(ORDERS).map(|orders| region_of(&orders.active)) {
             // The mesh has adopted the region.
-            self.world.regions[active].opened_by_hand &= was_active == Some(active);
+            self.world.regions[active].manually_unfenced &= was_active == Some(active);
         }
         if let Command::Grant { run, .. } = &command {
             self.record_grant(run);
         }
-        self.judges.record_commit(&command, &applied.touched, &self.fleet, &self.world);
+        self.checkers.record_commit(&command, &applied.touched, &self.cluster, &self.world);
         Ok(())
     }
 
     fn record_grant(&mut self, run: &RunId) {
-        let plan = &self.fleet.runs[run].plan;
+        let plan = &self.cluster.runs[run].plan;
         let (from, to) = (region_of(&plan.from), region_of(&plan.to));
         // The signers of an order that is still carried out somewhere have given up what these coordinators do.
-        self.world.regions[to].given_up &= self.emergency.is_some();
-        let migrates = self.orders().procedure.as_ref().is_some_and(|run| self.fleet.runs[run].plan.is_migration());
+        self.world.regions[to].loss_approved &= self.emergency.is_some();
+        let migrates = self.orders().procedure.as_ref().is_some_and(|run| self.cluster.runs[run].plan.is_migration());
         if self.orders().manifest.migration.is_none() && !migrates {
             self.world.discarded = self.world.discarded | self.world.regions[from].table.unwrap_or_default();
         }
@@ -209,7 +209,7 @@ impl Simulation {
     }
 
     pub fn service(&self, service: usize) -> Option<&Service> {
-        self.fleet.services.get(&service_id(service))
+        self.cluster.services.get(&service_id(service))
     }
 
     pub fn orders(&self) -> &Service {
@@ -227,7 +227,7 @@ impl Simulation {
 
     pub fn is_connected(&self, agent: usize) -> bool {
         let Agent { id, region, killed, .. } = &self.agents[agent];
-        self.leader.is_some() && !killed && self.world.is_up(*region) && self.fleet.agents.contains_key(id)
+        self.leader.is_some() && !killed && self.world.is_up(*region) && self.cluster.agents.contains_key(id)
     }
 
     /// Whether `agent` runs, and `from` reaches it.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use crate::checker::Violation;
 use crate::coverage::Coverage;
 use crate::generate;
-use crate::judge::Violation;
 use crate::plant::Bug;
 use crate::script::Script;
 
@@ -26,12 +26,12 @@ impl Swarm {
     pub fn play(seeds: impl Iterator<Item = u64>, bug: Option<Bug>) -> Self {
         let mut swarm = Self::default();
         for seed in seeds {
-            let played = generate::play(seed, bug);
-            for violation in played.violations {
-                let first = || Finding { sequences: 0, seed, script: played.script.clone() };
+            let result = generate::play(seed, bug);
+            for violation in result.violations {
+                let first = || Finding { sequences: 0, seed, script: result.script.clone() };
                 swarm.findings.entry(violation).or_insert_with(first).sequences += 1;
             }
-            swarm.coverage.add(played.coverage);
+            swarm.coverage.add(result.coverage);
         }
         swarm
     }

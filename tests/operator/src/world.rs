@@ -37,18 +37,18 @@ pub struct Region {
     /// `None`: it does not exist.
     pub table: Option<Writes>,
     /// The operator's hook has stopped the writers of the table.
-    pub hook_closed: bool,
+    pub hook_fenced: bool,
     /// The writes in its snapshots, renamed instances and saved data directories.
-    pub kept: Writes,
+    pub retained: Writes,
     /// A firewall keeps Route 53's health checkers from the agents.
     pub blocks_health_checks: bool,
-    pub open_since: Option<u64>,
+    pub writable_since: Option<u64>,
     /// An agent of the region has a write lease, so the proxy is open.
     pub has_lease: bool,
     /// Two people accepted that the region may still accept writes.
-    pub given_up: bool,
+    pub loss_approved: bool,
     /// An outsider made it accept writes, and the mesh has neither fenced it nor chosen it since.
-    pub opened_by_hand: bool,
+    pub manually_unfenced: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,11 +69,11 @@ pub struct Application {
     pub gate: Gate,
     /// The check that rolls a rollout back fails.
     pub has_errors: bool,
-    pub name: Name,
+    pub name: DnsName,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Name {
+pub struct DnsName {
     /// Each region's share of the clients, in percent.
     pub shares: [u32; 3],
     pub ttl: u64,
@@ -121,7 +121,7 @@ impl World {
                     _ => Database::default(),
                 },
                 table: setup.has_table().then(Writes::default),
-                hook_closed: region > 0,
+                hook_fenced: region > 0,
                 resources: [ResourceState {
                     size: u32::from(region == 0),
                     changed_at: START,
@@ -130,7 +130,7 @@ impl World {
                 ..Region::default()
             }
         };
-        let name = Name { shares: [100, 0, 0], ttl: 60, ..Name::default() };
+        let name = DnsName { shares: [100, 0, 0], ttl: 60, ..DnsName::default() };
         Self {
             setup,
             now: START,
@@ -151,18 +151,18 @@ impl World {
     }
 
     /// Whether the store itself accepts writes, whatever a proxy in front of it does.
-    pub fn is_open(&self, region: usize) -> bool {
-        let here = &self.regions[region];
+    pub fn is_writable(&self, region: usize) -> bool {
+        let local = &self.regions[region];
         match self.setup.engine() {
-            Some(_) => here.database.accepts_writes(),
-            None => here.table.is_some() && !here.hook_closed,
+            Some(_) => local.database.accepts_writes(),
+            None => local.table.is_some() && !local.hook_fenced,
         }
     }
 
     /// Whether a client in the region can write.
     pub fn is_writer(&self, region: usize) -> bool {
-        let here = &self.regions[region];
-        here.link != Link::Lost && self.is_open(region) && (here.has_lease || !self.setup.has_proxy())
+        let local = &self.regions[region];
+        local.link != Link::Lost && self.is_writable(region) && (local.has_lease || !self.setup.has_proxy())
     }
 
     /// Whether the region cannot answer clients, whichever region writes.
@@ -180,7 +180,7 @@ impl World {
 
     /// The writes that somebody could still read, if necessary from a stopped server or a snapshot.
     pub fn readable(&self) -> Writes {
-        (0..3).fold(Writes::default(), |all, region| all | self.stored(region) | self.regions[region].kept)
+        (0..3).fold(Writes::default(), |all, region| all | self.stored(region) | self.regions[region].retained)
     }
 
     pub fn is_streaming(&self, region: usize) -> bool {
@@ -206,8 +206,8 @@ impl World {
             if self.is_writer(region) {
                 self.write(region);
             }
-            self.regions[region].open_since =
-                self.is_open(region).then(|| self.regions[region].open_since.unwrap_or(self.now));
+            self.regions[region].writable_since =
+                self.is_writable(region).then(|| self.regions[region].writable_since.unwrap_or(self.now));
         }
         // A deep check also fails where clients arrive and cannot write.
         let cannot_write = self.setup.has("deep-check")
@@ -222,9 +222,9 @@ impl World {
     }
 
     pub fn write(&mut self, region: usize) {
-        let here = &mut self.regions[region];
-        let database = here.database.exists.then_some(&mut here.database.writes);
-        for store in database.into_iter().chain(&mut here.table) {
+        let local = &mut self.regions[region];
+        let database = local.database.exists.then_some(&mut local.database.writes);
+        for store in database.into_iter().chain(&mut local.table) {
             let write = usize::try_from(self.acknowledged.count()).expect("a small number");
             if write < writes::WRITES_MAX {
                 store.insert(write);
@@ -258,8 +258,8 @@ impl World {
         self.applications[ORDERS].destroyed[region] = true;
         self.regions[region].table = None;
         self.regions[region].resources = Default::default();
-        self.regions[region].kept = Writes::default();
-        self.regions[region].hook_closed = true;
+        self.regions[region].retained = Writes::default();
+        self.regions[region].hook_fenced = true;
         self.remove_database(region);
     }
 }

@@ -8,20 +8,20 @@ use mesh_core::health::Evidence;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{Plan, PredictedLoss};
 use mesh_core::planner;
-use mesh_core::state::{Command, Fleet};
+use mesh_core::state::{ClusterState, Command};
 use mesh_operator::setup::{ORDERS, Setup, region_id, service_id};
 
 #[test]
-fn what_a_plan_of_two_minutes_ago_stated_holds_where_nothing_is_measured() {
-    let (mut fleet, manifest) = (Fleet::default(), Box::new(Setup::default().manifest(ORDERS)));
+fn without_a_measurement_the_loss_in_a_plan_is_valid_for_two_minutes() {
+    let (mut cluster, manifest) = (ClusterState::default(), Box::new(Setup::default().manifest(ORDERS)));
     let apply = Command::ApplyManifest { manifest, source: String::new(), by: "ann".to_owned(), expected_version: 0 };
-    fleet.apply(Timestamp::default(), &apply);
-    let service = &fleet.services[&service_id(ORDERS)];
-    let plan = planner::plan_failover(service, &region_id(1), &planner::Evidence::default()).unwrap();
+    cluster.apply(Timestamp::default(), &apply);
+    let service = &cluster.services[&service_id(ORDERS)];
+    let plan = planner::plan_failover(service, &region_id(1), &planner::LossEvidence::default()).unwrap();
     let measure = |loss: &PredictedLoss, second: u64| {
         let now = Timestamp::from_millis(second * 1000);
         let unmeasured = Evidence::new(now, now, BTreeMap::new(), Vec::new());
-        request::measure(&fleet, &Plan { loss: loss.clone(), ..plan.clone() }, &unmeasured).0.unwrap()
+        request::measure(&cluster, &Plan { loss: loss.clone(), ..plan.clone() }, &unmeasured).0.unwrap()
     };
     let stated = PredictedLoss::Lag {
         lag: Duration::from_secs(3),

@@ -13,7 +13,7 @@ fn resources_meet_migrations_rollouts_and_outsiders_without_a_violation() {
     let reports = swarm.reports(None);
     assert!(reports.is_empty(), "{}", reports.join("\n"));
 
-    let index = |feature: &str| FEATURES.iter().position(|known| *known == feature).unwrap();
+    let index = |feature: &str| FEATURES.iter().position(|existing| *existing == feature).unwrap();
     for resource in RESOURCE_OPTIONS {
         for other in ["migration", "rollout", "outsider"] {
             assert!(swarm.coverage.pairs[index(resource)][index(other)] > 0, "{resource} never met {other}");
@@ -26,8 +26,8 @@ fn a_target_that_is_left_without_a_resource_is_found() {
     for resource in RESOURCE_OPTIONS {
         let script: Script = format!("rds off {resource}; meshctl switchover orders --to us-west-2").parse().unwrap();
         assert!(script.play(None, false).is_empty(), "{script}");
-        let found = script.play(Some(Bug::ResourcesAreAssumed), false);
-        assert!(found.iter().any(|it| it.invariant == "ReadyToServe"), "{script}: {found:?}");
+        let violations = script.play(Some(Bug::ResourcesAreAssumed), false);
+        assert!(violations.iter().any(|service| service.invariant == "ReadyToServe"), "{script}: {violations:?}");
     }
 }
 

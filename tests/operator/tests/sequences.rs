@@ -37,8 +37,8 @@ const RPCS: &[(&str, &[&str])] = &[
     ("Unfreeze", &["unfreeze"]),
     ("Acknowledge", &["service reset-cooldown"]),
     ("StartRun", &["traffic rollout start", "drill"]),
-    ("TestNotices", &["alert test"]),
-    ("AcknowledgeNotices", &["alert ack"]),
+    ("TestNotifications", &["alert test"]),
+    ("AcknowledgeNotifications", &["alert ack"]),
     ("Reconcile", &["run resolve"]),
     ("Run", &["emergency"]),
     ("Join", &["emergency"]),
@@ -99,8 +99,8 @@ fn the_seeds_use_every_command_and_violate_no_invariant() {
     assert_eq!(unused, [""; 0], "these lines never had an effect");
     assert!(swarm.coverage.faulty_calls > 0, "no fault hit a call");
 
-    let played: BTreeSet<String> = swarm.coverage.commands().map(str::to_lowercase).collect();
-    let unplayed: Vec<String> = command_names().into_iter().filter(|name| !played.contains(name)).collect();
+    let committed: BTreeSet<String> = swarm.coverage.commands().map(str::to_lowercase).collect();
+    let unplayed: Vec<String> = command_names().into_iter().filter(|name| !committed.contains(name)).collect();
     assert_eq!(unplayed, COMMANDS_NOT_PLAYED, "no sequence committed these commands");
 }
 
@@ -108,8 +108,10 @@ fn the_seeds_use_every_command_and_violate_no_invariant() {
 fn each_planted_bug_is_found_by_its_invariant() {
     for (bug, invariant) in Bug::ALL {
         let finds = |seed: &u64| {
-            let found = generate::play(*seed, Some(bug)).violations;
-            found.iter().any(|it| it.invariant == invariant && !generate::play(*seed, None).violations.contains(it))
+            let violations = generate::play(*seed, Some(bug)).violations;
+            violations.iter().any(|violation| {
+                violation.invariant == invariant && !generate::play(*seed, None).violations.contains(violation)
+            })
         };
         let first = if bug == Bug::ResourcesAreAssumed { generate::FIRST_SEED_WITH_RESOURCES } else { 1 };
         assert!((first..first + PLANTED_SEEDS).any(|seed| finds(&seed)), "{invariant} does not find {bug:?}");
@@ -119,12 +121,12 @@ fn each_planted_bug_is_found_by_its_invariant() {
 #[test]
 fn a_failure_shrinks_to_a_short_script_that_repeats_it() {
     let bug = Some(Bug::PagesAreDropped);
-    let played = (1..=PLANTED_SEEDS).map(|seed| generate::play(seed, bug)).find(|played| !played.violations.is_empty());
-    let played = played.expect("the bug is found");
-    let violation = played.violations.first().unwrap();
-    assert_eq!(played.script.play(bug, false), played.violations, "the script repeats its seed");
+    let result = (1..=PLANTED_SEEDS).map(|seed| generate::play(seed, bug)).find(|result| !result.violations.is_empty());
+    let result = result.expect("the bug is found");
+    let violation = result.violations.first().unwrap();
+    assert_eq!(result.script.play(bug, false), result.violations, "the script repeats its seed");
 
-    let shrunk: Script = played.script.shrink(violation, bug).to_string().parse().unwrap();
+    let shrunk: Script = result.script.shrink(violation, bug).to_string().parse().unwrap();
     assert!(shrunk.lines.len() <= 4, "{shrunk}");
     assert!(shrunk.play(bug, false).contains(violation), "{shrunk}");
 }

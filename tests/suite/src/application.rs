@@ -17,17 +17,17 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use crate::rig::{LONG, POLL};
+use crate::harness::{LONG_TIMEOUT, POLL_INTERVAL};
 
 const ITEM_BYTES: usize = 200;
 const OBJECT_BYTES: usize = 100;
 /// Half of the writes go to so few keys.
-const BUSY_KEYS: usize = 50;
-const BETWEEN_WRITES: Duration = Duration::from_millis(20);
+const HOT_KEYS: usize = 50;
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The table and the buckets of a service in the AWS double.
 #[derive(Clone)]
-pub struct Data {
+pub struct Dataset {
     pub endpoint: String,
     pub service: String,
     pub table: String,
@@ -47,63 +47,63 @@ enum Key {
 
 /// What the application knows.
 #[derive(Default)]
-pub struct Ledger {
+pub struct WriteLog {
     /// The last acknowledged write of each key. None: it was deleted.
     written: BTreeMap<Key, Option<String>>,
     /// From its last write in the old region to its first in the new one.
     pub pause: Duration,
 }
 
-pub struct Application {
-    task: JoinHandle<Ledger>,
+pub struct MigratingApplication {
+    task: JoinHandle<WriteLog>,
     /// In each region.
     writes: Arc<[AtomicUsize; 2]>,
 }
 
-impl Application {
+impl MigratingApplication {
     /// A region is closed while `gates` has the file `closed-SERVICE-REGION`. A write in progress holds the lock of `gates/writing`.
-    pub fn start(data: Data, gates: PathBuf, seed: u64) -> Self {
+    pub fn start(data: Dataset, gates: PathBuf, seed: u64) -> Self {
         let writes = Arc::new([AtomicUsize::new(0), AtomicUsize::new(0)]);
-        Self { task: tokio::spawn(write_always(data, gates, seed, writes.clone())), writes }
+        Self { task: tokio::spawn(write_continuously(data, gates, seed, writes.clone())), writes }
     }
 
     /// Waits for so many more writes in the old region (0) or in the new one (1).
     pub async fn until_written(&self, side: usize, more: usize) {
-        let (before, deadline) = (self.writes[side].load(Ordering::Relaxed), Instant::now() + LONG);
+        let (before, deadline) = (self.writes[side].load(Ordering::Relaxed), Instant::now() + LONG_TIMEOUT);
         while self.writes[side].load(Ordering::Relaxed) < before + more {
             assert!(!self.task.is_finished() && Instant::now() < deadline, "the application does not write");
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// The service must have returned to the old region.
-    pub async fn ended(self) -> Ledger {
-        let ended = tokio::time::timeout(LONG, self.task).await.expect("the old region is open again");
-        ended.expect("the application has read all that it had written")
+    pub async fn join(self) -> WriteLog {
+        let result = tokio::time::timeout(LONG_TIMEOUT, self.task).await.expect("the old region is open again");
+        result.expect("the application has read all that it had written")
     }
 }
 
-async fn write_always(data: Data, gates: PathBuf, seed: u64, writes: Arc<[AtomicUsize; 2]>) -> Ledger {
+async fn write_continuously(data: Dataset, gates: PathBuf, seed: u64, writes: Arc<[AtomicUsize; 2]>) -> WriteLog {
     let is_open = |side: usize| !gates.join(format!("closed-{}-{}", data.service, data.regions[side])).exists();
     let writing = File::create(gates.join("writing")).expect("a file");
-    let (mut rng, mut ledger) = (StdRng::seed_from_u64(seed), Ledger::default());
+    let (mut rng, mut write_log) = (StdRng::seed_from_u64(seed), WriteLog::default());
     let (mut side, mut last) = (0, Instant::now());
     loop {
-        tokio::time::sleep(BETWEEN_WRITES).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
         writing.lock().expect("it can be locked");
         match (side, is_open(0), is_open(1)) {
             (_, true, true) => panic!("both regions are open"),
-            (0, false, true) => (side, ledger.pause) = (1, last.elapsed()),
+            (0, false, true) => (side, write_log.pause) = (1, last.elapsed()),
             (_, false, false) => {}
-            (1, true, false) => return ledger,
+            (1, true, false) => return write_log,
             _ => {
-                let (region, key) = (data.regions[side], data.any_key(&mut rng));
+                let (region, key) = (data.regions[side], data.random_key(&mut rng));
                 let before = data.read(region, key).await;
-                assert_eq!(before, data.expected(&ledger, key), "{key:?} in {region} is not as it was written");
+                assert_eq!(before, data.expected(&write_log, key), "{key:?} in {region} is not as it was written");
                 let nth = writes[side].load(Ordering::Relaxed);
                 let value = rng.random_bool(0.7).then(|| format!("{nth} in {region}"));
                 data.write(region, key, value.as_deref(), before.is_some()).await;
-                ledger.written.insert(key, value);
+                write_log.written.insert(key, value);
                 writes[side].fetch_add(1, Ordering::Relaxed);
                 last = Instant::now();
             }
@@ -112,7 +112,7 @@ async fn write_always(data: Data, gates: PathBuf, seed: u64, writes: Arc<[Atomic
     }
 }
 
-impl Data {
+impl Dataset {
     pub async fn fill(&self) {
         let old = self.regions[0];
         let items = (format!("tables/{old}/{}", self.table), json!({ "count": self.items, "bytes": ITEM_BYTES }));
@@ -125,12 +125,12 @@ impl Data {
     }
 
     /// Every item and every object is the same in both regions, and as its last acknowledged write left it.
-    pub async fn assert_whole(&self, ledger: &Ledger) {
+    pub async fn assert_consistent(&self, write_log: &WriteLog) {
         let [old, new] = self.regions;
         let tables = format!("tables/{}/{old}/{new}", self.table);
         for path in [tables, format!("buckets/{}/{}", self.bucket(old), self.bucket(new))] {
-            let answer = self.http.get(format!("{}/_double/{path}", self.endpoint)).send().await;
-            let compared: Value = answer.expect("the double answers").json().await.expect("JSON");
+            let response = self.http.get(format!("{}/_double/{path}", self.endpoint)).send().await;
+            let compared: Value = response.expect("the double answers").json().await.expect("JSON");
             assert_eq!(compared["equal"], true, "{path}: {compared}");
         }
         for (key, value) in &ledger.written {
@@ -143,16 +143,16 @@ impl Data {
     }
 
     /// Some are written again and again, and some are new.
-    fn any_key(&self, rng: &mut StdRng) -> Key {
+    fn random_key(&self, rng: &mut StdRng) -> Key {
         let is_item = rng.random_bool(0.5);
         let filled = if is_item { self.items } else { self.objects };
-        let among = if rng.random_bool(0.5) { BUSY_KEYS } else { filled + filled / 5 };
-        let at = rng.random_range(0..among);
+        let key_count = if rng.random_bool(0.5) { HOT_KEYS } else { filled + filled / 5 };
+        let at = rng.random_range(0..key_count);
         if is_item { Key::Item(at) } else { Key::Object(at) }
     }
 
-    fn expected(&self, ledger: &Ledger, key: Key) -> Option<String> {
-        ledger.written.get(&key).cloned().unwrap_or_else(|| match key {
+    fn expected(&self, write_log: &WriteLog, key: Key) -> Option<String> {
+        write_log.written.get(&key).cloned().unwrap_or_else(|| match key {
             Key::Item(at) => (at < self.items).then(|| "x".repeat(ITEM_BYTES)),
             Key::Object(at) => (at < self.objects).then(|| format!("{at:x<OBJECT_BYTES$}")),
         })
@@ -169,7 +169,7 @@ impl Data {
     }
 
     /// None deletes it.
-    async fn write(&self, region: &str, key: Key, value: Option<&str>, is_there: bool) {
+    async fn write(&self, region: &str, key: Key, value: Option<&str>, exists: bool) {
         match (key, value) {
             (Key::Object(at), Some(value)) => drop(self.s3(region, Method::PUT, at, value).await.expect("a bucket")),
             (Key::Object(at), None) => drop(self.s3(region, Method::DELETE, at, "").await.expect("a bucket")),
@@ -193,8 +193,8 @@ impl Data {
         input["TableName"] = json!(self.table);
         let target = format!("DynamoDB_20120810.{operation}");
         let headers = [("content-type", "application/x-amz-json-1.0"), ("x-amz-target", target.as_str())];
-        let answer = self.call(("dynamodb", region), (Method::POST, ""), &headers, &input.to_string()).await;
-        serde_json::from_str(&answer.expect("a table")).expect("JSON")
+        let response = self.call(("dynamodb", region), (Method::POST, ""), &headers, &input.to_string()).await;
+        serde_json::from_str(&response.expect("a table")).expect("JSON")
     }
 
     async fn s3(&self, region: &str, method: Method, at: usize, body: &str) -> Option<String> {
@@ -222,8 +222,8 @@ impl Data {
         let request = self.http.request(method, &url).body(body.to_owned());
         let all = headers.iter().copied().chain(signed.headers());
         let request = all.fold(request, |request, (name, value)| request.header(name, value));
-        let answer = request.send().await.expect("the double answers");
-        let (status, text) = (answer.status(), answer.text().await.expect("a body"));
+        let response = request.send().await.expect("the double answers");
+        let (status, text) = (response.status(), response.text().await.expect("a body"));
         assert!(status.is_success() || status == StatusCode::NOT_FOUND, "{url}: {status} {text}");
         status.is_success().then_some(text)
     }

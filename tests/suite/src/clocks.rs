@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use crate::Rig;
+use crate::Harness;
 
 /// Where Debian puts it, and others do.
 const LIBRARIES: [&str; 4] = [
@@ -13,7 +13,7 @@ const LIBRARIES: [&str; 4] = [
     "/usr/lib64/faketime/libfaketimeMT.so.1",
     "/usr/lib/faketime/libfaketimeMT.so.1",
 ];
-const TRUE: &str = "+0";
+const NO_OFFSET: &str = "+0";
 
 /// Why no clock can be stepped here, if none can.
 pub fn skip_reason() -> Option<&'static str> {
@@ -24,17 +24,17 @@ pub fn skip_reason() -> Option<&'static str> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clocks {
     /// As this machine's.
-    Ours,
+    System,
     /// Right at first, and each may be stepped.
-    Own,
+    Fake,
 }
 
 impl Clocks {
     /// Program and arguments that run this program with such a clock.
     pub(crate) fn wrap(self, dir: &Path, name: &str, program: &Path, args: Vec<OsString>) -> (PathBuf, Vec<OsString>) {
         match self {
-            Self::Ours => (program.to_owned(), args),
-            Self::Own => wrap(dir, name, program, args),
+            Self::System => (program.to_owned(), args),
+            Self::Fake => wrap(dir, name, program, args),
         }
     }
 }
@@ -49,35 +49,37 @@ fn file(dir: &Path, name: &str) -> PathBuf {
 
 fn wrap(dir: &Path, name: &str, program: &Path, args: Vec<OsString>) -> (PathBuf, Vec<OsString>) {
     let library = library().expect("asked before");
-    let own = file(dir, name);
-    std::fs::write(&own, TRUE).expect("a file in our own directory");
+    let clock_file = file(dir, name);
+    std::fs::write(&clock_file, NO_OFFSET).expect("a file in our own directory");
     let set = |key: &str, value: &Path| {
         let mut word = OsString::from(format!("{key}="));
         word.push(value);
         word
     };
-    let mut all = vec![set("LD_PRELOAD", Path::new(library)), set("FAKETIME_TIMESTAMP_FILE", &own)];
+    let mut all = vec![set("LD_PRELOAD", Path::new(library)), set("FAKETIME_TIMESTAMP_FILE", &clock_file)];
     all.extend(["FAKETIME_NO_CACHE=1".into(), "FAKETIME_DONT_FAKE_MONOTONIC=1".into()]);
     all.push(program.as_os_str().to_owned());
     all.extend(args);
     (PathBuf::from("env"), all)
 }
 
-impl Rig {
+impl Harness {
     /// From now on the process's wall clock is so many seconds off.
     pub fn step_clock(&self, name: &str, seconds: i64) {
-        let own = file(&self.stand.layout.dir, name);
-        assert!(own.is_file(), "{name} has no clock of its own");
+        let clock_file = file(&self.deployment.layout.dir, name);
+        assert!(clock_file.is_file(), "{name} has no clock of its own");
         // At once, whoever reads meanwhile.
-        let new = own.with_extension("new");
-        std::fs::write(&new, format!("{seconds:+}")).and_then(|()| std::fs::rename(&new, &own)).expect("a clock");
+        let new = clock_file.with_extension("new");
+        std::fs::write(&new, format!("{seconds:+}"))
+            .and_then(|()| std::fs::rename(&new, &clock_file))
+            .expect("a clock");
     }
 
     /// Does it read a clock of its own, and is that off?
     pub fn clock_is_stepped(&self, name: &str) -> bool {
-        let process = self.stand.mesh.all.iter().find(|process| process.name == name);
+        let process = self.deployment.mesh.all.iter().find(|process| process.name == name);
         let pid = process.unwrap_or_else(|| panic!("no process {name}")).pid();
         let reads = std::fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default().contains("libfaketime");
-        reads && std::fs::read_to_string(file(&self.stand.layout.dir, name)).is_ok_and(|now| now != TRUE)
+        reads && std::fs::read_to_string(file(&self.deployment.layout.dir, name)).is_ok_and(|now| now != NO_OFFSET)
     }
 }

@@ -11,12 +11,12 @@ use mesh_double::control::data;
 use mesh_double::double::Double;
 use mesh_double::wire::Node;
 use mesh_double::wire::request::{Call, Protocol, Service};
-use mesh_double::{Running, WorldFile};
+use mesh_double::{RunningDouble, WorldFile};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::Said;
+use crate::CommandOutput;
 
 pub const EAST: &str = "us-east-1";
 pub const WEST: &str = "us-west-2";
@@ -24,16 +24,16 @@ pub const TABLE: &str = "orders";
 pub const FROM: &str = "data-east";
 pub const TO: &str = "data-west";
 /// Longer than any copy of these tests takes.
-const WITHIN: Duration = Duration::from_secs(1800);
+const TIMEOUT: Duration = Duration::from_secs(1800);
 
-pub struct Site {
-    running: Running,
-    home: TempDir,
+pub struct CopyHarness {
+    running: RunningDouble,
+    home_dir: TempDir,
 }
 
-impl Site {
+impl CopyHarness {
     /// A table of that name and a bucket in each of two regions. `more` replaces settings of the double.
-    pub async fn raise(capacity: Option<(i64, i64)>, more: &Value) -> Self {
+    pub async fn create(capacity: Option<(i64, i64)>, overrides: &Value) -> Self {
         let mut settings = json!({ "dynamodb_item_count_ms": 3_600_000, "log_items": false });
         settings.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
         let table = |region| json!({ "table": TABLE, "regions": [region], "stream": "NEW_AND_OLD_IMAGES", "capacity": capacity });
@@ -46,16 +46,16 @@ impl Site {
             "settings": settings,
         });
         let world: WorldFile = serde_json::from_value(world).expect("a world");
-        let running = Running::start(&world, IpAddr::V4(Ipv4Addr::LOCALHOST)).await.expect("the double starts");
-        Self { running, home: tempfile::tempdir().expect("a directory") }
+        let running = RunningDouble::start(&world, IpAddr::V4(Ipv4Addr::LOCALHOST)).await.expect("the double starts");
+        Self { running, home_dir: tempfile::tempdir().expect("a directory") }
     }
 
     pub fn double(&self) -> Arc<Double> {
         self.running.double.clone()
     }
 
-    pub fn home(&self) -> &Path {
-        self.home.path()
+    pub fn home_dir(&self) -> &Path {
+        self.home_dir.path()
     }
 
     pub fn endpoint(&self) -> &str {
@@ -70,14 +70,14 @@ impl Site {
         let mut command = Command::new(program);
         command.args(args).env("AWS_ENDPOINT_URL", self.endpoint()).env("AWS_REGION", EAST);
         command.env("AWS_ACCESS_KEY_ID", "test").env("AWS_SECRET_ACCESS_KEY", "test").env_remove("AWS_SESSION_TOKEN");
-        command.env_remove("AWS_PROFILE").env_remove("XDG_STATE_HOME").env("HOME", self.home.path());
+        command.env_remove("AWS_PROFILE").env_remove("XDG_STATE_HOME").env("HOME", self.home_dir.path());
         command.env("AWS_DEFAULT_REGION", EAST);
         command.env("NO_PROXY", "127.0.0.1,localhost").env("NO_COLOR", "1").stdin(Stdio::null()).kill_on_drop(true);
         command
     }
 
-    pub async fn run(&self, args: &[&str]) -> Said {
-        Self::ended(self.command(args), args).await
+    pub async fn run(&self, args: &[&str]) -> CommandOutput {
+        Self::run_to_completion(self.command(args), args).await
     }
 
     /// With these environment variables in place of `AWS_ENDPOINT_URL`.
@@ -85,29 +85,29 @@ impl Site {
         &self,
         variables: impl IntoIterator<Item = (impl AsRef<OsStr>, impl AsRef<OsStr>)>,
         args: &[&str],
-    ) -> Said {
+    ) -> CommandOutput {
         let mut command = self.command(args);
         command.env_remove("AWS_ENDPOINT_URL").envs(variables);
-        Self::ended(command, args).await
+        Self::run_to_completion(command, args).await
     }
 
-    /// A line as a person copies it into a shell: `aws` or `meshctl`. Files are in [`Self::home`].
-    pub async fn shell(&self, line: &str) -> Said {
-        let words = mesh_core::model::command_line::split(line).unwrap_or_else(|why| panic!("{line}: {why}"));
+    /// A line as a person copies it into a shell: `aws` or `meshctl`. Files are in [`Self::home_dir`].
+    pub async fn shell(&self, line: &str) -> CommandOutput {
+        let words = mesh_core::model::command_line::split(line).unwrap_or_else(|reason| panic!("{line}: {reason}"));
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let mut command = match words.as_slice() {
             ["meshctl", args @ ..] => self.command(args),
             ["aws", args @ ..] => self.program(&crate::aws_command().expect("it is installed"), args),
             _ => panic!("no command of ours: {line}"),
         };
-        command.current_dir(self.home());
-        Self::ended(command, &words).await
+        command.current_dir(self.home_dir());
+        Self::run_to_completion(command, &words).await
     }
 
-    async fn ended(mut command: Command, args: &[&str]) -> Said {
-        let ended = tokio::time::timeout(WITHIN, command.output()).await;
-        let output = ended.unwrap_or_else(|_| panic!("{args:?} did not end")).expect("it runs");
-        Said {
+    async fn run_to_completion(mut command: Command, args: &[&str]) -> CommandOutput {
+        let result = tokio::time::timeout(TIMEOUT, command.output()).await;
+        let output = result.unwrap_or_else(|_| panic!("{args:?} did not end")).expect("it runs");
+        CommandOutput {
             code: output.status.code().unwrap_or(-1),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
@@ -115,24 +115,25 @@ impl Site {
     }
 
     /// Goes on until it is killed.
-    pub fn start(&self, args: &[&str]) -> Child {
+    pub fn spawn(&self, args: &[&str]) -> Child {
         self.command(args).stdout(Stdio::null()).spawn().expect("meshctl starts")
     }
 
     pub fn fill(&self, items: usize, objects: usize) {
         self.running.double.world(|world| {
-            data::fill_table(world, EAST, TABLE, data::Fill { count: items, bytes: 200 })
+            data::fill_table(world, EAST, TABLE, data::FillSpec { count: items, bytes: 200 })
                 .expect("the table takes them");
-            data::fill_bucket(world, FROM, data::Fill { count: objects, bytes: 100 }).expect("the bucket takes them");
+            data::fill_bucket(world, FROM, data::FillSpec { count: objects, bytes: 100 })
+                .expect("the bucket takes them");
         });
     }
 
     /// Keys that are not the same on both sides, of the tables and of the buckets.
-    pub fn differing(&self) -> Vec<String> {
+    pub fn differing_keys(&self) -> Vec<String> {
         self.running.double.world(|world| {
-            let mut differing = data::differing_items(world, TABLE, EAST, WEST).expect("both tables are there");
-            differing.extend(data::differing_objects(world, FROM, TO).expect("both buckets are there"));
-            differing
+            let mut differing_keys = data::differing_items(world, TABLE, EAST, WEST).expect("both tables are there");
+            differing_keys.extend(data::differing_objects(world, FROM, TO).expect("both buckets are there"));
+            differing_keys
         })
     }
 
@@ -143,8 +144,8 @@ impl Site {
 
     pub fn read(&self, region: &str, key: &str) -> Option<String> {
         let input = Node::map().with("TableName", TABLE).with("Key", item_key(key)).with("ConsistentRead", true);
-        let answer = call(&self.running.double, Service::DynamoDb, region, "GetItem", input);
-        answer.get("Item").and_then(|item| item.get("value")).and_then(|value| value.str("S"))
+        let response = call(&self.running.double, Service::DynamoDb, region, "GetItem", input);
+        response.get("Item").and_then(|item| item.get("value")).and_then(|value| value.str("S"))
     }
 
     /// Any call, as the caller `test`.

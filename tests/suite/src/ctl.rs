@@ -7,26 +7,26 @@ use std::time::Duration;
 use serde_json::Value;
 
 /// Longer than any command that waits for a run in these tests.
-const WITHIN: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// For so long a command looks for a coordinator that can answer, unless it says otherwise: the machine may be busy.
-const LOOKS_SECONDS: &str = "40";
+const CONNECT_TIMEOUT_SECONDS: &str = "40";
 
 /// What a command said.
 #[derive(Clone, Debug)]
-pub struct Said {
+pub struct CommandOutput {
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
 }
 
-impl Said {
+impl CommandOutput {
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("no JSON ({error}): {self:?}"))
     }
 
     /// Its output must have this in it.
     #[track_caller]
-    pub fn says(self, text: &str) -> Self {
+    pub fn assert_contains(self, text: &str) -> Self {
         assert!(self.stdout.contains(text), "no `{text}` in {}", self.stdout);
         self
     }
@@ -39,21 +39,21 @@ impl Said {
     }
 }
 
-pub async fn meshctl(profile: &Path, args: &[&str]) -> Said {
+pub async fn meshctl(profile: &Path, args: &[&str]) -> CommandOutput {
     let program = crate::binaries().join("meshctl");
     let child = tokio::process::Command::new(&program)
-        .args(if args.contains(&"--timeout") { [].as_slice() } else { &["--timeout", LOOKS_SECONDS] })
+        .args(if args.contains(&"--timeout") { [].as_slice() } else { &["--timeout", CONNECT_TIMEOUT_SECONDS] })
         .args(args)
         .env("MESH_PROFILE", profile)
         .env("NO_COLOR", "1")
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = tokio::time::timeout(WITHIN, child)
+    let output = tokio::time::timeout(TIMEOUT, child)
         .await
         .unwrap_or_else(|_| panic!("meshctl {args:?} did not end"))
         .unwrap_or_else(|error| panic!("{}: {error}: `cargo build --workspace --bins` first", program.display()));
-    Said {
+    CommandOutput {
         code: output.status.code().unwrap_or(-1),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),

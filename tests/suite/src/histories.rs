@@ -15,34 +15,34 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinSet;
 
-use crate::Rig;
+use crate::Harness;
 use crate::relay::Relays;
-use client::Client;
-use door::Doors;
-use nemesis::{Fault, Nemesis};
+use client::HistoryClient;
+use connection::Connections;
+use nemesis::{CoordinatorFault, Nemesis};
 
 pub mod client;
-pub mod door;
+pub mod connection;
 pub mod log;
 pub mod nemesis;
 pub mod objects;
 
 /// Between two faults everybody is well for so long.
-const PEACE_MS: std::ops::Range<u64> = 300..1500;
+const FAULT_INTERVAL_MS: std::ops::Range<u64> = 300..1500;
 
 /// What one history is made of.
 #[derive(Clone, Debug)]
-pub struct Course {
+pub struct HistoryConfig {
     /// Decides what is asked and when a fault comes; not what the machine's scheduler adds.
     pub seed: u64,
     /// Names that no earlier history used.
     pub services: Vec<String>,
     pub clients: usize,
-    pub faults: Vec<Fault>,
+    pub faults: Vec<CoordinatorFault>,
 }
 
 /// What came of it.
-pub struct Recorded {
+pub struct RecordedHistory {
     pub lines: Vec<Line>,
     /// Answers that no coordinator may give.
     pub unexpected: Vec<String>,
@@ -50,53 +50,53 @@ pub struct Recorded {
     pub leader_changes: usize,
 }
 
-impl Rig {
+impl Harness {
     /// A mesh of three coordinators whose links can be cut; its agents are gone.
-    pub async fn raise_for_histories() -> (Self, Relays) {
-        let mut rig = Self::raise_empty().await;
-        let relays = rig.behind_relays().await;
-        let agents: Vec<String> = rig.stand.mesh.all.iter().map(|process| process.name.clone()).collect();
+    pub async fn start_for_histories() -> (Self, Relays) {
+        let mut harness = Self::start_empty().await;
+        let relays = harness.behind_relays().await;
+        let agents: Vec<String> = harness.deployment.mesh.all.iter().map(|process| process.name.clone()).collect();
         for agent in agents.iter().filter(|name| name.starts_with("agent-")) {
-            rig.kill(agent);
+            harness.kill(agent);
         }
-        (rig, relays)
+        (harness, relays)
     }
 
     /// Where people reach each coordinator. What they send passes no relay: those have enough to do.
-    pub fn doors(&self, relays: &Relays) -> Doors {
-        let addresses: Vec<String> = (1..=3).map(|node| relays.behind(&format!("coordinator-{node}"))).collect();
-        Doors::open(&self.stand.layout.profile(), &addresses)
+    pub fn connections(&self, relays: &Relays) -> Connections {
+        let addresses: Vec<String> = (1..=3).map(|node| relays.upstream(&format!("coordinator-{node}"))).collect();
+        Connections::open(&self.deployment.layout.profile(), &addresses)
     }
 
-    pub async fn history(&mut self, relays: &Relays, course: &Course) -> Recorded {
-        let shared = Arc::new(client::Shared::new(course.services.clone()));
+    pub async fn history(&mut self, relays: &Relays, config: &HistoryConfig) -> RecordedHistory {
+        let shared = Arc::new(client::SharedState::new(course.services.clone()));
         let mut rng = StdRng::seed_from_u64(course.seed);
-        Client::new(&shared, self.doors(relays), rng.random()).found().await;
+        HistoryClient::new(&shared, self.connections(relays), rng.random()).create_services().await;
         let mut clients = JoinSet::new();
-        let over = Arc::new(AtomicBool::new(false));
+        let stop = Arc::new(AtomicBool::new(false));
         for _ in 0..course.clients {
-            let client = Client::new(&shared, self.doors(relays), rng.random());
-            clients.spawn(client.ask_until(Arc::clone(&over)));
+            let client = HistoryClient::new(&shared, self.connections(relays), rng.random());
+            clients.spawn(client.run_until(Arc::clone(&stop)));
         }
-        let mut nemesis = Nemesis::new(self.doors(relays), rng.random());
-        nemesis.until_led().await;
+        let mut nemesis = Nemesis::new(self.connections(relays), rng.random());
+        nemesis.until_leader().await;
         for fault in &course.faults {
-            tokio::time::sleep(Duration::from_millis(rng.random_range(PEACE_MS))).await;
-            nemesis.strike(self, relays, *fault, &shared.recorder).await;
+            tokio::time::sleep(Duration::from_millis(rng.random_range(FAULT_INTERVAL_MS))).await;
+            nemesis.inject(self, relays, *fault, &shared.recorder).await;
         }
-        tokio::time::sleep(Duration::from_millis(rng.random_range(PEACE_MS))).await;
-        over.store(true, Ordering::Relaxed);
-        while let Some(ended) = clients.join_next().await {
-            ended.expect("a client does not panic");
+        tokio::time::sleep(Duration::from_millis(rng.random_range(FAULT_INTERVAL_MS))).await;
+        stop.store(true, Ordering::Relaxed);
+        while let Some(result) = clients.join_next().await {
+            result.expect("a client does not panic");
         }
-        Client::new(&shared, self.doors(relays), rng.random()).read_everything().await;
+        HistoryClient::new(&shared, self.connections(relays), rng.random()).read_everything().await;
         let unexpected = shared.unexpected();
-        Recorded { lines: shared.recorder.take(), unexpected, leader_changes: nemesis.leader_changes() }
+        RecordedHistory { lines: shared.recorder.take(), unexpected, leader_changes: nemesis.leader_changes() }
     }
 }
 
 /// Keeps a history as a file for readers, and says where.
-pub fn keep(dir: &str, name: &str, lines: &[Line]) -> PathBuf {
+pub fn save(dir: &str, name: &str, lines: &[Line]) -> PathBuf {
     let path = PathBuf::from(dir).join(format!("{name}.jsonl"));
     let file = std::fs::File::create(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let kept = mesh_history::line::write(lines, std::io::BufWriter::new(file));
@@ -106,15 +106,15 @@ pub fn keep(dir: &str, name: &str, lines: &[Line]) -> PathBuf {
 
 /// Numbers that nobody else has.
 #[derive(Debug)]
-pub struct Numbers(AtomicU64);
+pub struct IdGenerator(AtomicU64);
 
-impl Default for Numbers {
+impl Default for IdGenerator {
     fn default() -> Self {
         Self(AtomicU64::new(1))
     }
 }
 
-impl Numbers {
+impl IdGenerator {
     pub fn take(&self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }

@@ -24,10 +24,10 @@ pub fn run(program: &str, args: &[&str]) -> Result<String, String> {
     let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
     let output = Command::new(program).args(args).env("PATH", path).output();
     let output = output.map_err(|error| format!("{program}: {error}"))?;
-    let (said, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let (command_output, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     match output.status.success() {
-        true => Ok(said.trim().to_owned()),
-        false => Err(format!("{program} {args:?} ended with {}: {said}{errors}", output.status)),
+        true => Ok(command_output.trim().to_owned()),
+        false => Err(format!("{program} {args:?} ended with {}: {command_output}{errors}", output.status)),
     }
 }
 

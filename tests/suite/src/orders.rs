@@ -14,59 +14,59 @@ use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_core::state::run::Run;
 use mesh_demo::child::{Processes, Programs};
 use mesh_demo::configs::Layout;
-use mesh_demo::double::Ready;
-use mesh_demo::maip::{self, World};
-use mesh_demo::region_loss::until_well;
-use mesh_demo::stand;
+use mesh_demo::deployment;
+use mesh_demo::double::DoubleEndpoints;
+use mesh_demo::region_loss::until_healthy;
+use mesh_demo::shop::{self, World};
 use mesh_proto::v1::change_membership_request::Change;
 use mesh_runtime::client::CallLimits;
-use mesh_support::postgres::{Pair, Place, Settings, bin_dir, wrappers_in};
-use mesh_wan::{Entered, Site, Wan};
+use mesh_support::postgres::{Pair, ServerLocation, Settings, bin_dir, wrappers_in};
+use mesh_wan::{NamespaceGuard, Site, Wan};
 use meshctl::failure::Failure;
 use meshctl::mesh::Mesh;
 
 pub mod client;
-pub mod setting;
+pub mod config;
 
-pub use client::Application;
-pub use setting::{Fast, SERVICE, Setting};
+pub use client::OrdersApplication;
+pub use config::{OrdersConfig, SERVICE, Timing};
 
 /// Serves first; it has the replica; it has a coordinator and agents alone.
-pub const REGIONS: [&str; 3] = maip::REGIONS;
-pub const PRIMARY: &str = maip::OLD;
-pub const STANDBY: &str = maip::NEW;
+pub const REGIONS: [&str; 3] = shop::REGIONS;
+pub const PRIMARY: &str = shop::OLD;
+pub const STANDBY: &str = shop::NEW;
 const OPERATOR: &str = "operator";
 const COORDINATOR_PORT: u16 = 7001;
 /// Of a region's first agent; the next ones follow.
 const LEASE_PORT: u16 = 8200;
-const PROMISES_BEYOND: u16 = 100;
+const PROMISE_PORT_OFFSET: u16 = 100;
 const SERVER_PORT: u16 = 5432;
 pub const PROXY_PORT: u16 = 6432;
 /// Of the test itself. No cut separates it from a region.
 pub const OPERATOR_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 const SEED: u64 = 4;
-const POLL: Duration = Duration::from_millis(50);
-const UP_WITHIN: Duration = Duration::from_secs(120);
-const COMMAND_WITHIN: Duration = Duration::from_secs(300);
-const ASK: CallLimits = CallLimits { per_try: Duration::from_secs(2), total: Duration::from_secs(10) };
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const UP_TIMEOUT: Duration = Duration::from_secs(120);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
+const CALL_LIMITS: CallLimits = CallLimits { per_try: Duration::from_secs(2), total: Duration::from_secs(10) };
 /// Longest request of an application: a part of the fence's reaction.
 const STATEMENT_TIMEOUT: &str = "400ms";
 
 /// Ends with everything in it.
-pub struct Orders {
+pub struct OrdersHarness {
     // Dropped in this order.
-    pub applications: [Application; 2],
+    pub applications: [OrdersApplication; 2],
     pub processes: Processes,
     pub pair: Pair,
     pub layout: Layout,
     pub programs: Programs,
     _directory: tempfile::TempDir,
-    _inside: Entered,
+    _namespace_guard: NamespaceGuard,
     pub wan: Wan,
 }
 
 fn address(region: &str) -> Ipv4Addr {
-    let nth = REGIONS.iter().position(|one| *one == region).unwrap_or(REGIONS.len());
+    let nth = REGIONS.iter().position(|item| *item == region).unwrap_or(REGIONS.len());
     Ipv4Addr::new(10, 77, u8::try_from(nth + 1).unwrap_or(u8::MAX), 1)
 }
 
@@ -74,19 +74,19 @@ fn coordinators() -> Vec<SocketAddr> {
     REGIONS.iter().map(|region| SocketAddr::from((address(region), COORDINATOR_PORT))).collect()
 }
 
-fn lay(round_trips: [Duration; 3]) -> Result<Wan, String> {
-    let site = |name: &str, address| Site { name: name.to_owned(), parties: vec![(name.to_owned(), address)] };
+fn create_wan(round_trips: [Duration; 3]) -> Result<Wan, String> {
+    let site = |name: &str, address| Site { name: name.to_owned(), hosts: vec![(name.to_owned(), address)] };
     let mut sites = vec![site(OPERATOR, OPERATOR_ADDRESS)];
     sites.extend(REGIONS.iter().map(|region| site(region, address(region))));
-    let wan = Wan::lay(&sites, SEED)?;
+    let wan = Wan::create(&sites, SEED)?;
     let [a, b, c] = REGIONS;
-    for ((one, other), time) in [(a, b), (a, c), (b, c)].into_iter().zip(round_trips) {
-        wan.round_trip(one, other, time);
+    for ((first, other), time) in [(a, b), (a, c), (b, c)].into_iter().zip(round_trips) {
+        wan.round_trip(first, other, time);
     }
     Ok(wan)
 }
 
-impl Orders {
+impl OrdersHarness {
     /// Why it cannot be raised here, if it cannot.
     pub fn skip_reason() -> Option<String> {
         match (mesh_wan::skip_reason(), bin_dir()) {
@@ -98,18 +98,18 @@ impl Orders {
 
     /// The calling thread is in the operator's namespace until this is dropped, and must not be left by its tasks: use a
     /// runtime of one thread.
-    pub async fn raise(programs: &Programs, setting: &Setting) -> Result<Self, String> {
-        let wan = lay(setting.round_trips)?;
+    pub async fn start(programs: &Programs, config: &OrdersConfig) -> Result<Self, String> {
+        let wan = create_wan(setting.round_trips)?;
         let inside = wan.namespace(OPERATOR).enter().map_err(|error| error.to_string())?;
         let pair = start_pair(&wan, setting).await?;
         let directory = tempfile::Builder::new().prefix("mesh-orders-").tempdir().map_err(|error| error.to_string())?;
-        let layout = Layout::create(directory.path()).map_err(told)?;
-        let mut processes = Processes::tied_to_us(programs);
-        start_mesh(&wan, programs, &layout, &pair, &mut processes).map_err(told)?;
-        stand::found(&layout, &mut processes).await.map_err(told)?;
+        let layout = Layout::create(directory.path()).map_err(failure_text)?;
+        let mut processes = Processes::attached(programs);
+        start_mesh(&wan, programs, &layout, &pair, &mut processes).map_err(failure_text)?;
+        deployment::bootstrap(&layout, &mut processes).await.map_err(failure_text)?;
         let applications = [
-            Application::start(&wan, PRIMARY, ports(PRIMARY, setting), 0).await?,
-            Application::start(&wan, STANDBY, ports(STANDBY, setting), 1).await?,
+            OrdersApplication::start(&wan, PRIMARY, ports(PRIMARY, setting), 0).await?,
+            OrdersApplication::start(&wan, STANDBY, ports(STANDBY, setting), 1).await?,
         ];
         let orders = Self {
             applications,
@@ -118,61 +118,63 @@ impl Orders {
             layout,
             programs: programs.clone(),
             _directory: directory,
-            _inside: inside,
+            _namespace_guard: inside,
             wan,
         };
-        orders.adopt(setting).await?;
+        orders.register_service(setting).await?;
         Ok(orders)
     }
 
-    async fn adopt(&self, setting: &Setting) -> Result<(), String> {
+    async fn register_service(&self, config: &OrdersConfig) -> Result<(), String> {
         let mesh = self.mesh();
-        let deadline = Instant::now() + UP_WITHIN;
+        let deadline = Instant::now() + UP_TIMEOUT;
         let connected = |status: &mesh_proto::v1::GetStatusResponse| {
-            status.agents.iter().filter(|agent| agent.connected).count() == REGIONS.len() * maip::AGENTS_PER_REGION
+            status.agents.iter().filter(|agent| agent.connected).count() == REGIONS.len() * shop::AGENTS_PER_REGION
         };
         while !mesh.status(false).await.is_ok_and(|status| connected(&status)) {
             if Instant::now() > deadline {
-                return Err(format!("the agents are not connected; logs: {}", self.ends_of_logs()));
+                return Err(format!("the agents are not connected; logs: {}", self.log_tails()));
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let path = self.layout.dir.join("orders.yaml");
         std::fs::write(&path, setting.manifest(address(PRIMARY), address(STANDBY), &self.pair))
             .map_err(|error| error.to_string())?;
         self.ctl(&["apply", "-f", &path.display().to_string(), "--yes"]).await?;
-        mesh.set_armed(&service(), true).await.map_err(told)?;
-        self.until_well().await?;
-        self.application(PRIMARY).writer.until(|written| written.len() > WARM_WRITES).await;
+        mesh.set_enabled(&service(), true).await.map_err(failure_text)?;
+        self.until_healthy().await?;
+        self.application(PRIMARY).writer.until(|written| written.len() > WARM_UP_WRITES).await;
         Ok(())
     }
 
     /// Every observer sees every region well.
-    pub async fn until_well(&self) -> Result<(), String> {
-        until_well(&self.mesh(), &service()).await.map_err(|failure| format!("{failure}; {}", self.ends_of_logs()))
+    pub async fn until_healthy(&self) -> Result<(), String> {
+        until_healthy(&self.mesh(), &service()).await.map_err(|failure| format!("{failure}; {}", self.log_tails()))
     }
 
     pub fn mesh(&self) -> Mesh {
         let profile = meshctl::profile::load(Some(&self.layout.profile())).expect("the profile was written");
-        Mesh::open(&profile).expect("the profile is good").with_limits(ASK)
+        Mesh::open(&profile).expect("the profile is good").with_limits(CALL_LIMITS)
     }
 
     /// As the person who may do everything; what it printed, if it ended well.
     pub async fn ctl(&self, args: &[&str]) -> Result<String, String> {
         let mut command = self.programs.meshctl(&self.layout.profile());
         command.args(args).env("NO_COLOR", "1");
-        let shown = format!("meshctl {}", args.join(" "));
-        let ended = tokio::time::timeout(COMMAND_WITHIN, command.output()).await;
-        let ended = ended.map_err(|_| format!("{shown} did not end"))?.map_err(|error| format!("{shown}: {error}"))?;
-        let (out, said) = (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
-        if ended.status.success() {
+        let command_line = format!("meshctl {}", args.join(" "));
+        let result = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
+        let result = result
+            .map_err(|_| format!("{command_line} did not end"))?
+            .map_err(|error| format!("{command_line}: {error}"))?;
+        let (out, stderr) = (String::from_utf8_lossy(&result.stdout), String::from_utf8_lossy(&result.stderr));
+        if result.status.success() {
             Ok(out.into_owned())
         } else {
-            Err(format!("{shown}: {}: {out}{said}", ended.status))
+            Err(format!("{command_line}: {}: {out}{stderr}", result.status))
         }
     }
 
-    pub fn application(&self, region: &str) -> &Application {
+    pub fn application(&self, region: &str) -> &OrdersApplication {
         let [primary, standby] = &self.applications;
         if region == PRIMARY { primary } else { standby }
     }
@@ -183,26 +185,26 @@ impl Orders {
     }
 
     /// Makes the coordinator of this region lead.
-    pub async fn lead_from(&self, region: &str) -> Result<(), String> {
-        let node = (1..).zip(REGIONS).find(|(_, one)| *one == region).map_or(0, |(node, _)| node);
-        let (mesh, deadline) = (self.mesh(), Instant::now() + UP_WITHIN);
+    pub async fn move_leader_to(&self, region: &str) -> Result<(), String> {
+        let node = (1..).zip(REGIONS).find(|(_, item)| *item == region).map_or(0, |(node, _)| node);
+        let (mesh, deadline) = (self.mesh(), Instant::now() + UP_TIMEOUT);
         while self.leading_region().await != Some(region) {
             if Instant::now() > deadline {
                 return Err(format!("the coordinator in {region} never led"));
             }
             let _ = mesh.change_membership(Change::TransferLeader(node), &[]).await;
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Nothing passes between this region and the others any more.
     pub fn isolate(&self, region: &str) {
-        REGIONS.iter().filter(|other| **other != region).for_each(|other| self.wan.part(region, other));
+        REGIONS.iter().filter(|other| **other != region).for_each(|other| self.wan.partition(region, other));
     }
 
     /// Packets that were stopped at the region's borders.
-    pub fn stopped(&self, region: &str) -> u64 {
+    pub fn dropped_packets(&self, region: &str) -> u64 {
         let others = REGIONS.iter().filter(|other| **other != region);
         others.map(|other| self.wan.counters(region, other).cut + self.wan.counters(other, region).cut).sum()
     }
@@ -214,64 +216,64 @@ impl Orders {
     }
 
     /// The run with its cause, as soon as it has ended.
-    pub async fn until_settled(&self, run: &RunId, within: Duration) -> Result<Run, String> {
+    pub async fn until_settled(&self, run: &RunId, time_limit: Duration) -> Result<Run, String> {
         let (mesh, deadline) = (self.mesh(), Instant::now() + within);
         loop {
-            let last = match mesh.why(run).await {
+            let last = match mesh.explain_run(run).await {
                 Ok((run, ..)) if run.state.is_terminal() => return Ok(run),
-                Ok((run, ..)) => crate::rig::describe(&run),
+                Ok((run, ..)) => crate::harness::describe(&run),
                 Err(failure) => failure.to_string(),
             };
             if Instant::now() > deadline {
                 return Err(format!("{run} did not end: {last}"));
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// What its coordinator has logged.
     pub fn logs(&self, region: &str) -> String {
-        let nth = (1..).zip(REGIONS).find(|(_, one)| *one == region).map_or(0, |(node, _)| node);
+        let nth = (1..).zip(REGIONS).find(|(_, item)| *item == region).map_or(0, |(node, _)| node);
         std::fs::read_to_string(self.layout.log(&format!("coordinator-{nth}"))).unwrap_or_default()
     }
 
-    pub fn ends_of_logs(&self) -> String {
-        self.processes.all.iter().map(|one| format!("\n{}:\n{}", one.name, one.tail().join("\n"))).collect()
+    pub fn log_tails(&self) -> String {
+        self.processes.all.iter().map(|item| format!("\n{}:\n{}", item.name, item.tail().join("\n"))).collect()
     }
 }
 
 /// Written before anything is broken.
-const WARM_WRITES: usize = 50;
+const WARM_UP_WRITES: usize = 50;
 
 pub fn service() -> ServiceId {
     ServiceId::new(SERVICE).expect("a service's name")
 }
 
-fn told(failure: Failure) -> String {
+fn failure_text(failure: Failure) -> String {
     failure.to_string()
 }
 
 /// Of the region's proxy, server and lease endpoints.
-fn ports(region: &str, setting: &Setting) -> client::Ports {
+fn ports(region: &str, config: &OrdersConfig) -> client::Ports {
     let ip = address(region);
-    let endpoints = (LEASE_PORT..).take(maip::AGENTS_PER_REGION);
+    let endpoints = (LEASE_PORT..).take(shop::AGENTS_PER_REGION);
     client::Ports {
-        dialled: SocketAddr::from((ip, if setting.proxied { PROXY_PORT } else { SERVER_PORT })),
+        target: SocketAddr::from((ip, if config.proxied { PROXY_PORT } else { SERVER_PORT })),
         proxy: SocketAddr::from((ip, PROXY_PORT)),
         server: SocketAddr::from((ip, SERVER_PORT)),
         endpoints: endpoints.map(|port| SocketAddr::from((ip, port))).collect(),
     }
 }
 
-async fn start_pair(wan: &Wan, setting: &Setting) -> Result<Pair, String> {
+async fn start_pair(wan: &Wan, config: &OrdersConfig) -> Result<Pair, String> {
     let bin_dir = bin_dir().ok_or("PostgreSQL is not installed")?;
-    let place = |region: &str| Place {
+    let location = |region: &str| ServerLocation {
         host: address(region),
         port: SERVER_PORT,
         namespace: Some(wan.namespace(region).link().to_owned()),
     };
     let settings = Settings { fsync: setting.fsync, trust: true, ..Settings::default() };
-    let pair = Pair::start_at(&bin_dir, &settings, &[place(PRIMARY), place(STANDBY)]).await;
+    let pair = Pair::start_at(&bin_dir, &settings, &[location(PRIMARY), location(STANDBY)]).await;
     let pair = pair.map_err(|error| error.to_string())?;
     let limit = format!("ALTER ROLE {} SET statement_timeout = '{STATEMENT_TIMEOUT}'", mesh_support::postgres::APP);
     pair.primary.sql(&limit).await.map_err(|error| error.to_string())?;
@@ -299,19 +301,23 @@ fn start_mesh(
     let agents: Vec<(&str, String, SocketAddr)> = REGIONS
         .into_iter()
         .flat_map(|region| {
-            let names = world.callers(region).map(|caller| caller.name.clone());
+            let names = world.agent_keys(region).map(|caller| caller.name.clone());
             names.zip(LEASE_PORT..).map(move |(name, port)| (region, name, SocketAddr::from((address(region), port))))
         })
         .collect();
     let leases = agents.iter().map(|(_, name, lease)| (name.clone(), *lease)).collect();
-    for (agent, config) in &layout.agents(&coordinators(), &world, &nowhere(), &leases)? {
+    for (agent, config) in &layout.agents(&coordinators(), &world, &unreachable_aws(), &leases)? {
         let Some((region, _, lease)) = agents.iter().find(|(_, name, _)| name == agent) else { continue };
-        crate::wide::give_promises(config, *lease, SocketAddr::new(lease.ip(), lease.port() + PROMISES_BEYOND));
+        crate::wan_harness::enable_promises(
+            config,
+            *lease,
+            SocketAddr::new(lease.ip(), lease.port() + PROMISE_PORT_OFFSET),
+        );
         let server = [(PRIMARY, &pair.primary), (STANDBY, &pair.replica)].into_iter().find(|(at, _)| at == region);
         if let Some((_, server)) = server {
             let failed = |error: std::io::Error| Failure::failed(error.to_string());
-            let within = layout.dir.join(format!("rejoin-{agent}"));
-            let bin = wrappers_in(&server.bin_dir, &within, Some(wan.namespace(region).link())).map_err(failed)?;
+            let wrapper_dir = layout.dir.join(format!("rejoin-{agent}"));
+            let bin = wrappers_in(&server.bin_dir, &wrapper_dir, Some(wan.namespace(region).link())).map_err(failed)?;
             let mut text = std::fs::read_to_string(config).map_err(failed)?;
             let data = server.data.display();
             text.push_str(&format!(
@@ -326,9 +332,9 @@ fn start_mesh(
 }
 
 /// This service has nothing at AWS.
-fn nowhere() -> Ready {
+fn unreachable_aws() -> DoubleEndpoints {
     let nobody = SocketAddr::from((OPERATOR_ADDRESS, 9));
-    Ready {
+    DoubleEndpoints {
         aws: format!("http://{nobody}"),
         dns: nobody.to_string(),
         apps: BTreeMap::new(),

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use crate::Rig;
-use crate::foreign::ZONE;
+use crate::Harness;
+use crate::external_client::ZONE;
 
 const ACCOUNT: &str = "123456789012";
 /// The six agents: key name in the double's world, and region.
@@ -28,7 +28,7 @@ pub fn statements(file: &str, region: &str) -> Vec<Value> {
 }
 
 /// From here on each agent may do what these files of deploy/iam allow, and nothing else.
-pub async fn limit(rig: &Rig, files: &[&str]) {
+pub async fn limit(harness: &Harness, files: &[&str]) {
     for (agent, region) in AGENTS {
         let statements: Vec<Value> = files.iter().flat_map(|file| statements(file, region)).collect();
         let policy = json!({ "Version": "2012-10-17", "Statement": statements });
@@ -37,12 +37,12 @@ pub async fn limit(rig: &Rig, files: &[&str]) {
 }
 
 /// From here on each agent may do what `meshctl generate iam` prints for the manifest, and nothing else.
-pub async fn limit_to_manifest(rig: &Rig, manifest: &str) {
+pub async fn limit_to_manifest(harness: &Harness, manifest: &str) {
     limit_to_manifests(rig, &[manifest.to_owned()]).await;
 }
 
 /// The same for several services: each agent has the statements of all.
-pub async fn limit_to_manifests(rig: &Rig, manifests: &[String]) {
+pub async fn limit_to_manifests(harness: &Harness, manifests: &[String]) {
     for (agent, region) in AGENTS {
         let mut statements = Vec::new();
         for manifest in manifests {

@@ -24,8 +24,8 @@ const FLAG_DISCARD: u64 = 4;
 /// Of the record; sparse. A recording that does not fit fails its writes, and so its test.
 const RECORD_BYTES: u64 = 16 * 1024 * 1024 * 1024;
 /// Two looks at the record's end so far apart that agree: no write is half recorded.
-const STILL: Duration = Duration::from_micros(200);
-const SERVED_WITHIN: Duration = Duration::from_secs(20);
+const SETTLE_TIME: Duration = Duration::from_micros(200);
+const SERVED_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One write or flush, as it reached the disk.
 #[derive(Clone, Copy, Debug)]
@@ -38,12 +38,12 @@ struct Entry {
 }
 
 /// A mounted file system whose disk records what reaches it.
-pub struct Recorder {
+pub struct DiskRecorder {
     // Dropped in this order.
     mount: Option<Mount>,
-    device: Loop,
+    device: LoopDevice,
     daemon: Daemon,
-    record: Record,
+    record: BlockLog,
     bytes: u64,
 }
 
@@ -51,7 +51,7 @@ pub struct Recorder {
 pub type Mark = usize;
 
 /// What reached a disk, in its order.
-pub struct Record {
+pub struct BlockLog {
     file: File,
     entries: Vec<Entry>,
     end: u64,
@@ -59,56 +59,56 @@ pub struct Record {
 
 /// What a cut left of the writes that no flush covered.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Left {
+pub struct SurvivingWrites {
     pub flushed: usize,
     pub kept: usize,
     pub torn: usize,
     pub lost: usize,
 }
 
-impl Recorder {
+impl DiskRecorder {
     /// A file system of so many bytes, mounted at `at`; the disk and its record lie in `dir`.
     pub fn start(dir: &Path, bytes: u64, at: &Path) -> Result<Self, String> {
         let failed = |error: io::Error| format!("{}: {error}", dir.display());
         std::fs::create_dir_all(dir).map_err(failed)?;
         let [disk, record, served] = ["disk", "record", "served"].map(|name| dir.join(name));
-        sized(&disk, bytes).map_err(failed)?;
-        sized(&record, RECORD_BYTES).map_err(failed)?;
+        create_sparse_file(&disk, bytes).map_err(failed)?;
+        create_sparse_file(&record, RECORD_BYTES).map_err(failed)?;
         File::create(&served).map_err(failed)?;
         let daemon = Daemon::start(dir, [&disk, &record, &served], bytes)?;
-        let device = Loop::attach(&served)?;
+        let device = LoopDevice::attach(&served)?;
         run("mkfs.ext4", &["-q", "-E", "nodiscard", &device.0])?;
         let mount = Mount::device(&device.0, at, "noatime")?;
-        let record = Record { file: File::open(&record).map_err(failed)?, entries: Vec::new(), end: SECTOR };
+        let record = BlockLog { file: File::open(&record).map_err(failed)?, entries: Vec::new(), end: SECTOR };
         Ok(Self { mount: Some(mount), device, daemon, record, bytes })
     }
 
     /// How much has reached the disk by now.
     pub fn mark(&mut self) -> io::Result<Mark> {
-        let mut seen = self.record.read_on()?;
+        let mut previous = self.record.read_new_entries()?;
         loop {
-            std::thread::sleep(STILL);
-            let now = self.record.read_on()?;
-            if now == seen {
+            std::thread::sleep(SETTLE_TIME);
+            let now = self.record.read_new_entries()?;
+            if now == previous {
                 return Ok(now);
             }
-            seen = now;
+            previous = now;
         }
     }
 
     /// Unmounts it; what is written on that occasion is after every mark.
-    pub fn stop(mut self) -> Result<(Record, u64), String> {
+    pub fn stop(mut self) -> Result<(BlockLog, u64), String> {
         self.mount.take();
         drop(self.device);
         drop(self.daemon);
-        self.record.read_on().map_err(|error| error.to_string())?;
+        self.record.read_new_entries().map_err(|error| error.to_string())?;
         Ok((self.record, self.bytes))
     }
 }
 
-impl Record {
+impl BlockLog {
     /// Reads what was recorded since; the number of entries in all.
-    fn read_on(&mut self) -> io::Result<Mark> {
+    fn read_new_entries(&mut self) -> io::Result<Mark> {
         let mut header = [0; HEADER_BYTES];
         loop {
             self.file.read_exact_at(&mut header, self.end)?;
@@ -129,11 +129,17 @@ impl Record {
 
     /// What the disk holds after a cut at `mark`. Of the writes that no flush covers `survives` says how many sectors
     /// of so many are there.
-    pub fn image(&self, mark: Mark, bytes: u64, path: &Path, mut survives: impl FnMut(u64) -> u64) -> io::Result<Left> {
-        let image = sized(path, bytes)?;
+    pub fn image(
+        &self,
+        mark: Mark,
+        bytes: u64,
+        path: &Path,
+        mut survives: impl FnMut(u64) -> u64,
+    ) -> io::Result<SurvivingWrites> {
+        let image = create_sparse_file(path, bytes)?;
         let before = self.entries.get(..mark).unwrap_or(&self.entries);
         let flushed = before.iter().rposition(|entry| entry.flags & FLAG_FLUSH != 0).map_or(0, |at| at + 1);
-        let mut left = Left { flushed, ..Left::default() };
+        let mut left = SurvivingWrites { flushed, ..SurvivingWrites::default() };
         for (nth, entry) in before.iter().enumerate() {
             if entry.flags & FLAG_DISCARD != 0 || entry.length == 0 {
                 continue;
@@ -155,22 +161,22 @@ impl Record {
     }
 }
 
-fn sized(path: &Path, bytes: u64) -> io::Result<File> {
+fn create_sparse_file(path: &Path, bytes: u64) -> io::Result<File> {
     let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
     file.set_len(bytes)?;
     Ok(file)
 }
 
 /// A block device made of a file.
-pub struct Loop(pub String);
+pub struct LoopDevice(pub String);
 
-impl Loop {
+impl LoopDevice {
     pub fn attach(file: &Path) -> Result<Self, String> {
         run("losetup", &["--find", "--show", &file.display().to_string()]).map(Self)
     }
 }
 
-impl Drop for Loop {
+impl Drop for LoopDevice {
     fn drop(&mut self) {
         let _ = run("losetup", &["--detach", &self.0]);
     }
@@ -197,11 +203,11 @@ impl Daemon {
         command.stdin(std::process::Stdio::null()).stdout(std::process::Stdio::null()).stderr(log);
         let process = command.spawn().map_err(|error| format!("qemu-storage-daemon: {error}"))?;
         let mut daemon = Self { process, served: served.clone() };
-        let deadline = Instant::now() + SERVED_WITHIN;
-        while std::fs::metadata(served).map(|about| about.len()).ok() != Some(bytes) {
+        let deadline = Instant::now() + SERVED_TIMEOUT;
+        while std::fs::metadata(served).map(|metadata| metadata.len()).ok() != Some(bytes) {
             if Instant::now() > deadline || !matches!(daemon.process.try_wait(), Ok(None)) {
-                let said = std::fs::read_to_string(dir.join("daemon.log")).unwrap_or_default();
-                return Err(format!("qemu-storage-daemon does not serve the disk: {said}"));
+                let output = std::fs::read_to_string(dir.join("daemon.log")).unwrap_or_default();
+                return Err(format!("qemu-storage-daemon does not serve the disk: {output}"));
             }
             std::thread::sleep(Duration::from_millis(10));
         }

@@ -9,19 +9,19 @@ use meshctl::mesh::Mesh;
 pub use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::Rig;
+use crate::Harness;
 use crate::ctl::meshctl;
-use crate::rig::{LONG, POLL};
+use crate::harness::{LONG_TIMEOUT, POLL_INTERVAL};
 
-impl Rig {
+impl Harness {
     pub fn signal(&self, name: &str, signal: Signal) {
-        let process = self.stand.mesh.all.iter().find(|process| process.name == name);
+        let process = self.deployment.mesh.all.iter().find(|process| process.name == name);
         signal_group(process.unwrap_or_else(|| panic!("no process {name}")).pid(), signal);
     }
 
     /// Has it been stopped by a signal?
-    pub fn stands_still(&self, name: &str) -> bool {
-        let process = self.stand.mesh.all.iter().find(|process| process.name == name);
+    pub fn is_stopped(&self, name: &str) -> bool {
+        let process = self.deployment.mesh.all.iter().find(|process| process.name == name);
         let pid = process.unwrap_or_else(|| panic!("no process {name}")).pid();
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         // The state follows the name, which is in parentheses and may hold any character.
@@ -29,41 +29,41 @@ impl Rig {
     }
 
     pub fn log(&self, name: &str) -> String {
-        let bytes = std::fs::read(self.stand.layout.log(name)).unwrap_or_default();
+        let bytes = std::fs::read(self.deployment.layout.log(name)).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
     pub async fn until_logged(&self, name: &str, words: &str) {
-        let deadline = Instant::now() + LONG;
+        let deadline = Instant::now() + LONG_TIMEOUT;
         while !self.log(name).contains(words) {
             assert!(Instant::now() < deadline, "{name} never said {words:?}: {}", self.log(name));
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    pub async fn until_ended(&mut self, name: &str) {
-        let deadline = Instant::now() + LONG;
+    pub async fn until_exited(&mut self, name: &str) {
+        let deadline = Instant::now() + LONG_TIMEOUT;
         loop {
-            let process = self.stand.mesh.all.iter_mut().find(|process| process.name == name);
-            if process.unwrap_or_else(|| panic!("no process {name}")).ended() {
+            let process = self.deployment.mesh.all.iter_mut().find(|process| process.name == name);
+            if process.unwrap_or_else(|| panic!("no process {name}")).has_exited() {
                 return;
             }
             assert!(Instant::now() < deadline, "{name} still runs");
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Where a coordinator keeps what it promised.
     pub fn data_dir(&self, coordinator: &str) -> PathBuf {
-        self.stand.layout.dir.join(coordinator).join("data")
+        self.deployment.layout.dir.join(coordinator).join("data")
     }
 
     /// Sets a further coordinator up as an administrator would, and starts it; nobody knows it yet. Returns its address.
     pub async fn start_coordinator(&mut self, id: u64, region: &str) -> String {
         let name = format!("coordinator-{id}");
         let address = mesh_demo::ports::free(1).unwrap_or_else(|failure| panic!("{failure}")).remove(0).to_string();
-        let dir = self.stand.layout.dir.join(&name);
-        let pki = self.stand.layout.dir.join("pki");
+        let dir = self.deployment.layout.dir.join(&name);
+        let pki = self.deployment.layout.dir.join("pki");
         let text = |path: &std::path::Path| path.display().to_string();
         let issue = [
             "admin",
@@ -82,7 +82,7 @@ impl Rig {
             "--out",
             &text(&dir),
         ];
-        meshctl(&self.stand.layout.profile(), &issue).await.expect(0);
+        meshctl(&self.deployment.layout.profile(), &issue).await.expect(0);
         let config = format!(
             "mesh = \"demo\"\nnode_id = {id}\nregion = \"{region}\"\nlisten = \"{address}\"\nadvertise = \"{address}\"\n\
              data_dir = \"{data}\"\n[tls]\ncertificate = \"{dir}/{name}.pem\"\nkey = \"{dir}/{name}.key\"\n\
@@ -94,9 +94,9 @@ impl Rig {
         let path = dir.join("coordinator.toml");
         std::fs::write(&path, config).expect("a configuration");
         let args = [OsString::from("--config"), path.into_os_string()];
-        let program = self.stand.programs.coordinator.clone();
-        let log = self.stand.layout.log(&name);
-        self.stand.mesh.start(&name, &program, &args, &log).unwrap_or_else(|failure| panic!("{failure}"));
+        let program = self.deployment.programs.coordinator.clone();
+        let log = self.deployment.layout.log(&name);
+        self.deployment.mesh.start(&name, &program, &args, &log).unwrap_or_else(|failure| panic!("{failure}"));
         self.until_logged(&name, "coordinator runs").await;
         address
     }
@@ -107,7 +107,7 @@ impl Rig {
         for person in ["ann", "bob"] {
             let file =
                 self.path(&format!("{person}-{}.approval", subject.replace([' ', ':'], "-"))).display().to_string();
-            let key = self.stand.layout.key(person).display().to_string();
+            let key = self.deployment.layout.key(person).display().to_string();
             let sign = ["admin", "key", "sign", "--subject", subject, "--key", &key, "--file", &file, "--yes"];
             // A signature holds for exactly this, until it expires.
             if !std::path::Path::new(&file).exists() {
@@ -120,11 +120,11 @@ impl Rig {
 
     /// A profile whose coordinators are these, in this order.
     pub fn profile_with(&self, name: &str, coordinators: &[String]) -> PathBuf {
-        let text = std::fs::read_to_string(self.stand.layout.profile()).expect("the profile");
+        let text = std::fs::read_to_string(self.deployment.layout.profile()).expect("the profile");
         let list: Vec<String> = coordinators.iter().map(|address| format!("{address:?}")).collect();
         let line = format!("coordinators = [{}]", list.join(", "));
         let lines = text.lines().map(|old| if old.starts_with("coordinators") { line.as_str() } else { old });
-        let path = self.stand.layout.profile_of(name);
+        let path = self.deployment.layout.profile_of(name);
         std::fs::write(&path, lines.collect::<Vec<_>>().join("\n")).expect("a profile");
         path
     }
@@ -145,36 +145,36 @@ impl Rig {
     /// Waits until all three coordinators stand at the same index, and with the same state there.
     pub async fn until_replicas_agree(&self) {
         let addresses = self.addresses().await;
-        let deadline = Instant::now() + LONG;
+        let deadline = Instant::now() + LONG_TIMEOUT;
         let mut last = Vec::new();
         while Instant::now() < deadline {
             last.clear();
             for (id, address) in &addresses {
                 let path = self.profile_with(&format!("only-{id}"), std::slice::from_ref(address));
-                let said = meshctl(&path, &["--json", "status", "--stale"]).await;
-                if said.code == 0 {
-                    let said = said.json();
-                    last.push((said["applied_index"].as_u64(), said["state_hash"].to_string()));
+                let output = meshctl(&path, &["--json", "status", "--stale"]).await;
+                if output.code == 0 {
+                    let output = output.json();
+                    last.push((output["applied_index"].as_u64(), output["state_hash"].to_string()));
                 }
             }
             if last.len() == addresses.len() && last.iter().all(|(index, _)| *index == last[0].0) {
                 assert!(last.iter().all(|(_, hash)| *hash == last[0].1), "same index, other state: {last:?}");
                 return;
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         panic!("the replicas never stood at one index: {last:?}");
     }
 
     /// Each coordinator's own word, without a quorum: applied index and state hash.
-    pub async fn own_states(&self, addresses: &[(u64, String)]) -> Vec<(u64, String)> {
+    pub async fn local_states(&self, addresses: &[(u64, String)]) -> Vec<(u64, String)> {
         let mut states = Vec::new();
         for (id, address) in addresses {
             let path = self.profile_with(&format!("only-{id}"), std::slice::from_ref(address));
-            let said = meshctl(&path, &["--json", "status", "--stale"]).await.expect(0).json();
-            assert_eq!(said["stale"], Value::Bool(true), "{said}");
-            let hash = said["state_hash"].as_str().expect("a hash").to_owned();
-            states.push((said["applied_index"].as_u64().expect("an index"), hash));
+            let output = meshctl(&path, &["--json", "status", "--stale"]).await.expect(0).json();
+            assert_eq!(output["stale"], Value::Bool(true), "{output}");
+            let hash = output["state_hash"].as_str().expect("a hash").to_owned();
+            states.push((output["applied_index"].as_u64().expect("an index"), hash));
         }
         states
     }

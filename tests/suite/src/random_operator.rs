@@ -5,13 +5,13 @@
 //! of the mesh.
 
 mod advice;
+pub mod checker;
 mod commands;
 mod configuration;
 mod data;
 mod faults;
 pub mod generate;
 pub mod history;
-pub mod judge;
 mod observers;
 pub mod sequence;
 pub mod testbed;
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use mesh_demo::child::Programs;
 
-pub use judge::{Rule, Violation};
+pub use checker::{Rule, Violation};
 pub use sequence::{Action, Sequence};
 pub use testbed::Testbed;
 
@@ -37,7 +37,7 @@ pub struct Outcome {
 }
 
 /// Performs the sequence on a new mesh. `bound`: see [`judge::judge`].
-pub fn play(programs: &Programs, sequence: &Sequence, bound: Duration) -> Result<Outcome, String> {
+pub fn run_sequence(programs: &Programs, sequence: &Sequence, bound: Duration) -> Result<Outcome, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| error.to_string())?.block_on(async {
         let mut testbed = Testbed::start(programs, sequence.leased, bound).await?;

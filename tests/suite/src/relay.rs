@@ -10,14 +10,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use mesh_demo::dialler::Diallers;
+use mesh_demo::dialer::DialerRegistry;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::Rig;
+use crate::Harness;
 
 const BUFFER_BYTES: usize = 64 * 1024;
 
@@ -26,9 +26,9 @@ type Cuts = BTreeSet<(String, String)>;
 /// The relays of a mesh; they end when this is dropped.
 pub struct Relays {
     cuts: watch::Sender<Cuts>,
-    diallers: Diallers,
+    dialers: DialerRegistry,
     /// Where each really listens.
-    behind: Vec<(String, SocketAddr)>,
+    upstream: Vec<(String, SocketAddr)>,
     /// Bytes that waited at a cut.
     delayed: Arc<Mutex<BTreeSet<(String, String)>>>,
     _tasks: JoinSet<()>,
@@ -36,9 +36,9 @@ pub struct Relays {
 
 impl Relays {
     /// Neither hears the other.
-    pub fn part(&self, one: &str, other: &str) {
-        self.cut(one, other);
-        self.cut(other, one);
+    pub fn partition(&self, first: &str, other: &str) {
+        self.cut(first, other);
+        self.cut(other, first);
     }
 
     /// Nothing that `from` sends reaches `to`.
@@ -53,8 +53,8 @@ impl Relays {
     }
 
     /// Where a coordinator can be asked without its relay.
-    pub fn behind(&self, name: &str) -> String {
-        let own = self.behind.iter().find(|(one, _)| one == name);
+    pub fn upstream(&self, name: &str) -> String {
+        let own = self.upstream.iter().find(|(item, _)| item == name);
         own.unwrap_or_else(|| panic!("no relay of {name}")).1.to_string()
     }
 
@@ -64,59 +64,59 @@ impl Relays {
     }
 
     /// From here on only later cuts count.
-    pub fn forget_delays(&self) {
+    pub fn clear_delays(&self) {
         self.delayed.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 }
 
-impl Rig {
+impl Harness {
     /// Puts every coordinator behind a relay that has its advertised address, and starts it again behind that.
     pub async fn behind_relays(&mut self) -> Relays {
         let names: Vec<String> = (1..=3).map(|node| format!("coordinator-{node}")).collect();
         let addresses = self.addresses().await;
-        let (cuts, diallers) = (watch::Sender::new(Cuts::new()), Diallers::default());
+        let (cuts, dialers) = (watch::Sender::new(Cuts::new()), DialerRegistry::default());
         let delayed = Arc::new(Mutex::new(BTreeSet::new()));
-        let (mut behind, mut tasks) = (Vec::new(), JoinSet::new());
+        let (mut upstream, mut tasks) = (Vec::new(), JoinSet::new());
         for name in &names {
             self.kill(name);
         }
         for name in &names {
             let own = addresses.iter().find(|(id, _)| format!("coordinator-{id}") == *name);
             let advertised: SocketAddr = own.expect("a founder").1.parse().expect("an address");
-            let listen = self.listen_elsewhere(name, advertised);
+            let listen = self.move_to_free_port(name, advertised);
             let listener = TcpListener::bind(advertised).await.expect("the port of a process that has ended");
             let links = Links {
                 to: name.clone(),
                 advertised,
                 listen,
                 cuts: cuts.subscribe(),
-                diallers: diallers.clone(),
+                dialers: dialers.clone(),
                 delayed: Arc::clone(&delayed),
             };
             tasks.spawn(links.serve(listener));
-            behind.push((name.clone(), listen));
+            upstream.push((name.clone(), listen));
         }
-        let relays = Relays { cuts, diallers, behind, delayed, _tasks: tasks };
+        let relays = Relays { cuts, dialers, upstream, delayed, _tasks: tasks };
         for name in &names {
             self.restart(name);
             // Before it dials anyone.
-            self.meet(&relays);
+            self.register_processes(&relays);
         }
-        self.until_whole().await;
+        self.until_all_connected().await;
         relays
     }
 
     /// Tells the relays who is who; again after a restart.
-    pub fn meet(&self, relays: &Relays) {
-        let known = self.stand.mesh.all.iter().map(|process| (process.name.clone(), process.pid())).collect();
-        relays.diallers.know(known);
+    pub fn register_processes(&self, relays: &Relays) {
+        let processes = self.deployment.mesh.all.iter().map(|process| (process.name.clone(), process.pid())).collect();
+        relays.dialers.set_processes(processes);
     }
 
     /// Another port on the same address, for which the certificate is good, too.
-    fn listen_elsewhere(&self, name: &str, advertised: SocketAddr) -> SocketAddr {
+    fn move_to_free_port(&self, name: &str, advertised: SocketAddr) -> SocketAddr {
         let free = std::net::TcpListener::bind((advertised.ip(), 0)).and_then(|socket| socket.local_addr());
         let listen = free.expect("a free port");
-        let path = self.stand.layout.dir.join(name).join("coordinator.toml");
+        let path = self.deployment.layout.dir.join(name).join("coordinator.toml");
         let text = std::fs::read_to_string(&path).expect("its configuration");
         let (old, new) = (format!("listen = \"{advertised}\""), format!("listen = \"{listen}\""));
         assert!(text.contains(&old), "{text}");
@@ -131,7 +131,7 @@ struct Links {
     advertised: SocketAddr,
     listen: SocketAddr,
     cuts: watch::Receiver<Cuts>,
-    diallers: Diallers,
+    dialers: DialerRegistry,
     delayed: Arc<Mutex<BTreeSet<(String, String)>>>,
 }
 
@@ -145,19 +145,19 @@ impl Links {
         }
     }
 
-    async fn relay(self, dialled: TcpStream, from: SocketAddr) {
+    async fn relay(self, inbound: TcpStream, from: SocketAddr) {
         // Of a socket that is closed already nobody waits for an answer.
-        let Some(dialler) = self.diallers.identify(from, self.advertised).await else { return };
+        let Some(dialer) = self.dialers.identify(from, self.advertised).await else { return };
         // A connection is opened by both sides.
-        self.passes(&dialler, &self.to).await;
-        self.passes(&self.to, &dialler).await;
+        self.until_link_up(&dialer, &self.to).await;
+        self.until_link_up(&self.to, &dialer).await;
         let Ok(listening) = TcpStream::connect(self.listen).await else { return };
         let _ = (dialled.set_nodelay(true), listening.set_nodelay(true));
-        let (from_dialler, to_dialler) = dialled.into_split();
+        let (from_dialer, to_dialer) = dialled.into_split();
         let (from_listener, to_listener) = listening.into_split();
         tokio::select! {
-            _ = self.pump(from_dialler, to_listener, &dialler, &self.to) => {}
-            _ = self.pump(from_listener, to_dialler, &self.to, &dialler) => {}
+            _ = self.pump(from_dialer, to_listener, &dialer, &self.to) => {}
+            _ = self.pump(from_listener, to_dialer, &self.to, &dialer) => {}
         }
     }
 
@@ -168,12 +168,12 @@ impl Links {
             if length == 0 {
                 return output.shutdown().await;
             }
-            self.passes(from, to).await;
+            self.until_link_up(from, to).await;
             output.write_all(buffer.get(..length).unwrap_or_default()).await?;
         }
     }
 
-    async fn passes(&self, from: &str, to: &str) {
+    async fn until_link_up(&self, from: &str, to: &str) {
         let link = (from.to_owned(), to.to_owned());
         let mut cuts = self.cuts.clone();
         if cuts.borrow_and_update().contains(&link) {

@@ -10,13 +10,13 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::Child;
 use tokio::task::JoinHandle;
 
-use crate::Said;
-use crate::rig::{LONG, POLL};
+use crate::CommandOutput;
+use crate::harness::{LONG_TIMEOUT, POLL_INTERVAL};
 
 pub struct Terminal {
     child: Child,
-    stdout: Screen,
-    stderr: Screen,
+    stdout: CapturedOutput,
+    stderr: CapturedOutput,
 }
 
 impl Terminal {
@@ -31,17 +31,17 @@ impl Terminal {
             .kill_on_drop(true)
             .spawn()
             .expect("meshctl is built");
-        let stdout = Screen::of(child.stdout.take().expect("piped"));
-        let stderr = Screen::of(child.stderr.take().expect("piped"));
+        let stdout = CapturedOutput::of(child.stdout.take().expect("piped"));
+        let stderr = CapturedOutput::of(child.stderr.take().expect("piped"));
         Self { child, stdout, stderr }
     }
 
     /// Waits until these words stand on stderr.
-    pub async fn until_shown(&self, words: &str) {
-        let deadline = Instant::now() + LONG;
+    pub async fn until_stderr_contains(&self, words: &str) {
+        let deadline = Instant::now() + LONG_TIMEOUT;
         while !self.stderr.text().contains(words) {
             assert!(Instant::now() < deadline, "{words:?} was never shown: {}", self.stderr.text());
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -50,21 +50,21 @@ impl Terminal {
         kill_process(pid.expect("it runs"), Signal::INT).expect("our own child");
     }
 
-    pub async fn ended(mut self) -> Said {
-        let status = tokio::time::timeout(LONG, self.child.wait()).await;
+    pub async fn wait(mut self) -> CommandOutput {
+        let status = tokio::time::timeout(LONG_TIMEOUT, self.child.wait()).await;
         let status = status.unwrap_or_else(|_| panic!("meshctl did not end: {}", self.stderr.text()));
         let code = status.expect("our own child").code().unwrap_or(-1);
-        Said { code, stdout: self.stdout.whole().await, stderr: self.stderr.whole().await }
+        CommandOutput { code, stdout: self.stdout.read_to_end().await, stderr: self.stderr.read_to_end().await }
     }
 }
 
 /// What was written so far.
-struct Screen {
+struct CapturedOutput {
     text: Arc<Mutex<String>>,
     reader: JoinHandle<()>,
 }
 
-impl Screen {
+impl CapturedOutput {
     fn of(pipe: impl AsyncRead + Unpin + Send + 'static) -> Self {
         let text = Arc::new(Mutex::new(String::new()));
         let written = Arc::clone(&text);
@@ -81,7 +81,7 @@ impl Screen {
         self.text.lock().expect("no writer panics").clone()
     }
 
-    async fn whole(self) -> String {
+    async fn read_to_end(self) -> String {
         let _ = self.reader.await;
         self.text.lock().expect("no writer panics").clone()
     }

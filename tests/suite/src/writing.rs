@@ -3,44 +3,46 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use mesh_demo::maip::SERVICE;
+use mesh_demo::shop::SERVICE;
 use mesh_demo::writers::Writers;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::Rig;
-use crate::rig::LONG;
-use crate::wide::{PRIMARY, Wide};
+use crate::Harness;
+use crate::harness::LONG_TIMEOUT;
+use crate::wan_harness::{PRIMARY, WanHarness};
 
-/// Enough to show that a region takes writes, and to meet those of a second writer.
+/// Enough to show that a region accepts writes, and to meet those of a second writer.
 pub const WRITES: usize = 50;
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Many times what a client needs for one write.
-const STILL: Duration = Duration::from_secs(2);
+const QUIET_PERIOD: Duration = Duration::from_secs(2);
 /// A head and a short body.
-const ANSWER_BYTES_MAX: u64 = 4096;
+const RESPONSE_BYTES_MAX: u64 = 4096;
 const STATUS_WORD: usize = 1;
 
 /// Leases whose endpoint the writers ask.
 pub const LEASED: &str = "fence:\n  - lease-endpoint: { reaction: 3s }\nlease: { length: 5s, margin: 2s }\n";
 
-impl Rig {
+impl Harness {
     /// They write to both databases, as far as they may, and have written in `region`.
     pub async fn writers(&self, region: &str) -> Writers {
-        let world = &self.stand.world;
-        let of = |region: &str| Some((region.to_owned(), world.database(&self.stand.ready, region)?));
-        let databases: Vec<(String, String)> = world.sites().into_iter().filter_map(of).collect();
-        let writers = Writers::start_asking(&databases, &self.stand.leases);
+        let world = &self.deployment.world;
+        let of = |region: &str| Some((region.to_owned(), world.database(&self.deployment.ready, region)?));
+        let databases: Vec<(String, String)> = world.database_regions().into_iter().filter_map(of).collect();
+        let writers = Writers::start_with_leases(&databases, &self.deployment.leases);
         until_written(&writers, region, WRITES).await;
         writers
     }
 }
 
-impl Wide {
+impl WanHarness {
     pub async fn until_every_region_is_healthy(&self) {
-        self.rig
-            .until_judged(SERVICE, "every region is healthy", |judged| {
-                judged["regions"].as_object().is_some_and(|all| all.values().all(|one| one["verdict"] == "healthy"))
+        self.harness
+            .until_evaluated(SERVICE, "every region is healthy", |evaluation| {
+                evaluation["regions"]
+                    .as_object()
+                    .is_some_and(|all| all.values().all(|item| item["verdict"] == "healthy"))
             })
             .await;
     }
@@ -49,7 +51,7 @@ impl Wide {
     pub async fn writers(&self) -> Writers {
         let databases: Vec<(String, String)> =
             self.databases().into_iter().map(|(_, region, address)| (region, address)).collect();
-        let writers = Writers::start_asking(&databases, &self.rig.stand.leases);
+        let writers = Writers::start_with_leases(&databases, &self.harness.deployment.leases);
         until_written(&writers, PRIMARY, WRITES).await;
         writers
     }
@@ -57,26 +59,26 @@ impl Wide {
 
 /// So many more.
 pub async fn until_written(writers: &Writers, region: &str, more: usize) {
-    let (before, deadline) = (writers.accepted_in(region), Instant::now() + LONG);
+    let (before, deadline) = (writers.accepted_in(region), Instant::now() + LONG_TIMEOUT);
     while writers.accepted_in(region) < before + more {
         assert!(Instant::now() < deadline, "{region} took {} writes", writers.accepted_in(region) - before);
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Nobody writes there any more.
 pub async fn assert_nothing_is_written(writers: &Writers, region: &str, when: &str) {
     let before = writers.accepted_in(region);
-    tokio::time::sleep(STILL).await;
-    assert_eq!(writers.accepted_in(region), before, "{when}: {region} still takes writes");
+    tokio::time::sleep(QUIET_PERIOD).await;
+    assert_eq!(writers.accepted_in(region), before, "{when}: {region} still accepts writes");
 }
 
 /// A question that a lease endpoint has been asked and need not have heard yet.
-pub struct Question(TcpStream);
+pub struct LeaseRequest(TcpStream);
 
-impl Question {
+impl LeaseRequest {
     /// `url`: `http://HOST:PORT/PATH`. The kernel of whoever stands still takes connection and question.
-    pub async fn ask(url: &str) -> io::Result<Self> {
+    pub async fn send(url: &str) -> io::Result<Self> {
         let (host, path) = url.trim_start_matches("http://").split_once('/').ok_or(io::ErrorKind::InvalidInput)?;
         let mut stream = TcpStream::connect(host).await?;
         stream
@@ -86,9 +88,9 @@ impl Question {
     }
 
     /// Status and the whole answer.
-    pub async fn answer(self) -> io::Result<(u16, String)> {
+    pub async fn response(self) -> io::Result<(u16, String)> {
         let mut text = String::new();
-        self.0.take(ANSWER_BYTES_MAX).read_to_string(&mut text).await?;
+        self.0.take(RESPONSE_BYTES_MAX).read_to_string(&mut text).await?;
         let status = text.split_ascii_whitespace().nth(STATUS_WORD).and_then(|status| status.parse().ok());
         Ok((status.ok_or(io::ErrorKind::UnexpectedEof)?, text))
     }

@@ -21,8 +21,8 @@ pub const RECORD: &str = "api.int.example.com";
 /// A port that was free may be taken before the server has it.
 const ATTEMPTS: usize = 5;
 const POLLS: usize = 400;
-const POLL: Duration = Duration::from_millis(25);
-const PLACES: [&str; 3] = ["/usr/sbin", "/usr/bin", "/usr/local/sbin"];
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+const SEARCH_DIRS: [&str; 3] = ["/usr/sbin", "/usr/bin", "/usr/local/sbin"];
 const PDNS_SCHEMA: &str = "/usr/share/doc/pdns-backend-sqlite3/schema.sqlite3.sql";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl NameServer {
                 .expect("it starts");
             let address = SocketAddr::from((host, port));
             let mut server = Self { address, directory, process };
-            if server.answers().await {
+            if server.responds().await {
                 started = Some(server);
                 break;
             }
@@ -83,7 +83,7 @@ impl NameServer {
     }
 
     /// Changes the address of [`RECORD`] as an administrator of Knot DNS does, without the key.
-    pub async fn set_by_hand(&self, address: Ipv4Addr) {
+    pub async fn set_manually(&self, address: Ipv4Addr) {
         let (socket, address) = (self.directory.path().join("knot.sock").display().to_string(), address.to_string());
         let commands: [&[&str]; 4] = [
             &["zone-begin", ZONE],
@@ -96,15 +96,15 @@ impl NameServer {
         }
     }
 
-    async fn answers(&mut self) -> bool {
+    async fn responds(&mut self) -> bool {
         for _ in 0..POLLS {
-            if self.process.try_wait().is_ok_and(|ended| ended.is_some()) {
+            if self.process.try_wait().is_ok_and(|result| result.is_some()) {
                 return false;
             }
-            if matches!(timeout(POLL, has_zone(self.address)).await, Ok(Ok(true))) {
+            if matches!(timeout(POLL_INTERVAL, has_zone(self.address)).await, Ok(Ok(true))) {
                 return true;
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         false
     }
@@ -187,12 +187,12 @@ impl Kind {
 
 async fn run(name: &str, arguments: &[&str]) {
     let program = program(name).expect("it is installed");
-    let ended = Command::new(program).args(arguments).output().await.expect("it runs");
-    assert!(ended.status.success(), "{name} {arguments:?}: {}", String::from_utf8_lossy(&ended.stderr));
+    let result = Command::new(program).args(arguments).output().await.expect("it runs");
+    assert!(result.status.success(), "{name} {arguments:?}: {}", String::from_utf8_lossy(&result.stderr));
 }
 
 fn program(name: &str) -> Option<PathBuf> {
-    PLACES.iter().map(|place| Path::new(place).join(name)).find(|path| path.exists())
+    SEARCH_DIRS.iter().map(|dir| Path::new(dir).join(name)).find(|path| path.exists())
 }
 
 /// Asks for the zone's SOA, and sees whether there is an answer.
@@ -206,9 +206,9 @@ async fn has_zone(server: SocketAddr) -> std::io::Result<bool> {
     let socket = UdpSocket::bind((server.ip(), 0)).await?;
     socket.connect(server).await?;
     socket.send(&question).await?;
-    let mut answer = [0u8; 512];
-    socket.recv(&mut answer).await?;
+    let mut response = [0u8; 512];
+    socket.recv(&mut response).await?;
     // RFC 1035, section 4.1.1: the response code, and how many answers.
-    let [_, _, _, code, _, _, _, answers, ..] = answer;
-    Ok(code & 15 == 0 && answers > 0)
+    let [_, _, _, code, _, _, _, responds, ..] = response;
+    Ok(code & 15 == 0 && responds > 0)
 }

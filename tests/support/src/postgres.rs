@@ -10,7 +10,7 @@ mod writer;
 
 pub use binaries::{bin_dir, wrappers, wrappers_in};
 pub use pair::{Pair, Settings};
-pub use proxy::{Checks, Proxy};
+pub use proxy::{LeasePolling, Proxy};
 pub use relay::Relay;
-pub use server::{APP, MESH, PASSWORD, Place, Server};
-pub use writer::{Pace, Writer, Written};
+pub use server::{APP, MESH, PASSWORD, Server, ServerLocation};
+pub use writer::{RowIds, Writer, WriterOptions};

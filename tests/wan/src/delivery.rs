@@ -12,43 +12,43 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::sleep_until;
 
 /// A packet that arrives at a time. Its place bounds how many are on their way.
-pub struct OnItsWay {
+pub struct InFlightPacket {
     pub arrival: Instant,
     /// Those of the same instant keep their order.
-    pub nth: u64,
+    pub sequence: u64,
     pub frame: Vec<u8>,
-    pub place: OwnedSemaphorePermit,
+    pub permit: OwnedSemaphorePermit,
 }
 
-impl OnItsWay {
+impl InFlightPacket {
     const fn key(&self) -> (Instant, u64) {
-        (self.arrival, self.nth)
+        (self.arrival, self.sequence)
     }
 }
 
-impl PartialEq for OnItsWay {
+impl PartialEq for InFlightPacket {
     fn eq(&self, other: &Self) -> bool {
         self.key() == other.key()
     }
 }
 
-impl Eq for OnItsWay {}
+impl Eq for InFlightPacket {}
 
-impl PartialOrd for OnItsWay {
+impl PartialOrd for InFlightPacket {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for OnItsWay {
+impl Ord for InFlightPacket {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         self.key().cmp(&other.key())
     }
 }
 
 /// Until nobody sends any more.
-pub async fn deliver(mut sent: UnboundedReceiver<OnItsWay>, mut port: ChildStdin) -> io::Result<()> {
-    let mut waiting: BinaryHeap<Reverse<OnItsWay>> = BinaryHeap::new();
+pub async fn deliver(mut sent: UnboundedReceiver<InFlightPacket>, mut port: ChildStdin) -> io::Result<()> {
+    let mut waiting: BinaryHeap<Reverse<InFlightPacket>> = BinaryHeap::new();
     loop {
         let due = waiting.peek().map(|Reverse(next)| next.arrival);
         tokio::select! {
@@ -60,7 +60,7 @@ pub async fn deliver(mut sent: UnboundedReceiver<OnItsWay>, mut port: ChildStdin
             () = until(due) => {
                 if let Some(Reverse(packet)) = waiting.pop() {
                     port.write_all(&packet.frame).await?;
-                    drop(packet.place);
+                    drop(packet.permit);
                 }
             }
         }

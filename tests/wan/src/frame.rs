@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 pub const BYTES_MAX: usize = u16::MAX as usize;
 
 /// Length and packet in one piece, so that they are written at once.
-pub fn sealed(packet: &[u8]) -> io::Result<Vec<u8>> {
+pub fn encode(packet: &[u8]) -> io::Result<Vec<u8>> {
     let length = u16::try_from(packet.len()).map_err(io::Error::other)?;
     let mut frame = length.to_be_bytes().to_vec();
     frame.extend_from_slice(packet);
@@ -17,7 +17,7 @@ pub fn sealed(packet: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 pub fn write(output: &mut impl Write, packet: &[u8]) -> io::Result<()> {
-    output.write_all(&sealed(packet)?)?;
+    output.write_all(&encode(packet)?)?;
     output.flush()
 }
 
@@ -69,13 +69,13 @@ mod tests {
 
     #[test]
     fn half_a_packet_is_an_error() {
-        let frame = sealed(b"whole").expect("a short packet");
+        let frame = encode(b"whole").expect("a short packet");
         let mut input = frame.get(..4).expect("it is longer");
         assert!(read(&mut input).is_err());
     }
 
     #[test]
-    fn a_packet_too_long_to_tell_is_refused() {
-        assert!(sealed(&vec![0; BYTES_MAX + 1]).is_err());
+    fn a_packet_too_long_to_encode_is_refused() {
+        assert!(encode(&vec![0; BYTES_MAX + 1]).is_err());
     }
 }

@@ -16,13 +16,13 @@ pub mod frame;
 mod link;
 mod namespace;
 mod packet;
-mod permitted;
+mod prerequisites;
 mod router;
 mod wan;
 
 pub use link::{Counters, Link};
-pub use namespace::{Entered, Namespace};
-pub use permitted::{port_program, skip_reason};
+pub use namespace::{Namespace, NamespaceGuard};
+pub use prerequisites::{port_program, skip_reason};
 pub use wan::{Site, Wan};
 
 /// Of every device: what a tunnel over the internet leaves of an Ethernet frame.

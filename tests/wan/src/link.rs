@@ -30,24 +30,24 @@ pub struct Counters {
 }
 
 #[derive(Debug, Default)]
-pub struct Line {
+pub struct LinkState {
     pub link: Link,
     pub counters: Counters,
     last_arrival: Option<Instant>,
 }
 
-impl Line {
+impl LinkState {
     /// When a packet that is sent now arrives, if it does.
-    pub fn arrival(&mut self, now: Instant, chance: &mut impl Rng) -> Option<Instant> {
+    pub fn arrival(&mut self, now: Instant, rng: &mut impl Rng) -> Option<Instant> {
         if self.link.cut {
             self.counters.cut += 1;
             return None;
         }
-        if chance.random_range(0..PERMILLE) < self.link.loss_permille {
+        if rng.random_range(0..PERMILLE) < self.link.loss_permille {
             self.counters.lost += 1;
             return None;
         }
-        let jitter = chance.random_range(Duration::ZERO..=self.link.jitter);
+        let jitter = rng.random_range(Duration::ZERO..=self.link.jitter);
         let arrival = self.last_arrival.map_or(now, |last| last.max(now)).max(now + self.link.delay + jitter);
         self.counters.forwarded += 1;
         self.counters.delayed += u64::from(arrival > now);
@@ -63,18 +63,18 @@ mod tests {
 
     use super::*;
 
-    fn line(link: Link) -> (Line, StdRng) {
-        (Line { link, ..Line::default() }, StdRng::seed_from_u64(7))
+    fn line(link: Link) -> (LinkState, StdRng) {
+        (LinkState { link, ..LinkState::default() }, StdRng::seed_from_u64(7))
     }
 
     #[test]
     fn nothing_overtakes_whatever_the_jitter() {
-        let (ms, began) = (Duration::from_millis, Instant::now());
-        let (mut line, mut chance) = line(Link { delay: ms(30), jitter: ms(20), ..Link::default() });
-        let mut last = began;
+        let (ms, started_at) = (Duration::from_millis, Instant::now());
+        let (mut line, mut rng) = line(Link { delay: ms(30), jitter: ms(20), ..Link::default() });
+        let mut last = started_at;
         for nth in 0..1000 {
-            let sent = began + ms(nth);
-            let arrival = line.arrival(sent, &mut chance).expect("no loss, no cut");
+            let sent = started_at + ms(nth);
+            let arrival = line.arrival(sent, &mut rng).expect("no loss, no cut");
             assert!(arrival >= last && arrival >= sent + ms(30), "packet {nth}");
             last = arrival;
         }
@@ -82,36 +82,36 @@ mod tests {
     }
 
     #[test]
-    fn a_shorter_delay_waits_for_what_is_on_its_way() {
-        let (ms, began) = (Duration::from_millis, Instant::now());
-        let (mut line, mut chance) = line(Link { delay: ms(100), ..Link::default() });
-        assert_eq!(line.arrival(began, &mut chance), Some(began + ms(100)));
+    fn a_shorter_delay_waits_for_what_is_in_flight() {
+        let (ms, started_at) = (Duration::from_millis, Instant::now());
+        let (mut line, mut rng) = line(Link { delay: ms(100), ..Link::default() });
+        assert_eq!(line.arrival(started_at, &mut rng), Some(started_at + ms(100)));
         line.link.delay = Duration::ZERO;
-        assert_eq!(line.arrival(began + ms(1), &mut chance), Some(began + ms(100)));
+        assert_eq!(line.arrival(started_at + ms(1), &mut rng), Some(started_at + ms(100)));
     }
 
     #[test]
     fn loss_is_as_set_and_every_packet_is_counted_once() {
-        let (mut line, mut chance) = line(Link { loss_permille: 200, ..Link::default() });
+        let (mut line, mut rng) = line(Link { loss_permille: 200, ..Link::default() });
         let now = Instant::now();
-        let arrived = (0..10_000).filter(|_| line.arrival(now, &mut chance).is_some()).count() as u64;
+        let arrived = (0..10_000).filter(|_| line.arrival(now, &mut rng).is_some()).count() as u64;
         assert_eq!((line.counters.forwarded, line.counters.lost), (arrived, 10_000 - arrived));
         assert!((1800..2200).contains(&line.counters.lost), "{:?}", line.counters);
     }
 
     #[test]
     fn a_cut_lets_nothing_pass_and_a_healed_link_everything() {
-        let (mut line, mut chance) = line(Link { cut: true, ..Link::default() });
+        let (mut line, mut rng) = line(Link { cut: true, ..Link::default() });
         let now = Instant::now();
-        assert_eq!(line.arrival(now, &mut chance), None);
+        assert_eq!(line.arrival(now, &mut rng), None);
         line.link.cut = false;
-        assert_eq!(line.arrival(now, &mut chance), Some(now));
+        assert_eq!(line.arrival(now, &mut rng), Some(now));
         assert_eq!((line.counters.cut, line.counters.forwarded, line.counters.delayed), (1, 1, 0));
     }
 
     #[test]
     fn a_link_that_loses_all_loses_all() {
-        let (mut line, mut chance) = line(Link { loss_permille: PERMILLE, ..Link::default() });
-        assert!((0..1000).all(|_| line.arrival(Instant::now(), &mut chance).is_none()));
+        let (mut line, mut rng) = line(Link { loss_permille: PERMILLE, ..Link::default() });
+        assert!((0..1000).all(|_| line.arrival(Instant::now(), &mut rng).is_none()));
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-const OWN: &str = "/proc/thread-self/ns/net";
+const CURRENT: &str = "/proc/thread-self/ns/net";
 
 /// It can be entered as long as the helper that made it lives.
 #[derive(Clone, Debug)]
@@ -41,26 +41,26 @@ impl Namespace {
     }
 
     /// The calling thread, and what it starts, is in here until the answer is dropped.
-    pub fn enter(&self) -> io::Result<Entered> {
-        let before = File::open(OWN)?;
-        go(&File::open(&self.link)?)?;
-        Ok(Entered { before, _thread: std::marker::PhantomData })
+    pub fn enter(&self) -> io::Result<NamespaceGuard> {
+        let previous = File::open(CURRENT)?;
+        set_namespace(&File::open(&self.link)?)?;
+        Ok(NamespaceGuard { previous, _thread: std::marker::PhantomData })
     }
 }
 
 /// Brings its thread back when dropped.
-pub struct Entered {
-    before: File,
+pub struct NamespaceGuard {
+    previous: File,
     /// Namespaces belong to threads: this must not leave its own.
     _thread: std::marker::PhantomData<*const ()>,
 }
 
-impl Drop for Entered {
+impl Drop for NamespaceGuard {
     fn drop(&mut self) {
-        let _ = go(&self.before);
+        let _ = set_namespace(&self.previous);
     }
 }
 
-fn go(namespace: &File) -> io::Result<()> {
+fn set_namespace(namespace: &File) -> io::Result<()> {
     Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?)
 }

@@ -7,7 +7,7 @@ const SOURCE: usize = 12;
 const DESTINATION: usize = 16;
 
 /// Of an IPv4 packet; nothing else is carried.
-pub fn parties(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
+pub fn hosts(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let version = packet.first()? >> 4;
     if version != 4 || packet.len() < HEADER_BYTES {
         return None;
@@ -25,13 +25,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_ipv4_headers_name_their_parties() {
+    fn only_whole_ipv4_headers_name_their_hosts() {
         let mut packet = vec![0x45; HEADER_BYTES];
         packet.splice(12..20, [10, 77, 1, 1, 10, 77, 2, 1]);
-        assert_eq!(parties(&packet), Some(([10, 77, 1, 1].into(), [10, 77, 2, 1].into())));
-        assert_eq!(parties(packet.get(..19).expect("it has twenty")), None);
-        assert_eq!(parties(&[]), None);
+        assert_eq!(hosts(&packet), Some(([10, 77, 1, 1].into(), [10, 77, 2, 1].into())));
+        assert_eq!(hosts(packet.get(..19).expect("it has twenty")), None);
+        assert_eq!(hosts(&[]), None);
         packet.splice(0..1, [0x60]);
-        assert_eq!(parties(&packet), None, "IPv6");
+        assert_eq!(hosts(&packet), None, "IPv6");
     }
 }

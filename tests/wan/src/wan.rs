@@ -15,17 +15,17 @@ use crate::delivery::deliver;
 use crate::frame;
 use crate::link::{Counters, Link};
 use crate::namespace::Namespace;
-use crate::permitted::port_program;
-use crate::router::{PACKETS_MAX, Router, Way};
+use crate::prerequisites::port_program;
+use crate::router::{DeliveryQueue, PACKETS_MAX, Router};
 
-const UP_WITHIN: Duration = Duration::from_secs(20);
+const UP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A namespace and the parties in it.
 #[derive(Clone, Debug)]
 pub struct Site {
     pub name: String,
     /// Name and address; processes send from the first address unless they are bound to another.
-    pub parties: Vec<(String, Ipv4Addr)>,
+    pub hosts: Vec<(String, Ipv4Addr)>,
 }
 
 /// Ends with everything in it when dropped.
@@ -38,9 +38,9 @@ pub struct Wan {
 
 impl Wan {
     /// Makes the namespaces, with links that delay nothing. The seed is that of loss and jitter.
-    pub fn lay(sites: &[Site], seed: u64) -> Result<Self, String> {
-        let parties: Vec<_> = sites.iter().map(|site| site.parties.clone()).collect();
-        let router = Arc::new(Router::new(&parties, seed)?);
+    pub fn create(sites: &[Site], seed: u64) -> Result<Self, String> {
+        let hosts: Vec<_> = sites.iter().map(|site| site.hosts.clone()).collect();
+        let router = Arc::new(Router::new(&hosts, seed)?);
         let (stop, stopped) = oneshot::channel();
         let (up, is_up) = std::sync::mpsc::channel();
         let (own, sites) = (Arc::clone(&router), sites.to_vec());
@@ -54,8 +54,8 @@ impl Wan {
         self.namespaces.get(site).unwrap_or_else(|| panic!("no site is named {site}"))
     }
 
-    pub fn parties(&self) -> &[String] {
-        self.router.parties()
+    pub fn hosts(&self) -> &[String] {
+        self.router.hosts()
     }
 
     pub fn set(&self, from: &str, to: &str, change: impl FnOnce(&mut Link)) {
@@ -63,8 +63,8 @@ impl Wan {
     }
 
     /// A packet and its answer take so long.
-    pub fn round_trip(&self, one: &str, other: &str, time: Duration) {
-        for (from, to) in [(one, other), (other, one)] {
+    pub fn round_trip(&self, first: &str, other: &str, time: Duration) {
+        for (from, to) in [(first, other), (other, first)] {
             self.set(from, to, |link| link.delay = time / 2);
         }
     }
@@ -74,20 +74,20 @@ impl Wan {
         self.set(from, to, |link| link.cut = true);
     }
 
-    pub fn mend(&self, from: &str, to: &str) {
+    pub fn heal_link(&self, from: &str, to: &str) {
         self.set(from, to, |link| link.cut = false);
     }
 
     /// Neither reaches the other.
-    pub fn part(&self, one: &str, other: &str) {
-        self.cut(one, other);
-        self.cut(other, one);
+    pub fn partition(&self, first: &str, other: &str) {
+        self.cut(first, other);
+        self.cut(other, first);
     }
 
     /// Neither cut nor loss anywhere; delays stay.
     pub fn heal(&self) {
-        for from in self.parties() {
-            for to in self.parties() {
+        for from in self.hosts() {
+            for to in self.hosts() {
                 self.set(from, to, |link| (link.cut, link.loss_permille) = (false, 0));
             }
         }
@@ -107,30 +107,35 @@ impl Drop for Wan {
     }
 }
 
-type Up = Result<BTreeMap<String, Namespace>, String>;
+type StartupResult = Result<BTreeMap<String, Namespace>, String>;
 
 /// Everything that the network does, until it is stopped.
-fn route(router: &Arc<Router>, sites: &[Site], up: &std::sync::mpsc::Sender<Up>, stopped: oneshot::Receiver<()>) {
+fn route(
+    router: &Arc<Router>,
+    sites: &[Site],
+    up: &std::sync::mpsc::Sender<StartupResult>,
+    stopped: oneshot::Receiver<()>,
+) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime needs a few file descriptors");
     runtime.block_on(async {
-        let opened = tokio::time::timeout(UP_WITHIN, open_all(sites)).await;
+        let opened = tokio::time::timeout(UP_TIMEOUT, open_all(sites)).await;
         let ports = match opened.unwrap_or_else(|_| Err("a site did not come up".to_owned())) {
             Ok(ports) => ports,
-            Err(why) => return drop(up.send(Err(why))),
+            Err(reason) => return drop(up.send(Err(reason))),
         };
         let (mut ways, mut outputs, mut children) = (Vec::new(), Vec::new(), Vec::new());
         let mut tasks = JoinSet::new();
         let mut namespaces = BTreeMap::new();
         for (site, port) in sites.iter().zip(ports) {
-            let (sent, receiver) = mpsc::unbounded_channel();
-            ways.push(Way { sent, places: Arc::new(Semaphore::new(PACKETS_MAX)) });
+            let (sender, receiver) = mpsc::unbounded_channel();
+            ways.push(DeliveryQueue { sender, permits: Arc::new(Semaphore::new(PACKETS_MAX)) });
             tasks.spawn(deliver(receiver, port.input));
             outputs.push(port.output);
             namespaces.insert(site.name.clone(), port.namespace);
             children.push(port.child);
         }
-        let ways: Arc<[Way]> = ways.into();
+        let ways: Arc<[DeliveryQueue]> = ways.into();
         for output in outputs {
             let (router, ways) = (Arc::clone(router), Arc::clone(&ways));
             tasks.spawn(async move { router.serve(output, &ways).await });
@@ -168,7 +173,7 @@ async fn open_all(sites: &[Site]) -> Result<Vec<Port>, String> {
 fn start(site: &Site) -> Result<Port, String> {
     let mut command = Command::new("unshare");
     command.args(["--net", "--"]).arg(port_program());
-    command.args(site.parties.iter().map(|(_, address)| address.to_string()));
+    command.args(site.hosts.iter().map(|(_, address)| address.to_string()));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().map_err(|error| format!("unshare: {error}"))?;
     let (Some(pid), Some(input), Some(output)) = (child.id(), child.stdin.take(), child.stdout.take()) else {

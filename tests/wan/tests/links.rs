@@ -14,12 +14,12 @@ const B: &str = "b";
 const C: &str = "c";
 const PORT: u16 = 7000;
 /// Longer than anything takes on a busy machine.
-const LONG: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 /// A datagram that has not come by then does not come.
 const SILENCE: Duration = Duration::from_millis(600);
 
 fn address(site: &str) -> SocketAddr {
-    let nth = [A, B, C].iter().position(|one| *one == site).expect("a site of these tests");
+    let nth = [A, B, C].iter().position(|item| *item == site).expect("a site of these tests");
     SocketAddr::from((Ipv4Addr::new(10, 77, u8::try_from(nth).expect("three sites"), 1), PORT))
 }
 
@@ -31,17 +31,17 @@ fn three() -> Option<Wan> {
     }
     let site = |name: &str| {
         let SocketAddr::V4(v4) = address(name) else { panic!("an IPv4 address") };
-        Site { name: name.to_owned(), parties: vec![(name.to_owned(), *v4.ip())] }
+        Site { name: name.to_owned(), hosts: vec![(name.to_owned(), *v4.ip())] }
     };
-    Some(Wan::lay(&[site(A), site(B), site(C)], 11).unwrap_or_else(|why| panic!("{why}")))
+    Some(Wan::create(&[site(A), site(B), site(C)], 11).unwrap_or_else(|explanation| panic!("{explanation}")))
 }
 
 /// A socket keeps the namespace in which it was made.
 fn inside<T>(namespace: &Namespace, make: impl FnOnce() -> std::io::Result<T>) -> T {
     let entered = namespace.enter().expect("a namespace that lives");
-    let made = make().expect("a socket");
+    let result = make().expect("a socket");
     drop(entered);
-    made
+    result
 }
 
 fn datagrams(wan: &Wan, site: &str) -> UdpSocket {
@@ -57,18 +57,18 @@ fn listener(wan: &Wan, site: &str) -> TcpListener {
 fn connection(wan: &Wan, from: &str, to: &str) -> TcpStream {
     let stream = inside(wan.namespace(from), || TcpStream::connect(address(to)));
     stream.set_nodelay(true).expect("a socket option");
-    stream.set_read_timeout(Some(LONG)).expect("a timeout");
+    stream.set_read_timeout(Some(LONG_TIMEOUT)).expect("a timeout");
     stream
 }
 
 /// Numbers of the datagrams that arrive until silence.
 fn numbers(socket: &UdpSocket) -> Vec<u64> {
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     let mut buffer = [0; 8];
     while socket.recv_from(&mut buffer).is_ok_and(|(length, _)| length == buffer.len()) {
-        heard.push(u64::from_be_bytes(buffer));
+        received.push(u64::from_be_bytes(buffer));
     }
-    heard
+    received
 }
 
 fn send_numbers(socket: &UdpSocket, to: &str, count: u64) {
@@ -102,22 +102,22 @@ fn echo(listener: TcpListener) -> std::thread::JoinHandle<()> {
 fn a_round_trip_takes_at_least_what_was_set_and_nothing_is_lost_or_overtaken() {
     let Some(wan) = three() else { return };
     let pairs = [(A, B, 60), (A, C, 100), (B, C, 150)];
-    for (one, other, ms) in pairs {
-        wan.round_trip(one, other, Duration::from_millis(ms));
+    for (first, other, ms) in pairs {
+        wan.round_trip(first, other, Duration::from_millis(ms));
     }
-    for (one, other, ms) in pairs {
+    for (first, other, ms) in pairs {
         let server = echo(listener(&wan, other));
-        let mut stream = connection(&wan, one, other);
-        let began = Instant::now();
+        let mut stream = connection(&wan, first, other);
+        let started_at = Instant::now();
         for nth in 0..5u64 {
             echoed(&mut stream, &nth.to_be_bytes());
         }
-        let took = began.elapsed();
+        let took = started_at.elapsed();
         assert!(took >= Duration::from_millis(5 * ms), "five round trips of {ms} ms took {took:?}");
-        assert!(took < LONG, "{took:?}");
+        assert!(took < LONG_TIMEOUT, "{took:?}");
         drop(stream);
         server.join().expect("the server ends with its connection");
-        for (from, to) in [(one, other), (other, one)] {
+        for (from, to) in [(first, other), (other, first)] {
             let counters = wan.counters(from, to);
             assert!(counters.delayed >= 5, "{from} to {to}: {counters:?}");
             assert_eq!((counters.lost, counters.cut, counters.overflowed), (0, 0, 0), "{from} to {to}");
@@ -141,9 +141,9 @@ fn what_is_lost_is_counted_and_the_rest_arrives() {
     wan.set(A, B, |link| link.loss_permille = 300);
     let (from, to) = (datagrams(&wan, A), datagrams(&wan, B));
     send_numbers(&from, B, 200);
-    let heard = numbers(&to).len() as u64;
+    let received = numbers(&to).len() as u64;
     let counters = wan.counters(A, B);
-    assert_eq!((counters.forwarded, counters.lost), (heard, 200 - heard));
+    assert_eq!((counters.forwarded, counters.lost), (received, 200 - received));
     assert!((20..120).contains(&counters.lost), "{counters:?}");
 }
 
@@ -185,7 +185,7 @@ fn a_connection_outlives_two_seconds_without_a_packet() {
 }
 
 #[test]
-fn bulk_data_arrives_whole_over_a_slow_and_lossy_link() {
+fn bulk_data_arrives_intact_over_a_slow_and_lossy_link() {
     let Some(wan) = three() else { return };
     wan.round_trip(A, B, Duration::from_millis(30));
     wan.set(A, B, |link| link.loss_permille = 10);
@@ -193,9 +193,9 @@ fn bulk_data_arrives_whole_over_a_slow_and_lossy_link() {
     let sent: Vec<u8> = (0..1_000_000u32).map(|nth| nth.to_le_bytes()[0] ^ nth.to_le_bytes()[1]).collect();
     let receiver = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().expect("a connection");
-        let mut heard = Vec::new();
-        stream.read_to_end(&mut heard).expect("an orderly end");
-        heard
+        let mut received = Vec::new();
+        stream.read_to_end(&mut received).expect("an orderly end");
+        received
     });
     let mut stream = connection(&wan, A, B);
     stream.write_all(&sent).expect("an open connection");
@@ -207,9 +207,9 @@ fn bulk_data_arrives_whole_over_a_slow_and_lossy_link() {
 #[test]
 fn a_program_runs_in_its_site_and_a_site_ends_with_the_network() {
     let Some(wan) = three() else { return };
-    let shown = wan.namespace(B).command("ip").args(["-o", "address", "show", "dev", "wan"]).output().expect("ip");
-    let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
-    assert!(shown.contains(&address(B).ip().to_string()), "{shown}");
+    let output = wan.namespace(B).command("ip").args(["-o", "address", "show", "dev", "wan"]).output().expect("ip");
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.contains(&address(B).ip().to_string()), "{output}");
     let link = wan.namespace(A).link().to_owned();
     assert!(link.exists());
     drop(wan);
@@ -238,19 +238,19 @@ fn nothing_is_left_when_the_test_s_process_is_killed() {
 }
 
 #[test]
-fn parties_of_one_site_are_cut_one_by_one() {
+fn hosts_of_one_site_are_cut_one_by_one() {
     if let Some(reason) = skip_reason() {
         eprintln!("SKIPPED: a network needs namespaces and TUN devices: {reason}");
         return;
     }
     let ip = |site, host| Ipv4Addr::new(10, 77, site, host);
-    let party = |name: &str, ip| (name.to_owned(), ip);
+    let named_host = |name: &str, ip| (name.to_owned(), ip);
     let sites = [
-        Site { name: A.to_owned(), parties: vec![party(A, ip(0, 1))] },
-        Site { name: "two".to_owned(), parties: vec![party("first", ip(1, 1)), party("second", ip(1, 2))] },
+        Site { name: A.to_owned(), hosts: vec![named_host(A, ip(0, 1))] },
+        Site { name: "two".to_owned(), hosts: vec![named_host("first", ip(1, 1)), named_host("second", ip(1, 2))] },
     ];
-    let wan = Wan::lay(&sites, 1).unwrap_or_else(|why| panic!("{why}"));
-    wan.part(A, "second");
+    let wan = Wan::create(&sites, 1).unwrap_or_else(|explanation| panic!("{explanation}"));
+    wan.partition(A, "second");
     let a = datagrams(&wan, A);
     let [first, second] = [1, 2].map(|host| inside(wan.namespace("two"), || UdpSocket::bind((ip(1, host), PORT))));
     for host in [1, 2] {

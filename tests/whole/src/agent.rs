@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_agent::agent::{self, Surroundings};
-use mesh_agent::clock::{Clock, Stamp};
+use mesh_agent::agent::{self, Environment};
+use mesh_agent::clock::{Clock, ClockReading};
 use mesh_agent::config::{AgentConfig, TimingConfig};
-use mesh_agent::journal::{Book, Event, IntentId, JournalError, JournalLog, Log, Record};
-use mesh_core::auth::Role;
+use mesh_agent::journal::{IntentId, JournalError, JournalEvent, JournalLog, JournalRecord, JournalState, Log};
+use mesh_core::auth::AccessRole;
 use mesh_core::model::ids::AgentId;
 use mesh_core::model::time::Timestamp;
 use mesh_runtime::grpc::Listener;
@@ -47,14 +47,18 @@ struct Simulated {
 }
 
 impl Clock for Simulated {
-    fn stamp(&self) -> Stamp {
+    fn stamp(&self) -> ClockReading {
         let (elapsed, wall) = (self.site.elapsed(), Duration::from_millis((self.wall)().as_millis()));
         if self.site.planted == Planted::SlowClocks {
             let steady = UP + elapsed / 3;
-            return Stamp { boottime: steady, monotonic: steady, realtime: wall.saturating_sub(elapsed / 3 * 2) };
+            return ClockReading {
+                boottime: steady,
+                monotonic: steady,
+                realtime: wall.saturating_sub(elapsed / 3 * 2),
+            };
         }
         let steady = UP + elapsed;
-        Stamp { boottime: steady, monotonic: steady, realtime: wall }
+        ClockReading { boottime: steady, monotonic: steady, realtime: wall }
     }
 
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
@@ -64,7 +68,7 @@ impl Clock for Simulated {
 
 impl Agent {
     pub fn new(site: &Arc<Site>, cloud: &Cloud, number: u64, place: &str, who: &str) -> anyhow::Result<Self> {
-        let identities = site.identities(Role::Agent, place, who)?;
+        let identities = site.identities(AccessRole::Agent, place, who)?;
         let config = AgentConfig {
             aws_events: None,
             mesh: MESH.to_owned(),
@@ -93,7 +97,7 @@ impl Agent {
     /// One life.
     pub async fn live(self) -> turmoil::Result {
         let ended = self.run().await;
-        let reason = ended.map_or_else(|error| format!("{error:#}"), |()| "it ended by itself".to_owned());
+        let reason = ended.map_or_else(|error| format!("{error:#}"), |()| "it ended automatically".to_owned());
         self.site.judge().violated(now(), "Starts", format!("agent {} ends: {reason}", self.config.agent));
         Ok(())
     }
@@ -105,11 +109,11 @@ impl Agent {
         let listener = Bound::to(PROMISES).await?;
         let (site, number) = (Arc::clone(&self.site), self.number);
         let (seen_by, name) = (Arc::clone(&self.site), agent.clone());
-        let surroundings = Surroundings {
+        let surroundings = Environment {
             clock: Arc::clone(&self.clock),
             log: Box::new(move |log| Arc::new(Synced { log, number, site, turn: Mutex::default() }) as Arc<dyn Log>),
             promises: Some((Box::new(listener) as Box<dyn Listener>, format!("{agent}:{PROMISES}"))),
-            onlooker: Box::new(move |leases| seen_by.acts(&name, leases)),
+            lease_observer: Box::new(move |leases| seen_by.acts(&name, leases)),
         };
         let (identities, outside) = (Arc::clone(&self.identities), self.cloud.outside(agent));
         let shutdown = Shutdown::manual(Duration::ZERO);
@@ -123,20 +127,20 @@ struct Synced {
     number: u64,
     site: Arc<Site>,
     /// Of a planted defect: what is not written yet.
-    turn: Mutex<BTreeMap<IntentId, Record>>,
+    turn: Mutex<BTreeMap<IntentId, JournalRecord>>,
 }
 
 #[async_trait]
 impl Log for Synced {
-    async fn append(&self, record: Record) -> Result<(), JournalError> {
+    async fn append(&self, record: JournalRecord) -> Result<(), JournalError> {
         let mut withheld = self.turn.lock().await;
         if self.site.planted == Planted::JournalAfterCall {
             match &record.event {
-                Event::CallStarted { intent, .. } => {
+                JournalEvent::CallStarted { intent, .. } => {
                     withheld.insert(intent.clone(), record);
                     return Ok(());
                 }
-                Event::CallEnded { intent, .. } => {
+                JournalEvent::CallEnded { intent, .. } => {
                     if let Some(started) = withheld.remove(intent) {
                         self.log.append(started).await?;
                     }
@@ -149,7 +153,7 @@ impl Log for Synced {
         self.log.append(record).await
     }
 
-    fn read(&self, look: &mut dyn FnMut(&Book)) {
+    fn read(&self, look: &mut dyn FnMut(&JournalState)) {
         self.log.read(look);
     }
 }

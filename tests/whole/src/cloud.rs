@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_agent::agent::Outside;
+use mesh_agent::agent::Backends;
 use mesh_core::diagnostics;
 use mesh_core::kinds::dns::DnsStep;
 use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::model::ids::{AgentId, RegionId};
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, ResourceStep};
-use mesh_provider_api::{Lag, Probes, Provider, Replica, Surveys, permit, probe};
+use mesh_provider_api::{Diagnostics, Lag, Probes, Provider, Replica, permit, probe};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
@@ -103,9 +103,14 @@ impl Cloud {
     }
 
     /// As one agent sees it.
-    pub fn outside(&self, agent: &AgentId) -> Outside {
+    pub fn outside(&self, agent: &AgentId) -> Backends {
         let hand = Arc::new(Hand { cloud: self.clone(), agent: agent.clone() });
-        Outside { provider: Arc::<Hand>::clone(&hand), probes: Arc::<Hand>::clone(&hand), surveys: hand, inbox: None }
+        Backends {
+            provider: Arc::<Hand>::clone(&hand),
+            probes: Arc::<Hand>::clone(&hand),
+            diagnostics: hand,
+            inbox: None,
+        }
     }
 
     pub fn is_bad(&self, bad: Bad) {
@@ -200,7 +205,7 @@ impl Hand {
     }
 
     async fn send(&self, job: &Job, before: &str) -> CallResult {
-        if !permit::holds() {
+        if !permit::is_valid() {
             return CallResult::NotApplied { reason: "permission ended before it was sent".to_owned() };
         }
         self.site().called(&self.agent, job);
@@ -251,7 +256,7 @@ impl Hand {
         (fate, answered)
     }
 
-    fn observed(&self, job: &Job, accepted: Option<&str>) -> Observation {
+    fn observed(&self, job: &Job, accepted: Option<&str>) -> ResourceObservation {
         let mut state = self.cloud.lock();
         let State { databases, zone, rng, .. } = &mut *state;
         match &job.action {
@@ -262,7 +267,7 @@ impl Hand {
             Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. })) => {
                 zone.observe(job, record, sets, accepted, now())
             }
-            Action::SnsNotify { .. } => zone.observe_notice(job, accepted, self.site().wall(None)()),
+            Action::SnsNotify { .. } => zone.observe_notification(job, accepted, self.site().wall(None)()),
             other => panic!("the model has no {}", other.name()),
         }
     }
@@ -270,7 +275,7 @@ impl Hand {
 
 #[async_trait]
 impl Provider for Hand {
-    async fn observe(&self, job: &Job, accepted: Option<&str>) -> Observation {
+    async fn observe(&self, job: &Job, accepted: Option<&str>) -> ResourceObservation {
         self.way().await;
         let (down, bad) = {
             let mut state = self.cloud.lock();
@@ -285,10 +290,10 @@ impl Provider for Hand {
             tokio::time::sleep(REFUSED_AFTER).await;
         }
         if down || bad {
-            return Observation::Unreadable { reason: "no answer".to_owned() };
+            return ResourceObservation::Unreadable { reason: "no answer".to_owned() };
         }
         if self.site().planted == Planted::AcceptedIsDone && accepted.is_some() {
-            return Observation::Satisfied { read_back: "{}".to_owned() };
+            return ResourceObservation::Satisfied { read_back: "{}".to_owned() };
         }
         self.observed(job, accepted)
     }
@@ -307,7 +312,7 @@ impl Provider for Hand {
 
 #[async_trait]
 impl Probes for Hand {
-    async fn ask(&self, _: &probe::Question, about: &RegionId, timeout: Duration) -> probe::Answer {
+    async fn probe(&self, _: &probe::ProbeRequest, about: &RegionId, timeout: Duration) -> probe::ProbeResult {
         let (unreachable, latency) = {
             let mut state = self.cloud.lock();
             (state.bad.hides(about, &place_of(&self.agent)), state.way())
@@ -315,10 +320,10 @@ impl Probes for Hand {
         let false_alarm = self.site().planted == Planted::FalseAlarms && about.as_str() == REGIONS[0];
         if unreachable || false_alarm {
             tokio::time::sleep(timeout).await;
-            return probe::Answer::Failed { reason: "no answer".to_owned(), answered: false };
+            return probe::ProbeResult::Failed { reason: "no answer".to_owned(), answered: false };
         }
         tokio::time::sleep(latency).await;
-        probe::Answer::Passed { latency }
+        probe::ProbeResult::Passed { latency }
     }
 
     async fn lag(&self, replica: &Replica, _: Duration) -> Result<Option<Lag>, String> {
@@ -328,8 +333,8 @@ impl Probes for Hand {
 }
 
 #[async_trait]
-impl Surveys for Hand {
-    async fn survey(&self, _: &diagnostics::Question) -> Result<diagnostics::Answer, String> {
+impl Diagnostics for Hand {
+    async fn inspect(&self, _: &diagnostics::DiagnosticRequest) -> Result<diagnostics::DiagnosticResponse, String> {
         Err("nobody surveys this cloud".to_owned())
     }
 }

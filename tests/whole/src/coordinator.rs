@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_coordinator::consensus::{
-    Consensus, ConsensusConfig, ConsensusError, Dial, Founder, SNAPSHOT_EVERY_DEFAULT, Surroundings,
+    Consensus, ConsensusConfig, ConsensusError, Dial, Environment, NodeInfo, SNAPSHOT_EVERY_DEFAULT,
 };
 use mesh_coordinator::node::{Node, Timing};
 use mesh_coordinator::peers::Peers;
 use mesh_coordinator::serve;
 use mesh_coordinator::store::StoreOptions;
-use mesh_coordinator::store::fatal::Fatal;
-use mesh_core::auth::Role;
+use mesh_coordinator::store::fatal::FatalHandler;
+use mesh_core::auth::AccessRole;
 use mesh_runtime::grpc;
 use mesh_runtime::shutdown::Shutdown;
 use mesh_runtime::tls::Identities;
@@ -34,7 +34,7 @@ const PROTECTION: Duration = Duration::from_secs(24 * 3600);
 
 /// Asks until there is a mesh: this one, or the one that was there.
 async fn found(consensus: Arc<Consensus>) {
-    while let Err(ConsensusError::Unavailable(_)) = consensus.found().await {
+    while let Err(ConsensusError::Unavailable(_)) = consensus.bootstrap().await {
         tokio::time::sleep(FOUND_AGAIN).await;
     }
 }
@@ -48,7 +48,7 @@ pub struct Coordinator {
 
 impl Coordinator {
     pub fn new(site: &Arc<Site>, id: u64) -> anyhow::Result<Self> {
-        let identities = site.identities(Role::Coordinator, home(id), &name(id))?;
+        let identities = site.identities(AccessRole::Coordinator, home(id), &name(id))?;
         Ok(Self { id, site: Arc::clone(site), identities })
     }
 
@@ -56,7 +56,7 @@ impl Coordinator {
     pub async fn live(self) -> turmoil::Result {
         let ended = self.run().await;
         let reason = match &ended {
-            Ok(()) => "it ended by itself".to_owned(),
+            Ok(()) => "it ended automatically".to_owned(),
             Err(error) => format!("{error:#}"),
         };
         self.site.judge().died(now(), self.id, &reason);
@@ -76,11 +76,11 @@ impl Coordinator {
             replica: Arc::<Consensus>::clone(&consensus),
             sessions: Default::default(),
             signals: Default::default(),
-            judgements: Default::default(),
+            evaluations: Default::default(),
             pongs: Default::default(),
             sign_ins: Default::default(),
             peers: Peers::new(Arc::clone(&self.identities)),
-            timing: Timing { agent_silence: Duration::from_millis(6000), protection: PROTECTION },
+            timing: Timing { agent_silence: Duration::from_millis(6000), readiness_interval: PROTECTION },
             draining: serving.token(),
         });
         let routes = serve::routes(&node, Some(consensus.raft_service()), None).await?;
@@ -105,26 +105,26 @@ impl Coordinator {
         }
     }
 
-    fn surroundings(&self) -> Surroundings {
+    fn surroundings(&self) -> Environment {
         let (site, id, identities) = (Arc::clone(&self.site), self.id, Arc::clone(&self.identities));
         let dial: Dial =
             Arc::new(move |address| grpc::connect(address, &identities).map_err(|error| error.to_string()));
         let wall = Arc::new(self.site.wall(Some(id)));
         let disk = self.site.platter(id).clone();
         let claims = u32::from(self.site.planted == Planted::VersionMisread);
-        let level = self.site.level(id).max(claims);
-        let fatal = Fatal::new(move |reason| {
-            if !site.judge().notices(now(), id, reason) {
+        let supported_version = self.site.level(id).max(claims);
+        let fatal = FatalHandler::new(move |reason| {
+            if !site.judge().notifications(now(), id, reason) {
                 site.judge().died(now(), id, reason);
             }
             site.ends(id);
         });
-        Surroundings { wall, disk: Some(Arc::new(disk)), level, ..Surroundings::new(dial, fatal) }
+        Environment { wall, disk: Some(Arc::new(disk)), supported_version, ..Environment::new(dial, fatal) }
     }
 
     fn config(&self) -> ConsensusConfig {
         let founders = REGIONS.len() as u64;
-        let founder = |id: u64| Founder { id, address: address(id), region: home(id).to_owned() };
+        let founder = |id: u64| NodeInfo { id, address: address(id), region: home(id).to_owned() };
         ConsensusConfig {
             mesh: MESH.to_owned(),
             node_id: self.id,

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_coordinator::store::history::Entry;
+use mesh_coordinator::store::history::HistoryEntry;
 use mesh_coordinator::store::snapshot::{self, Snapshots};
-use mesh_coordinator::store::wal::Disk;
+use mesh_coordinator::store::wal::SyncScheduler;
 use mesh_core::model::ids::{AgentId, Hash32};
 use mesh_core::state::AgentRecord;
 use rand::rngs::StdRng;
@@ -100,7 +100,7 @@ impl Platter {
         let files = fs::read_dir(&snapshots).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
         let newest = files.filter(|path| path.extension().is_some_and(|extension| extension == "snap")).max();
         let Some(newest) = newest else { return false };
-        let mut entries: Vec<Entry> = Vec::new();
+        let mut entries: Vec<HistoryEntry> = Vec::new();
         let (mut machine, base) = snapshot::load(&newest, |entry| {
             entries.push(entry);
             Ok(())
@@ -109,23 +109,23 @@ impl Platter {
         match (what, entries.last_mut()) {
             (1, Some(last)) => last.audit.actor.push('?'),
             (1, None) => return false,
-            (2, _) => machine.fleet.removed.intent.0 += 1,
+            (2, _) => machine.cluster.removed.intent.0 += 1,
             (_, last) => {
-                let (region, now) = (region(REGIONS[0]), machine.fleet.now);
+                let (region, now) = (region(REGIONS[0]), machine.cluster.now);
                 let record = AgentRecord { region, registered_at: now, address: None, journal: None };
-                machine.fleet.agents.insert(AgentId::new("nobody").expect("a name"), record);
+                machine.cluster.agents.insert(AgentId::new("nobody").expect("a name"), record);
                 machine.summary.state_hash = Hash32([7; 32]);
                 if let Some(last) = last {
                     last.audit.state_hash = vec![7; 32];
                 }
             }
         }
-        if let Some(Entry { audit, .. }) = entries.last_mut() {
+        if let Some(HistoryEntry { audit, .. }) = entries.last_mut() {
             audit.hash = mesh_proto::audit_hash(audit).0.to_vec();
             machine.summary.audit.hash = mesh_proto::audit_hash(audit);
         }
         let snapshots = Snapshots::open(&snapshots, snapshot::KEPT).expect("the directory");
-        let written = snapshots.write(&machine.fleet, &machine.summary, base, entries.into_iter().map(Ok));
+        let written = snapshots.write(&machine.cluster, &machine.summary, base, entries.into_iter().map(Ok));
         written.expect("it is whole in itself");
         let state = dir.join("state");
         if state.exists() {
@@ -202,15 +202,15 @@ fn reached(dir: &Path) -> PathBuf {
     dir.join("log.reached")
 }
 
-impl Disk for Platter {
-    fn opened(&self) {
+impl SyncScheduler for Platter {
+    fn on_open(&self) {
         let mut state = self.lock();
         if !state.lies || state.synced.is_empty() {
             state.note();
         }
     }
 
-    fn written(&self, sync: Box<dyn FnOnce() + Send>) {
+    fn on_write(&self, sync: Box<dyn FnOnce() + Send>) {
         let platter = self.clone();
         let latency = self.lock().latency();
         tokio::spawn(async move {

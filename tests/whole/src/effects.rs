@@ -4,17 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_agent::journal::{Book, IntentId};
-use mesh_core::alerts::notification::{self, Telling};
+use mesh_agent::journal::{IntentId, JournalState};
+use mesh_core::alerts::notification::{self, DeliveryState};
 use mesh_core::kinds::dns::DnsStep;
 use mesh_core::kinds::postgres::PostgresStep;
-use mesh_core::lease::Proof;
-use mesh_core::manifest::{RecordSet, Routing};
+use mesh_core::lease::FenceProof;
+use mesh_core::manifest::{RecordSet, RoutingPolicy};
 use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, Token};
 use mesh_core::plan::job::Job;
 use mesh_core::plan::{Action, Direction, ResourceStep};
 use mesh_core::state::run::{Intent, OutcomeResult, Run};
-use mesh_core::state::{Authority, AuthorityState, Fleet, Service};
+use mesh_core::state::{Authority, AuthorityState, ClusterState, Service};
 
 use crate::cloud::{Published, Shown};
 use crate::judge::Judge;
@@ -41,7 +41,7 @@ pub struct Effects {
     /// The state that it is of.
     authority_at: u64,
     rights: BTreeSet<RegionId>,
-    /// The intent of each notice about what was decided automatically.
+    /// The intent of each notification about what was decided automatically.
     asked: BTreeMap<String, Id>,
     /// Since when each region's right ends, for which generation.
     ending: BTreeMap<(RegionId, Generation), Duration>,
@@ -60,21 +60,21 @@ fn id_of(job: &Job) -> Id {
 
 impl Judge {
     /// What a replica has applied.
-    pub fn look_at_fleet(&mut self, at: Duration, index: u64, fleet: &Fleet) {
+    pub fn look_at_cluster(&mut self, at: Duration, index: u64, cluster: &ClusterState) {
         if index > self.effects.authority_at {
             let authority = |(id, service): (&ServiceId, &Service)| (id.clone(), service.authority.clone());
-            self.effects.authority = fleet.services.iter().map(authority).collect();
+            self.effects.authority = cluster.services.iter().map(authority).collect();
             self.effects.authority_at = index;
         }
-        for (service, state) in &fleet.services {
+        for (service, state) in &cluster.services {
             let writers = mesh_core::apply::writers(&state.authority);
             if writers.len() > 1 {
                 self.violated(at, "OneWriter", format!("{service}: {writers:?} are granted at {index}"));
             }
             self.look_at_closed(at, state);
-            self.look_at_notices(at, service, state);
+            self.look_at_notifications(at, service, state);
         }
-        for run in fleet.runs.values() {
+        for run in cluster.runs.values() {
             self.look_at_automatic(at, run);
             for (step, carried) in &run.steps {
                 let undo = carried.undo.iter().map(|work| (Direction::Undo, work));
@@ -89,14 +89,16 @@ impl Judge {
     /// How the old region was closed before another had its right.
     fn look_at_closed(&mut self, at: Duration, service: &Service) {
         for (region, authority) in &service.authority {
-            if let AuthorityState::Ending { wanted } = authority.state {
-                self.effects.ending.entry((region.clone(), wanted)).or_insert(at);
+            if let AuthorityState::Revoking { next_generation } = authority.state {
+                self.effects.ending.entry((region.clone(), next_generation)).or_insert(at);
             }
         }
         let granted = service.authority.values().find(|authority| authority.state == AuthorityState::Granted);
         let Some(wanted) = granted.map(|authority| authority.generation) else { return };
         for (region, authority) in &service.authority {
-            let AuthorityState::Proven { run, proof: Proof::LeaseEnded { .. } } = &authority.state else { continue };
+            let AuthorityState::Proven { run, proof: FenceProof::LeaseExpired { .. } } = &authority.state else {
+                continue;
+            };
             if self.effects.waited.insert(run.clone()) {
                 self.count("lease ran out");
                 let ended = self.effects.ending.get(&(region.clone(), wanted)).copied();
@@ -108,34 +110,38 @@ impl Judge {
     }
 
     /// People are notified beside every run, by intents of the service.
-    fn look_at_notices(&mut self, at: Duration, id: &ServiceId, service: &Service) {
-        for (kind, episode) in &service.episodes {
-            for (step, telling) in &episode.told {
-                self.look_at_notice(at, id, &notification::key(id, *kind, step, episode), telling);
+    fn look_at_notifications(&mut self, at: Duration, id: &ServiceId, service: &Service) {
+        for (kind, alert) in &service.alerts {
+            for (step, telling) in &alert.deliveries {
+                self.look_at_notification(at, id, &notification::key(id, *kind, step, alert), telling);
             }
         }
     }
 
-    fn look_at_notice(&mut self, at: Duration, id: &ServiceId, key: &str, telling: &Telling) {
+    fn look_at_notification(&mut self, at: Duration, id: &ServiceId, key: &str, telling: &DeliveryState) {
         let closed = match telling {
-            Telling::Due => return,
-            Telling::Asked { agent, seq, .. } => {
+            DeliveryState::Due => return,
+            DeliveryState::Assigned { agent, seq, .. } => {
                 // Again, if the topic of another region had refused it.
                 self.effects.asked.insert(key.to_owned(), (id.clone(), *seq));
                 let known = Known { agent: agent.clone(), closed: None };
                 self.effects.intents.entry((id.clone(), *seq)).or_insert(known);
                 return;
             }
-            Telling::Published { .. } => OutcomeResult::Done,
-            Telling::Refused { .. } => OutcomeResult::Refused { retry: false },
-            Telling::Failed { .. } => OutcomeResult::Unknown,
+            DeliveryState::Published { .. } => OutcomeResult::Done,
+            DeliveryState::Refused { .. } => OutcomeResult::Refused { retry: false },
+            DeliveryState::Failed { .. } => OutcomeResult::Unknown,
         };
         let intent = self.effects.asked.get(key).and_then(|intent| self.effects.intents.get_mut(intent));
         let Some(known) = intent.filter(|known| known.closed.is_none()) else { return };
         known.closed = Some(closed);
         self.trace.line(at, format!("{key} is {closed:?}"));
         if closed == OutcomeResult::Done && !self.effects.delivered.contains(key) {
-            self.violated(at, "DoneMeansReadBack", format!("{key} was reported as done: no notice was delivered"));
+            self.violated(
+                at,
+                "DoneMeansReadBack",
+                format!("{key} was reported as done: no notification was delivered"),
+            );
         }
     }
 
@@ -175,7 +181,7 @@ impl Judge {
                 (!newer && (shown.sets != *sets || shown.in_sync > at)).then(|| format!("{record} is {shown:?}"))
             }
             Action::SnsNotify { .. } => {
-                (!self.effects.delivered.contains(&intent.key)).then(|| "no notice was delivered".to_owned())
+                (!self.effects.delivered.contains(&intent.key)).then(|| "no notification was delivered".to_owned())
             }
             action if matches!(action, Action::Resource(ResourceStep::Postgresql(_))) && action.mutates() => {
                 self.server_lacks(intent, action)
@@ -206,13 +212,20 @@ impl Judge {
 
     /// An agent sends a mutating call. `journal` is what its disk has; `right` the generation of its own right to let its
     /// region write.
-    pub fn called(&mut self, at: Duration, agent: &AgentId, job: &Job, journal: &Book, right: Option<Generation>) {
+    pub fn called(
+        &mut self,
+        at: Duration,
+        agent: &AgentId,
+        job: &Job,
+        journal: &JournalState,
+        right: Option<Generation>,
+    ) {
         let id = id_of(job);
         self.trace.line(at, format!("{agent} sends {} {}", job.key, job.token));
         let sent = self.effects.calls.entry((agent.clone(), id.clone())).or_default();
         *sent += 1;
         let sent = *sent;
-        if !notification::is_beside_runs(job) {
+        if !notification::is_standalone(job) {
             let floor = self.effects.floors.entry((agent.clone(), job.service.clone())).or_default();
             *floor = job.token.generation.max(*floor);
         }
@@ -233,17 +246,17 @@ impl Judge {
             let text = format!("{agent} sends {} for the {sent}. time, its journal has {noted} calls", job.key);
             self.violated(at, "IntentBeforeEffect", text);
         }
-        if job.action.lets_write() && right != Some(job.token.generation) {
+        if job.action.enables_writes() && right != Some(job.token.generation) {
             self.violated(at, "OneWriter", format!("{agent} sends {} with the right {right:?}", job.key));
         }
     }
 
     /// An agent starts, with what its disk has.
-    pub fn comes_back(&mut self, at: Duration, agent: &AgentId, journal: &Book) {
+    pub fn comes_back(&mut self, at: Duration, agent: &AgentId, journal: &JournalState) {
         self.trace.line(at, format!("{agent} starts"));
         let mut forgotten = Vec::new();
         for ((_, service), floor) in self.effects.floors.iter().filter(|((of, _), _)| of == agent) {
-            if journal.floor(service) < *floor {
+            if journal.min_generation(service) < *floor {
                 forgotten.push(format!("that it acted on {service} at {floor}"));
             }
         }
@@ -273,11 +286,11 @@ impl Judge {
         }
         let newest = self.effects.touched.get(&thing).copied();
         let guarded =
-            matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))) || job.action.provider_checked();
+            matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))) || job.action.is_provider_checked();
         if guarded && newest.is_some_and(|newest| newest.generation > job.token.generation) {
             self.violated(at, "FencedGeneration", format!("{thing}: {} after {newest:?}", job.token));
         }
-        if job.action.lets_write() {
+        if job.action.enables_writes() {
             let authority = self.effects.authority.get(&job.service).and_then(|of| of.get(&job.region));
             let granted = authority
                 .is_some_and(|it| it.state == AuthorityState::Granted && it.generation == job.token.generation);
@@ -310,7 +323,7 @@ impl Judge {
 
     /// What a name answers from now on.
     pub fn answers(&mut self, at: Duration, name: &str, sets: &[RecordSet], job: &Job) {
-        if !sets.iter().any(|set| set.routing != Routing::Weighted(0)) {
+        if !sets.iter().any(|set| set.routing != RoutingPolicy::Weighted(0)) {
             self.violated(at, "NeverEmpty", format!("{name} answers nothing after {}", job.key));
         }
         if let Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets: wanted, .. })) = &job.action

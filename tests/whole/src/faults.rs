@@ -1,4 +1,4 @@
-//! What goes wrong in a seed, and when. Which kinds occur is drawn first; every fault is taken back by itself, and all of
+//! What goes wrong in a seed, and when. Which kinds occur is drawn first; every fault is taken back automatically, and all of
 //! them when the time of faults is over.
 
 use std::time::Duration;
@@ -120,7 +120,7 @@ impl Fault {
     }
 }
 
-/// The region that is active first is out of reach of all others, for longer than a move by itself needs.
+/// The region that is active first is out of reach of all others, for longer than a move automatically needs.
 pub fn loss(rng: &mut StdRng, to: Duration) -> Fault {
     let kind = if rng.random() { Kind::RegionLost } else { Kind::RegionCut };
     let at = Duration::from_millis(rng.random_range(4_500..6_500));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mesh_coordinator::consensus::Consensus;
 use mesh_core::model::ids::{Hash32, RunId, ServiceId};
-use mesh_core::state::Fleet;
+use mesh_core::state::ClusterState;
 
 use crate::effects::Effects;
 use crate::outages::Outages;
@@ -140,11 +140,11 @@ impl Judge {
         if first != hash {
             self.violated(at, "ReplicaAgreement", format!("coordinator {id} has {hash} at {index}, another {first}"));
         }
-        replica.with_fleet(|fleet| self.look_at_fleet(at, index, fleet));
-        replica.with_fleet(|fleet| self.look_at_age(at, fleet));
+        replica.with_cluster(|cluster| self.look_at_cluster(at, index, cluster));
+        replica.with_cluster(|cluster| self.look_at_age(at, cluster));
         let mut going: BTreeMap<ServiceId, u64> = BTreeMap::new();
-        replica.with_fleet(|fleet| {
-            for run in fleet.runs.values().filter(|run| !run.state.is_terminal()) {
+        replica.with_cluster(|cluster| {
+            for run in cluster.runs.values().filter(|run| !run.state.is_terminal()) {
                 *going.entry(run.plan.service.clone()).or_default() += 1;
             }
         });
@@ -154,25 +154,26 @@ impl Judge {
     }
 
     /// The mesh's time, and what its coordinators can apply.
-    fn look_at_age(&mut self, at: Duration, fleet: &Fleet) {
-        let ahead = fleet.now.since(right_time(at));
+    fn look_at_age(&mut self, at: Duration, cluster: &ClusterState) {
+        let ahead = cluster.now.since(right_time(at));
         if ahead > AHEAD_MAX {
             self.violated(at, "Time", format!("a command is dated {} s ahead of the time", ahead.as_secs()));
         }
-        if fleet.level > self.level {
-            self.level = fleet.level;
+        if cluster.cluster_version > self.level {
+            self.level = cluster.cluster_version;
             self.count("the level was raised");
             let older: Vec<u64> =
-                self.levels.iter().filter(|(_, can)| **can < fleet.level).map(|(id, _)| *id).collect();
+                self.levels.iter().filter(|(_, can)| **can < cluster.cluster_version).map(|(id, _)| *id).collect();
             if !older.is_empty() {
-                let text = format!("the mesh has level {}, and coordinators {older:?} are older", fleet.level);
+                let text =
+                    format!("the mesh has level {}, and coordinators {older:?} are older", cluster.cluster_version);
                 self.violated(at, "ReplicaAgreement", text);
             }
         }
     }
 
     /// A coordinator ends. True: that is how it has to be, since its state was another one.
-    pub fn notices(&mut self, at: Duration, id: u64, reason: &str) -> bool {
+    pub fn notifications(&mut self, at: Duration, id: u64, reason: &str) -> bool {
         let noticed = self.astray == Some(id) && reason.contains("differs from that of the majority");
         if noticed {
             self.trace.line(at, format!("c{id} ends: {reason}"));
@@ -253,10 +254,10 @@ impl Judge {
     }
 
     fn keeps_its_word(&mut self, at: Duration, id: u64, replica: &Consensus) {
-        let versions = replica.with_fleet(|fleet| {
+        let versions = replica.with_cluster(|cluster| {
             let version = |service: &String| {
                 let id = ServiceId::new(service.clone()).ok()?;
-                fleet.services.get(&id).map(|service| service.version)
+                cluster.services.get(&id).map(|service| service.version)
             };
             self.promised.keys().map(|service| (service.clone(), version(service).unwrap_or_default())).collect()
         });
@@ -271,7 +272,7 @@ impl Judge {
         for run in self.started.clone() {
             let known = RunId::new(run.clone()).is_ok_and(|run| {
                 let retired = || replica.store().retired_run(&run).is_ok_and(|run| run.is_some());
-                replica.with_fleet(|fleet| fleet.runs.contains_key(&run)) || retired()
+                replica.with_cluster(|cluster| cluster.runs.contains_key(&run)) || retired()
             });
             if !known {
                 self.violated(at, "DurableAck", format!("run {run} was told to have begun, coordinator {id} has none"));

@@ -75,12 +75,12 @@ impl Person {
             self.apply(MOVED).await;
         }
         while !self.site.heals() {
-            let request = v1::SetArmedRequest { service: MOVED.to_owned(), armed: true, ..Default::default() };
-            let armed = ask(&self.client, |mut operator| {
+            let request = v1::SetEnabledRequest { service: MOVED.to_owned(), enabled: true, ..Default::default() };
+            let enabled = ask(&self.client, |mut operator| {
                 let request = request.clone();
-                async move { operator.set_armed(request).await }
+                async move { operator.set_enabled(request).await }
             });
-            match armed.await {
+            match enabled.await {
                 Ok(_) => return,
                 Err(error) => self.note("arm", &error),
             }
@@ -140,17 +140,17 @@ impl Person {
                 Some(State::Done(_)) => "run done",
                 Some(State::Compensated(_)) => "run compensated",
                 Some(State::Refused(_)) => "run refused",
-                Some(State::Held(_)) => {
+                Some(State::Blocked(_)) => {
                     self.site.judge().count("run held");
                     retries += u32::from(self.site.heals());
                     let order = match retries > RETRIES_MAX {
-                        true => v1::control_run_request::Order::Abort("it stays held".to_owned()),
-                        false => v1::control_run_request::Order::Retry(v1::Nothing {}),
+                        true => v1::control_run_request::Operation::Abort("it stays held".to_owned()),
+                        false => v1::control_run_request::Operation::Retry(v1::Nothing {}),
                     };
                     self.order(run, order).await;
                     continue;
                 }
-                Some(State::Running(_) | State::Unwinding(_)) | None => {
+                Some(State::Running(_) | State::RollingBack(_)) | None => {
                     self.meddle(run, seen.paused.is_some()).await;
                     continue;
                 }
@@ -164,22 +164,22 @@ impl Person {
 
     /// Orders at bad moments, while something is wrong.
     async fn meddle(&mut self, run: &str, paused: bool) {
-        use v1::control_run_request::Order;
+        use v1::control_run_request::Operation;
         if paused {
-            return self.order(run, Order::Resume(v1::Nothing {})).await;
+            return self.order(run, Operation::Resume(v1::Nothing {})).await;
         }
         if self.site.heals() {
             return;
         }
         match self.rng.random_range(0..100) {
-            draw if draw < ABORTS => self.order(run, Order::Abort("another plan".to_owned())).await,
-            draw if draw < ABORTS + PAUSES => self.order(run, Order::Pause(v1::Nothing {})).await,
+            draw if draw < ABORTS => self.order(run, Operation::Abort("another plan".to_owned())).await,
+            draw if draw < ABORTS + PAUSES => self.order(run, Operation::Pause(v1::Nothing {})).await,
             _ => {}
         }
     }
 
-    async fn order(&self, run: &str, order: v1::control_run_request::Order) {
-        let request = v1::ControlRunRequest { run: run.to_owned(), order: Some(order) };
+    async fn order(&self, run: &str, order: v1::control_run_request::Operation) {
+        let request = v1::ControlRunRequest { run: run.to_owned(), operation: Some(order) };
         let told = ask(&self.client, |mut operator| {
             let request = request.clone();
             async move { operator.control_run(request).await }

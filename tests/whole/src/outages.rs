@@ -1,10 +1,10 @@
-//! What the mesh does by itself: it leaves a region only when that was really lost to all others, and for long enough.
+//! What the mesh does automatically: it leaves a region only when that was really lost to all others, and for long enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mesh_core::model::ids::{RegionId, RunId};
-use mesh_core::state::run::{Cause, Run, RunState};
+use mesh_core::state::run::{Run, RunCause, RunState};
 
 use crate::judge::Judge;
 use crate::service::SUSTAINED;
@@ -46,13 +46,13 @@ impl Judge {
     }
 
     pub fn look_at_automatic(&mut self, at: Duration, run: &Run) {
-        let Cause::Automatic { .. } = run.cause else { return };
+        let RunCause::Automatic { .. } = run.cause else { return };
         if self.outages.started.insert(run.id.clone()) {
             self.count("automatic start");
             self.look_at_start(at, run);
         }
         if run.state == RunState::Done && self.outages.done.insert(run.id.clone()) {
-            self.count("moved by itself");
+            self.count("moved automatically");
         }
     }
 
@@ -61,10 +61,10 @@ impl Judge {
         let last = self.outages.last.get(from).copied();
         let lost = |(since, until): (Duration, Duration)| until + ROUNDING >= since + SUSTAINED && at <= until + OLD;
         if !last.is_some_and(lost) {
-            let text = format!("{id} leaves {from} by itself, which was last out of reach at {last:?}");
+            let text = format!("{id} leaves {from} automatically, which was last out of reach at {last:?}");
             self.violated(at, "ObserverQuorum", text);
         }
-        // The cool-down is longer than any seed, and nobody acknowledges.
+        // The cooldown is longer than any seed, and nobody acknowledges.
         if self.outages.started.len() > 1 {
             self.violated(at, "NoFlap", format!("{id} is the second automatic run"));
         }

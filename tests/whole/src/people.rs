@@ -109,7 +109,7 @@ impl Person {
 
     async fn freeze(&mut self) {
         let reason = "maintenance".to_owned();
-        let request = v1::FreezeRequest { service: String::new(), lasting_ms: FROZEN_MS, reason };
+        let request = v1::FreezeRequest { service: String::new(), duration_ms: FROZEN_MS, reason };
         let frozen = self.client.call(|channel| {
             let request = request.clone();
             async move { OperatorClient::new(channel).freeze(request).await.map(Response::into_inner) }

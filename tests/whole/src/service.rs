@@ -1,5 +1,5 @@
 //! The services that people apply, which are only watched, and the one that is moved: a database with a fence, a name and a
-//! notice.
+//! notification.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ traffic:
         - { type: A, ttl: 30s, values: [10.0.0.1, 10.0.0.2] }
       us-west-2:
         - { type: A, ttl: 30s, values: [10.0.1.1, 10.0.1.2] }
-notices:
+notifications:
   - name: oncall
     sns:
       us-east-1: arn:aws:sns:us-east-1:123456789012:oncall.fifo
@@ -72,18 +72,18 @@ policy:
   catch-up-timeout: 15s
   promote-timeout: 20s
   traffic-timeout: 40s
-  notice-timeout: 40s
+  notification-timeout: 40s
 ";
 
-/// What is added to the policy of a service that nobody moves but the mesh itself. It is armed for one move: the cool-down is
+/// What is added to the policy of a service that nobody moves but the mesh itself. It is armed for one move: the cooldown is
 /// an hour.
-const BY_ITSELF: &str = "  automatic: full\n  sustained: 2s\n";
+const AUTOMATICALLY: &str = "  automatic: full\n  sustained: 2s\n";
 pub const SUSTAINED: Duration = Duration::from_secs(2);
 
-/// Beside the moved one, any name is one of a service that is watched. `automatic`: the moved one moves by itself.
+/// Beside the moved one, any name is one of a service that is watched. `automatic`: the moved one moves automatically.
 pub fn manifest(name: &str, automatic: bool) -> Manifest {
     let yaml = match name == MOVED {
-        true if automatic => format!("{MOVES}{BY_ITSELF}"),
+        true if automatic => format!("{MOVES}{AUTOMATICALLY}"),
         true => MOVES.to_owned(),
         false => WATCHED.replace("NAME", name),
     };

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use anyhow::Context;
-use mesh_agent::journal::{Book, Journal};
+use mesh_agent::journal::{Journal, JournalState};
 use mesh_agent::lease::Leases;
 use mesh_coordinator::consensus::Consensus;
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::model::ids::{AgentId, Generation, RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::Job;
@@ -128,7 +128,7 @@ impl Site {
     }
 
     /// Made before the simulation, so that nothing watches the files within it.
-    pub fn identities(&self, role: Role, place: &str, who: &str) -> anyhow::Result<Arc<Identities>> {
+    pub fn identities(&self, role: AccessRole, place: &str, who: &str) -> anyhow::Result<Arc<Identities>> {
         let identity = Identity { mesh: MESH.to_owned(), region: region(place), role, name: who.to_owned() };
         let issued = self.authority.issue(&identity, &[who.to_owned()], CERTIFICATES)?;
         let files = self.files(who);
@@ -224,21 +224,21 @@ impl Site {
         let service = ServiceId::new(MOVED).expect("a name");
         let acting = lock(&self.acting);
         let held = acting.iter().filter_map(|(agent, (region, leases))| {
-            let standing = leases.upgrade()?.right(&service)?.standing?;
+            let standing = leases.upgrade()?.write_lease(&service)?.active_lease?;
             Some((agent.clone(), region.clone(), standing.generation))
         });
         held.collect()
     }
 
     /// What an agent's disk has.
-    pub fn journal(&self, agent: &AgentId) -> anyhow::Result<Book> {
+    pub fn journal(&self, agent: &AgentId) -> anyhow::Result<JournalState> {
         let journal = self.dir(agent.as_str()).join("journal");
         if !journal.exists() {
-            return Ok(Book::default());
+            return Ok(JournalState::default());
         }
         let copy = TempDir::new_in(self.dir.path())?;
         std::fs::copy(journal, copy.path().join("journal"))?;
-        Ok(Journal::open(copy.path(), self.wall(None)())?.book().clone())
+        Ok(Journal::open(copy.path(), self.wall(None)())?.state().clone())
     }
 
     /// An agent sends this.

@@ -31,7 +31,7 @@ const SOMETIMES: [&str; 18] = [
     "came back to an open call",
     "lease ran out unheard",
     "automatic start",
-    "moved by itself",
+    "moved automatically",
     "a coordinator was replaced",
     "a removal was refused",
     "a wrong clock leads",

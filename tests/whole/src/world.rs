@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use mesh_coordinator::consensus::Consensus;
-use mesh_core::auth::Role;
+use mesh_core::auth::AccessRole;
 use mesh_runtime::blocking;
 use mesh_runtime::client::MeshClient;
 use rand::rngs::StdRng;
@@ -104,7 +104,7 @@ pub fn run(wanted: Wanted) -> anyhow::Result<Report> {
 }
 
 fn simulate(wanted: Wanted) -> anyhow::Result<Report> {
-    blocking::at_once_on_this_thread();
+    blocking::run_inline_on_this_thread();
     let mut rng = StdRng::seed_from_u64(wanted.seed);
     let mut judge = Judge::default();
     judge.trace.told = wanted.told;
@@ -142,11 +142,11 @@ fn simulate(wanted: Wanted) -> anyhow::Result<Report> {
     }
     let mut staff = Vec::new();
     for who in PEOPLE {
-        let identities = site.identities(Role::Admin, REGIONS[0], who)?;
+        let identities = site.identities(AccessRole::Admin, REGIONS[0], who)?;
         staff.push((who, identities, rng.random()));
     }
     let keeper = match upkeep {
-        Upkeep::LostDisk | Upkeep::WrongRemovals => Some(site.identities(Role::Admin, REGIONS[0], KEEPER)?),
+        Upkeep::LostDisk | Upkeep::WrongRemovals => Some(site.identities(AccessRole::Admin, REGIONS[0], KEEPER)?),
         Upkeep::Nothing | Upkeep::WrongClock | Upkeep::Upgrade | Upkeep::OtherState => None,
     };
     let employer = Arc::clone(&site);
@@ -277,7 +277,7 @@ impl World<'_> {
 
     fn a_run_is_going(&self) -> bool {
         let going = |replica: &Consensus| {
-            replica.with_fleet(|fleet| fleet.services.values().any(|service| service.current_run.is_some()))
+            replica.with_cluster(|cluster| cluster.services.values().any(|service| service.current_run.is_some()))
         };
         self.members().0.iter().any(|(_, replica)| going(replica))
     }
@@ -305,7 +305,7 @@ impl World<'_> {
     /// What the upkeep of the coordinators has not come to yet.
     fn upkeep_left(&self) -> Option<&'static str> {
         let (members, _) = self.members();
-        let upgraded = |replica: &Consensus| replica.with_fleet(|fleet| fleet.level > 0);
+        let upgraded = |replica: &Consensus| replica.with_cluster(|cluster| cluster.cluster_version > 0);
         match self.site.upkeep {
             Upkeep::LostDisk
                 if members.iter().any(|(id, _)| *id == LOST) || !members.iter().any(|(id, _)| *id == SPARE) =>

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use mesh_core::auth::Role;
+use mesh_core::auth::AccessRole;
 
 use crate::support::pki::Mesh;
 
@@ -17,7 +17,7 @@ const LINES_MAX: usize = 1000;
 const DESCRIPTORS: usize = 400;
 
 /// For a word of the process; a loaded machine is slow.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Process(Child);
 
@@ -36,7 +36,7 @@ fn mesh_agent(config: &Path) -> Command {
 }
 
 fn write_config(mesh: &Mesh, extra: &str) -> std::path::PathBuf {
-    let tls = mesh.issue(Role::Agent, "us-east-1", "use1-a");
+    let tls = mesh.issue(AccessRole::Agent, "us-east-1", "use1-a");
     let (path, data) = (mesh.path().join("agent.toml"), mesh.path().join("data"));
     let text = format!(
         "mesh = \"demo\"\nagent = \"use1-a\"\nregion = \"us-east-1\"\ncoordinators = [\"127.0.0.1:1\"]\n\
@@ -54,21 +54,21 @@ fn check(config: &Path) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_bad_configuration_is_refused_with_its_place() {
+fn a_bad_configuration_is_refused_with_its_location() {
     let mesh = Mesh::new();
     let (code, _) = check(&write_config(&mesh, ""));
     assert_eq!(code, Some(0), "the good one is usable");
-    let (code, said) = check(&write_config(&mesh, "colour = \"blue\""));
-    assert_eq!(code, Some(78), "{said}");
-    assert!(said.contains("agent.toml:6:1") && said.contains("colour"), "{said}");
-    let (code, said) = check(&write_config(&mesh, "[programs.aws]\nallow = [\"lambda *\"]"));
-    assert_eq!(code, Some(78), "{said}");
-    assert!(said.contains("agent.toml:7:") && said.contains("could match a subcommand"), "{said}");
+    let (code, stderr) = check(&write_config(&mesh, "colour = \"blue\""));
+    assert_eq!(code, Some(78), "{stderr}");
+    assert!(stderr.contains("agent.toml:6:1") && stderr.contains("colour"), "{stderr}");
+    let (code, stderr) = check(&write_config(&mesh, "[programs.aws]\nallow = [\"lambda *\"]"));
+    assert_eq!(code, Some(78), "{stderr}");
+    assert!(stderr.contains("agent.toml:7:") && stderr.contains("could match a subcommand"), "{stderr}");
     assert!(!mesh.path().join("data").exists(), "nothing was started");
 }
 
 #[test]
-fn sigterm_drains_and_ends_well() {
+fn sigterm_drains_and_exits_successfully() {
     let mesh = Mesh::new();
     let mut process = Process(mesh_agent(&write_config(&mesh, "")).spawn().expect("it starts"));
     // The pipe stays open to the end: the process writes there until then.
@@ -87,9 +87,9 @@ fn an_agent_names_missing_ca_certificates_only_when_a_call_needs_them() {
         let config = write_config(&mesh, "[aws_events]\nqueue = \"events\"");
         let text = std::fs::read_to_string(&config).expect("readable");
         std::fs::write(&config, text.replace("http://", &format!("{scheme}://"))).expect("writable");
-        let nothing = tempfile::tempdir().expect("a directory");
+        let empty_dir = tempfile::tempdir().expect("a directory");
         let mut command = mesh_agent(&config);
-        command.env_clear().env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", nothing.path());
+        command.env_clear().env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", empty_dir.path());
         let mut process = Process(command.spawn().expect("it starts"));
         let mut lines =
             BufReader::new(process.0.stderr.take().expect("piped")).lines().take(LINES_MAX).map_while(Result::ok);
@@ -99,11 +99,11 @@ fn an_agent_names_missing_ca_certificates_only_when_a_call_needs_them() {
 }
 
 #[test]
-fn under_systemd_it_says_when_it_serves_and_feeds_the_watchdog_without_a_leader() {
+fn under_systemd_it_reports_readiness_and_feeds_the_watchdog_without_a_leader() {
     let mesh = Mesh::new();
     let socket = mesh.path().join("notify");
     let systemd = UnixDatagram::bind(&socket).expect("a socket");
-    systemd.set_read_timeout(Some(PATIENCE)).expect("a bound");
+    systemd.set_read_timeout(Some(TIMEOUT)).expect("a bound");
     let mut command = mesh_agent(&write_config(&mesh, ""));
     command.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "150000").stderr(Stdio::null());
     let _process = Process(command.spawn().expect("it starts"));
@@ -116,7 +116,7 @@ fn under_systemd_it_says_when_it_serves_and_feeds_the_watchdog_without_a_leader(
 
 /// It tries again every second or two, for as long as the coordinators have no quorum.
 #[test]
-fn an_agent_that_no_coordinator_takes_says_so_once() {
+fn an_agent_that_no_coordinator_accepts_logs_that_once() {
     let (mesh, coordinator) = (Mesh::new(), TcpListener::bind("127.0.0.1:0").expect("a port"));
     let config = write_config(&mesh, "");
     let text = std::fs::read_to_string(&config).expect("readable");
@@ -126,25 +126,25 @@ fn an_agent_that_no_coordinator_takes_says_so_once() {
     for _ in 0..8 {
         drop(coordinator.accept().expect("it tries again"));
     }
-    let (mut said, mut log) = (process.0.stderr.take().expect("piped"), String::new());
+    let (mut stderr, mut log) = (process.0.stderr.take().expect("piped"), String::new());
     drop(process);
-    said.read_to_string(&mut log).expect("text");
+    stderr.read_to_string(&mut log).expect("text");
     // A connection that is closed at once has several names.
     let lines = log.lines().filter(|line| line.contains("no session")).count();
     assert!((1..=3).contains(&lines), "{log}");
 }
 
 /// What the lease endpoint answers to one request.
-fn ask(address: &str) -> std::io::Result<String> {
+fn get_lease(address: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address)?;
-    stream.write_all(b"GET /v1/lease/maip HTTP/1.1\r\nHost: mesh\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    stream.write_all(b"GET /v1/lease/shop HTTP/1.1\r\nHost: mesh\r\n\r\n")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 #[test]
-fn silent_connections_do_not_keep_the_lease_endpoint_from_answering() {
+fn idle_connections_do_not_block_the_lease_endpoint() {
     let mesh = Mesh::new();
     let config = write_config(&mesh, "[lease]\nlisten = \"127.0.0.1:0\"");
     let limited = format!("ulimit -n {DESCRIPTORS}; exec \"$0\" --config \"$1\"");
@@ -153,23 +153,23 @@ fn silent_connections_do_not_keep_the_lease_endpoint_from_answering() {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut process = Process(command.spawn().expect("it starts"));
     let mut lines = BufReader::new(process.0.stderr.take().expect("piped")).lines();
-    let listens = |line: String| {
+    let listen_address = |line: String| {
         let from = line.find("127.0.0.1:").filter(|_| line.contains("the lease endpoint listens"))?;
         line[from..].split('"').next().map(str::to_owned)
     };
-    let address = lines.by_ref().take(LINES_MAX).map_while(Result::ok).find_map(listens).expect("it says where");
+    let address = lines.by_ref().take(LINES_MAX).map_while(Result::ok).find_map(listen_address).expect("it says where");
     // What it logs later is read too: the pipe must not fill.
     let log = std::thread::spawn(move || lines.map_while(Result::ok).count());
 
     // Each batch more than it has room for; two are as many as this process may have open.
     for _ in 0..5 {
-        let silent: Vec<TcpStream> =
+        let idle: Vec<TcpStream> =
             (0..DESCRIPTORS).map(|_| TcpStream::connect(&address).expect("it listens")).collect();
         for _ in 0..10 {
-            let answer = ask(&address).expect("an answer");
-            assert!(answer.starts_with("HTTP/1.1 404"), "it knows of no service: {answer}");
+            let response = get_lease(&address).expect("an answer");
+            assert!(response.starts_with("HTTP/1.1 404"), "it knows of no service: {response}");
         }
-        drop(silent);
+        drop(idle);
     }
     drop(process);
     log.join().expect("no panic");

@@ -2,10 +2,10 @@
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 
+mod advertised_address;
 mod binary;
 mod guard;
 mod programs;
 mod promises;
-mod reached;
 mod session;
 mod support;

@@ -11,8 +11,8 @@ use std::time::Duration;
 use mesh_core::manifest::steps::OnFailure;
 use mesh_core::model::command_line;
 use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
-use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, Direction, Program, Retry};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
+use mesh_core::plan::{Action, Direction, Program, RetryPolicy};
 use mesh_kinds::Providers;
 use mesh_provider_api::Provider;
 use mesh_provider_api::config::{ProvidersConfig, Supervisor};
@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 const REGION: &str = "us-west-2";
 
 #[tokio::test]
-async fn a_name_that_a_pattern_leaves_open_is_no_file_of_the_host() {
+async fn a_name_that_matches_a_wildcard_cannot_be_a_file_of_the_host() {
     let host = tempfile::tempdir().expect("a directory");
     let agent = agent("[programs.ls]\nallow = ['-d *', '-d /etc']", host.path()).await;
     let result = agent.call(&job("ls -d /etc", "", None), "{}").await;
@@ -34,7 +34,7 @@ async fn a_name_that_a_pattern_leaves_open_is_no_file_of_the_host() {
 }
 
 #[tokio::test]
-async fn a_request_of_curl_whose_reply_is_lost_holds_the_run_without_a_secret_in_its_reason() {
+async fn a_request_of_curl_whose_reply_is_lost_blocks_the_run_without_a_secret_in_its_reason() {
     if !Path::new("/usr/bin/curl").exists() {
         return eprintln!("SKIPPED: a step with curl needs it");
     }
@@ -63,23 +63,23 @@ async fn a_statement_of_psql_whose_reply_is_lost_is_found_by_its_check_and_no_ro
     let (passwords, relay) = (host.path().join("pgpass"), Relay::start(direct).await);
     std::fs::write(&passwords, format!("*:*:*:{APP}:{PASSWORD}\n")).expect("writable");
     std::fs::set_permissions(&passwords, PermissionsExt::from_mode(0o600)).expect("it is ours");
-    let to = |address: &str| format!("-XwqtA -v VERBOSITY=terse postgresql://{APP}@{address}/postgres -c");
-    let any = to("127.*.*.*:*");
+    let psql_args = |address: &str| format!("-XwqtA -v VERBOSITY=terse postgresql://{APP}@{address}/postgres -c");
+    let any_host = psql_args("127.*.*.*:*");
     let table = format!(
-        "[programs.psql]\nallow = [\"{any} 'INSERT INTO ledger VALUES (*)'\", \"{any} 'TABLE ledger'\"]\n\
+        "[programs.psql]\nallow = [\"{any_host} 'INSERT INTO ledger VALUES (*)'\", \"{any_host} 'TABLE ledger'\"]\n\
          environment = {{ PGPASSFILE = {passwords:?}, PGOPTIONS = '-c client_connection_check_interval=1000' }}"
     );
     let agent = agent(&table, host.path()).await;
-    let run = format!("psql {} 'INSERT INTO ledger VALUES (4711)'", to(&relay.address.to_string()));
-    let step = job(&run, &format!("psql {} 'TABLE ledger'", to(&direct.to_string())), Some("4711"));
+    let run = format!("psql {} 'INSERT INTO ledger VALUES (4711)'", psql_args(&relay.address.to_string()));
+    let step = job(&run, &format!("psql {} 'TABLE ledger'", psql_args(&direct.to_string())), Some("4711"));
     let before = agent.observe(&step, None).await;
-    assert!(matches!(before, Observation::Ready { .. }), "{before:?}");
+    assert!(matches!(before, ResourceObservation::Ready { .. }), "{before:?}");
 
     relay.lose_reply_to("INSERT");
     let CallResult::Rejected { reason } = agent.call(&step, "{}").await else { panic!("a person decides") };
     assert!(reason.contains("exit code 2") && reason.contains("may have been carried out"), "{reason}");
     let applied = async {
-        while !matches!(agent.observe(&step, None).await, Observation::Satisfied { .. }) {
+        while !matches!(agent.observe(&step, None).await, ResourceObservation::Satisfied { .. }) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -103,11 +103,11 @@ fn job(run: &str, check: &str, expect: Option<&str>) -> Job {
         check: command_line::split(check).expect("words"),
         expect: expect.map(str::to_owned),
         repeatable: false,
-        saves: false,
-        undoes: false,
+        saves_output: false,
+        is_undo: false,
         inputs: BTreeMap::new(),
-        on_failure: OnFailure::Hold,
-        again: None,
+        on_failure: OnFailure::Block,
+        repeat: None,
     };
     Job {
         service: ServiceId::new("shop").expect("a name"),
@@ -119,7 +119,7 @@ fn job(run: &str, check: &str, expect: Option<&str>) -> Job {
         region: RegionId::new(REGION).expect("a region"),
         action: Action::RunProgram { program },
         time_left: Duration::from_secs(120),
-        retry: Retry { attempts_max: 4, backoff_min: Duration::ZERO, backoff_max: Duration::ZERO },
+        retry: RetryPolicy { attempts_max: 4, backoff_min: Duration::ZERO, backoff_max: Duration::ZERO },
         maybe_sent_since: None,
         mesh_time: None,
         retried_by_person: false,

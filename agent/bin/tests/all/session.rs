@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use mesh_agent::agent;
 use mesh_agent::config::{AgentConfig, TimingConfig};
-use mesh_core::auth::Role;
+use mesh_core::auth::AccessRole;
 use mesh_core::kinds::ResourceSpec;
-use mesh_core::kinds::rds::{Placement, Rds, RdsInstance, RdsStep};
+use mesh_core::kinds::rds::{Rds, RdsInstance, RdsStep, ReplicaPlacement};
 use mesh_core::manifest::Resource;
 use mesh_core::plan::Action;
 use mesh_proto::v1;
@@ -15,12 +15,12 @@ use mesh_runtime::shutdown::Shutdown;
 use tokio::task::JoinHandle;
 use v1::to_agent::Message as Say;
 
-use crate::support::coordinator::{Coordinator, Stance, Told};
-use crate::support::outside::Thing;
+use crate::support::backends::FakeProvider;
+use crate::support::coordinator::{Coordinator, FakeState, RaftRole};
 use crate::support::pki::Mesh;
 
 struct Agent {
-    thing: Arc<Thing>,
+    provider: Arc<FakeProvider>,
     shutdown: Shutdown,
     running: JoinHandle<anyhow::Result<()>>,
 }
@@ -39,7 +39,7 @@ fn config(mesh: &Mesh, coordinators: &[&Coordinator]) -> AgentConfig {
         region: "us-east-1".parse().expect("a region"),
         coordinators: coordinators.iter().map(|coordinator| coordinator.address.clone()).collect(),
         data_dir: mesh.path().join("data"),
-        tls: mesh.issue(Role::Agent, "us-east-1", "use1-a"),
+        tls: mesh.issue(AccessRole::Agent, "us-east-1", "use1-a"),
         aws: Default::default(),
         dns: Default::default(),
         credentials_dir: None,
@@ -58,29 +58,29 @@ fn config(mesh: &Mesh, coordinators: &[&Coordinator]) -> AgentConfig {
 fn start(mesh: &Mesh, coordinators: &[&Coordinator]) -> Agent {
     let config = config(mesh, coordinators);
     let identities = agent::identities(&config).expect("its own certificate");
-    let thing = Arc::new(Thing::default());
-    let (outside, shutdown) = (thing.outside(), Shutdown::manual(Duration::from_secs(10)));
+    let provider = Arc::new(FakeProvider::default());
+    let (backends, shutdown) = (provider.backends(), Shutdown::manual(Duration::from_secs(10)));
     let token = shutdown.clone();
-    let running = tokio::spawn(async move { agent::run(&config, identities, outside, &token).await });
-    Agent { thing, shutdown, running }
+    let running = tokio::spawn(async move { agent::run(&config, identities, backends, &token).await });
+    Agent { provider, shutdown, running }
 }
 
-const LEADS: Stance = Stance::Leads { term: 3 };
+const LEADER: RaftRole = RaftRole::Leader { term: 3 };
 
 fn job(seq: u64) -> v1::Job {
     let reboot = RdsStep::Reboot { instance: "db".to_owned() };
     v1::Job {
-        service: "maip".to_owned(),
-        run: "maip-g3".to_owned(),
+        service: "shop".to_owned(),
+        run: "shop-g3".to_owned(),
         step: "rds-reboot-database".to_owned(),
         direction: v1::Direction::Forward.into(),
         generation: 3,
         intent: seq,
-        key: "maip-g3/rds-reboot-database".to_owned(),
+        key: "shop-g3/rds-reboot-database".to_owned(),
         region: "us-east-1".to_owned(),
         action: Some(Action::Resource(reboot.into()).into()),
         time_left_ms: 300_000,
-        retry: Some(v1::Retry { attempts_max: 3, backoff_min_ms: 100, backoff_max_ms: 1000 }),
+        retry: Some(v1::RetryPolicy { attempts_max: 3, backoff_min_ms: 100, backoff_max_ms: 1000 }),
         ..v1::Job::default()
     }
 }
@@ -88,61 +88,61 @@ fn job(seq: u64) -> v1::Job {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hint_to_the_leader_is_followed() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c2", LEADS).await;
+    let leader = Coordinator::start(&mesh, "c2", LEADER).await;
     let hint = Some(leader.address.clone());
-    let follower = Coordinator::start(&mesh, "c1", Stance::Follows { leader: hint }).await;
+    let follower = Coordinator::start(&mesh, "c1", RaftRole::Follower { leader: hint }).await;
     let _agent = start(&mesh, &[&follower]);
-    let heard = leader.session(0).await;
-    assert_eq!((heard.hello.agent.as_str(), heard.hello.region.as_str()), ("use1-a", "us-east-1"));
+    let session = leader.session(0).await;
+    assert_eq!((session.hello.agent.as_str(), session.hello.region.as_str()), ("use1-a", "us-east-1"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_falls_silent_is_reached_by_way_of_another_and_directly_once_it_answers_again() {
+async fn a_leader_that_stops_responding_is_reached_through_a_follower_and_directly_once_it_answers_again() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
-    let passes_on = Stance::PassesOn { leader: leader.address.clone(), term: 3 };
-    let follower = Coordinator::start(&mesh, "c2", passes_on).await;
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
+    let forwarding = RaftRole::Forwarding { leader: leader.address.clone(), term: 3 };
+    let follower = Coordinator::start(&mesh, "c2", forwarding).await;
     let agent = start(&mesh, &[&leader, &follower]);
     leader.session(0).await;
-    leader.told().answers_pings = false;
-    let passed_on = follower.session(0).await;
-    assert_eq!(passed_on.hello.pass_on_to.as_ref(), Some(&leader.address));
-    follower.say(Say::Offer(job(7)));
-    follower.until("the outcome", |told| told.sessions[0].outcomes.first().cloned()).await;
-    assert_eq!(agent.thing.calls(), 1, "a run goes on over the other way");
-    leader.told().answers_pings = true;
+    leader.state().answers_pings = false;
+    let forwarded = follower.session(0).await;
+    assert_eq!(forwarded.hello.forward_to.as_ref(), Some(&leader.address));
+    follower.send(Say::Offer(job(7)));
+    follower.wait_for("the outcome", |state| state.sessions[0].outcomes.first().cloned()).await;
+    assert_eq!(agent.provider.calls(), 1, "a run goes on over the other way");
+    leader.state().answers_pings = true;
     let direct = leader.session(1).await;
-    assert_eq!(direct.hello.pass_on_to, None);
+    assert_eq!(direct.hello.forward_to, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_named_and_cannot_be_reached_is_reached_by_way_of_who_named_it() {
+async fn a_leader_that_is_named_and_cannot_be_reached_is_reached_through_the_follower_that_named_it() {
     let mesh = Mesh::new();
-    let nobody = "127.0.0.1:1".to_owned();
-    let follower = Coordinator::start(&mesh, "c1", Stance::PassesOn { leader: nobody.clone(), term: 3 }).await;
+    let unreachable = "127.0.0.1:1".to_owned();
+    let follower = Coordinator::start(&mesh, "c1", RaftRole::Forwarding { leader: unreachable.clone(), term: 3 }).await;
     let _agent = start(&mesh, &[&follower]);
-    assert_eq!(follower.session(0).await.hello.pass_on_to, Some(nobody));
-    follower.kick();
+    assert_eq!(follower.session(0).await.hello.forward_to, Some(unreachable));
+    follower.disconnect();
     follower.session(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_session_is_opened_again() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
     let _agent = start(&mesh, &[&leader]);
     for number in 0..3 {
         leader.session(number).await;
-        leader.kick();
+        leader.disconnect();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_leader_is_left_for_another() {
+async fn an_unresponsive_leader_is_left_for_another() {
     let mesh = Mesh::new();
-    let silent = Coordinator::start(&mesh, "c1", LEADS).await;
-    let leader = Coordinator::start(&mesh, "c2", Stance::Leads { term: 4 }).await;
-    silent.told().answers_pings = false;
+    let silent = Coordinator::start(&mesh, "c1", LEADER).await;
+    let leader = Coordinator::start(&mesh, "c2", RaftRole::Leader { term: 4 }).await;
+    silent.state().answers_pings = false;
     let _agent = start(&mesh, &[&silent, &leader]);
     silent.session(0).await;
     leader.session(0).await;
@@ -151,56 +151,59 @@ async fn a_silent_leader_is_left_for_another() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_of_an_older_term_is_refused() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
     let _agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.told().stance = Stance::Leads { term: 2 };
-    leader.kick();
-    let old = leader.until("two refused sessions", |told| (told.sessions.len() > 2).then(|| told.sessions[1].clone()));
+    leader.state().role = RaftRole::Leader { term: 2 };
+    leader.disconnect();
+    let old =
+        leader.wait_for("two refused sessions", |state| (state.sessions.len() > 2).then(|| state.sessions[1].clone()));
     assert_eq!(old.await.pings, 0, "it must not get a session");
     let number = {
-        let mut told = leader.told();
-        told.stance = LEADS;
-        told.sessions.len()
+        let mut state = leader.state();
+        state.role = LEADER;
+        state.sessions.len()
     };
-    let again = |told: &Told| told.sessions[number..].iter().any(|s| s.pings > 0).then_some(());
-    leader.until("a session in the known term", again).await;
+    let reconnected = |state: &FakeState| state.sessions[number..].iter().any(|s| s.pings > 0).then_some(());
+    leader.wait_for("a session in the known term", reconnected).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_outcome_is_sent_in_every_session_until_it_is_acknowledged() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
-    leader.told().acknowledges = false;
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
+    leader.state().acknowledges = false;
     let agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.say(Say::Offer(job(7)));
+    leader.send(Say::Offer(job(7)));
     for number in 0..2 {
         let report = leader
-            .until("the outcome", |told| told.sessions.get(number).and_then(|heard| heard.outcomes.first()).cloned())
+            .wait_for("the outcome", |state| {
+                state.sessions.get(number).and_then(|session| session.outcomes.first()).cloned()
+            })
             .await;
-        assert_eq!((report.intent, report.run.as_str()), (7, "maip-g3"));
+        assert_eq!((report.intent, report.run.as_str()), (7, "shop-g3"));
         let outcome = report.outcome.expect("an outcome");
         assert_eq!(outcome.result, v1::OutcomeResult::Done as i32, "{outcome:?}");
-        leader.kick();
+        leader.disconnect();
     }
     let third = leader.session(2).await;
     assert_eq!(third.hello.unfinished, [7]);
-    leader.told().acknowledges = true;
+    leader.state().acknowledges = true;
     // From the third session on every report is answered; a session that is ended too early may lose the answer.
     for number in 2..60 {
         leader
-            .until("a report, or nothing to report", |told| {
-                let heard = told.sessions.get(number)?;
-                (heard.hello.unfinished.is_empty() || !heard.outcomes.is_empty()).then_some(())
+            .wait_for("a report, or nothing to report", |state| {
+                let session = state.sessions.get(number)?;
+                (session.hello.unfinished.is_empty() || !session.outcomes.is_empty()).then_some(())
             })
             .await;
         if leader.session(number).await.hello.unfinished.is_empty() {
-            assert_eq!(agent.thing.calls(), 1);
+            assert_eq!(agent.provider.calls(), 1);
             return;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
-        leader.kick();
+        leader.disconnect();
     }
     panic!("the acknowledgement was never taken");
 }
@@ -208,79 +211,79 @@ async fn an_outcome_is_sent_in_every_session_until_it_is_acknowledged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_offer_of_the_same_intent_is_answered_from_the_journal() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
-    leader.told().acknowledges = false;
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
+    leader.state().acknowledges = false;
     let agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.say(Say::Offer(job(7)));
-    leader.until("the outcome", |told| told.sessions[0].outcomes.first().cloned()).await;
-    leader.say(Say::Offer(job(7)));
-    leader.until("it again", |told| told.sessions[0].outcomes.get(1).cloned()).await;
-    assert_eq!(agent.thing.calls(), 1);
+    leader.send(Say::Offer(job(7)));
+    leader.wait_for("the outcome", |state| state.sessions[0].outcomes.first().cloned()).await;
+    leader.send(Say::Offer(job(7)));
+    leader.wait_for("it again", |state| state.sessions[0].outcomes.get(1).cloned()).await;
+    assert_eq!(agent.provider.calls(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_paused_run_waits_and_a_halt_is_acknowledged() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
-    leader.told().paused.push("maip-g3".to_owned());
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
+    leader.state().paused.push("shop-g3".to_owned());
     let agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.say(Say::Halt(v1::Halt { run: "maip-g3".to_owned() }));
-    leader.until("the acknowledgement", |told| told.sessions[0].halted.first().cloned()).await;
-    leader.say(Say::Offer(job(7)));
+    leader.send(Say::Halt(v1::Halt { run: "shop-g3".to_owned() }));
+    leader.wait_for("the acknowledgement", |state| state.sessions[0].halted.first().cloned()).await;
+    leader.send(Say::Offer(job(7)));
     let pings = leader.session(0).await.pings;
-    leader.until("further pings", |told| (told.sessions[0].pings > pings + 1).then_some(())).await;
-    assert_eq!(agent.thing.calls(), 0);
-    leader.told().paused.clear();
-    leader.until("the outcome", |told| told.sessions[0].outcomes.first().cloned()).await;
-    assert_eq!(agent.thing.calls(), 1);
+    leader.wait_for("further pings", |state| (state.sessions[0].pings > pings + 1).then_some(())).await;
+    assert_eq!(agent.provider.calls(), 0);
+    leader.state().paused.clear();
+    leader.wait_for("the outcome", |state| state.sessions[0].outcomes.first().cloned()).await;
+    assert_eq!(agent.provider.calls(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_request_for_a_ping_is_followed_before_the_next_message() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
     let _agent = start(&mesh, &[&leader]);
     let before = leader.session(0).await;
-    assert!(!before.hello.answers_names && !before.hello.answers_health_checks, "it listens for neither");
-    (0..5).for_each(|_| leader.say(Say::PingNow(v1::PingNow {})));
-    leader.say(Say::Halt(v1::Halt { run: "maip-g3".to_owned() }));
-    let halted = |told: &Told| told.sessions.first().filter(|heard| !heard.halted.is_empty()).cloned();
-    assert!(leader.until("the halt's acknowledgement", halted).await.pings >= before.pings + 5);
+    assert!(!before.hello.serves_dns && !before.hello.serves_health_checks, "it listens for neither");
+    (0..5).for_each(|_| leader.send(Say::PingNow(v1::PingNow {})));
+    leader.send(Say::Halt(v1::Halt { run: "shop-g3".to_owned() }));
+    let halted = |state: &FakeState| state.sessions.first().filter(|session| !session.halted.is_empty()).cloned();
+    assert!(leader.wait_for("the halt's acknowledgement", halted).await.pings >= before.pings + 5);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_check_is_answered_without_a_call() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
     let agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.say(Say::Check(v1::CheckRequest { id: 42, job: Some(job(0)) }));
-    let report = leader.until("the report", |told| told.sessions[0].checks.first().cloned()).await;
-    assert_eq!((report.id, report.verdict()), (42, v1::CheckVerdict::Ready));
-    assert_eq!(agent.thing.calls(), 0);
+    leader.send(Say::Check(v1::CheckRequest { id: 42, job: Some(job(0)) }));
+    let report = leader.wait_for("the report", |state| state.sessions[0].checks.first().cloned()).await;
+    assert_eq!((report.id, report.verdict()), (42, v1::CheckResult::Ready));
+    assert_eq!(agent.provider.calls(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watched_checks_become_signals_about_every_region() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
     let _agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.say(Say::Watchlist(v1::Watchlist { services: vec![watched()], ..Default::default() }));
+    leader.send(Say::Watchlist(v1::Watchlist { services: vec![watched()], ..Default::default() }));
     let find = |region: &'static str, subject: &'static str| {
-        move |told: &Told| {
-            let signals = told.sessions.iter().flat_map(|heard| &heard.signals);
+        move |state: &FakeState| {
+            let signals = state.sessions.iter().flat_map(|session| &session.signals);
             signals.filter(|s| s.region == region && s.subject == subject).find_map(|s| s.reading.clone())
         }
     };
     use v1::signal::Reading;
-    let up = leader.until("us-west-2", find("us-west-2", "health")).await;
+    let up = leader.wait_for("us-west-2", find("us-west-2", "health")).await;
     assert!(matches!(up, Reading::PassingMs(3)), "{up:?}");
-    let down = leader.until("eu-west-1", find("eu-west-1", "health")).await;
+    let down = leader.wait_for("eu-west-1", find("eu-west-1", "health")).await;
     assert!(matches!(down, Reading::Failing(_)), "{down:?}");
-    let lag = leader.until("the lag of this region's replica", find("us-east-1", "database")).await;
+    let lag = leader.wait_for("the lag of this region's replica", find("us-east-1", "database")).await;
     assert!(matches!(lag, Reading::ReplicaLagMs(2000)), "{lag:?}");
 }
 
@@ -296,8 +299,8 @@ fn watched() -> v1::WatchedService {
         name: text("health"),
         interval_ms: 200,
         timeout_ms: 1000,
-        fail_after: 1,
-        pass_after: 1,
+        failure_threshold: 1,
+        success_threshold: 1,
         critical: true,
         probe: Some(v1::check::Probe::Http(http)),
         ..v1::Check::default()
@@ -305,12 +308,12 @@ fn watched() -> v1::WatchedService {
     let instance = RdsInstance {
         instance: text("replica"),
         security_groups: [text("sg-1")].into(),
-        closed_security_group: text("sg-0"),
-        placement: Placement::default(),
+        fence_security_group: text("sg-0"),
+        placement: ReplicaPlacement::default(),
     };
     let rds = Rds { instances: [("us-east-1".parse().expect("a region"), instance)].into(), backup_retention_days: 7 };
     let manifest = v1::Manifest {
-        service: text("maip"),
+        service: text("shop"),
         writer: v1::WriterMode::Single.into(),
         regions: [
             (text("us-west-2"), v1::RegionRole::Primary.into()),
@@ -330,7 +333,7 @@ fn watched() -> v1::WatchedService {
             promote_timeout_ms: 1000,
             traffic_timeout_ms: 1000,
             verify_timeout_ms: 1000,
-            notice_timeout_ms: 1000,
+            notification_timeout_ms: 1000,
             ..v1::Policy::default()
         }),
         ..v1::Manifest::default()
@@ -341,22 +344,22 @@ fn watched() -> v1::WatchedService {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_draining_agent_leaves_its_intents_to_the_next_start() {
     let mesh = Mesh::new();
-    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
-    leader.told().paused.push("maip-g3".to_owned());
+    let leader = Coordinator::start(&mesh, "c1", LEADER).await;
+    leader.state().paused.push("shop-g3".to_owned());
     let mut agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.say(Say::Offer(job(7)));
-    leader.kick();
+    leader.send(Say::Offer(job(7)));
+    leader.disconnect();
     assert_eq!(leader.session(1).await.hello.unfinished, [7]);
     agent.shutdown.begin();
     (&mut agent.running).await.expect("no panic").expect("it stops as asked");
     drop(agent);
     let agent = start(&mesh, &[&leader]);
     assert_eq!(leader.session(2).await.hello.unfinished, [7]);
-    leader.told().paused.clear();
-    leader.say(Say::Offer(job(7)));
-    leader.until("the outcome", |told| told.sessions[2].outcomes.first().cloned()).await;
-    assert_eq!(agent.thing.calls(), 1);
+    leader.state().paused.clear();
+    leader.send(Say::Offer(job(7)));
+    leader.wait_for("the outcome", |state| state.sessions[2].outcomes.first().cloned()).await;
+    assert_eq!(agent.provider.calls(), 1);
 }
 
 #[test]
@@ -366,9 +369,9 @@ fn another_agents_certificate_is_refused() {
     let _entered = runtime.enter();
     let coordinators: [&Coordinator; 0] = [];
     let mut wrong = config(&mesh, &coordinators);
-    wrong.tls = mesh.issue(Role::Agent, "us-east-1", "use1-b");
+    wrong.tls = mesh.issue(AccessRole::Agent, "us-east-1", "use1-b");
     let error = agent::identities(&wrong).expect_err("it is another's");
     assert!(error.to_string().contains("use1-b"), "{error}");
-    wrong.tls = mesh.issue(Role::Viewer, "us-east-1", "use1-a");
+    wrong.tls = mesh.issue(AccessRole::Viewer, "us-east-1", "use1-a");
     assert!(agent::identities(&wrong).is_err(), "it is a person's");
 }

@@ -2,6 +2,6 @@
 
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "only tests use it")]
 
+pub mod backends;
 pub mod coordinator;
-pub mod outside;
 pub mod pki;

@@ -9,10 +9,10 @@ use mesh_core::model::time::Timestamp;
 use mesh_proto::v1::AuditRecord;
 use mesh_view::audit;
 
-use super::{Context, Exit, Failure, Outcome, read_record};
+use super::{CommandResult, Context, Exit, Failure, read_record};
 use crate::render::text;
 
-pub fn list(context: &Context, path: &Path, service: Option<&ServiceId>) -> Outcome {
+pub fn list(context: &Context, path: &Path, service: Option<&ServiceId>) -> CommandResult {
     let file = File::open(path).map_err(|error| Failure::file(path, "read", &error))?;
     let mut reader = BufReader::new(file);
     let mut records = Vec::new();
@@ -22,11 +22,11 @@ pub fn list(context: &Context, path: &Path, service: Option<&ServiceId>) -> Outc
         }
     }
     let values: Vec<_> = records.iter().map(audit::json).collect();
-    context.output.either(&values, || records.iter().map(line).collect::<Vec<_>>().join("\n"))?;
+    context.output.emit(&values, || records.iter().map(line).collect::<Vec<_>>().join("\n"))?;
     Ok(Exit::Ok)
 }
 
 fn line(record: &AuditRecord) -> String {
-    let AuditRecord { index, actor, kind, text: said, .. } = record;
-    format!("{index}  {}  {kind} by {actor}: {said}", text::time(Timestamp::from_millis(record.at)))
+    let AuditRecord { index, actor, kind, text: message, .. } = record;
+    format!("{index}  {}  {kind} by {actor}: {message}", text::time(Timestamp::from_millis(record.at)))
 }

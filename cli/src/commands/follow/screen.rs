@@ -9,74 +9,76 @@ use mesh_core::model::ids::RunId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::run::Run;
 
-use crate::mesh::Seen;
+use crate::mesh::RunSnapshot;
 use crate::output::Output;
-use crate::pace::Pace;
 use crate::render::{live, progress};
+use crate::timings::StepTimings;
 
-pub struct Screen<'a> {
+pub struct ProgressDisplay<'a> {
     output: &'a Output,
     /// Is the frame drawn again in its place?
-    redraws: bool,
-    several: bool,
+    is_interactive: bool,
+    has_multiple_runs: bool,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    runs: BTreeMap<RunId, Shown>,
-    paces: BTreeMap<RunId, Pace>,
+    runs: BTreeMap<RunId, DisplayedRun>,
+    timings_by_run: BTreeMap<RunId, StepTimings>,
     /// The number of lines of the frame that are on the screen.
-    drawn: usize,
+    drawn_lines: usize,
 }
 
-struct Shown {
-    seen: Seen,
+struct DisplayedRun {
+    snapshot: RunSnapshot,
     at: Instant,
 }
 
 impl State {
     /// The escape sequence that erases the frame: move up to its first line, and clear everything below.
-    fn take_drawn(&mut self) -> String {
-        match std::mem::take(&mut self.drawn) {
+    fn take_erase_sequence(&mut self) -> String {
+        match std::mem::take(&mut self.drawn_lines) {
             0 => String::new(),
             lines => format!("\x1b[{lines}A\x1b[0J"),
         }
     }
 }
 
-impl<'a> Screen<'a> {
-    pub fn new(output: &'a Output, several: bool) -> Self {
+impl<'a> ProgressDisplay<'a> {
+    pub fn new(output: &'a Output, has_multiple_runs: bool) -> Self {
         let dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
-        let redraws = !output.json && !dumb && std::io::stdout().is_terminal() && std::io::stderr().is_terminal();
-        Self { output, redraws, several, state: Mutex::default() }
+        let is_interactive =
+            !output.json && !dumb && std::io::stdout().is_terminal() && std::io::stderr().is_terminal();
+        Self { output, is_interactive, has_multiple_runs, state: Mutex::default() }
     }
 
-    pub fn redraws(&self) -> bool {
-        self.redraws
+    pub fn is_interactive(&self) -> bool {
+        self.is_interactive
     }
 
     /// Prints what changed since the run was last shown, then its current status.
-    pub fn show(&self, seen: Seen) {
+    pub fn show(&self, snapshot: RunSnapshot) {
         let mut state = self.lock();
-        let before = state.runs.get(&seen.run.id).map(|shown| &shown.seen);
-        let lines = if self.redraws { self.milestones(before, &seen) } else { self.changes(before, &seen) };
+        let before = state.runs.get(&snapshot.run.id).map(|displayed| &displayed.snapshot);
+        let lines =
+            if self.is_interactive { self.milestones(before, &snapshot) } else { self.changes(before, &snapshot) };
         self.clear(&mut state);
         for line in lines {
-            self.output.note(&self.labelled(&seen.run, &line));
+            self.output.note(&self.labelled(&snapshot.run, &line));
         }
-        let ends = super::is_settled(&seen.run) && !super::may_change_target(&seen.run);
-        let id = seen.run.id.clone();
-        state.runs.insert(id.clone(), Shown { seen, at: Instant::now() });
-        if ends && self.redraws {
+        let is_finished = super::is_settled(&snapshot.run) && !super::may_change_target(&snapshot.run);
+        let id = snapshot.run.id.clone();
+        state.runs.insert(id.clone(), DisplayedRun { snapshot, at: Instant::now() });
+        if is_finished && self.is_interactive {
             state.runs.remove(&id);
         }
         self.draw(&mut state);
     }
 
     /// How long the steps of a run usually take, once that is known.
-    pub fn learn(&self, run: &RunId, pace: Pace) {
-        self.lock().paces.insert(run.clone(), pace);
+    pub fn set_timings(&self, run: &RunId, timings: StepTimings) {
+        self.lock().timings_by_run.insert(run.clone(), timings);
     }
 
     /// Redraws the frame, to update the elapsed times.
@@ -99,50 +101,52 @@ impl<'a> Screen<'a> {
         state.runs.clear();
     }
 
-    fn milestones(&self, before: Option<&Seen>, now: &Seen) -> Vec<String> {
-        let mut lines = live::settled(before.map(|seen| &seen.run), &now.run, self.output.paint);
-        lines.extend(progress::run_changes(before.map(|seen| &seen.run), &now.run, self.output.paint));
+    fn milestones(&self, before: Option<&RunSnapshot>, now: &RunSnapshot) -> Vec<String> {
+        let mut lines = live::finished_steps(before.map(|snapshot| &snapshot.run), &now.run, self.output.style);
+        lines.extend(progress::run_changes(before.map(|snapshot| &snapshot.run), &now.run, self.output.style));
         lines
     }
 
     /// Like `milestones`, but also reports steps that begin or wait, because there is no frame to show them.
-    fn changes(&self, before: Option<&Seen>, now: &Seen) -> Vec<String> {
-        let mut lines = progress::changes(before.map(|seen| &seen.run), &now.run, self.output.paint);
-        let is_new = |wait: &&mesh_core::alerts::Wait| {
-            let same = |known: &mesh_core::alerts::Wait| (&known.step, &known.reason) == (&wait.step, &wait.reason);
+    fn changes(&self, before: Option<&RunSnapshot>, now: &RunSnapshot) -> Vec<String> {
+        let mut lines = progress::changes(before.map(|snapshot| &snapshot.run), &now.run, self.output.style);
+        let is_new = |wait: &&mesh_core::alerts::WaitingStep| {
+            let same = |previous: &mesh_core::alerts::WaitingStep| {
+                (&previous.step, &previous.reason) == (&wait.step, &wait.reason)
+            };
             !before.is_some_and(|before| before.waits.iter().any(same))
         };
         let waits = now.waits.iter().filter(is_new);
-        lines.extend(waits.map(|wait| format!("  {}: {}", wait.step, wait.sentence(&now.run.id, now.now))));
+        lines.extend(waits.map(|wait| format!("  {}: {}", wait.step, wait.describe(&now.run.id, now.now))));
         lines
     }
 
     fn labelled(&self, run: &Run, line: &str) -> String {
-        match self.several {
-            true => format!("{}{line}", self.output.paint.dim(&format!("{:<12}", run.plan.service.as_str()))),
+        match self.has_multiple_runs {
+            true => format!("{}{line}", self.output.style.dim(&format!("{:<12}", run.plan.service.as_str()))),
             false => line.to_owned(),
         }
     }
 
     fn clear(&self, state: &mut State) {
-        self.write(&state.take_drawn());
+        self.write(&state.take_erase_sequence());
     }
 
     fn draw(&self, state: &mut State) {
-        if !self.redraws {
+        if !self.is_interactive {
             return;
         }
-        let unknown = Pace::default();
-        let frame = |shown: &Shown| {
-            let pace = state.paces.get(&shown.seen.run.id).unwrap_or(&unknown);
-            let now: Timestamp = shown.seen.now.plus(shown.at.elapsed());
-            live::frame(&shown.seen.run, &shown.seen.waits, pace, now, self.output.paint)
+        let no_timings = StepTimings::default();
+        let frame = |displayed: &DisplayedRun| {
+            let timings = state.timings_by_run.get(&displayed.snapshot.run.id).unwrap_or(&no_timings);
+            let now: Timestamp = displayed.snapshot.now.plus(displayed.at.elapsed());
+            live::frame(&displayed.snapshot.run, &displayed.snapshot.waits, timings, now, self.output.style)
         };
         let lines: Vec<String> = state.runs.values().flat_map(frame).collect();
         // In one piece, so that the terminal never shows it half drawn.
-        let mut text = state.take_drawn();
+        let mut text = state.take_erase_sequence();
         text.extend(lines.iter().map(|line| format!("{line}\n")));
-        state.drawn = lines.len();
+        state.drawn_lines = lines.len();
         self.write(&text);
     }
 

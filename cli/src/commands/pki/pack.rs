@@ -11,15 +11,15 @@ use serde_json::json;
 
 use crate::commands::Context;
 use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{CommandResult, Failure};
 
 /// Secrets Manager takes 64 KiB.
 const PACKED_MAX: usize = 64 * 1024;
-const AUTHORITY: &str = "ca.pem";
+const CA_FILE: &str = "ca.pem";
 
 type Files = BTreeMap<String, String>;
 
-pub fn pack(context: &Context, paths: &[PathBuf]) -> Outcome {
+pub fn pack(context: &Context, paths: &[PathBuf]) -> CommandResult {
     let mut packed = Files::new();
     for path in paths {
         let read = files::read_small(path).map_err(|error| Failure::file(path, "read", &error))?;
@@ -37,7 +37,7 @@ pub fn pack(context: &Context, paths: &[PathBuf]) -> Outcome {
     Ok(Exit::Ok)
 }
 
-pub fn unpack(context: &Context, variable: &str, out: &Path) -> Outcome {
+pub fn unpack(context: &Context, variable: &str, out: &Path) -> CommandResult {
     let text = std::env::var(variable).map_err(|_| {
         Failure::usage(format!("{variable} is not set"))
             .hint("give the container the output of `meshctl admin pki pack` in it")
@@ -47,7 +47,7 @@ pub fn unpack(context: &Context, variable: &str, out: &Path) -> Outcome {
     })?;
     let (written, kept) = write(&packed, out)?;
     let value = json!({ "written": written, "kept": kept });
-    context.output.either(&value, || {
+    context.output.emit(&value, || {
         let kept: Vec<String> = kept.iter().map(|name| format!("{name}  kept: it was renewed")).collect();
         written.iter().cloned().chain(kept).collect::<Vec<_>>().join("\n")
     })?;
@@ -56,11 +56,11 @@ pub fn unpack(context: &Context, variable: &str, out: &Path) -> Outcome {
 
 /// The names of what was written, and of the certificates that were kept.
 fn write(packed: &Files, out: &Path) -> Result<(Vec<String>, Vec<String>), Failure> {
-    if let Some(wrong) = packed.keys().find(|name| !is_plain(name)) {
-        return Err(Failure::usage(format!("{wrong:?} is not a file name")));
+    if let Some(invalid) = packed.keys().find(|name| !is_file_name(name)) {
+        return Err(Failure::usage(format!("{invalid:?} is not a file name")));
     }
     files::private_dir(out).map_err(|error| Failure::file(out, "create", &error))?;
-    let same_authority = packed.get(AUTHORITY).is_none_or(|packed| read(out, AUTHORITY).as_ref() == Some(packed));
+    let same_authority = packed.get(CA_FILE).is_none_or(|packed| read(out, CA_FILE).as_ref() == Some(packed));
     let is_kept = |certificate: &str| {
         same_authority && packed.get(certificate).is_some_and(|packed| is_newer(&read(out, certificate), packed))
     };
@@ -81,7 +81,7 @@ fn write(packed: &Files, out: &Path) -> Result<(Vec<String>, Vec<String>), Failu
     Ok((written, kept))
 }
 
-fn is_plain(name: &str) -> bool {
+fn is_file_name(name: &str) -> bool {
     let mut parts = Path::new(name).components();
     matches!((parts.next(), parts.next()), (Some(Component::Normal(only)), None) if only == name)
 }
@@ -91,10 +91,10 @@ fn read(dir: &Path, name: &str) -> Option<String> {
 }
 
 /// Whether the existing certificate belongs to the same program and expires later than the packed one.
-fn is_newer(there: &Option<String>, packed: &str) -> bool {
-    let there = there.as_ref().and_then(|there| pki::inspect(there).ok());
+fn is_newer(existing: &Option<String>, packed: &str) -> bool {
+    let existing = existing.as_ref().and_then(|existing| pki::inspect(existing).ok());
     let packed = pki::inspect(packed).ok();
-    there
+    existing
         .zip(packed)
-        .is_some_and(|(there, packed)| there.identity == packed.identity && there.not_after > packed.not_after)
+        .is_some_and(|(existing, packed)| existing.identity == packed.identity && existing.not_after > packed.not_after)
 }

@@ -7,7 +7,7 @@ fn signal(observer: &str, subject: &str, reading: Reading) -> Signal {
     Signal {
         observer: observer.parse().expect("an agent"),
         observer_region: "us-west-2".parse().expect("a region"),
-        service: "maip".parse().expect("a service"),
+        service: "shop".parse().expect("a service"),
         region: "us-east-1".parse().expect("a region"),
         subject: subject.to_owned(),
         reading,
@@ -20,12 +20,12 @@ fn passing() -> Reading {
     Reading::Passing { latency: Duration::from_millis(3) }
 }
 
-fn failing(row: u64) -> Reading {
-    Reading::Failing { reason: "refused".to_owned(), since: Timestamp::from_millis(row) }
+fn failing(since: u64) -> Reading {
+    Reading::Failing { reason: "refused".to_owned(), since: Timestamp::from_millis(since) }
 }
 
-fn age(seen_s: u64, failing_s: Option<u64>) -> Age {
-    Age { seen: Duration::from_secs(seen_s), failing: failing_s.map(Duration::from_secs), alternations: 0 }
+fn age(seen_s: u64, failing_s: Option<u64>) -> SignalAge {
+    SignalAge { observed: Duration::from_secs(seen_s), failing: failing_s.map(Duration::from_secs), flaps: 0 }
 }
 
 /// Seconds of this test, which begins at 1,000 on the mesh's clock.
@@ -39,158 +39,164 @@ impl Leader {
         Self { signals: Signals::default(), start: Instant::now() }
     }
 
-    fn hear(&self, second: u64, signal: Signal, age: Age) {
+    fn receive(&self, second: u64, signal: Signal, age: SignalAge) {
         self.signals.record(signal, age, self.start + Duration::from_secs(second));
     }
 
     /// When each sight was observed and has failed since, in seconds.
-    fn sights(&self, second: u64) -> Vec<(u64, Option<u64>)> {
-        let service = "maip".parse().expect("a service");
+    fn observations(&self, second: u64) -> Vec<(u64, Option<u64>)> {
+        let service = "shop".parse().expect("a service");
         let at = Timestamp::from_millis((1_000 + second) * 1000);
         let seconds = |at: Timestamp| (at.as_millis() / 1000).saturating_sub(1_000);
-        let sights = self.signals.sights_of(&service, at, self.start + Duration::from_secs(second));
-        sights.iter().map(|sight| (seconds(sight.observed_at), sight.failing_since.map(seconds))).collect()
+        let observations = self.signals.observations(&service, at, self.start + Duration::from_secs(second));
+        observations
+            .iter()
+            .map(|observation| (seconds(observation.observed_at), observation.failing_since.map(seconds)))
+            .collect()
     }
 }
 
 #[test]
-fn a_sight_is_dated_by_its_age_whatever_the_observers_clock_says() {
+fn an_observation_is_dated_by_its_age_not_by_the_observers_clock() {
     let leader = Leader::new();
     let skewed = Signal { at: Timestamp::from_millis(u64::MAX), ..signal("usw2-a", "api", failing(1)) };
-    leader.hear(100, skewed, age(2, Some(30)));
-    assert_eq!(leader.sights(105), [(98, Some(70))]);
+    leader.receive(100, skewed, age(2, Some(30)));
+    assert_eq!(leader.observations(105), [(98, Some(70))]);
 }
 
 #[test]
 fn a_clock_that_was_set_back_silences_no_observer() {
     let leader = Leader::new();
-    leader.hear(
+    leader.receive(
         1,
         Signal { at: Timestamp::from_millis(9_000_000), ..signal("usw2-a", "api", passing()) },
         age(0, None),
     );
-    leader.hear(2, signal("usw2-a", "api", failing(7)), age(0, Some(0)));
-    leader.hear(9, signal("usw2-a", "api", failing(7)), age(0, Some(7)));
-    assert_eq!(leader.sights(9), [(9, Some(2))]);
+    leader.receive(2, signal("usw2-a", "api", failing(7)), age(0, Some(0)));
+    leader.receive(9, signal("usw2-a", "api", failing(7)), age(0, Some(7)));
+    assert_eq!(leader.observations(9), [(9, Some(2))]);
 }
 
 #[test]
 fn a_new_leader_needs_no_new_window() {
     let leader = Leader::new();
-    leader.hear(100, signal("usw2-a", "api", failing(1)), age(1, Some(40)));
-    assert_eq!(leader.sights(100), [(99, Some(60))]);
+    leader.receive(100, signal("usw2-a", "api", failing(1)), age(1, Some(40)));
+    assert_eq!(leader.observations(100), [(99, Some(60))]);
 }
 
 #[test]
-fn no_row_of_failures_began_before_the_last_pass_that_was_heard_of() {
+fn a_failure_streak_never_starts_before_the_last_reported_success() {
     let leader = Leader::new();
-    leader.hear(100, signal("usw2-a", "api", passing()), age(0, None));
-    leader.hear(104, signal("usw2-a", "api", failing(1)), age(0, Some(3_600)));
-    assert_eq!(leader.sights(104), [(104, Some(100))], "its clock jumped");
-    leader.hear(110, signal("usw2-a", "api", failing(1)), age(0, Some(0)));
-    assert_eq!(leader.sights(110), [(110, None)], "its last answer was a pass");
-    leader.hear(114, signal("usw2-a", "api", failing(1)), age(0, Some(3_600)));
-    assert_eq!(leader.sights(114), [(114, Some(110))]);
+    leader.receive(100, signal("usw2-a", "api", passing()), age(0, None));
+    leader.receive(104, signal("usw2-a", "api", failing(1)), age(0, Some(3_600)));
+    assert_eq!(leader.observations(104), [(104, Some(100))], "its clock jumped");
+    leader.receive(110, signal("usw2-a", "api", failing(1)), age(0, Some(0)));
+    assert_eq!(leader.observations(110), [(110, None)], "its last answer was a pass");
+    leader.receive(114, signal("usw2-a", "api", failing(1)), age(0, Some(3_600)));
+    assert_eq!(leader.observations(114), [(114, Some(110))]);
 }
 
 #[test]
-fn an_observer_that_tells_no_duration_has_failed_since_it_was_first_heard_of() {
+fn a_failure_without_a_duration_starts_at_its_first_report() {
     let leader = Leader::new();
-    leader.hear(10, signal("usw2-a", "api", failing(1)), age(0, None));
-    leader.hear(20, signal("usw2-a", "api", failing(1)), age(0, None));
-    assert_eq!(leader.sights(20), [(20, Some(10))]);
-    leader.hear(30, signal("usw2-a", "api", failing(25)), age(0, None));
-    assert_eq!(leader.sights(30), [(30, Some(30))], "another row");
+    leader.receive(10, signal("usw2-a", "api", failing(1)), age(0, None));
+    leader.receive(20, signal("usw2-a", "api", failing(1)), age(0, None));
+    assert_eq!(leader.observations(20), [(20, Some(10))]);
+    leader.receive(30, signal("usw2-a", "api", failing(25)), age(0, None));
+    assert_eq!(leader.observations(30), [(30, Some(30))], "another row");
 }
 
 #[test]
 fn a_repeated_signal_adds_nothing() {
     let leader = Leader::new();
     for _ in 0..3 {
-        leader.hear(10, signal("usw2-a", "api", passing()), age(1, None));
+        leader.receive(10, signal("usw2-a", "api", passing()), age(1, None));
     }
-    leader.hear(10, signal("usw2-b", "api", passing()), age(5, None));
-    assert_eq!(leader.sights(10), [(9, None), (5, None)]);
+    leader.receive(10, signal("usw2-b", "api", passing()), age(5, None));
+    assert_eq!(leader.observations(10), [(9, None), (5, None)]);
     assert_eq!(leader.signals.all().len(), 2);
 }
 
 #[test]
-fn lags_of_before_are_kept_in_the_order_of_their_measurement() {
+fn earlier_lags_are_kept_in_measurement_order() {
     let leader = Leader::new();
     let lag = |minute: u64| Signal {
         at: Timestamp::from_millis(minute * 60_000),
         ..signal("usw2-a", "database", Reading::ReplicaLag { lag: Duration::from_secs(minute) })
     };
     for minute in [70, 1, 3, 2, 3, 70] {
-        leader.hear(4_200, lag(minute), age(4_200 - minute * 60, None));
+        leader.receive(4_200, lag(minute), age(4_200 - minute * 60, None));
     }
-    let observed: Vec<u64> = leader.sights(4_200).iter().map(|(observed, _)| observed / 60).collect();
+    let observed: Vec<u64> = leader.observations(4_200).iter().map(|(observed, _)| observed / 60).collect();
     assert_eq!(observed, [1, 2, 3, 70]);
     assert_eq!(leader.signals.all(), [lag(70)], "people see the newest");
     for minute in 71..200 {
-        leader.hear(12_000, lag(minute), age(12_000 - minute * 60, None));
+        leader.receive(12_000, lag(minute), age(12_000 - minute * 60, None));
     }
-    assert_eq!(leader.sights(12_000).len(), 65);
+    assert_eq!(leader.observations(12_000).len(), 65);
 }
 
 #[test]
-fn what_has_changed_is_told_once() {
+fn a_change_is_reported_once() {
     let leader = Leader::new();
     let mut changes = leader.signals.changes();
     assert!(!changes.has_changed().expect("the sender lives"));
-    leader.hear(1, signal("usw2-a", "api", passing()), age(0, None));
+    leader.receive(1, signal("usw2-a", "api", passing()), age(0, None));
     assert!(changes.has_changed().expect("the sender lives"));
     changes.mark_unchanged();
     let changed: Vec<String> = leader.signals.take_changed().iter().map(ToString::to_string).collect();
-    assert_eq!(changed, ["maip"]);
+    assert_eq!(changed, ["shop"]);
     assert!(leader.signals.take_changed().is_empty());
 }
 
 #[test]
-fn what_is_as_well_as_before_is_no_news() {
+fn a_repeated_healthy_signal_is_not_a_change() {
     let leader = Leader::new();
-    let news = |leader: &Leader| !leader.signals.take_changed().is_empty();
-    leader.hear(1, signal("usw2-a", "api", passing()), age(0, None));
-    assert!(news(&leader), "it was not known before");
+    let has_changed = |leader: &Leader| !leader.signals.take_changed().is_empty();
+    leader.receive(1, signal("usw2-a", "api", passing()), age(0, None));
+    assert!(has_changed(&leader), "it was not known before");
     for second in 2..10 {
-        leader.hear(second, signal("usw2-a", "api", passing()), age(0, None));
-        assert!(!news(&leader));
+        leader.receive(second, signal("usw2-a", "api", passing()), age(0, None));
+        assert!(!has_changed(&leader));
     }
-    leader.hear(10, signal("usw2-a", "api", failing(1)), age(0, Some(0)));
-    assert!(news(&leader));
-    leader.hear(11, signal("usw2-a", "api", failing(1)), age(0, Some(1)));
-    assert!(news(&leader), "a failure that goes on comes nearer to a verdict");
-    leader.hear(12, signal("usw2-a", "api", passing()), age(0, None));
-    assert!(news(&leader));
-    leader.hear(20, signal("usw2-a", "api", passing()), age(0, None));
-    assert!(news(&leader), "nothing was known of it for a while");
+    leader.receive(10, signal("usw2-a", "api", failing(1)), age(0, Some(0)));
+    assert!(has_changed(&leader));
+    leader.receive(11, signal("usw2-a", "api", failing(1)), age(0, Some(1)));
+    assert!(has_changed(&leader), "a failure that goes on comes nearer to a verdict");
+    leader.receive(12, signal("usw2-a", "api", passing()), age(0, None));
+    assert!(has_changed(&leader));
+    leader.receive(20, signal("usw2-a", "api", passing()), age(0, None));
+    assert!(has_changed(&leader), "nothing was known of it for a while");
 }
 
 #[test]
-fn of_too_many_signals_each_subject_shows_as_many_and_what_ails_first() {
+fn a_sample_covers_subjects_equally_with_unhealthy_signals_first() {
     let leader = Leader::new();
     for n in 0..100 {
         let reading = if n == 99 { failing(1) } else { passing() };
-        leader.hear(1, signal(&format!("agent-{n}"), "api", reading), age(0, None));
-        leader.hear(1, signal(&format!("agent-{n}"), "web", passing()), age(0, None));
+        leader.receive(1, signal(&format!("agent-{n}"), "api", reading), age(0, None));
+        leader.receive(1, signal(&format!("agent-{n}"), "web", passing()), age(0, None));
     }
-    let (all, none) = leader.signals.shown(200);
+    let (all, none) = leader.signals.sample(200);
     assert_eq!((all.len(), none), (200, 0));
-    let (shown, left_out) = leader.signals.shown(10);
-    assert_eq!((shown.len(), left_out), (10, 190));
-    assert_eq!(shown.iter().filter(|signal| signal.subject == "web").count(), 5);
-    assert!(shown.iter().any(|signal| matches!(signal.reading, Reading::Failing { .. })));
+    let (sample, omitted) = leader.signals.sample(10);
+    assert_eq!((sample.len(), omitted), (10, 190));
+    assert_eq!(sample.iter().filter(|signal| signal.subject == "web").count(), 5);
+    assert!(sample.iter().any(|signal| matches!(signal.reading, Reading::Failing { .. })));
 }
 
 #[test]
-fn an_observers_doubt_stands_until_its_next_report() {
+fn an_observer_stays_degraded_until_its_next_report() {
     let (signals, observer) = (Signals::default(), "usw2-a".parse().expect("an agent"));
-    let doubt = |signals: &Signals| signals.doubts().get(&observer).copied();
-    assert_eq!(doubt(&signals), None);
-    signals.note_self(&observer, SelfReport { timer_slip: Duration::from_secs(9), peers: 2, peers_dead: 0 });
-    assert_eq!(doubt(&signals), Some(health::Doubt::TimersSlip));
-    signals.note_self(&observer, SelfReport::default());
-    assert_eq!(doubt(&signals), None);
+    let degradation = |signals: &Signals| signals.degraded_observers().get(&observer).copied();
+    assert_eq!(degradation(&signals), None);
+    signals.record_self_report(
+        &observer,
+        SelfReport { timer_delay: Duration::from_secs(9), peers: 2, peers_unreachable: 0 },
+    );
+    assert_eq!(degradation(&signals), Some(health::Degradation::TimersLate));
+    signals.record_self_report(&observer, SelfReport::default());
+    assert_eq!(degradation(&signals), None);
 }
 
 #[test]
@@ -198,66 +204,66 @@ fn one_agent_cannot_fill_the_memory() {
     let leader = Leader::new();
     let named = |n: u64| signal("usw2-a", &format!("check-{n}"), passing());
     for n in 0..2 * SIGNALS_PER_AGENT_MAX as u64 {
-        leader.hear(n, named(n), age(0, None));
+        leader.receive(n, named(n), age(0, None));
     }
-    let kept = leader.sights(2_000);
+    let kept = leader.observations(2_000);
     assert_eq!(kept.len(), SIGNALS_PER_AGENT_MAX);
     assert!(kept.iter().all(|(observed, _)| *observed >= SIGNALS_PER_AGENT_MAX as u64), "the oldest go first");
-    leader.hear(2_000, signal("usw2-b", "api", passing()), age(0, None));
+    leader.receive(2_000, signal("usw2-b", "api", passing()), age(0, None));
     assert_eq!(leader.signals.all().len(), SIGNALS_PER_AGENT_MAX + 1, "others have room");
 }
 
 #[test]
-fn what_was_not_heard_again_makes_room() {
+fn stale_signals_are_evicted_when_the_table_is_full() {
     let leader = Leader::new();
     let agents = SIGNALS_MAX / SIGNALS_PER_AGENT_MAX;
     for agent in 0..agents {
         for n in 0..SIGNALS_PER_AGENT_MAX {
-            leader.hear(1, signal(&format!("agent-{agent}"), &format!("check-{n}"), passing()), age(0, None));
+            leader.receive(1, signal(&format!("agent-{agent}"), &format!("check-{n}"), passing()), age(0, None));
         }
     }
-    leader.hear(2, signal("late", "api", passing()), age(0, None));
+    leader.receive(2, signal("late", "api", passing()), age(0, None));
     assert_eq!(leader.signals.all().len(), SIGNALS_MAX, "there is no room for another agent");
-    leader.hear(1 + duration_millis(KEEP) / 1000, signal("late", "api", passing()), age(0, None));
+    leader.receive(1 + duration_millis(RETENTION) / 1000, signal("late", "api", passing()), age(0, None));
     assert_eq!(leader.signals.all().len(), 1);
 }
 
 #[tokio::test]
-async fn the_telling_that_may_complete_a_quorum_is_told_of_and_the_others_are_not() {
+async fn only_a_report_that_may_complete_a_quorum_wakes_the_evaluator() {
     let leader = Leader::new();
-    let (service, region) = ("maip".parse().expect("a service"), "us-east-1".parse().expect("a region"));
-    let wait = ripening::Wait { sustained: Duration::from_secs(30), short: 2 };
-    leader.signals.ripening.expect(&service, BTreeMap::from([(region, wait)]));
-    let complete = || futures::FutureExt::now_or_never(leader.signals.ripening.complete()).is_some();
-    leader.hear(100, signal("usw2-a", "api", passing()), age(0, None));
-    leader.hear(100, signal("usw2-b", "api", failing(1)), age(0, Some(29)));
-    leader.hear(100, signal("usw2-c", "api", failing(1)), age(2, Some(31)));
-    leader.hear(
+    let (service, region) = ("shop".parse().expect("a service"), "us-east-1".parse().expect("a region"));
+    let wait = pending_quorum::QuorumWait { sustained: Duration::from_secs(30), missing: 2 };
+    leader.signals.pending_quorum.set(&service, BTreeMap::from([(region, wait)]));
+    let complete = || futures::FutureExt::now_or_never(leader.signals.pending_quorum.complete()).is_some();
+    leader.receive(100, signal("usw2-a", "api", passing()), age(0, None));
+    leader.receive(100, signal("usw2-b", "api", failing(1)), age(0, Some(29)));
+    leader.receive(100, signal("usw2-c", "api", failing(1)), age(2, Some(31)));
+    leader.receive(
         100,
         Signal { region: "us-west-2".parse().expect("a region"), ..signal("usw2-d", "api", failing(1)) },
         age(0, Some(90)),
     );
-    let alternating = Age { alternations: 3, ..age(0, Some(60)) };
-    leader.hear(100, signal("usw2-e", "api", failing(1)), alternating);
-    leader.hear(100, signal("usw2-f", "api", failing(1)), age(0, Some(30)));
+    let alternating = SignalAge { flaps: 3, ..age(0, Some(60)) };
+    leader.receive(100, signal("usw2-e", "api", failing(1)), alternating);
+    leader.receive(100, signal("usw2-f", "api", failing(1)), age(0, Some(30)));
     assert!(!complete(), "one of two has seen it for the whole of the time");
-    leader.hear(101, signal("usw2-b", "api", failing(1)), age(0, Some(30)));
+    leader.receive(101, signal("usw2-b", "api", failing(1)), age(0, Some(30)));
     assert!(complete());
-    leader.hear(101, signal("usw2-g", "api", failing(1)), age(0, Some(30)));
+    leader.receive(101, signal("usw2-g", "api", failing(1)), age(0, Some(30)));
     assert!(!complete(), "the next pass says whether more are missing");
-    leader.signals.ripening.expect(&service, BTreeMap::new());
-    leader.hear(102, signal("usw2-h", "api", failing(1)), age(0, Some(30)));
+    leader.signals.pending_quorum.set(&service, BTreeMap::new());
+    leader.receive(102, signal("usw2-h", "api", failing(1)), age(0, Some(30)));
     assert!(!complete(), "nothing is waited for");
 }
 
 #[test]
-fn made_up_subjects_leave_nothing_behind() {
+fn evicted_subjects_leak_no_memory() {
     let leader = Leader::new();
     for n in 0..3 * SIGNALS_PER_AGENT_MAX as u64 {
-        leader.hear(n, signal("usw2-a", &format!("check-{n}"), passing()), age(0, None));
+        leader.receive(n, signal("usw2-a", &format!("check-{n}"), passing()), age(0, None));
     }
     let state = leader.signals.lock();
     assert_eq!((state.subjects().count(), state.total), (SIGNALS_PER_AGENT_MAX, SIGNALS_PER_AGENT_MAX));
-    let places = state.by_observer.values().map(|of| of.places.len()).sum::<usize>();
-    assert_eq!(places, SIGNALS_PER_AGENT_MAX);
+    let keys = state.by_observer.values().map(|entry| entry.keys.len()).sum::<usize>();
+    assert_eq!(keys, SIGNALS_PER_AGENT_MAX);
 }

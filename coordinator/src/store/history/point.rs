@@ -4,7 +4,7 @@ use mesh_core::model::ids::Hash32;
 use mesh_proto::{ChainHead, v1};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Point {
+pub struct ChainPoint {
     /// The number of segments before this point.
     pub segments: u64,
     /// The number of audit records in those segments.
@@ -14,14 +14,14 @@ pub struct Point {
     pub hash: Hash32,
 }
 
-impl Default for Point {
+impl Default for ChainPoint {
     fn default() -> Self {
         let ChainHead { records, index, hash } = ChainHead::default();
         Self { segments: 0, records, index, hash }
     }
 }
 
-impl Point {
+impl ChainPoint {
     /// The chain up to here.
     pub fn head(&self) -> ChainHead {
         ChainHead { records: self.records, index: self.index, hash: self.hash }
@@ -34,13 +34,13 @@ impl Point {
     }
 }
 
-impl From<Point> for v1::ChainPoint {
-    fn from(point: Point) -> Self {
+impl From<ChainPoint> for v1::ChainPoint {
+    fn from(point: ChainPoint) -> Self {
         Self { segments: point.segments, records: point.records, index: point.index, hash: point.hash.0.to_vec() }
     }
 }
 
-impl TryFrom<v1::ChainPoint> for Point {
+impl TryFrom<v1::ChainPoint> for ChainPoint {
     type Error = String;
 
     fn try_from(point: v1::ChainPoint) -> Result<Self, String> {

@@ -8,24 +8,24 @@ use prost::Message;
 use v1::snapshot_record::Record;
 
 use super::super::StoreError;
-use super::super::snapshot::{Reader, Writer, read_first};
-use super::{Entry, Point};
+use super::super::snapshot::{SnapshotReader, SnapshotWriter, read_first};
+use super::{ChainPoint, HistoryEntry};
 
 const FORMAT: u32 = 3;
 
 #[derive(Clone, Debug)]
 pub struct Segment {
-    pub before: Point,
-    pub after: Point,
-    pub entries: Vec<Entry>,
+    pub before: ChainPoint,
+    pub after: ChainPoint,
+    pub entries: Vec<HistoryEntry>,
 }
 
 /// Writes `entries` to `path` and syncs the file, but not its directory.
-pub fn write(path: &Path, before: Point, entries: &[Entry]) -> Result<Point, StoreError> {
+pub fn write(path: &Path, before: ChainPoint, entries: &[HistoryEntry]) -> Result<ChainPoint, StoreError> {
     let failed = |source| StoreError::io("write a segment of the history to", path, source);
     let mut head = before.head();
     for entry in entries {
-        head = head.follow(&entry.audit).map_err(|error| StoreError::Failed(error.to_string()))?;
+        head = head.advance(&entry.audit).map_err(|error| StoreError::Failed(error.to_string()))?;
     }
     let after = before.next(&head);
     let retired = entries.iter().flat_map(|entry| &entry.retired).map(summary).collect();
@@ -37,7 +37,7 @@ pub fn write(path: &Path, before: Point, entries: &[Entry]) -> Result<Point, Sto
         checksum: Vec::new(),
     };
     header.checksum = sha256(&header.encode_to_vec()).0.to_vec();
-    let mut writer = Writer::new(File::create(path).map_err(failed)?);
+    let mut writer = SnapshotWriter::new(File::create(path).map_err(failed)?);
     writer.message(&header).map_err(failed)?;
     for entry in entries {
         writer.entry(entry).map_err(failed)?;
@@ -60,13 +60,14 @@ fn check(path: &Path, mut header: v1::SegmentHeader) -> Result<v1::SegmentHeader
     }
     match header.format {
         FORMAT => Ok(header),
-        found => Err(StoreError::OtherFormat { path: path.to_owned(), found, known: FORMAT }),
+        found => Err(StoreError::UnsupportedFormat { path: path.to_owned(), found, supported: FORMAT }),
     }
 }
 
-pub fn points(path: &Path, header: &v1::SegmentHeader) -> Result<(Point, Point), StoreError> {
+pub fn points(path: &Path, header: &v1::SegmentHeader) -> Result<(ChainPoint, ChainPoint), StoreError> {
     let corrupt = |reason: String| StoreError::SnapshotCorrupt { path: path.to_owned(), reason };
-    let point = |point: &Option<v1::ChainPoint>| Point::try_from(point.clone().unwrap_or_default()).map_err(corrupt);
+    let point =
+        |point: &Option<v1::ChainPoint>| ChainPoint::try_from(point.clone().unwrap_or_default()).map_err(corrupt);
     Ok((point(&header.before)?, point(&header.after)?))
 }
 
@@ -74,7 +75,7 @@ impl Segment {
     /// Reads the whole file and verifies everything in it: checksum, chain, and that it ends where it says.
     pub fn read(path: &Path) -> Result<Self, StoreError> {
         let corrupt = |reason: String| StoreError::SnapshotCorrupt { path: path.to_owned(), reason };
-        let mut reader = Reader::open(path)?;
+        let mut reader = SnapshotReader::open(path)?;
         let header = check(path, reader.message()?)?;
         let (before, after) = points(path, &header)?;
         let (mut head, mut entries) = (before.head(), Vec::new());
@@ -82,11 +83,13 @@ impl Segment {
             let message: v1::SnapshotRecord = reader.message()?;
             match message.record {
                 Some(Record::Audit(audit)) => {
-                    head = head.follow(&audit).map_err(|error| corrupt(error.to_string()))?;
-                    entries.push(Entry { audit, retired: Vec::new() });
+                    head = head.advance(&audit).map_err(|error| corrupt(error.to_string()))?;
+                    entries.push(HistoryEntry { audit, retired: Vec::new() });
                 }
                 Some(Record::Retired(retired)) => match entries.last_mut() {
-                    Some(Entry { audit, retired: runs }) if audit.index == retired.index => runs.extend(retired.run),
+                    Some(HistoryEntry { audit, retired: runs }) if audit.index == retired.index => {
+                        runs.extend(retired.run)
+                    }
                     _ => return Err(corrupt(format!("a run retired at {} is at the wrong position", retired.index))),
                 },
                 _ => return Err(corrupt("it holds a record of another kind".to_owned())),

@@ -16,13 +16,13 @@ use super::CHECKSUM_BYTES;
 const RECORD_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 const BLOCK_BYTES: usize = 256 * 1024;
 
-pub struct Reader {
+pub struct SnapshotReader {
     path: PathBuf,
     /// Everything before the checksum.
     body: Take<BufReader<File>>,
 }
 
-impl Reader {
+impl SnapshotReader {
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         let failed = |source| StoreError::io("read the snapshot", path, source);
         let file = File::open(path).map_err(failed)?;
@@ -30,7 +30,7 @@ impl Reader {
         let corrupt = |reason: &str| StoreError::SnapshotCorrupt { path: path.to_owned(), reason: reason.to_owned() };
         let body_length = length.checked_sub(CHECKSUM_BYTES).ok_or_else(|| corrupt("it is cut short"))?;
         let mut file = BufReader::with_capacity(BLOCK_BYTES, file);
-        if !checksum_is_right(&mut file, body_length).map_err(failed)? {
+        if !verify_checksum(&mut file, body_length).map_err(failed)? {
             return Err(corrupt("its checksum does not match its content"));
         }
         file.seek(SeekFrom::Start(0)).map_err(failed)?;
@@ -78,11 +78,11 @@ pub fn read_first<M: Message + Default>(path: &Path) -> Result<M, StoreError> {
     let failed = |source| StoreError::io("read", path, source);
     let file = File::open(path).map_err(failed)?;
     let length = file.metadata().map_err(failed)?.len().saturating_sub(CHECKSUM_BYTES);
-    let mut reader = Reader { path: path.to_owned(), body: BufReader::new(file).take(length) };
+    let mut reader = SnapshotReader { path: path.to_owned(), body: BufReader::new(file).take(length) };
     reader.message()
 }
 
-fn checksum_is_right(file: &mut impl Read, body_length: u64) -> io::Result<bool> {
+fn verify_checksum(file: &mut impl Read, body_length: u64) -> io::Result<bool> {
     let mut hash = Sha256::new();
     let mut body = file.take(body_length);
     let mut block = vec![0; BLOCK_BYTES];

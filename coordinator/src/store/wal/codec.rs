@@ -17,10 +17,10 @@ use super::super::position::{Ballot, LogPosition};
 /// Larger than any entry that `propose` accepts, and small enough to allocate even if the length is damaged.
 pub const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-const MARK_POSITION: u8 = 0xA1;
-const MARK_BALLOT: u8 = 0xB2;
-const MARK_ENTRY: u8 = 0xC3;
-const MARK_NOTHING: u8 = 0xD4;
+const TAG_POSITION: u8 = 0xA1;
+const TAG_BALLOT: u8 = 0xB2;
+const TAG_ENTRY: u8 = 0xC3;
+const TAG_EMPTY: u8 = 0xD4;
 
 /// One encoded `mesh.v1.RaftEntry`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,23 +34,23 @@ fn invalid(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::E
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-fn write_frame(mut w: impl Write, mark: u8, bytes: &[u8]) -> io::Result<usize> {
+fn write_frame(mut w: impl Write, tag: u8, bytes: &[u8]) -> io::Result<usize> {
     if bytes.len() > FRAME_BYTES_MAX {
         return Err(invalid(format!("{} bytes do not fit in a frame", bytes.len())));
     }
     let length = u32::try_from(bytes.len()).map_err(invalid)?;
-    w.write_all(&[mark])?;
+    w.write_all(&[tag])?;
     w.write_all(&length.to_be_bytes())?;
     w.write_all(&(!length).to_be_bytes())?;
     w.write_all(bytes)?;
     Ok(1 + 4 + 4 + bytes.len())
 }
 
-fn read_frame(mut r: impl Read, mark: u8) -> io::Result<Vec<u8>> {
-    let (mut found, mut length, mut inverse) = ([0; 1], [0; 4], [0; 4]);
-    r.read_exact(&mut found)?;
-    if found != [mark] {
-        return Err(invalid(format!("frame mark is {found:x?}, expected {mark:x}")));
+fn read_frame(mut r: impl Read, tag: u8) -> io::Result<Vec<u8>> {
+    let (mut actual, mut length, mut inverse) = ([0; 1], [0; 4], [0; 4]);
+    r.read_exact(&mut actual)?;
+    if actual != [tag] {
+        return Err(invalid(format!("frame mark is {actual:x?}, expected {tag:x}")));
     }
     r.read_exact(&mut length)?;
     r.read_exact(&mut inverse)?;
@@ -69,51 +69,51 @@ fn read_frame(mut r: impl Read, mark: u8) -> io::Result<Vec<u8>> {
 
 impl Encode for LogPosition {
     fn encode<W: Write>(&self, w: W) -> io::Result<usize> {
-        write_frame(w, MARK_POSITION, &v1::RaftLogId::from(*self).encode_to_vec())
+        write_frame(w, TAG_POSITION, &v1::RaftLogId::from(*self).encode_to_vec())
     }
 }
 
 impl Decode for LogPosition {
     fn decode<R: Read>(r: R) -> io::Result<Self> {
-        let bytes = read_frame(r, MARK_POSITION)?;
+        let bytes = read_frame(r, TAG_POSITION)?;
         v1::RaftLogId::decode(bytes.as_slice()).map_err(invalid)?.try_into().map_err(invalid)
     }
 }
 
 impl Encode for Ballot {
     fn encode<W: Write>(&self, w: W) -> io::Result<usize> {
-        write_frame(w, MARK_BALLOT, &v1::RaftVote::from(*self).encode_to_vec())
+        write_frame(w, TAG_BALLOT, &v1::RaftVote::from(*self).encode_to_vec())
     }
 }
 
 impl Decode for Ballot {
     fn decode<R: Read>(r: R) -> io::Result<Self> {
-        let bytes = read_frame(r, MARK_BALLOT)?;
+        let bytes = read_frame(r, TAG_BALLOT)?;
         v1::RaftVote::decode(bytes.as_slice()).map_err(invalid)?.try_into().map_err(invalid)
     }
 }
 
 impl Encode for EntryBytes {
     fn encode<W: Write>(&self, w: W) -> io::Result<usize> {
-        write_frame(w, MARK_ENTRY, &self.0)
+        write_frame(w, TAG_ENTRY, &self.0)
     }
 }
 
 impl Decode for EntryBytes {
     fn decode<R: Read>(r: R) -> io::Result<Self> {
-        Ok(Self(read_frame(r, MARK_ENTRY)?.into()))
+        Ok(Self(read_frame(r, TAG_ENTRY)?.into()))
     }
 }
 
 impl Encode for NoUserData {
     fn encode<W: Write>(&self, w: W) -> io::Result<usize> {
-        write_frame(w, MARK_NOTHING, &[])
+        write_frame(w, TAG_EMPTY, &[])
     }
 }
 
 impl Decode for NoUserData {
     fn decode<R: Read>(r: R) -> io::Result<Self> {
-        read_frame(r, MARK_NOTHING).map(|_| Self)
+        read_frame(r, TAG_EMPTY).map(|_| Self)
     }
 }
 
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_of_a_position_and_of_a_vote_stay_as_they_are() {
+    fn the_encoding_of_positions_and_votes_is_stable() {
         let mut bytes = Vec::new();
         LogPosition { term: 2, node: 3, index: 300 }.encode(&mut bytes).expect("memory takes it");
         assert_eq!(bytes, [0xA1, 0, 0, 0, 9, 0xFF, 0xFF, 0xFF, 0xF6, 10, 4, 8, 2, 16, 3, 16, 0xAC, 2]);

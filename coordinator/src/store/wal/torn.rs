@@ -21,7 +21,7 @@ const TYPE_BYTES: usize = 4;
 const CHECKSUM_BYTES: usize = 8;
 
 /// Cuts a torn write off the newest chunk of the log in `dir`. Returns false if no write is torn.
-pub fn cut(dir: &Path) -> io::Result<bool> {
+pub fn truncate(dir: &Path) -> io::Result<bool> {
     let Some(chunk) = newest(dir)? else { return Ok(false) };
     let Some(start) = first_unreadable(&chunk)? else { return Ok(false) };
     let bytes = fs::read(&chunk)?;
@@ -52,7 +52,7 @@ fn newest(dir: &Path) -> io::Result<Option<PathBuf>> {
 
 /// The offset of the first record that cannot be read.
 fn first_unreadable(chunk: &Path) -> io::Result<Option<u64>> {
-    let mut reader = Counted { inner: BufReader::with_capacity(READ_BUFFER_BYTES, File::open(chunk)?), read: 0 };
+    let mut reader = CountingReader { inner: BufReader::with_capacity(READ_BUFFER_BYTES, File::open(chunk)?), read: 0 };
     loop {
         let start = reader.read;
         if reader.inner.fill_buf()?.is_empty() {
@@ -64,12 +64,12 @@ fn first_unreadable(chunk: &Path) -> io::Result<Option<u64>> {
     }
 }
 
-struct Counted<R> {
+struct CountingReader<R> {
     inner: R,
     read: u64,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(buffer)?;
         self.read += read as u64;

@@ -18,7 +18,7 @@ async fn freeze(cluster: &Cluster) -> Timestamp {
     until
 }
 
-async fn hand_over(cluster: &Cluster, to: u64) {
+async fn transfer_leadership(cluster: &Cluster, to: u64) {
     wait_for("the other node to lead", || async {
         let leader = cluster.leader().await;
         leader == to || cluster.node(leader).transfer_leader(to).await.is_ok()
@@ -26,10 +26,10 @@ async fn hand_over(cluster: &Cluster, to: u64) {
     .await;
 }
 
-async fn still_frozen(cluster: &Cluster, leader: u64, until: Timestamp) {
+async fn assert_still_frozen(cluster: &Cluster, leader: u64, until: Timestamp) {
     assert!(cluster.node(leader).now() < until, "a clock that is two hours ahead has ended a freeze of one hour");
     cluster.register("after").await;
-    let committed = cluster.node(leader).with_fleet(|fleet| fleet.now);
+    let committed = cluster.node(leader).with_cluster(|state| state.now);
     assert!(committed < until, "a command was stamped with a time after the freeze");
 }
 
@@ -40,8 +40,8 @@ async fn a_follower_whose_clock_was_stepped_does_not_end_a_freeze_when_it_leads(
     let leader = cluster.leader().await;
     let follower = cluster.ids().into_iter().find(|id| *id != leader).expect("there are three");
     cluster.step_clock(follower, 2 * HOUR);
-    hand_over(&cluster, follower).await;
-    still_frozen(&cluster, follower, until).await;
+    transfer_leadership(&cluster, follower).await;
+    assert_still_frozen(&cluster, follower, until).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -55,6 +55,6 @@ async fn a_node_that_starts_with_a_wrong_clock_compares_it_before_it_leads() {
     for id in 1..=3 {
         cluster.start(id).await;
     }
-    hand_over(&cluster, 2).await;
-    still_frozen(&cluster, 2, until).await;
+    transfer_leadership(&cluster, 2).await;
+    assert_still_frozen(&cluster, 2, until).await;
 }

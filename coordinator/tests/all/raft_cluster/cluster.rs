@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use mesh_coordinator::consensus::{Consensus, ConsensusConfig, ConsensusError, Dial, Founder, Surroundings};
+use mesh_coordinator::consensus::{Consensus, ConsensusConfig, ConsensusError, Dial, Environment, NodeInfo};
 use mesh_coordinator::store::StoreOptions;
-use mesh_coordinator::store::fatal::Fatal;
-use mesh_coordinator::store::history::Cut;
-use mesh_core::auth::{Identity, Role};
+use mesh_coordinator::store::fatal::FatalHandler;
+use mesh_coordinator::store::history::SegmentLimits;
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::model::ids::{AgentId, RegionId};
 use mesh_core::state::{Command, Reply};
 use mesh_runtime::clock::unix_now;
@@ -26,25 +26,25 @@ use tokio_util::task::AbortOnDropHandle;
 use super::link::Link;
 
 /// A bound on waiting for something that must come; reached only by a failure.
-const PATIENCE: Duration = Duration::from_secs(90);
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 pub struct Cluster {
     dir: TempDir,
     authority: Authority,
-    founders: Vec<Founder>,
+    initial_members: Vec<NodeInfo>,
     snapshot_every: u64,
     /// Where each node's server listens now.
     servers: BTreeMap<u64, Arc<watch::Sender<Option<SocketAddr>>>>,
     /// By (from, to).
     links: Arc<Mutex<BTreeMap<(u64, u64), Link>>>,
-    running: BTreeMap<u64, Running>,
+    running: BTreeMap<u64, RunningNode>,
     /// How far each node's wall clock is ahead.
-    ahead: Arc<Mutex<BTreeMap<u64, Duration>>>,
-    pub deaths: Arc<Mutex<Vec<String>>>,
+    clock_skew: Arc<Mutex<BTreeMap<u64, Duration>>>,
+    pub fatal_errors: Arc<Mutex<Vec<String>>>,
 }
 
-struct Running {
+struct RunningNode {
     consensus: Arc<Consensus>,
     identities: Arc<Identities>,
     _server: AbortOnDropHandle<()>,
@@ -52,17 +52,17 @@ struct Running {
 
 impl Cluster {
     /// `founders` nodes of which none has been started, and room for three that join later.
-    pub async fn new(founders: u64, snapshot_every: u64) -> Self {
+    pub async fn new(initial_members: u64, snapshot_every: u64) -> Self {
         let mut cluster = Self {
             dir: TempDir::new().expect("a directory"),
             authority: Authority::create("demo").expect("an authority"),
-            founders: Vec::new(),
+            initial_members: Vec::new(),
             snapshot_every,
             servers: BTreeMap::new(),
             links: Arc::default(),
             running: BTreeMap::new(),
-            ahead: Arc::default(),
-            deaths: Arc::default(),
+            clock_skew: Arc::default(),
+            fatal_errors: Arc::default(),
         };
         let all = founders + 3;
         for id in 1..=all {
@@ -72,28 +72,31 @@ impl Cluster {
             let link = Link::new(Arc::clone(&cluster.servers[&to])).await;
             cluster.links.lock().unwrap_or_else(PoisonError::into_inner).insert((from, to), link);
         }
-        cluster.founders = (1..=founders).map(founder).collect();
+        cluster.initial_members = (1..=founders).map(initial_member).collect();
         cluster
     }
 
-    pub async fn started(founders: u64, snapshot_every: u64) -> Self {
+    pub async fn started(initial_members: u64, snapshot_every: u64) -> Self {
         let mut cluster = Self::new(founders, snapshot_every).await;
         for id in 1..=founders {
             cluster.start(id).await;
         }
-        cluster.node(1).found().await.expect("all founders run");
+        cluster.node(1).bootstrap().await.expect("all founders run");
         cluster.leader().await;
         cluster
     }
 
     /// Those of a group that is founded anew.
-    pub fn set_founders(&mut self, ids: &[u64]) {
-        self.founders = ids.iter().copied().map(founder).collect();
+    pub fn set_initial_members(&mut self, ids: &[u64]) {
+        self.initial_members = ids.iter().copied().map(initial_member).collect();
     }
 
     /// Small segments, so that a few entries make some.
     pub fn store_options() -> StoreOptions {
-        StoreOptions { cut: Cut { records: 20, command_bytes: 1 << 20 }, ..StoreOptions::default() }
+        StoreOptions {
+            segment_limits: SegmentLimits { records: 20, command_bytes: 1 << 20 },
+            ..StoreOptions::default()
+        }
     }
 
     pub fn node(&self, id: u64) -> &Arc<Consensus> {
@@ -110,35 +113,35 @@ impl Cluster {
     }
 
     pub async fn try_start(&mut self, id: u64) -> Result<u64, ConsensusError> {
-        self.try_start_in(id, |usual| usual).await
+        self.try_start_in(id, |defaults| defaults).await
     }
 
     /// Starts a node in other surroundings than the usual ones.
     pub async fn try_start_in(
         &mut self,
         id: u64,
-        change: impl FnOnce(Surroundings) -> Surroundings,
+        change: impl FnOnce(Environment) -> Environment,
     ) -> Result<u64, ConsensusError> {
         let identities = self.identities(id);
-        let deaths = Arc::clone(&self.deaths);
-        let fatal = Fatal::new(move |reason| {
-            deaths.lock().unwrap_or_else(PoisonError::into_inner).push(format!("node {id}: {reason}"));
+        let fatal_errors = Arc::clone(&self.fatal_errors);
+        let fatal = FatalHandler::new(move |reason| {
+            fatal_errors.lock().unwrap_or_else(PoisonError::into_inner).push(format!("node {id}: {reason}"));
         });
-        let ahead = Arc::clone(&self.ahead);
-        let surroundings = Surroundings {
+        let clock_skew = Arc::clone(&self.clock_skew);
+        let environment = Environment {
             wall: Arc::new(move || {
-                let ahead = ahead.lock().unwrap_or_else(PoisonError::into_inner);
-                unix_now().plus(ahead.get(&id).copied().unwrap_or_default())
+                let clock_skew = clock_skew.lock().unwrap_or_else(PoisonError::into_inner);
+                unix_now().plus(clock_skew.get(&id).copied().unwrap_or_default())
             }),
-            ..Surroundings::new(self.dial(id, &identities), fatal)
+            ..Environment::new(self.dial(id, &identities), fatal)
         };
-        let consensus = Consensus::start_in(self.config(id), change(surroundings)).await?;
+        let consensus = Consensus::start_in(self.config(id), change(environment)).await?;
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         self.servers[&id].send_replace(Some(listener.local_addr().expect("bound")));
         let routes = tonic::service::Routes::new(consensus.raft_service());
         let serving = grpc::serve(listener, Arc::clone(&identities), routes, Shutdown::manual(Duration::ZERO));
         let server = AbortOnDropHandle::new(tokio::spawn(async move { serving.await.expect("it serves") }));
-        self.running.insert(id, Running { consensus, identities, _server: server });
+        self.running.insert(id, RunningNode { consensus, identities, _server: server });
         Ok(id)
     }
 
@@ -155,19 +158,20 @@ impl Cluster {
 
     fn disk_is_free(&self, id: u64) -> bool {
         let log = self.data_dir(id).join("log");
-        mesh_coordinator::store::wal::Wal::open(&log, false, Fatal::new(|_| {})).is_ok()
+        mesh_coordinator::store::wal::Wal::open(&log, false, FatalHandler::new(|_| {})).is_ok()
     }
 
     /// The last entry that the log of a stopped node does not hold any more.
     pub fn purged(&self, id: u64) -> Option<u64> {
         let log = self.data_dir(id).join("log");
-        let wal = mesh_coordinator::store::wal::Wal::open(&log, true, Fatal::new(|_| {})).expect("it is stopped");
-        wal.state().purged.map(|place| place.index)
+        let wal =
+            mesh_coordinator::store::wal::Wal::open(&log, true, FatalHandler::new(|_| {})).expect("it is stopped");
+        wal.state().purged.map(|position| position.index)
     }
 
     /// Steps the wall clock of a node, whether it runs or not.
-    pub fn step_clock(&self, id: u64, ahead: Duration) {
-        self.ahead.lock().unwrap_or_else(PoisonError::into_inner).insert(id, ahead);
+    pub fn step_clock(&self, id: u64, skew: Duration) {
+        self.clock_skew.lock().unwrap_or_else(PoisonError::into_inner).insert(id, skew);
     }
 
     /// Adds nodes that have not been started yet, and makes them voters.
@@ -211,16 +215,16 @@ impl Cluster {
     }
 
     pub async fn leader_among(&self, ids: &[u64]) -> u64 {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         while tokio::time::Instant::now() < deadline {
             for id in ids {
                 if self.node(*id).leadership().borrow().is_self && self.node(*id).read_index().await.is_ok() {
                     return *id;
                 }
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        panic!("no leader among {ids:?}; deaths: {:?}", self.deaths);
+        panic!("no leader among {ids:?}; deaths: {:?}", self.fatal_errors);
     }
 
     /// Registers an agent through whoever leads among `ids`, until it is committed.
@@ -254,9 +258,9 @@ impl Cluster {
         self.register_among(&self.ids(), name).await;
     }
 
-    pub fn knows(&self, id: u64, name: &str) -> bool {
+    pub fn has_agent(&self, id: u64, name: &str) -> bool {
         let agent = AgentId::new(name).expect("a name");
-        self.node(id).with_fleet(|fleet| fleet.agents.contains_key(&agent))
+        self.node(id).with_cluster(|state| state.agents.contains_key(&agent))
     }
 
     /// Waits until all running nodes have applied the same, and asserts that they agree on it.
@@ -269,7 +273,7 @@ impl Cluster {
         })
         .await;
         wait_for("all to have the whole history", || async {
-            ids.iter().all(|id| self.node(*id).store().history().troubled().is_empty())
+            ids.iter().all(|id| self.node(*id).store().history().unavailable_segments().is_empty())
         })
         .await;
         let first = self.node(ids[0]);
@@ -280,23 +284,23 @@ impl Cluster {
             assert_eq!(node.state_hash(), first.state_hash(), "node {id}: same index, same state hash");
             assert_eq!(node.audit(0, usize::MAX).expect("the audit is there"), audit, "node {id}: same audit");
         }
-        assert_eq!(*self.deaths.lock().unwrap_or_else(PoisonError::into_inner), Vec::<String>::new());
+        assert_eq!(*self.fatal_errors.lock().unwrap_or_else(PoisonError::into_inner), Vec::<String>::new());
     }
 
-    pub async fn standing(&self, asking: u64, of: u64) -> Result<mesh_proto::v1::StandingResponse, String> {
-        self.ask(asking, of, tonic::Request::new(mesh_proto::v1::StandingRequest::default())).await
+    pub async fn node_status(&self, caller: u64, target: u64) -> Result<mesh_proto::v1::NodeStatusResponse, String> {
+        self.request_status(asking, of, tonic::Request::new(mesh_proto::v1::NodeStatusRequest::default())).await
     }
 
-    pub async fn ask(
+    pub async fn request_status(
         &self,
-        asking: u64,
-        of: u64,
-        mut request: tonic::Request<mesh_proto::v1::StandingRequest>,
-    ) -> Result<mesh_proto::v1::StandingResponse, String> {
+        caller: u64,
+        target: u64,
+        mut request: tonic::Request<mesh_proto::v1::NodeStatusRequest>,
+    ) -> Result<mesh_proto::v1::NodeStatusResponse, String> {
         let dial = self.dial(asking, &self.running[&asking].identities);
         let mut client = mesh_proto::v1::raft_client::RaftClient::new(dial(&address(of))?);
         request.metadata_mut().insert("mesh-node", of.into());
-        client.standing(request).await.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
+        client.node_status(request).await.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
     }
 
     fn config(&self, id: u64) -> ConsensusConfig {
@@ -306,7 +310,7 @@ impl Cluster {
             region: format!("r{id}"),
             advertise: address(id),
             data_dir: self.data_dir(id),
-            bootstrap: self.founders.clone(),
+            bootstrap: self.initial_members.clone(),
             heartbeat: Duration::from_millis(200),
             election_min: Duration::from_millis(800),
             election_max: Duration::from_millis(1_600),
@@ -330,7 +334,7 @@ impl Cluster {
         let identity = Identity {
             mesh: "demo".to_owned(),
             region: RegionId::new(format!("r{id}")).expect("a name"),
-            role: Role::Coordinator,
+            role: AccessRole::Coordinator,
             name: format!("node-{id}"),
         };
         let lifetime = Duration::from_secs(24 * 3600);
@@ -347,15 +351,15 @@ pub fn address(id: u64) -> String {
     format!("node-{id}")
 }
 
-fn founder(id: u64) -> Founder {
-    Founder { id, address: address(id), region: format!("r{id}") }
+fn initial_member(id: u64) -> NodeInfo {
+    NodeInfo { id, address: address(id), region: format!("r{id}") }
 }
 
 /// Waits for a condition that stays true.
-pub async fn wait_for<F: Future<Output = bool>>(what: &str, condition: impl Fn() -> F) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+pub async fn wait_for<F: Future<Output = bool>>(description: &str, condition: impl Fn() -> F) {
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     while !condition().await {
-        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(LOOK_EVERY).await;
+        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {description}");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

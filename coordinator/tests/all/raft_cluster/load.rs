@@ -24,7 +24,7 @@ impl Load {
     fn begin(cluster: &Cluster, ids: &[u64]) -> Self {
         let nodes: Vec<Arc<Consensus>> = ids.iter().map(|id| Arc::clone(cluster.node(*id))).collect();
         let (stop, stopped) = watch::channel(false);
-        let (counted, count) = watch::channel(0);
+        let (counter, count) = watch::channel(0);
         let task = tokio::spawn(async move {
             let mut acknowledged = Vec::new();
             while !*stopped.borrow() {
@@ -36,7 +36,7 @@ impl Load {
                 for node in &nodes {
                     if let Ok(Reply::Ok) = node.propose(command.clone()).await {
                         acknowledged.push(name);
-                        counted.send_replace(acknowledged.len());
+                        counter.send_replace(acknowledged.len());
                         break;
                     }
                 }
@@ -48,7 +48,7 @@ impl Load {
     }
 
     /// Waits until `more` have been acknowledged from now on.
-    async fn goes_on(&self, more: usize) {
+    async fn wait_for_commits(&self, more: usize) {
         let from = *self.count.borrow();
         wait_for("commits to go on", || async { *self.count.borrow() >= from + more }).await;
     }
@@ -59,28 +59,28 @@ impl Load {
     }
 }
 
-fn assert_all_know(cluster: &Cluster, names: &[String]) {
+fn assert_replicated(cluster: &Cluster, names: &[String]) {
     for id in cluster.ids() {
-        let lost: Vec<_> = names.iter().filter(|name| !cluster.knows(id, name)).collect();
+        let lost: Vec<_> = names.iter().filter(|name| !cluster.has_agent(id, name)).collect();
         assert!(lost.is_empty(), "node {id} lost what was acknowledged: {lost:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_is_replaced_while_commits_go_on() {
+async fn a_member_is_replaced_while_commits_continue() {
     let mut cluster = Cluster::started(3, SNAPSHOT_EVERY).await;
     for id in [4, 5] {
         cluster.start(id).await;
     }
     let load = Load::begin(&cluster, &[1, 2, 3, 4, 5]);
     for (new, old) in [(4, 1), (5, 2)] {
-        load.goes_on(10).await;
+        load.wait_for_commits(10).await;
         wait_for("the newcomer to be added", || async {
             let leader = cluster.leader().await;
             cluster.node(leader).add_learner(new, address(new), format!("r{new}")).await.is_ok()
         })
         .await;
-        load.goes_on(10).await;
+        load.wait_for_commits(10).await;
         wait_for("the newcomer to vote", || async {
             let leader = cluster.leader().await;
             cluster.node(leader).promote(new).await.is_ok()
@@ -96,7 +96,7 @@ async fn a_member_is_replaced_while_commits_go_on() {
         })
         .await;
     }
-    load.goes_on(10).await;
+    load.wait_for_commits(10).await;
     let acknowledged = load.end().await;
     let leader = cluster.leader_among(&[3, 4, 5]).await;
     let mut voters: Vec<u64> = cluster.node(leader).membership().members.iter().map(|member| member.id).collect();
@@ -107,7 +107,7 @@ async fn a_member_is_replaced_while_commits_go_on() {
     }
     cluster.register("last").await;
     cluster.assert_agreement().await;
-    assert_all_know(&cluster, &acknowledged);
+    assert_replicated(&cluster, &acknowledged);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -131,7 +131,7 @@ async fn restarts_in_any_order_lose_nothing() {
     }
     cluster.register("last").await;
     cluster.assert_agreement().await;
-    assert_all_know(&cluster, &acknowledged);
+    assert_replicated(&cluster, &acknowledged);
 }
 
 /// A snapshot is of one moment, whatever is committed while it is written; and the log does not grow beyond its bound.
@@ -145,7 +145,7 @@ async fn snapshots_under_load_bound_the_log_and_stop_no_commit() {
     .await;
     let acknowledged = load.end().await;
     cluster.assert_agreement().await;
-    assert_all_know(&cluster, &acknowledged);
+    assert_replicated(&cluster, &acknowledged);
     let applied = *cluster.node(1).applied().borrow();
     for id in 1..=3 {
         let snapshots = std::fs::read_dir(cluster.data_dir(id).join("snapshots")).expect("there").count();

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use mesh_coordinator::consensus::{ConsensusError, MembershipChange, Overdue, Surroundings};
+use mesh_coordinator::consensus::{ConsensusError, Environment, MembershipChange, OverdueExpiryFn};
 use mesh_core::model::time::Timestamp;
 
 use super::cluster::{Cluster, address, wait_for};
 
 const SNAPSHOT_EVERY: u64 = 20;
 
-async fn caught_up(cluster: &Cluster, leader: u64, id: u64) {
+async fn wait_until_caught_up(cluster: &Cluster, leader: u64, id: u64) {
     wait_for("the learner to catch up", || async {
         let last = *cluster.node(leader).applied().borrow();
         let membership = cluster.node(leader).membership();
         let member = membership.members.iter().find(|member| member.id == id);
-        member.is_some_and(|member| member.matched_index >= Some(last) && member.last_heard_ms_ago < Some(500))
+        member.is_some_and(|member| member.matched_index >= Some(last) && member.last_seen_ms_ago < Some(500))
     })
     .await;
 }
@@ -29,7 +29,7 @@ async fn a_learner_beyond_the_log_gets_a_snapshot_and_the_whole_audit() {
     let leader = cluster.leader().await;
     cluster.node(leader).add_learner(4, address(4), "r4".to_owned()).await.expect("it is added");
     wait_for("the learner to have everything", || async {
-        cluster.knows(4, &format!("agent-{}", 8 * SNAPSHOT_EVERY - 1))
+        cluster.has_agent(4, &format!("agent-{}", 8 * SNAPSHOT_EVERY - 1))
     })
     .await;
     cluster.assert_agreement().await;
@@ -40,7 +40,7 @@ async fn a_learner_beyond_the_log_gets_a_snapshot_and_the_whole_audit() {
     assert!(purged + 2 * SNAPSHOT_EVERY > applied, "it came by a snapshot: {purged} of {applied} are not in its log");
     cluster.start(4).await;
     cluster.register("last").await;
-    wait_for("the restarted learner to follow", || async { cluster.knows(4, "last") }).await;
+    wait_for("the restarted learner to follow", || async { cluster.has_agent(4, "last") }).await;
     cluster.assert_agreement().await;
 }
 
@@ -51,11 +51,11 @@ async fn a_learner_is_promoted_leads_and_the_old_leader_is_removed() {
     cluster.start(4).await;
     let old = cluster.leader().await;
     cluster.node(old).add_learner(4, address(4), "r4".to_owned()).await.expect("it is added");
-    caught_up(&cluster, old, 4).await;
+    wait_until_caught_up(&cluster, old, 4).await;
     let unready = cluster.node(old).transfer_leader(4).await;
     assert!(matches!(unready, Err(ConsensusError::Refused(_))), "a learner cannot lead: {unready:?}");
     cluster.node(old).promote(4).await.expect("it has caught up");
-    caught_up(&cluster, old, 4).await;
+    wait_until_caught_up(&cluster, old, 4).await;
     cluster.node(old).transfer_leader(4).await.expect("it has caught up and answers");
     assert_eq!(cluster.leader().await, 4);
     let own = cluster.node(4).remove(4).await;
@@ -73,16 +73,16 @@ async fn leadership_is_not_handed_to_a_node_that_does_not_answer() {
     let cluster = Cluster::started(3, 5_000).await;
     cluster.register("before").await;
     let leader = cluster.leader().await;
-    let cut = cluster.ids().into_iter().find(|id| *id != leader).expect("there are three");
-    cluster.isolate(cut);
+    let isolated = cluster.ids().into_iter().find(|id| *id != leader).expect("there are three");
+    cluster.isolate(isolated);
     cluster.register_among(&[leader], "while-it-is-cut-off").await;
-    let refused = cluster.node(leader).transfer_leader(cut).await;
+    let refused = cluster.node(leader).transfer_leader(isolated).await;
     assert!(matches!(refused, Err(ConsensusError::Refused(_))), "{refused:?}");
     cluster.register_among(&[leader], "and-the-leader-leads-on").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_not_there_is_not_added() {
+async fn an_unreachable_node_is_not_added() {
     let cluster = Cluster::started(1, 5_000).await;
     let refused = cluster.node(1).add_learner(2, address(2), "r2".to_owned()).await;
     assert!(matches!(refused, Err(ConsensusError::Refused(_))), "{refused:?}");
@@ -93,7 +93,7 @@ async fn a_node_that_is_not_there_is_not_added() {
 
 /// A refused change must not stand in the audit as decided.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_change_would_be_refused_for_is_found_before_it_is_decided() {
+async fn an_invalid_change_is_refused_before_it_is_committed() {
     let mut cluster = Cluster::started(3, 5_000).await;
     cluster.register("before").await;
     cluster.start(4).await;
@@ -101,7 +101,7 @@ async fn what_a_change_would_be_refused_for_is_found_before_it_is_decided() {
     let new = |id| MembershipChange::AddLearner { id, address: address(id), region: "r4".parse().expect("a name") };
     cluster.node(leader).check_change(&new(4)).await.expect("it is up, and its disk is empty");
     cluster.node(leader).add_learner(4, address(4), "r4".to_owned()).await.expect("the check has not admitted it");
-    caught_up(&cluster, leader, 4).await;
+    wait_until_caught_up(&cluster, leader, 4).await;
     cluster.node(leader).check_change(&MembershipChange::Promote(4)).await.expect("it has caught up");
     cluster.isolate(4);
     for number in 0..150 {
@@ -114,10 +114,10 @@ async fn what_a_change_would_be_refused_for_is_found_before_it_is_decided() {
         (MembershipChange::TransferLeader(4), "not a voter"),
         (new(5), "node 5"),
     ];
-    for (change, why) in refused {
+    for (change, reason) in refused {
         let checked = cluster.node(leader).check_change(&change).await;
         assert!(
-            matches!(&checked, Err(ConsensusError::Refused(said)) if said.contains(why)),
+            matches!(&checked, Err(ConsensusError::Refused(message)) if message.contains(reason)),
             "{change:?}: {checked:?}"
         );
     }
@@ -134,7 +134,7 @@ async fn no_change_leaves_a_group_without_a_living_majority() {
     cluster.stop(lost).await;
     wait_for("the lost node to be missed", || async {
         let members = cluster.node(leader).membership().members;
-        members.iter().any(|member| member.id == lost && member.last_heard_ms_ago.is_none_or(|ago| ago > 2_000))
+        members.iter().any(|member| member.id == lost && member.last_seen_ms_ago.is_none_or(|ago| ago > 2_000))
     })
     .await;
     let refused = cluster.node(leader).remove(healthy).await;
@@ -147,11 +147,11 @@ async fn no_change_leaves_a_group_without_a_living_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_others_hear_of_a_member_whose_certificate_was_not_renewed() {
+async fn an_overdue_certificate_is_reported_to_the_other_members() {
     let mut cluster = Cluster::started(3, SNAPSHOT_EVERY).await;
     cluster.stop(3).await;
-    let overdue: Overdue = Arc::new(|| Some(Timestamp::from_millis(7_000)));
-    cluster.try_start_in(3, |usual| Surroundings { overdue, ..usual }).await.expect("it starts again");
+    let overdue: OverdueExpiryFn = Arc::new(|| Some(Timestamp::from_millis(7_000)));
+    cluster.try_start_in(3, |defaults| Environment { overdue, ..defaults }).await.expect("it starts again");
     wait_for("node 1 to hear of it", || async {
         let members = cluster.node(1).membership().members;
         members.iter().map(|member| member.overdue_certificate_until).eq([None, None, Some(7_000)])

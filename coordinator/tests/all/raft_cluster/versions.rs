@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use mesh_coordinator::consensus::{Consensus, ConsensusError, Surroundings};
+use mesh_coordinator::consensus::{Consensus, ConsensusError, Environment};
 use mesh_core::model::ids::{AgentId, RegionId};
-use mesh_core::state::level::LEVEL;
+use mesh_core::state::cluster_version::CLUSTER_VERSION;
 use mesh_core::state::{Command, Reply};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cluster::{Cluster, address, wait_for};
 
 const NO_SNAPSHOTS: u64 = 1_000_000;
-const NEXT: u32 = LEVEL + 1;
+const NEXT_VERSION: u32 = CLUSTER_VERSION + 1;
 /// Only the next version can register an agent of this name.
-const NOVELTY: &str = "novelty";
-const PROPOSE_EVERY: Duration = Duration::from_millis(50);
+const NEXT_VERSION_AGENT: &str = "novelty";
+const PROPOSE_INTERVAL: Duration = Duration::from_millis(50);
 /// Commands that are acknowledged before the upgrade takes its next step.
 const COMMANDS_PER_STEP: usize = 5;
 
@@ -24,27 +24,30 @@ const COMMANDS_PER_STEP: usize = 5;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_a_rolling_upgrade_commands_flow_and_a_new_one_is_refused_until_every_member_knows_it() {
     let mut cluster = Cluster::started(3, NO_SNAPSHOTS).await;
-    let flow = Arc::new(Flow::default());
-    (1..=3).for_each(|id| flow.reach(&cluster, id));
-    let flowing = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&flow).run()));
+    let workload = Arc::new(Workload::default());
+    (1..=3).for_each(|id| workload.add_node(&cluster, id));
+    let workload_task = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&workload).run()));
 
     for id in [1, 2] {
-        restart_as_next_version(&mut cluster, &flow, id).await;
-        let refused = cluster.node(id).propose(register(NOVELTY)).await;
-        let Err(ConsensusError::Refused(why)) = refused else { panic!("node 3 does not know it: {refused:?}") };
-        assert!(why.contains("install the new one on all of them"), "{why}");
-        assert!((1..=3).all(|id| level(&cluster, id) < NEXT && !cluster.knows(id, NOVELTY)));
+        restart_as_next_version(&mut cluster, &workload, id).await;
+        let refused = cluster.node(id).propose(register(NEXT_VERSION_AGENT)).await;
+        let Err(ConsensusError::Refused(reason)) = refused else { panic!("node 3 does not know it: {refused:?}") };
+        assert!(reason.contains("install the new one on all of them"), "{reason}");
+        assert!(
+            (1..=3)
+                .all(|id| cluster_version(&cluster, id) < NEXT_VERSION && !cluster.has_agent(id, NEXT_VERSION_AGENT))
+        );
     }
-    restart_as_next_version(&mut cluster, &flow, 3).await;
-    wait_for("the level to rise", || async { (1..=3).all(|id| level(&cluster, id) == NEXT) }).await;
-    cluster.register(NOVELTY).await;
-    restart_as_next_version(&mut cluster, &flow, 1).await;
-    flowing.abort();
-    drop(flowing.await);
+    restart_as_next_version(&mut cluster, &workload, 3).await;
+    wait_for("the level to rise", || async { (1..=3).all(|id| cluster_version(&cluster, id) == NEXT_VERSION) }).await;
+    cluster.register(NEXT_VERSION_AGENT).await;
+    restart_as_next_version(&mut cluster, &workload, 1).await;
+    workload_task.abort();
+    drop(workload_task.await);
     cluster.register("after").await;
     cluster.assert_agreement().await;
-    for name in flow.acknowledged().iter().map(String::as_str).chain([NOVELTY]) {
-        assert!((1..=3).all(|id| cluster.knows(id, name)), "{name} was acknowledged");
+    for name in workload.acknowledged().iter().map(String::as_str).chain([NEXT_VERSION_AGENT]) {
+        assert!((1..=3).all(|id| cluster.has_agent(id, name)), "{name} was acknowledged");
     }
 
     cluster.start(4).await;
@@ -56,26 +59,30 @@ async fn in_a_rolling_upgrade_commands_flow_and_a_new_one_is_refused_until_every
 }
 
 /// The node leads afterwards: a new leader asks for the members' levels at once.
-async fn restart_as_next_version(cluster: &mut Cluster, flow: &Flow, id: u64) {
+async fn restart_as_next_version(cluster: &mut Cluster, workload: &Workload, id: u64) {
     cluster.stop(id).await;
-    flow.until_more().await;
-    let started = cluster.try_start_in(id, |usual| Surroundings { level: NEXT, level_of, ..usual });
+    flow.wait_for_commits().await;
+    let started = cluster.try_start_in(id, |defaults| Environment {
+        supported_version: NEXT_VERSION,
+        required_version,
+        ..defaults
+    });
     started.await.expect("the next version reads the disk");
-    flow.reach(cluster, id);
+    flow.add_node(cluster, id);
     let cluster = &*cluster;
     wait_for("the restarted node to lead", || async {
         cluster.node(cluster.leader().await).transfer_leader(id).await.is_ok()
     })
     .await;
-    flow.until_more().await;
+    flow.wait_for_commits().await;
 }
 
-fn level_of(command: &Command) -> u32 {
-    if *command == register(NOVELTY) { NEXT } else { command.level() }
+fn required_version(command: &Command) -> u32 {
+    if *command == register(NEXT_VERSION_AGENT) { NEXT_VERSION } else { command.min_cluster_version() }
 }
 
-fn level(cluster: &Cluster, id: u64) -> u32 {
-    cluster.node(id).with_fleet(|fleet| fleet.level)
+fn cluster_version(cluster: &Cluster, id: u64) -> u32 {
+    cluster.node(id).with_cluster(|state| state.cluster_version)
 }
 
 fn register(name: &str) -> Command {
@@ -84,19 +91,19 @@ fn register(name: &str) -> Command {
 
 /// Commands that both versions know, proposed without pause to the node that leads.
 #[derive(Default)]
-struct Flow {
+struct Workload {
     nodes: Mutex<BTreeMap<u64, Weak<Consensus>>>,
     acknowledged: Mutex<Vec<String>>,
 }
 
-impl Flow {
-    fn reach(&self, cluster: &Cluster, id: u64) {
+impl Workload {
+    fn add_node(&self, cluster: &Cluster, id: u64) {
         self.nodes.lock().expect("no panic").insert(id, Arc::downgrade(cluster.node(id)));
     }
 
     async fn run(self: Arc<Self>) {
         for number in 0..u32::MAX {
-            tokio::time::sleep(PROPOSE_EVERY).await;
+            tokio::time::sleep(PROPOSE_INTERVAL).await;
             let name = format!("agent-{number}");
             for leader in self.leaders() {
                 if matches!(leader.propose(register(&name)).await, Ok(Reply::Ok)) {
@@ -115,8 +122,8 @@ impl Flow {
         self.acknowledged.lock().expect("no panic").clone()
     }
 
-    async fn until_more(&self) {
-        let wanted = self.acknowledged().len() + COMMANDS_PER_STEP;
-        wait_for("commands to flow", || async { self.acknowledged().len() >= wanted }).await;
+    async fn wait_for_commits(&self) {
+        let target = self.acknowledged().len() + COMMANDS_PER_STEP;
+        wait_for("commands to flow", || async { self.acknowledged().len() >= target }).await;
     }
 }

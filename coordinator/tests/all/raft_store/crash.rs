@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use mesh_coordinator::store::fatal::Fatal;
+use mesh_coordinator::store::fatal::FatalHandler;
 use rand::{Rng, SeedableRng};
 
-use super::fixture::{Disk, durable, open};
+use super::fixture::{TestDisk, durable, open};
 
 const DIR: &str = "MESH_TEST_CRASH_DIR";
 const ROUNDS: u64 = 10;
@@ -19,7 +19,7 @@ const SNAPSHOT_EVERY: u64 = 100;
 #[test]
 fn child() {
     let Some(dir) = std::env::var_os(DIR) else { return };
-    let opened = open(Path::new(&dir), Fatal::exit_process()).expect("it opens");
+    let opened = open(Path::new(&dir), FatalHandler::exit_process()).expect("it opens");
     opened.replay();
     let mut next = opened.wal.state().last.map_or(0, |last| last.index + 1);
     let mut out = std::io::stdout();
@@ -47,46 +47,46 @@ fn start(dir: &Path) -> Child {
 fn kill_after(mut child: Child, lines: u64) -> u64 {
     let mut out = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     let mut acknowledged = 0;
-    let mut heard = 0;
+    let mut received = 0;
     for line in &mut out {
         if let Some(index) = line.expect("text").strip_prefix("acknowledged ") {
             acknowledged = index.parse().expect("an index");
-            heard += 1;
+            received += 1;
         }
-        if heard == lines {
+        if received == lines {
             child.kill().expect("it can be killed");
         }
     }
     child.wait().expect("it has ended");
-    assert!(heard >= lines, "the child ended by itself");
+    assert!(received >= lines, "the child ended automatically");
     acknowledged
 }
 
 #[test]
-fn whatever_was_acknowledged_is_there_after_a_kill() {
+fn acknowledged_entries_survive_a_kill() {
     let seed = std::env::var("MESH_TEST_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(7);
     println!("repeat with MESH_TEST_SEED={seed}");
     let mut random = rand::rngs::StdRng::seed_from_u64(seed);
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     for round in 0..ROUNDS {
         let acknowledged = kill_after(start(disk.dir.path()), random.random_range(1..LINES_MAX));
         let opened = disk.open().unwrap_or_else(|error| panic!("round {round}: {error}"));
         let last = opened.wal.state().last.expect("entries").index;
         assert!(last >= acknowledged, "round {round}: {acknowledged} was acknowledged, the log ends at {last}");
-        opened.assert_is_whole(last);
+        opened.assert_intact(last);
         if random.random_bool(0.3) {
             drop(opened);
             std::fs::remove_dir_all(disk.path("state")).expect("removed");
-            disk.open().expect("it opens").assert_is_whole(last);
+            disk.open().expect("it opens").assert_intact(last);
         }
     }
-    disk.assert_alive();
+    disk.assert_no_fatal_error();
 }
 
 #[test]
-fn a_vote_that_was_acknowledged_is_there_after_a_restart() {
+fn an_acknowledged_vote_survives_a_restart() {
     use mesh_coordinator::store::position::Ballot;
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     for term in 1..20 {
         let opened = disk.open().expect("it opens");
         let ballot = Ballot { term, node: term % 3 + 1, committed: term % 2 == 0 };

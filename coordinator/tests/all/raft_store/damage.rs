@@ -6,14 +6,14 @@ use mesh_coordinator::store::StoreError;
 use mesh_coordinator::store::position::Ballot;
 use mesh_coordinator::store::wal::{Wal, WalState};
 
-use super::fixture::{Disk, durable, position};
+use super::fixture::{TestDisk, durable, position};
 
 const LAST: u64 = 12;
 /// Type, frame and checksum of the vote that is written last.
 const VOTE_RECORD_BYTES: usize = 4 + 15 + 8;
 
-fn written() -> (Disk, WalState) {
-    let disk = Disk::new();
+fn populated_disk() -> (TestDisk, WalState) {
+    let disk = TestDisk::new();
     let open = disk.open().expect("an empty disk opens");
     durable(|synced| open.wal.save_vote(Ballot { term: 1, node: 1, committed: true }, synced));
     open.append(0, LAST);
@@ -27,7 +27,7 @@ fn written() -> (Disk, WalState) {
 
 #[test]
 fn a_log_comes_back_as_it_was_acknowledged() {
-    let (disk, state) = written();
+    let (disk, state) = populated_disk();
     let wal = disk.wal().expect("an unharmed log opens");
     assert_eq!(wal.state(), state);
     assert_eq!(state.last, Some(position(LAST)));
@@ -37,7 +37,7 @@ fn a_log_comes_back_as_it_was_acknowledged() {
 /// Also a byte of a length: it must not pass for a write that a crash cut short.
 #[test]
 fn a_changed_byte_anywhere_in_the_log_is_refused() {
-    let (disk, _) = written();
+    let (disk, _) = populated_disk();
     let chunk = disk.files("log", "wal").pop().expect("a chunk");
     let bytes = fs::read(&chunk).expect("the chunk");
     for at in (0..bytes.len()).step_by(3) {
@@ -60,11 +60,11 @@ fn a_changed_byte_anywhere_in_the_log_is_refused() {
 /// Nobody had the time to note that the log had reached so far: it was never synced.
 #[test]
 fn a_write_that_was_cut_short_is_dropped_and_the_rest_kept() {
-    let (disk, _) = written();
+    let (disk, _) = populated_disk();
     let chunk = disk.files("log", "wal").pop().expect("a chunk");
     let bytes = fs::read(&chunk).expect("the chunk");
     for cut in 1..=VOTE_RECORD_BYTES {
-        disk.forget_reach();
+        disk.remove_watermark();
         fs::write(&chunk, &bytes[..bytes.len() - cut]).expect("written");
         let wal = disk.wal().unwrap_or_else(|error| panic!("{cut} bytes less: {error}"));
         let state = wal.state();
@@ -81,7 +81,7 @@ fn a_write_that_was_cut_short_is_dropped_and_the_rest_kept() {
 #[test]
 fn a_write_that_a_power_cut_has_torn_is_dropped_and_the_rest_kept() {
     const SECTOR: usize = 512;
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let open = disk.open().expect("an empty disk opens");
     open.append(0, LAST);
     let chunk = disk.files("log", "wal").pop().expect("a chunk");
@@ -100,7 +100,7 @@ fn a_write_that_a_power_cut_has_torn_is_dropped_and_the_rest_kept() {
         torn[missing.clone()].fill(0);
         fs::write(&chunk, &torn).expect("written");
         // Nobody was told that it was synced.
-        disk.forget_reach();
+        disk.remove_watermark();
         let wal = disk.wal().unwrap_or_else(|error| panic!("{missing:?} of {} bytes: {error}", bytes.len()));
         assert_eq!(wal.state().last, Some(position(LAST)), "{missing:?}");
         drop(wal);
@@ -113,7 +113,7 @@ fn a_write_that_a_power_cut_has_torn_is_dropped_and_the_rest_kept() {
 /// Wherever it is cut, also between two records, where nothing of it looks damaged.
 #[test]
 fn a_log_that_was_cut_short_after_it_was_synced_is_refused() {
-    let (disk, _) = written();
+    let (disk, _) = populated_disk();
     let chunk = disk.files("log", "wal").pop().expect("a chunk");
     let bytes = fs::read(&chunk).expect("the chunk");
     for length in 1..bytes.len() {
@@ -129,15 +129,15 @@ fn a_log_that_was_cut_short_after_it_was_synced_is_refused() {
 }
 
 #[test]
-fn a_log_that_is_gone_is_refused_where_one_must_be() {
-    let (disk, _) = written();
+fn a_missing_log_is_an_error_when_one_is_required() {
+    let (disk, _) = populated_disk();
     fs::remove_dir_all(disk.path("log")).expect("removed");
     assert!(matches!(disk.wal(), Err(StoreError::LogLost { .. })));
 }
 
 #[test]
 fn a_log_without_its_oldest_chunk_is_refused() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let wal = Wal::open(&disk.path("log"), false, disk.fatal.clone()).expect("an empty disk opens");
     let large = |index| {
         let mut entry = super::fixture::entry(index);
@@ -156,25 +156,25 @@ fn a_log_without_its_oldest_chunk_is_refused() {
 
 #[test]
 fn a_write_that_fails_is_never_acknowledged_and_ends_the_process() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let wal = Wal::open(&disk.path("log"), false, disk.fatal.clone()).expect("an empty disk opens");
-    let (tell, told) = std::sync::mpsc::channel();
+    let (sender, receiver) = std::sync::mpsc::channel();
     // The next chunk cannot be made.
     fs::remove_dir_all(disk.path("log")).expect("removed");
     let mut failed = false;
     for index in 0..20_u64 {
         let mut entry = super::fixture::entry(index);
         entry.payload = Some(mesh_proto::v1::raft_entry::Payload::Command(vec![7; 1024 * 1024]));
-        let tell = tell.clone();
-        if wal.append(vec![entry], Box::new(move || tell.send(index).unwrap_or_default())).is_err() {
+        let sender = sender.clone();
+        if wal.append(vec![entry], Box::new(move || sender.send(index).unwrap_or_default())).is_err() {
             failed = true;
             break;
         }
     }
-    drop(tell);
+    drop(sender);
     assert!(failed, "the write that needs a new chunk fails");
     drop(wal);
-    let acknowledged = told.iter().count();
+    let acknowledged = receiver.iter().count();
     assert!(acknowledged < 17, "{acknowledged} writes of 1 MiB were acknowledged, and a chunk holds 16");
-    assert!(!disk.deaths.lock().expect("no panic").is_empty(), "the process must end");
+    assert!(!disk.fatal_errors.lock().expect("no panic").is_empty(), "the process must end");
 }

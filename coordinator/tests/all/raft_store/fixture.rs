@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, mpsc};
 
-use mesh_coordinator::store::fatal::Fatal;
-use mesh_coordinator::store::history::Cut;
-use mesh_coordinator::store::machine::{self, Changes, Machine};
+use mesh_coordinator::store::fatal::FatalHandler;
+use mesh_coordinator::store::history::SegmentLimits;
+use mesh_coordinator::store::machine::{self, AppliedState, Changes};
 use mesh_coordinator::store::position::LogPosition;
 use mesh_coordinator::store::wal::Wal;
 use mesh_coordinator::store::{Store, StoreError, StoreOptions};
@@ -44,31 +44,31 @@ fn command(index: u64) -> Command {
 }
 
 /// The state after entries `0..=last`, computed from nothing.
-pub fn oracle(last: u64) -> Machine {
-    let mut machine = Machine::default();
+pub fn oracle(last: u64) -> AppliedState {
+    let mut machine = AppliedState::default();
     for index in 0..=last {
         machine.apply(entry(index), &mut Changes::default()).expect("the entry is good");
     }
     machine
 }
 
-pub struct Disk {
+pub struct TestDisk {
     pub dir: TempDir,
-    pub fatal: Fatal,
-    pub deaths: Arc<Mutex<Vec<String>>>,
+    pub fatal: FatalHandler,
+    pub fatal_errors: Arc<Mutex<Vec<String>>>,
 }
 
-pub struct Open {
+pub struct OpenStore {
     pub wal: Arc<Wal>,
     pub store: Arc<Store>,
 }
 
-impl Disk {
+impl TestDisk {
     pub fn new() -> Self {
-        let deaths = Arc::new(Mutex::new(Vec::new()));
-        let told = Arc::clone(&deaths);
-        let fatal = Fatal::new(move |reason| told.lock().expect("no panic").push(reason.to_owned()));
-        Self { dir: TempDir::new().expect("a directory"), fatal, deaths }
+        let fatal_errors = Arc::new(Mutex::new(Vec::new()));
+        let errors = Arc::clone(&fatal_errors);
+        let fatal = FatalHandler::new(move |reason| errors.lock().expect("no panic").push(reason.to_owned()));
+        Self { dir: TempDir::new().expect("a directory"), fatal, fatal_errors }
     }
 
     /// With entries `0..=last` in the log, all applied.
@@ -84,7 +84,7 @@ impl Disk {
         self.dir.path().join(name)
     }
 
-    pub fn open(&self) -> Result<Open, StoreError> {
+    pub fn open(&self) -> Result<OpenStore, StoreError> {
         open(self.dir.path(), self.fatal.clone())
     }
 
@@ -93,34 +93,35 @@ impl Disk {
     }
 
     /// As if the power had failed before anyone noted how far the log had reached.
-    pub fn forget_reach(&self) {
-        std::fs::remove_file(mesh_coordinator::store::wal::reach::path(&self.path("log"))).expect("it was noted");
+    pub fn remove_watermark(&self) {
+        std::fs::remove_file(mesh_coordinator::store::wal::watermark::path(&self.path("log"))).expect("it was noted");
     }
 
     /// Log chunks or snapshots, oldest first.
     pub fn files(&self, dir: &str, extension: &str) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(self.path(dir)).expect("the directory is there");
         let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
-        files.retain(|path| path.extension().is_some_and(|found| found == extension));
+        files.retain(|path| path.extension().is_some_and(|actual| actual == extension));
         files.sort();
         files
     }
 
-    pub fn assert_alive(&self) {
-        assert_eq!(*self.deaths.lock().expect("no panic"), Vec::<String>::new(), "the process would have ended");
+    pub fn assert_no_fatal_error(&self) {
+        assert_eq!(*self.fatal_errors.lock().expect("no panic"), Vec::<String>::new(), "the process would have ended");
     }
 }
 
 /// Small segments, so that a few entries make some.
-pub const OPTIONS: StoreOptions = StoreOptions { snapshots_kept: 2, cut: Cut { records: 10, command_bytes: 1 << 20 } };
+pub const OPTIONS: StoreOptions =
+    StoreOptions { snapshots_kept: 2, segment_limits: SegmentLimits { records: 10, command_bytes: 1 << 20 } };
 
-pub fn open(dir: &Path, fatal: Fatal) -> Result<Open, StoreError> {
+pub fn open(dir: &Path, fatal: FatalHandler) -> Result<OpenStore, StoreError> {
     let wal = Arc::new(Wal::open(&dir.join("log"), false, fatal.clone())?);
     let store = Store::open(dir, &wal, OPTIONS, fatal)?;
-    Ok(Open { wal, store })
+    Ok(OpenStore { wal, store })
 }
 
-impl Open {
+impl OpenStore {
     /// Appends `first..=last` and waits until they are durable.
     pub fn append(&self, first: u64, last: u64) {
         append(&self.wal, (first..=last).map(entry).collect());
@@ -128,7 +129,7 @@ impl Open {
 
     /// Applies what the log holds beyond the applied state.
     pub fn replay(&self) {
-        let next = self.store.summary().applied.map_or(0, |place| place.index + 1);
+        let next = self.store.summary().applied.map_or(0, |position| position.index + 1);
         let entries = self.wal.read(next, u64::MAX, usize::MAX).expect("the log is good");
         for batch in entries.chunks(16) {
             self.store.apply(batch.to_vec()).expect("the entries are good");
@@ -136,7 +137,7 @@ impl Open {
     }
 
     pub fn snapshot(&self) {
-        self.store.build_snapshot(&self.store.view()).expect("there is room");
+        self.store.build_snapshot(&self.store.capture()).expect("there is room");
     }
 
     pub fn purge(&self, upto: u64) {
@@ -144,13 +145,13 @@ impl Open {
     }
 
     /// Replays, and compares with the oracle: the state hash and the audit chain cover the whole history.
-    pub fn assert_is_whole(&self, last: u64) {
+    pub fn assert_intact(&self, last: u64) {
         self.replay();
         let expected = oracle(last);
         let summary = self.store.summary();
         assert_eq!(summary.applied, Some(position(last)), "everything acknowledged is applied again");
         assert_eq!(summary, expected.summary, "same index, same state hash, same audit");
-        self.store.with_machine(|machine| assert_eq!(machine.fleet, expected.fleet, "same entities"));
+        self.store.with_machine(|machine| assert_eq!(machine.cluster, expected.cluster, "same entities"));
         let chain = mesh_proto::verify_chain(self.store.audit(0, usize::MAX).expect("the audit is there"));
         assert_eq!(chain.expect("the chain holds"), expected.summary.audit);
     }
@@ -165,17 +166,17 @@ pub fn append(wal: &Wal, entries: Vec<v1::RaftEntry>) {
 }
 
 /// Runs a write and waits for its callback.
-pub fn durable(write: impl FnOnce(mesh_coordinator::store::wal::Synced) -> Result<(), StoreError>) {
-    let (tell, told) = mpsc::channel::<()>();
-    write(Box::new(move || tell.send(()).unwrap_or_default())).expect("the write is accepted");
-    told.recv().expect("the write is acknowledged");
+pub fn durable(write: impl FnOnce(mesh_coordinator::store::wal::SyncCallback) -> Result<(), StoreError>) {
+    let (sender, receiver) = mpsc::channel::<()>();
+    write(Box::new(move || sender.send(()).unwrap_or_default())).expect("the write is accepted");
+    receiver.recv().expect("the write is acknowledged");
 }
 
 /// Gives `to` the segments that it lacks.
-pub fn lend(from: &Disk, disk: &Disk, to: &Open) {
-    for (number, _) in to.store.history().troubled() {
+pub fn copy_missing_segments(from: &TestDisk, disk: &TestDisk, to: &OpenStore) {
+    for (number, _) in to.store.history().unavailable_segments() {
         let part = disk.path("history").join("offer.part");
         std::fs::copy(from.path("history").join(format!("{number:010}.seg")), &part).expect("copied");
-        to.store.history().fill(number, &part).expect("it joins");
+        to.store.history().install_segment(number, &part).expect("it joins");
     }
 }

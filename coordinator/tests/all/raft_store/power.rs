@@ -15,8 +15,8 @@ use mesh_proto::v1::raft_entry::Payload;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::fixture::{Disk, entry, position};
-use super::paced::Paced;
+use super::fixture::{TestDisk, entry, position};
+use super::manual_sync::ManualSync;
 
 const CUTS: &str = "MESH_SOAK_LOG_CUTS";
 const CUTS_DEFAULT: u64 = 60;
@@ -39,11 +39,11 @@ fn large(index: u64, random: &mut StdRng) -> v1::RaftEntry {
     }
 }
 
-fn lengths(disk: &Disk) -> BTreeMap<PathBuf, usize> {
+fn lengths(disk: &TestDisk) -> BTreeMap<PathBuf, usize> {
     let length = |path: PathBuf| match fs::metadata(&path) {
         // raft-log deletes a purged chunk after it has reported the sync.
         Err(error) if error.kind() == ErrorKind::NotFound => None,
-        found => Some((path, usize::try_from(found.expect("a chunk").len()).expect("small"))),
+        metadata => Some((path, usize::try_from(metadata.expect("a chunk").len()).expect("small"))),
     };
     disk.files("log", "wal").into_iter().filter_map(length).collect()
 }
@@ -70,21 +70,21 @@ fn a_power_cut_takes_nothing_that_was_acknowledged_and_leaves_a_log_that_opens()
     let (cuts, seed) = (number(CUTS, CUTS_DEFAULT), number(SEED, 7));
     println!("repeat it: {SEED}={seed} {CUTS}={cuts} cargo test -p mesh-coordinator --test all raft_store::power::");
     let mut random = StdRng::seed_from_u64(seed);
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let acknowledged = Arc::new(AtomicU64::new(0));
     let (mut lost, mut dropped) = (0, 0);
     for cut in 0..cuts {
-        let paced = Arc::new(Paced::default());
-        let syncs = Some(Arc::clone(&paced) as Arc<dyn wal::Disk>);
+        let scheduler = Arc::new(ManualSync::default());
+        let syncs = Some(Arc::clone(&scheduler) as Arc<dyn wal::SyncScheduler>);
         let opened = Wal::open_on(&disk.path("log"), cut > 0, disk.fatal.clone(), syncs);
         let wal = opened.unwrap_or_else(|error| panic!("after {cut} cuts a healthy disk is refused: {error}"));
         let mut next = wal.state().last.map_or(0, |last| last.index + 1);
-        let told = acknowledged.load(Ordering::SeqCst);
-        assert!(next >= told, "after {cut} cuts: {told} entries were acknowledged, {next} are there");
+        let acked = acknowledged.load(Ordering::SeqCst);
+        assert!(next >= acked, "after {cut} cuts: {acked} entries were acknowledged, {next} are there");
         let mut synced = lengths(&disk);
         let sync = || {
-            while paced.due() > 0 {
-                paced.sync();
+            while scheduler.pending() > 0 {
+                scheduler.sync();
             }
             lengths(&disk)
         };
@@ -94,12 +94,12 @@ fn a_power_cut_takes_nothing_that_was_acknowledged_and_leaves_a_log_that_opens()
         }
         for _ in 0..random.random_range(1..5) {
             let upto = next + random.random_range(1..4);
-            let telling = Arc::clone(&acknowledged);
+            let counter = Arc::clone(&acknowledged);
             let entries = (next..upto).map(|index| large(index, &mut random)).collect();
-            let tell = Box::new(move || {
-                telling.fetch_max(upto, Ordering::SeqCst);
+            let on_synced = Box::new(move || {
+                counter.fetch_max(upto, Ordering::SeqCst);
             });
-            wal.append(entries, tell).expect("written");
+            wal.append(entries, on_synced).expect("written");
             next = upto;
             if random.random_bool(0.5) {
                 synced = sync();
@@ -107,7 +107,7 @@ fn a_power_cut_takes_nothing_that_was_acknowledged_and_leaves_a_log_that_opens()
         }
         // The process ends with the power: what it had written is in the files, and of the rest nothing.
         drop(wal);
-        paced.fail();
+        scheduler.fail();
         dropped += next - acknowledged.load(Ordering::SeqCst);
         // A chunk is synced before the next one is written to.
         if let Some((newest, written)) = lengths(&disk).pop_last() {
@@ -117,6 +117,6 @@ fn a_power_cut_takes_nothing_that_was_acknowledged_and_leaves_a_log_that_opens()
             }
         }
     }
-    disk.assert_alive();
+    disk.assert_no_fatal_error();
     assert!(lost > cuts && dropped > 0, "{lost} sectors and {dropped} entries were at stake: this showed nothing");
 }

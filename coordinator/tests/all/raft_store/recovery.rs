@@ -3,16 +3,16 @@
 use std::fs;
 
 use mesh_coordinator::store::StoreError;
-use mesh_coordinator::store::history::{Entry, Point};
+use mesh_coordinator::store::history::{ChainPoint, HistoryEntry};
 use mesh_coordinator::store::machine;
 use mesh_coordinator::store::snapshot::{self, Snapshots};
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Command;
-use mesh_core::state::level::LEVEL;
+use mesh_core::state::cluster_version::CLUSTER_VERSION;
 use mesh_proto::v1;
 use mesh_proto::v1::raft_entry::Payload;
 
-use super::fixture::{Disk, lend, oracle, position};
+use super::fixture::{TestDisk, copy_missing_segments, oracle, position};
 
 const LAST: u64 = 60;
 
@@ -37,25 +37,25 @@ fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
 
 #[test]
 fn a_clean_restart_takes_the_stored_state() {
-    let disk = Disk::with_entries(LAST);
+    let disk = TestDisk::with_entries(LAST);
     let open = disk.open().expect("it opens");
     assert_eq!(open.store.summary(), oracle(LAST).summary, "nothing had to be applied again");
-    disk.assert_alive();
+    disk.assert_no_fatal_error();
 }
 
 #[test]
 fn a_deleted_store_is_rebuilt_to_the_same_hash() {
-    let disk = Disk::with_entries(LAST);
+    let disk = TestDisk::with_entries(LAST);
     fs::remove_dir_all(disk.path("state")).expect("removed");
     let open = disk.open().expect("it opens");
     assert_eq!(open.store.summary().applied, None, "nothing is left of it");
-    open.assert_is_whole(LAST);
-    disk.assert_alive();
+    open.assert_intact(LAST);
+    disk.assert_no_fatal_error();
 }
 
 #[test]
 fn a_deleted_store_is_rebuilt_from_the_snapshot_when_the_log_is_purged() {
-    let disk = Disk::with_entries(LAST);
+    let disk = TestDisk::with_entries(LAST);
     let open = disk.open().expect("it opens");
     open.snapshot();
     open.purge(LAST - 10);
@@ -64,34 +64,34 @@ fn a_deleted_store_is_rebuilt_from_the_snapshot_when_the_log_is_purged() {
     fs::remove_dir_all(disk.path("state")).expect("removed");
     let open = disk.open().expect("it opens");
     assert_eq!(open.store.summary(), oracle(LAST).summary, "the snapshot is where it was taken");
-    open.assert_is_whole(LAST + 9);
-    disk.assert_alive();
+    open.assert_intact(LAST + 9);
+    disk.assert_no_fatal_error();
 }
 
 #[test]
 fn a_store_of_garbage_is_rebuilt() {
     for name in ["db", "conf"] {
-        let disk = Disk::with_entries(LAST);
+        let disk = TestDisk::with_entries(LAST);
         overwrite(&disk.path("state").join(name), |bytes| {
             bytes.iter_mut().enumerate().for_each(|(at, byte)| *byte = u8::try_from(at * 31 % 251).expect("below 251"));
         });
         let open = disk.open().unwrap_or_else(|error| panic!("{name}: {error}"));
-        open.assert_is_whole(LAST);
-        disk.assert_alive();
+        open.assert_intact(LAST);
+        disk.assert_no_fatal_error();
     }
 }
 
 #[test]
 fn a_store_cut_short_is_rebuilt_or_caught_up() {
-    let disk = Disk::with_entries(LAST);
+    let disk = TestDisk::with_entries(LAST);
     overwrite(&disk.path("state").join("db"), |bytes| bytes.truncate(bytes.len() / 3));
-    disk.open().expect("it opens").assert_is_whole(LAST);
-    disk.assert_alive();
+    disk.open().expect("it opens").assert_intact(LAST);
+    disk.assert_no_fatal_error();
 }
 
 #[test]
 fn an_old_store_is_caught_up_from_the_log() {
-    let disk = Disk::with_entries(LAST / 2);
+    let disk = TestDisk::with_entries(LAST / 2);
     copy_dir(&disk.path("state"), &disk.path("old"));
     let open = disk.open().expect("it opens");
     open.append(LAST / 2 + 1, LAST);
@@ -101,13 +101,13 @@ fn an_old_store_is_caught_up_from_the_log() {
     fs::rename(disk.path("old"), disk.path("state")).expect("renamed");
     let open = disk.open().expect("it opens");
     assert_eq!(open.store.summary(), oracle(LAST / 2).summary);
-    open.assert_is_whole(LAST);
+    open.assert_intact(LAST);
 }
 
 /// sled syncs when it likes: after a power cut it can hold what the log, not yet synced, does not.
 #[test]
-fn a_store_ahead_of_the_log_is_not_believed() {
-    let disk = Disk::with_entries(LAST / 2);
+fn a_store_ahead_of_the_log_is_discarded() {
+    let disk = TestDisk::with_entries(LAST / 2);
     copy_dir(&disk.path("log"), &disk.path("old"));
     let open = disk.open().expect("it opens");
     open.append(LAST / 2 + 1, LAST);
@@ -115,15 +115,15 @@ fn a_store_ahead_of_the_log_is_not_believed() {
     drop(open);
     fs::remove_dir_all(disk.path("log")).expect("removed");
     fs::rename(disk.path("old"), disk.path("log")).expect("renamed");
-    disk.forget_reach();
+    disk.remove_watermark();
     let open = disk.open().expect("it opens");
     assert_eq!(open.store.summary().applied, None, "it is thrown away as a whole");
-    open.assert_is_whole(LAST / 2);
+    open.assert_intact(LAST / 2);
 }
 
 #[test]
-fn a_store_that_applied_other_commands_than_the_log_holds_is_not_believed() {
-    let (disk, other) = (Disk::with_entries(LAST), Disk::new());
+fn a_store_that_diverges_from_the_log_is_discarded() {
+    let (disk, other) = (TestDisk::with_entries(LAST), TestDisk::new());
     let open = other.open().expect("it opens");
     let shifted = (0..=LAST).map(|index| {
         let mut entry = super::fixture::entry(if index > 40 { index + 1 } else { index });
@@ -134,12 +134,12 @@ fn a_store_that_applied_other_commands_than_the_log_holds_is_not_believed() {
     drop(open);
     fs::remove_dir_all(disk.path("state")).expect("removed");
     copy_dir(&other.path("state"), &disk.path("state"));
-    disk.open().expect("it opens").assert_is_whole(LAST);
+    disk.open().expect("it opens").assert_intact(LAST);
 }
 
 /// Takes snapshots at 60 and 120 with 12 entries after, and damages the newer one.
-fn with_newest_snapshot_damaged(purged: u64) -> Disk {
-    let disk = Disk::with_entries(LAST);
+fn with_newest_snapshot_damaged(purged: u64) -> TestDisk {
+    let disk = TestDisk::with_entries(LAST);
     let open = disk.open().expect("it opens");
     open.snapshot();
     open.append(LAST + 1, 2 * LAST);
@@ -159,17 +159,17 @@ fn with_newest_snapshot_damaged(purged: u64) -> Disk {
 }
 
 #[test]
-fn a_damaged_snapshot_gives_way_to_the_older_one() {
+fn a_damaged_snapshot_falls_back_to_the_older_one() {
     let disk = with_newest_snapshot_damaged(LAST - 5);
     fs::remove_dir_all(disk.path("state")).expect("removed");
     let open = disk.open().expect("it opens");
     assert_eq!(open.store.summary(), oracle(LAST).summary);
-    open.assert_is_whole(2 * LAST + 12);
+    open.assert_intact(2 * LAST + 12);
     assert_eq!(disk.files("snapshots", "damaged").len(), 1, "it is kept for people to look at");
 }
 
 #[test]
-fn a_damaged_snapshot_beyond_which_the_log_is_purged_is_refused_in_words() {
+fn a_damaged_snapshot_with_a_purged_log_fails_with_instructions() {
     let disk = with_newest_snapshot_damaged(2 * LAST - 5);
     fs::remove_dir_all(disk.path("state")).expect("removed");
     let error = disk.open().err().expect("nothing holds entries 61 to 115 any more");
@@ -183,12 +183,12 @@ fn a_good_store_makes_up_for_a_damaged_snapshot_at_once() {
     let open = disk.open().expect("it opens");
     let covered = open.store.newest_snapshot().expect("a new one").summary.applied;
     assert_eq!(covered, Some(position(2 * LAST + 12)), "what is purged is in a snapshot again");
-    open.assert_is_whole(2 * LAST + 12);
+    open.assert_intact(2 * LAST + 12);
 }
 
 #[test]
-fn a_snapshot_holds_the_whole_state_and_the_audit_since_the_last_segment() {
-    let disk = Disk::with_entries(LAST);
+fn a_snapshot_contains_the_state_and_the_audit_since_the_last_segment() {
+    let disk = TestDisk::with_entries(LAST);
     let open = disk.open().expect("it opens");
     open.snapshot();
     let file = open.store.newest_snapshot().expect("just taken");
@@ -198,16 +198,16 @@ fn a_snapshot_holds_the_whole_state_and_the_audit_since_the_last_segment() {
         Ok(())
     });
     let ((machine, base), expected) = (loaded.expect("it reads back"), oracle(LAST));
-    assert_eq!((machine.summary, machine.fleet), (expected.summary.clone(), expected.fleet));
+    assert_eq!((machine.summary, machine.cluster), (expected.summary.clone(), expected.cluster));
     assert_eq!(base, open.store.history().sealed());
-    let head = records.iter().try_fold(base.head(), |head, record| head.follow(record));
+    let head = records.iter().try_fold(base.head(), |head, record| head.advance(record));
     assert_eq!(head.expect("the chain holds"), expected.summary.audit);
     assert!(records.len() < 10, "what is sealed is not in it: {} records", records.len());
 }
 
 #[test]
-fn every_changed_byte_of_a_snapshot_is_found() {
-    let disk = Disk::with_entries(20);
+fn every_changed_byte_of_a_snapshot_is_detected() {
+    let disk = TestDisk::with_entries(20);
     let open = disk.open().expect("it opens");
     open.snapshot();
     let path = open.store.newest_snapshot().expect("just taken").path;
@@ -228,7 +228,7 @@ fn every_changed_byte_of_a_snapshot_is_found() {
 
 #[test]
 fn an_installed_snapshot_replaces_the_state() {
-    let (leader, follower) = (Disk::with_entries(LAST), Disk::with_entries(9));
+    let (leader, follower) = (TestDisk::with_entries(LAST), TestDisk::with_entries(9));
     let (from, to) = (leader.open().expect("it opens"), follower.open().expect("it opens"));
     from.snapshot();
     let mut part = to.store.receive_snapshot().expect("there is room");
@@ -237,13 +237,13 @@ fn an_installed_snapshot_replaces_the_state() {
     to.store.install_snapshot(&path, Some(part)).expect("it is good");
     assert_eq!(to.store.summary(), from.store.summary());
     assert_eq!(to.state_hash(), from.state_hash());
-    lend(&leader, &follower, &to);
+    copy_missing_segments(&leader, &follower, &to);
     to.purge(LAST);
     drop(to);
     let to = follower.open().expect("it opens");
     assert_eq!(to.store.summary(), oracle(LAST).summary, "and stays over a restart");
     to.append(LAST + 1, LAST + 5);
-    to.assert_is_whole(LAST + 5);
+    to.assert_intact(LAST + 5);
 }
 
 /// An entry after the last one of `disk`.
@@ -251,28 +251,31 @@ fn committed(index: u64, command: Vec<u8>) -> v1::RaftEntry {
     v1::RaftEntry { log_id: Some(position(index).into()), payload: Some(Payload::Command(command)) }
 }
 
-fn raised(level: u32) -> Vec<u8> {
-    machine::encode_command(Timestamp::from_millis(5_000), &Command::RaiseLevel { level })
+fn raise_version_command(cluster_version: u32) -> Vec<u8> {
+    machine::encode_command(Timestamp::from_millis(5_000), &Command::RaiseClusterVersion { cluster_version })
 }
 
-fn assert_ends_as_too_old(disk: &Disk, applied: Result<(), StoreError>) {
+fn assert_ends_as_too_old(disk: &TestDisk, applied: Result<(), StoreError>) {
     let error = applied.expect_err("this version cannot go on").to_string();
     assert!(error.contains("Install the version that the other coordinators run"), "{error}");
-    assert!(!disk.deaths.lock().expect("no panic").is_empty(), "the process ends");
+    assert!(!disk.fatal_errors.lock().expect("no panic").is_empty(), "the process ends");
 }
 
 #[test]
-fn a_coordinator_that_is_older_than_the_level_of_the_mesh_ends() {
-    let disk = Disk::with_entries(9);
+fn a_coordinator_older_than_the_cluster_version_exits() {
+    let disk = TestDisk::with_entries(9);
     let open = disk.open().expect("it opens");
-    assert_ends_as_too_old(&disk, open.store.apply(vec![committed(10, raised(LEVEL + 1))]).map(drop));
+    assert_ends_as_too_old(
+        &disk,
+        open.store.apply(vec![committed(10, raise_version_command(CLUSTER_VERSION + 1))]).map(drop),
+    );
 }
 
 #[test]
 fn a_field_that_is_unknown_here_is_not_ignored() {
-    let disk = Disk::with_entries(9);
+    let disk = TestDisk::with_entries(9);
     let open = disk.open().expect("it opens");
-    let mut command = raised(LEVEL);
+    let mut command = raise_version_command(CLUSTER_VERSION);
     // Field 1000, a number: from a later version.
     command.extend([0xc0, 0x3e, 1]);
     assert_ends_as_too_old(&disk, open.store.apply(vec![committed(10, command)]).map(drop));
@@ -280,17 +283,17 @@ fn a_field_that_is_unknown_here_is_not_ignored() {
 
 #[test]
 fn neither_the_disk_nor_the_snapshot_of_a_newer_version_is_taken_for_damaged() {
-    let disk = Disk::with_entries(9);
+    let disk = TestDisk::with_entries(9);
     let open = disk.open().expect("it opens");
-    let mut fleet = open.store.with_machine(|machine| machine.fleet.clone());
-    fleet.level = LEVEL + 1;
+    let mut cluster = open.store.with_machine(|machine| machine.cluster.clone());
+    cluster.cluster_version = CLUSTER_VERSION + 1;
     let summary = open.store.summary();
     let snapshots = Snapshots::open(&disk.path("snapshots"), 2).expect("the directory");
     let mut history = Vec::new();
     for audit in open.store.audit(0, usize::MAX).expect("the audit") {
-        history.push(Ok(Entry { audit, retired: Vec::new() }));
+        history.push(Ok(HistoryEntry { audit, retired: Vec::new() }));
     }
-    let newer = snapshots.write(&fleet, &summary, Point::default(), history.into_iter()).expect("there is room");
+    let newer = snapshots.write(&cluster, &summary, ChainPoint::default(), history.into_iter()).expect("there is room");
     assert_ends_as_too_old(&disk, open.store.install_snapshot(&newer.path, None).map(drop));
     drop(open);
     let error = disk.open().err().expect("it needs the newer version").to_string();
@@ -300,7 +303,7 @@ fn neither_the_disk_nor_the_snapshot_of_a_newer_version_is_taken_for_damaged() {
 
 #[test]
 fn a_damaged_snapshot_replaces_nothing() {
-    let (leader, follower) = (Disk::with_entries(LAST), Disk::with_entries(9));
+    let (leader, follower) = (TestDisk::with_entries(LAST), TestDisk::with_entries(9));
     let (from, to) = (leader.open().expect("it opens"), follower.open().expect("it opens"));
     from.snapshot();
     let mut bytes = fs::read(from.store.newest_snapshot().expect("just taken").path).expect("the file");
@@ -309,13 +312,13 @@ fn a_damaged_snapshot_replaces_nothing() {
     part.append(&bytes).expect("room");
     let path = part.path().to_owned();
     assert!(matches!(to.store.install_snapshot(&path, Some(part)), Err(StoreError::SnapshotCorrupt { .. })));
-    to.assert_is_whole(9);
+    to.assert_intact(9);
     assert!(!path.exists(), "and nothing is left of it");
 }
 
 #[test]
-fn a_damaged_log_is_named_by_its_file_and_the_place_in_it() {
-    let disk = Disk::with_entries(LAST);
+fn a_damaged_log_is_reported_with_file_and_offset() {
+    let disk = TestDisk::with_entries(LAST);
     let chunk = disk.files("log", "wal").remove(0);
     overwrite(&chunk, |bytes| {
         let middle = bytes.len() / 2;

@@ -8,13 +8,13 @@ use mesh_coordinator::consensus::types::Types;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 
-use super::fixture::Disk;
+use super::fixture::TestDisk;
 
 struct Builder;
 
-impl StoreBuilder<Types, LogStore, StateMachine, Disk> for Builder {
-    async fn build(&self) -> Result<(Disk, LogStore, StateMachine), StorageError<Types>> {
-        let disk = Disk::new();
+impl StoreBuilder<Types, LogStore, StateMachine, TestDisk> for Builder {
+    async fn build(&self) -> Result<(TestDisk, LogStore, StateMachine), StorageError<Types>> {
+        let disk = TestDisk::new();
         let open = disk.open().expect("an empty disk opens");
         Ok((disk, LogStore::new(Arc::clone(&open.wal)), StateMachine::new(open.store)))
     }

@@ -7,15 +7,15 @@ use mesh_coordinator::consensus::{Backup, ConsensusError, Leadership, Membership
 use mesh_coordinator::replicated::Replicated;
 use mesh_core::model::ids::{Hash32, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
-use mesh_core::state::{Command, Fleet, Reply};
+use mesh_core::state::{ClusterState, Command, Reply};
 use mesh_proto::v1;
 use mesh_runtime::clock;
 use tokio::sync::watch;
 use tonic::async_trait;
 
 /// What all nodes of a test share: one state, one leader.
-pub struct Shared {
-    fleet: Mutex<Fleet>,
+pub struct FakeCluster {
+    cluster: Mutex<ClusterState>,
     commands: Mutex<Vec<Command>>,
     changes: Mutex<Vec<MembershipChange>>,
     applied: watch::Sender<u64>,
@@ -26,37 +26,37 @@ pub struct Shared {
     /// Proposals that were made, and confirmations that were refused.
     pub proposed: watch::Sender<u64>,
     /// Of them, those that close an intent.
-    pub closing: watch::Sender<u64>,
+    pub finish_proposals: watch::Sender<u64>,
     pub refused: watch::Sender<u64>,
     /// How often a node has looked at the state.
-    looks: AtomicU64,
+    reads: AtomicU64,
     /// Whether those who follow hear the leader.
-    pub hears_leader: AtomicBool,
+    pub has_leader_contact: AtomicBool,
     nodes: Mutex<Vec<(u64, String, watch::Sender<Leadership>)>>,
 }
 
-impl Shared {
+impl FakeCluster {
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
-            fleet: Mutex::default(),
+            cluster: Mutex::default(),
             commands: Mutex::default(),
             changes: Mutex::default(),
             applied: watch::channel(0).0,
             quorum: watch::channel(true).0,
             commits: watch::channel(true).0,
             proposed: watch::channel(0).0,
-            closing: watch::channel(0).0,
+            finish_proposals: watch::channel(0).0,
             refused: watch::channel(0).0,
-            looks: AtomicU64::new(0),
-            hears_leader: AtomicBool::new(true),
+            reads: AtomicU64::new(0),
+            has_leader_contact: AtomicBool::new(true),
             nodes: Mutex::default(),
         })
     }
 
-    pub fn join(self: &Arc<Self>, id: u64, address: &str) -> Arc<Fake> {
+    pub fn join(self: &Arc<Self>, id: u64, address: &str) -> Arc<FakeReplica> {
         let leadership = watch::channel(Leadership::default());
         self.nodes.lock().expect("no panic").push((id, address.to_owned(), leadership.0));
-        Arc::new(Fake { id, shared: Arc::clone(self), leadership: leadership.1 })
+        Arc::new(FakeReplica { id, shared: Arc::clone(self), leadership: leadership.1 })
     }
 
     pub fn elect(&self, leader: u64) {
@@ -69,28 +69,28 @@ impl Shared {
         }
     }
 
-    pub fn set_quorum(&self, there: bool) {
-        self.quorum.send_replace(there);
+    pub fn set_quorum(&self, available: bool) {
+        self.quorum.send_replace(available);
     }
 
     /// Proposals made meanwhile commit later.
-    pub fn set_commits(&self, going: bool) {
-        self.commits.send_replace(going);
+    pub fn set_commits(&self, enabled: bool) {
+        self.commits.send_replace(enabled);
     }
 
     pub fn apply(&self, command: &Command) -> Reply {
-        let reply = self.fleet.lock().expect("no panic").apply(clock::unix_now(), command).reply;
+        let reply = self.cluster.lock().expect("no panic").apply(clock::unix_now(), command).reply;
         self.commands.lock().expect("no panic").push(command.clone());
         self.applied.send_modify(|index| *index += 1);
         reply
     }
 
-    pub fn with_fleet<T>(&self, look: impl FnOnce(&Fleet) -> T) -> T {
-        look(&self.fleet.lock().expect("no panic"))
+    pub fn with_cluster<T>(&self, read: impl FnOnce(&ClusterState) -> T) -> T {
+        read(&self.cluster.lock().expect("no panic"))
     }
 
-    pub fn looks(&self) -> u64 {
-        self.looks.load(Ordering::Relaxed)
+    pub fn reads(&self) -> u64 {
+        self.reads.load(Ordering::Relaxed)
     }
 
     pub fn commands(&self) -> Vec<Command> {
@@ -102,32 +102,34 @@ impl Shared {
     }
 
     /// Waits until `count` has reached `least`.
-    pub async fn counted(&self, count: &watch::Sender<u64>, least: u64) {
+    pub async fn wait_for_count(&self, count: &watch::Sender<u64>, min: u64) {
         let mut count = count.subscribe();
         let reached = count.wait_for(|count| *count >= least);
-        let reached = tokio::time::timeout(super::world::PATIENCE, reached).await;
+        let reached = tokio::time::timeout(super::harness::WAIT_TIMEOUT, reached).await;
         reached.expect("it happens").expect("the sender lives");
     }
 
     /// Waits until the state is as wanted.
-    pub async fn until(&self, what: &str, holds: impl Fn(&Fleet) -> bool) {
+    pub async fn wait_until(&self, description: &str, condition: impl Fn(&ClusterState) -> bool) {
         let mut applied = self.applied.subscribe();
-        let seen = async {
-            while !self.with_fleet(&holds) {
+        let wait = async {
+            while !self.with_cluster(&holds) {
                 applied.changed().await.expect("the sender lives");
             }
         };
-        tokio::time::timeout(super::world::PATIENCE, seen).await.unwrap_or_else(|_| panic!("never: {what}"));
+        tokio::time::timeout(super::harness::WAIT_TIMEOUT, wait)
+            .await
+            .unwrap_or_else(|_| panic!("never: {description}"));
     }
 }
 
-pub struct Fake {
+pub struct FakeReplica {
     id: u64,
-    shared: Arc<Shared>,
+    shared: Arc<FakeCluster>,
     leadership: watch::Receiver<Leadership>,
 }
 
-impl Fake {
+impl FakeReplica {
     fn check(&self) -> Result<(), ConsensusError> {
         let leadership = self.leadership.borrow();
         if leadership.is_self { Ok(()) } else { Err(ConsensusError::NotLeader { leader: leadership.leader.clone() }) }
@@ -135,15 +137,17 @@ impl Fake {
 }
 
 #[async_trait]
-impl Replicated for Fake {
+impl Replicated for FakeReplica {
     async fn propose(&self, command: Command) -> Result<Reply, ConsensusError> {
         self.check()?;
         self.shared.proposed.send_modify(|count| *count += 1);
-        self.shared.closing.send_modify(|count| *count += u64::from(matches!(command, Command::CloseIntent { .. })));
+        self.shared
+            .finish_proposals
+            .send_modify(|count| *count += u64::from(matches!(command, Command::FinishIntent { .. })));
         let mut quorum = self.shared.quorum.subscribe();
-        quorum.wait_for(|there| *there).await.expect("the sender lives");
+        quorum.wait_for(|available| *available).await.expect("the sender lives");
         let mut commits = self.shared.commits.subscribe();
-        commits.wait_for(|going| *going).await.expect("the sender lives");
+        commits.wait_for(|enabled| *enabled).await.expect("the sender lives");
         self.check()?;
         Ok(self.shared.apply(&command))
     }
@@ -157,13 +161,13 @@ impl Replicated for Fake {
         Err(ConsensusError::Unavailable("no quorum".to_owned()))
     }
 
-    fn look(&self, look: &mut dyn FnMut(&Fleet)) {
-        self.shared.looks.fetch_add(1, Ordering::Relaxed);
-        self.shared.with_fleet(look);
+    fn read_state(&self, read_state: &mut dyn FnMut(&ClusterState)) {
+        self.shared.reads.fetch_add(1, Ordering::Relaxed);
+        self.shared.with_cluster(read_state);
     }
 
     fn now(&self) -> Timestamp {
-        self.shared.with_fleet(|fleet| fleet.now).max(clock::unix_now())
+        self.shared.with_cluster(|cluster| cluster.now).max(clock::unix_now())
     }
 
     fn applied(&self) -> watch::Receiver<u64> {
@@ -174,8 +178,8 @@ impl Replicated for Fake {
         self.leadership.clone()
     }
 
-    fn hears_leader(&self) -> bool {
-        self.shared.hears_leader.load(Ordering::Relaxed)
+    fn has_leader_contact(&self) -> bool {
+        self.shared.has_leader_contact.load(Ordering::Relaxed)
     }
 
     fn membership(&self) -> v1::Membership {
@@ -196,7 +200,7 @@ impl Replicated for Fake {
         self.check()
     }
 
-    async fn found(&self) -> Result<(), ConsensusError> {
+    async fn bootstrap(&self) -> Result<(), ConsensusError> {
         Err(ConsensusError::Refused("it is founded already".to_owned()))
     }
 

@@ -29,29 +29,29 @@ use super::{CallError, unix_ms};
 pub(super) const BODY_MAX: usize = 32 * 1024 * 1024;
 
 tokio::task_local! {
-    static OBSERVED: Cell<Observed>;
+    static ATTEMPT: Cell<AttemptInfo>;
 }
 
 #[derive(Clone, Copy, Default)]
-struct Observed {
+struct AttemptInfo {
     is_sent: bool,
     date_ms: Option<u64>,
 }
 
 /// Reports to the [`run`] that polls the request, limits the size of the response, and refuses truncated XML.
 #[derive(Debug)]
-pub(crate) struct Observer;
+pub(crate) struct AttemptInterceptor;
 
 /// Also returns the date of the response.
 pub(super) async fn run<T, E: ProvideErrorMetadata + Error + 'static>(
     action: &'static str,
-    within: Duration,
+    time_limit: Duration,
     request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> (Result<T, CallError>, Option<u64>) {
-    let observing = async { (timeout(within, request).await, OBSERVED.with(Cell::get)) };
-    let (ended, Observed { is_sent, date_ms }) = OBSERVED.scope(Cell::default(), observing).await;
+    let observing = async { (timeout(within, request).await, ATTEMPT.with(Cell::get)) };
+    let (outcome, AttemptInfo { is_sent, date_ms }) = ATTEMPT.scope(Cell::default(), observing).await;
     let timed_out = || format!("timed out after {} s", within.as_secs());
-    let result = match ended {
+    let result = match outcome {
         Ok(result) => result.map_err(|error| CallError::from_sdk(action, &error, is_sent)),
         Err(_) if is_sent => Err(CallError::Unanswered { action, reason: timed_out() }),
         // Before it sends, the SDK waits only for credentials.
@@ -60,7 +60,7 @@ pub(super) async fn run<T, E: ProvideErrorMetadata + Error + 'static>(
     (result, date_ms)
 }
 
-impl Intercept for Observer {
+impl Intercept for AttemptInterceptor {
     fn name(&self) -> &'static str {
         "Observer"
     }
@@ -71,7 +71,7 @@ impl Intercept for Observer {
         _: &RuntimeComponents,
         _: &mut ConfigBag,
     ) -> Result<(), BoxError> {
-        Ok(OBSERVED.try_with(|observed| observed.set(Observed { is_sent: true, date_ms: None }))?)
+        Ok(ATTEMPT.try_with(|observed| observed.set(AttemptInfo { is_sent: true, date_ms: None }))?)
     }
 
     fn modify_before_deserialization(
@@ -86,7 +86,7 @@ impl Intercept for Observer {
         *response.body_mut() = SdkBody::from_body_1_x(Limited::new(body, BODY_MAX));
         let date = response.headers().get("date").and_then(|date| DateTime::from_str(date, Format::HttpDate).ok());
         let date_ms = date.as_ref().and_then(unix_ms);
-        Ok(OBSERVED.try_with(|observed| observed.set(Observed { is_sent: true, date_ms }))?)
+        Ok(ATTEMPT.try_with(|observed| observed.set(AttemptInfo { is_sent: true, date_ms }))?)
     }
 
     fn read_after_deserialization(
@@ -133,11 +133,11 @@ mod tests {
 
     #[test]
     fn xml_is_truncated_until_its_root_is_closed() {
-        for whole in ["", r#"{"a":"<b>"}"#, "<A/>", "<?xml version=\"1.0\"?>\n <A xmlns=\"a/b\"><B/></A>\n"] {
-            assert!(!is_truncated_xml(whole), "{whole}");
+        for complete in ["", r#"{"a":"<b>"}"#, "<A/>", "<?xml version=\"1.0\"?>\n <A xmlns=\"a/b\"><B/></A>\n"] {
+            assert!(!is_truncated_xml(complete), "{complete}");
         }
-        for cut in ["<A", "<A>", "<A><B/>", "<A><B>1</B>", "<A><B>1</B><", "<?xml version=\"1.0\"?><A></A"] {
-            assert!(is_truncated_xml(cut), "{cut}");
+        for truncated in ["<A", "<A>", "<A><B/>", "<A><B>1</B>", "<A><B>1</B><", "<?xml version=\"1.0\"?><A></A"] {
+            assert!(is_truncated_xml(truncated), "{truncated}");
         }
     }
 }

@@ -14,10 +14,10 @@ use aws_sdk_dynamodb::types::{
 };
 use mesh_core::model::ids::RegionId;
 
-use super::{Aws, CallError, RESPONSE_WITHIN, client};
+use super::{Aws, CallError, RESPONSE_TIMEOUT, client};
+use crate::plan::budget::CapacityUnits;
 use crate::plan::condition::Condition;
 use crate::plan::item::Item;
-use crate::plan::pace::Units;
 use crate::plan::settings::Settings;
 pub(crate) use description::Description;
 use items::{from_table, to_attributes, to_value};
@@ -34,11 +34,11 @@ pub(crate) struct Table {
 
 /// One page of a scan.
 #[derive(Debug)]
-pub(crate) struct Page {
+pub(crate) struct ScanPage {
     pub items: Vec<Item>,
     /// The key after which the next page begins. None: this is the last page.
-    pub last: Option<Item>,
-    pub consumed: Units,
+    pub last_key: Option<Item>,
+    pub consumed: CapacityUnits,
 }
 
 /// `INSERT INTO "table" VALUE {'name': ?, …}`, with the attributes in the item's order. It never replaces an item.
@@ -49,16 +49,16 @@ pub(crate) struct Insert<'a> {
 }
 
 #[derive(Debug)]
-pub(crate) struct Inserted {
+pub(crate) struct InsertResult {
     /// One for each statement.
     pub errors: Vec<Option<CallError>>,
-    pub consumed: Units,
+    pub consumed: CapacityUnits,
 }
 
 #[derive(Debug, PartialEq)]
-pub(crate) enum Written {
+pub(crate) enum WriteResult {
     /// With the capacity that it has used.
-    Applied(Units),
+    Applied(CapacityUnits),
     /// The condition failed on this item.
     Rejected(Option<Item>),
 }
@@ -77,9 +77,9 @@ impl Table {
     pub async fn describe(&self) -> Result<(Description, Option<u64>), CallError> {
         let action = "dynamodb:DescribeTable";
         let request = self.client.describe_table().table_name(&self.name);
-        let tried = self.aws.tried(action, RESPONSE_WITHIN, || request.clone().send()).await;
-        let table = tried.result?.table.filter(|table| !table.key_schema().is_empty());
-        Ok((Description(table.ok_or_else(|| CallError::incomplete(action, "Table"))?), tried.date_ms))
+        let outcome = self.aws.call_with_retries(action, RESPONSE_TIMEOUT, || request.clone().send()).await;
+        let table = outcome.result?.table.filter(|table| !table.key_schema().is_empty());
+        Ok((Description(table.ok_or_else(|| CallError::incomplete(action, "Table"))?), outcome.date_ms))
     }
 
     /// The settings that must be equal on both sides of a copy.
@@ -103,7 +103,7 @@ impl Table {
         (segment, segments): (u32, u32),
         after: Option<&Item>,
         items_max: u64,
-    ) -> Result<Page, CallError> {
+    ) -> Result<ScanPage, CallError> {
         let request = self
             .client
             .scan()
@@ -116,9 +116,9 @@ impl Table {
             .set_exclusive_start_key(after.map(to_attributes));
         let output = self.aws.call(SCAN, || request.clone().send()).await?;
         let items = output.items.ok_or_else(|| CallError::incomplete(SCAN, "Items"))?;
-        Ok(Page {
+        Ok(ScanPage {
             items: items.into_iter().map(|item| from_table(SCAN, item)).collect::<Result<_, _>>()?,
-            last: output.last_evaluated_key.map(|key| from_table(SCAN, key)).transpose()?,
+            last_key: output.last_evaluated_key.map(|key| from_table(SCAN, key)).transpose()?,
             consumed: units(output.consumed_capacity),
         })
     }
@@ -129,7 +129,7 @@ impl Table {
     }
 
     /// Up to 25 inserts. They are not one transaction.
-    pub async fn insert(&self, inserts: &[Insert<'_>]) -> Result<Inserted, CallError> {
+    pub async fn insert(&self, inserts: &[Insert<'_>]) -> Result<InsertResult, CallError> {
         let action = "dynamodb:PartiQLInsert";
         let statement = |insert: &Insert<'_>| {
             let parameters = insert.item.0.values().map(to_value).collect();
@@ -149,14 +149,14 @@ impl Table {
             message: error.message.unwrap_or_default(),
             status: 400,
         };
-        Ok(Inserted {
+        Ok(InsertResult {
             errors: responses.into_iter().map(|response| response.error.map(refused)).collect(),
             consumed: units(output.consumed_capacity.unwrap_or_default()),
         })
     }
 
     /// Replaces an item if the condition holds.
-    pub async fn put(&self, item: &Item, condition: Option<&Condition>) -> Result<Written, CallError> {
+    pub async fn put(&self, item: &Item, condition: Option<&Condition>) -> Result<WriteResult, CallError> {
         let send = || async {
             let request = self.client.put_item().table_name(&self.name).set_item(Some(to_attributes(item)));
             let request = request
@@ -174,7 +174,7 @@ impl Table {
         self.write("dynamodb:PutItem", send).await
     }
 
-    pub async fn delete(&self, key: &Item, condition: Option<&Condition>) -> Result<Written, CallError> {
+    pub async fn delete(&self, key: &Item, condition: Option<&Condition>) -> Result<WriteResult, CallError> {
         let send = || async {
             let request = self.client.delete_item().table_name(&self.name).set_key(Some(to_attributes(key)));
             let request = request
@@ -193,7 +193,7 @@ impl Table {
     }
 
     /// A failed condition is a result, not an error.
-    async fn write<E, F>(&self, action: &'static str, send: impl Fn() -> F) -> Result<Written, CallError>
+    async fn write<E, F>(&self, action: &'static str, send: impl Fn() -> F) -> Result<WriteResult, CallError>
     where
         F: Future<Output = Result<Option<ConsumedCapacity>, SdkError<E>>>,
         E: ProvideErrorMetadata + Error + 'static,
@@ -208,8 +208,8 @@ impl Table {
             failed.map(|failed| Err(failed.item.clone())).ok_or(error)
         };
         Ok(match self.aws.call(action, send).await? {
-            Ok(consumed) => Written::Applied(units(consumed)),
-            Err(found) => Written::Rejected(found.map(|item| from_table(action, item)).transpose()?),
+            Ok(consumed) => WriteResult::Applied(units(consumed)),
+            Err(existing) => WriteResult::Rejected(existing.map(|item| from_table(action, item)).transpose()?),
         })
     }
 
@@ -222,11 +222,11 @@ impl Table {
     }
 }
 
-fn units(consumed: impl IntoIterator<Item = ConsumedCapacity>) -> Units {
-    let mut sum = Units::default();
-    for one in consumed {
-        sum.table += one.table.map_or(one.capacity_units, |table| table.capacity_units).unwrap_or_default();
-        for (name, index) in one.global_secondary_indexes.into_iter().flatten() {
+fn units(consumed: impl IntoIterator<Item = ConsumedCapacity>) -> CapacityUnits {
+    let mut sum = CapacityUnits::default();
+    for capacity in consumed {
+        sum.table += capacity.table.map_or(capacity.capacity_units, |table| table.capacity_units).unwrap_or_default();
+        for (name, index) in capacity.global_secondary_indexes.into_iter().flatten() {
             *sum.indexes.entry(name).or_default() += index.capacity_units.unwrap_or_default();
         }
     }
@@ -239,7 +239,7 @@ mod tests {
 
     use super::*;
     use crate::aws::fake::{Fake, region, response};
-    use crate::plan::condition::{Expected, condition};
+    use crate::plan::condition::{ExpectedItem, condition};
     use crate::plan::item::item;
 
     fn table(fake: &Fake) -> Table {
@@ -281,9 +281,9 @@ mod tests {
     async fn a_failed_condition_returns_the_item_that_was_found() {
         let body = r#"{"__type":"x#ConditionalCheckFailedException","message":"m","Item":{"pk":{"S":"a"}}}"#;
         let table = table(&Fake::new([response(400, &[], body), response(400, &[], body)]));
-        let (key, absent) = (item!({"pk": {"S": "a"}}), condition("pk", Expected::Nothing));
+        let (key, absent) = (item!({"pk": {"S": "a"}}), condition("pk", ExpectedItem::Absent));
         for written in [table.put(&key, Some(&absent)).await, table.delete(&key, Some(&absent)).await] {
-            assert_eq!(written.expect("a result"), Written::Rejected(Some(key.clone())));
+            assert_eq!(written.expect("a result"), WriteResult::Rejected(Some(key.clone())));
         }
     }
 }

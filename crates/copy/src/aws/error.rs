@@ -9,7 +9,7 @@ use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 
 /// Throttling of the account or the table, or a fault of the service. Any other refusal is permanent.
-const PASSING: &[&str] = &[
+const RETRYABLE: &[&str] = &[
     "InternalError",
     "InternalServerError",
     "InternalServiceError",
@@ -34,7 +34,7 @@ const EXPIRED: &[&str] = &["ExpiredToken", "ExpiredTokenException", "RequestExpi
 const DENIED: &[&str] = &["AccessDenied", "AccessDeniedException"];
 
 /// AWS does not know the credentials, or the signature is not theirs.
-const UNKNOWN: &[&str] = &[
+const INVALID_CREDENTIALS: &[&str] = &[
     "InvalidAccessKeyId",
     "InvalidClientTokenId",
     "SignatureDoesNotMatch",
@@ -56,7 +56,7 @@ pub enum CallError {
     #[error("no AWS credentials: {0}")]
     Credentials(String),
     #[error("this host has no CA certificates: install ca-certificates or set SSL_CERT_FILE")]
-    NoAuthorities,
+    NoCaCertificates,
 }
 
 impl CallError {
@@ -104,35 +104,35 @@ impl CallError {
     pub fn code(&self) -> &str {
         match self {
             Self::Refused { code, .. } => code,
-            Self::Unanswered { .. } | Self::Unreadable { .. } | Self::Credentials(_) | Self::NoAuthorities => "",
+            Self::Unanswered { .. } | Self::Unreadable { .. } | Self::Credentials(_) | Self::NoCaCertificates => "",
         }
     }
 
-    pub(crate) fn is(&self, code: &str) -> bool {
+    pub(crate) fn has_code(&self, code: &str) -> bool {
         self.code() == code
     }
 
-    pub(super) fn may_pass(&self) -> bool {
+    pub(super) fn is_retryable(&self) -> bool {
         match self {
             Self::Refused { code, status, .. } => {
-                *status >= 500 || PASSING.contains(&code.as_str()) || EXPIRED.contains(&code.as_str())
+                *status >= 500 || RETRYABLE.contains(&code.as_str()) || EXPIRED.contains(&code.as_str())
             }
             Self::Unanswered { .. } => true,
-            Self::Unreadable { .. } | Self::Credentials(_) | Self::NoAuthorities => false,
+            Self::Unreadable { .. } | Self::Credentials(_) | Self::NoCaCertificates => false,
         }
     }
 
-    pub(super) fn may_have_happened(&self) -> bool {
+    pub(super) fn may_have_applied(&self) -> bool {
         match self {
             Self::Refused { status, .. } => *status >= 500 || *status == 200,
             Self::Unanswered { .. } => true,
-            Self::Unreadable { .. } | Self::Credentials(_) | Self::NoAuthorities => false,
+            Self::Unreadable { .. } | Self::Credentials(_) | Self::NoCaCertificates => false,
         }
     }
 
     /// AWS rejects the credentials, whatever their permissions are.
-    pub fn is_of_credentials(&self) -> bool {
-        UNKNOWN.contains(&self.code()) || EXPIRED.contains(&self.code())
+    pub fn is_credentials_error(&self) -> bool {
+        INVALID_CREDENTIALS.contains(&self.code()) || EXPIRED.contains(&self.code())
     }
 
     /// The permission without which the call was refused, as IAM names it.
@@ -164,7 +164,7 @@ mod tests {
     use crate::aws::attempt::BODY_MAX;
     use crate::aws::dynamodb::Table;
     use crate::aws::fake::{Fake, region, response};
-    use crate::aws::{Aws, IMPATIENT_ATTEMPTS_MAX};
+    use crate::aws::{Aws, INTERACTIVE_ATTEMPTS_MAX};
 
     async fn scan_error(aws: &Aws) -> CallError {
         Table::new(aws, &region(), "orders").has_items().await.expect_err("the scan fails")
@@ -175,8 +175,12 @@ mod tests {
         let body = r#"{"__type":"com.amazon.coral.service#AccessDeniedException","Message":"User: arn:aws:iam::1:user/ann is not authorized to perform: kms:Decrypt on resource: arn:aws:kms:us-east-1:1:key/k"}"#;
         let fake = Fake::new([response(400, &[], body), response(403, &[], "")]);
         assert_eq!(scan_error(&fake.aws()).await.missing_permission().as_deref(), Some("kms:Decrypt"));
-        let silent = scan_error(&fake.aws()).await;
-        assert_eq!(silent.missing_permission().as_deref(), Some("dynamodb:Scan"), "a response to HEAD has no body");
+        let without_body = scan_error(&fake.aws()).await;
+        assert_eq!(
+            without_body.missing_permission().as_deref(),
+            Some("dynamodb:Scan"),
+            "a response to HEAD has no body"
+        );
         assert_eq!(fake.take_requests().len(), 2);
     }
 
@@ -184,22 +188,22 @@ mod tests {
     fn expired_credentials_are_not_a_missing_permission() {
         let metadata = aws_smithy_types::error::ErrorMetadata::builder().code("ExpiredTokenException").build();
         let expired = CallError::from_response("dynamodb:Scan", 400, &metadata);
-        assert!(expired.is_of_credentials() && expired.missing_permission().is_none());
+        assert!(expired.is_credentials_error() && expired.missing_permission().is_none());
     }
 
     #[tokio::test]
     async fn throttling_is_retried_a_bounded_number_of_times_and_only_by_us() {
         let code = [("x-amzn-errortype", "TooManyRequestsException:http://internal.amazon.com/")];
         let fake = Fake::new((0..20).map(|_| response(429, &code, r#"{"message":"slower"}"#)));
-        assert!(scan_error(&fake.aws()).await.is("TooManyRequestsException"), "the code may be in a header");
-        assert_eq!(u32::try_from(fake.take_requests().len()), Ok(IMPATIENT_ATTEMPTS_MAX));
+        assert!(scan_error(&fake.aws()).await.has_code("TooManyRequestsException"), "the code may be in a header");
+        assert_eq!(u32::try_from(fake.take_requests().len()), Ok(INTERACTIVE_ATTEMPTS_MAX));
     }
 
     #[tokio::test]
     async fn an_oversized_response_and_a_lost_connection_have_an_unknown_outcome() {
         let oversized = format!(r#"{{"Items":[]}}{}"#, " ".repeat(BODY_MAX));
         let error = scan_error(&Fake::new([response(200, &[], &oversized)]).aws()).await;
-        assert!(matches!(error, CallError::Unanswered { .. }) && error.may_have_happened(), "{error}");
+        assert!(matches!(error, CallError::Unanswered { .. }) && error.may_have_applied(), "{error}");
     }
 
     #[tokio::test]
@@ -210,7 +214,7 @@ mod tests {
             scan_error(&fake.aws_with(|aws| aws.credentials_provider(SharedCredentialsProvider::new(none)))).await;
         assert!(matches!(&error, CallError::Credentials(reason) if reason.contains("no profile")), "{error}");
         let error = scan_error(&fake.aws_with(|aws| aws.use_fips(true).endpoint_url("http://localhost"))).await;
-        assert!(!error.may_pass() && error.to_string().contains("FIPS"), "{error}");
+        assert!(!error.is_retryable() && error.to_string().contains("FIPS"), "{error}");
         assert!(fake.take_requests().is_empty());
     }
 }

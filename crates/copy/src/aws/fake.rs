@@ -49,7 +49,7 @@ impl Fake {
             .behavior_version(BehaviorVersion::latest())
             .credentials_provider(SharedCredentialsProvider::new(Credentials::new("id", "secret", None, None, "test")))
             .http_client(http_client_fn(move |_, _| connector.clone()));
-        Aws::new(configure(config).build()).impatient()
+        Aws::new(configure(config).build()).interactive()
     }
 
     pub fn take_requests(&self) -> Vec<HttpRequest> {

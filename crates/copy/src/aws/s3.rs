@@ -18,12 +18,12 @@ use mesh_core::model::ids::RegionId;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-use super::{Aws, CallError, Tried, client, unix_ms};
-use crate::plan::object::{Held, Object};
+use super::{Aws, CallError, CallOutcome, client, unix_ms};
+use crate::plan::object::{Object, Precondition};
 
-const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// S3 copies up to 5 GB in one call.
-const COPIED_WITHIN: Duration = Duration::from_secs(1800);
+const COPY_TIMEOUT: Duration = Duration::from_secs(1800);
 /// Everything but unreserved characters. The SDK leaves it to the caller to encode tags and the source of a copy.
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
@@ -40,7 +40,7 @@ pub(crate) struct Bucket {
 
 /// How the target keeps what is copied.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Keeping {
+pub(crate) struct TargetEncryption {
     /// A KMS key of the target's region. None: as the target bucket encrypts by default.
     pub kms_key: Option<String>,
 }
@@ -54,7 +54,7 @@ pub(crate) struct Upload {
 
 impl Bucket {
     /// Looks up the bucket's region, which any other region knows. Also returns S3's own time.
-    pub async fn find(aws: &Aws, name: &str, asked: &RegionId) -> Result<(Self, Option<u64>), CallError> {
+    pub async fn find(aws: &Aws, name: &str, lookup_region: &RegionId) -> Result<(Self, Option<u64>), CallError> {
         let request = s3_client(aws, asked).head_bucket().bucket(name);
         let send = || async {
             let error = match request.clone().send().await {
@@ -62,14 +62,14 @@ impl Bucket {
                 Err(error) => error,
             };
             // Another region responds with a redirect, or with 400 for a region that needs an opt-in.
-            let elsewhere = error.raw_response().filter(|response| matches!(response.status().as_u16(), 300..=400));
-            let region = elsewhere.and_then(|response| response.headers().get("x-amz-bucket-region"));
+            let redirect = error.raw_response().filter(|response| matches!(response.status().as_u16(), 300..=400));
+            let region = redirect.and_then(|response| response.headers().get("x-amz-bucket-region"));
             region.map(|region| Some(region.to_owned())).ok_or(error)
         };
-        let tried = aws.impatient().tried(LIST, RESPONSE_WITHIN, send).await;
-        let region = tried.result?.and_then(|region| RegionId::new(region).ok());
+        let outcome = aws.interactive().call_with_retries(LIST, RESPONSE_TIMEOUT, send).await;
+        let region = outcome.result?.and_then(|region| RegionId::new(region).ok());
         let region = region.ok_or_else(|| CallError::incomplete(LIST, &format!("region of {name}")))?;
-        Ok((Self { aws: aws.clone(), client: s3_client(aws, &region), region, name: name.to_owned() }, tried.date_ms))
+        Ok((Self { aws: aws.clone(), client: s3_client(aws, &region), region, name: name.to_owned() }, outcome.date_ms))
     }
 
     pub fn region(&self) -> &RegionId {
@@ -95,9 +95,10 @@ impl Bucket {
         loop {
             let output = self.call(LIST, || request.clone().send()).await?;
             // The SDK stops at malformed XML without an error. The keys after it would look deleted.
-            let is_whole = output.key_count.is_none_or(|count| usize::try_from(count) == Ok(output.contents().len()));
-            let objects: Option<Vec<_>> = output.contents.into_iter().flatten().map(listed).collect();
-            let (Some(objects), Some(is_truncated), true) = (objects, output.is_truncated, is_whole) else {
+            let is_complete =
+                output.key_count.is_none_or(|count| usize::try_from(count) == Ok(output.contents().len()));
+            let objects: Option<Vec<_>> = output.contents.into_iter().flatten().map(parse_entry).collect();
+            let (Some(objects), Some(is_truncated), true) = (objects, output.is_truncated, is_complete) else {
                 return Err(CallError::incomplete(LIST, "listing"));
             };
             if !is_truncated || !objects.is_empty() {
@@ -111,16 +112,16 @@ impl Bucket {
     }
 
     /// One object as a listing shows it now. None: there is no such object.
-    pub async fn listed(&self, key: &str) -> Result<Option<Object>, CallError> {
+    pub async fn list_one(&self, key: &str) -> Result<Option<Object>, CallError> {
         // A key is the first of those that begin with it.
         let (first, _) = self.page(key, "", Some(1)).await?;
-        Ok(first.into_iter().find(|(found, _)| found == key).map(|(_, object)| object))
+        Ok(first.into_iter().find(|(listed_key, _)| listed_key == key).map(|(_, object)| object))
     }
 
     /// With its checksums, if it has any. None: there is no such object.
     pub async fn head(&self, key: &str) -> Result<Option<HeadObjectOutput>, CallError> {
         let request = self.client.head_object().bucket(&self.name).key(key).checksum_mode(ChecksumMode::Enabled);
-        self.call_unless("s3:GetObject", "NotFound", || request.clone().send()).await
+        self.call_optional("s3:GetObject", "NotFound", || request.clone().send()).await
     }
 
     /// The new object's ETag. Also says whether an attempt that got no answer may have been the one that wrote.
@@ -128,8 +129,8 @@ impl Bucket {
         &self,
         from: &Self,
         (key, object): (&str, &Object),
-        over: &Held,
-        keeping: &Keeping,
+        precondition: &Precondition,
+        encryption: &TargetEncryption,
     ) -> (Result<String, CallError>, bool) {
         let (if_match, if_none_match) = conditions(over);
         let request = self
@@ -142,26 +143,27 @@ impl Bucket {
             .set_if_match(if_match)
             .set_if_none_match(if_none_match)
             .set_storage_class(storage_class(object))
-            .set_server_side_encryption(keeping.encryption())
+            .set_server_side_encryption(keeping.algorithm())
             .set_ssekms_key_id(keeping.kms_key.clone());
-        let Tried { result, is_doubtful, .. } = self.aws.tried(PUT, COPIED_WITHIN, || request.clone().send()).await;
-        (result.and_then(|output| etag(output.copy_object_result.and_then(|result| result.e_tag))), is_doubtful)
+        let CallOutcome { result, may_have_applied, .. } =
+            self.aws.call_with_retries(PUT, COPY_TIMEOUT, || request.clone().send()).await;
+        (result.and_then(|output| etag(output.copy_object_result.and_then(|result| result.e_tag))), may_have_applied)
     }
 
     /// Begins a copy in parts. S3 takes neither metadata nor tags from the source then.
-    pub async fn begin(
+    pub async fn create_upload(
         &self,
         from: &Self,
         (key, object): (&str, &Object),
-        keeping: &Keeping,
+        encryption: &TargetEncryption,
     ) -> Result<Upload, CallError> {
-        let gone = || CallError::Refused {
+        let not_found = || CallError::Refused {
             action: "s3:GetObject",
             code: "NoSuchKey".to_owned(),
             message: "The specified key does not exist.".to_owned(),
             status: 404,
         };
-        let head = from.head(key).await?.ok_or_else(gone)?;
+        let head = from.head(key).await?.ok_or_else(not_found)?;
         let request = self
             .client
             .create_multipart_upload()
@@ -176,7 +178,7 @@ impl Bucket {
             .set_metadata(head.metadata)
             .set_tagging(from.tags(key).await?)
             .set_storage_class(storage_class(object))
-            .set_server_side_encryption(keeping.encryption())
+            .set_server_side_encryption(keeping.algorithm())
             .set_ssekms_key_id(keeping.kms_key.clone());
         let send = || {
             // The SDK's setter takes only a date, but S3 stores any text, such as `0`.
@@ -209,12 +211,17 @@ impl Bucket {
             .copy_source(from.copy_source(&upload.key))
             .copy_source_if_match(&object.etag)
             .copy_source_range(format!("bytes={first}-{last}"));
-        let output = self.aws.tried(PUT, COPIED_WITHIN, || request.clone().send()).await.result?;
+        let output = self.aws.call_with_retries(PUT, COPY_TIMEOUT, || request.clone().send()).await.result?;
         etag(output.copy_part_result.and_then(|result| result.e_tag))
     }
 
     /// As [`Self::copy`].
-    pub async fn complete(&self, upload: &Upload, parts: &[String], over: &Held) -> (Result<String, CallError>, bool) {
+    pub async fn complete(
+        &self,
+        upload: &Upload,
+        parts: &[String],
+        precondition: &Precondition,
+    ) -> (Result<String, CallError>, bool) {
         let parts = parts
             .iter()
             .zip(1..)
@@ -229,19 +236,20 @@ impl Bucket {
             .multipart_upload(CompletedMultipartUpload::builder().set_parts(Some(parts.collect())).build())
             .set_if_match(if_match)
             .set_if_none_match(if_none_match);
-        let Tried { result, is_doubtful, .. } = self.aws.tried(PUT, COPIED_WITHIN, || request.clone().send()).await;
-        (result.and_then(|output| etag(output.e_tag)), is_doubtful)
+        let CallOutcome { result, may_have_applied, .. } =
+            self.aws.call_with_retries(PUT, COPY_TIMEOUT, || request.clone().send()).await;
+        (result.and_then(|output| etag(output.e_tag)), may_have_applied)
     }
 
     pub async fn abort(&self, upload: &Upload) -> Result<(), CallError> {
         let request = self.client.abort_multipart_upload().bucket(&self.name).key(&upload.key).upload_id(&upload.id);
-        self.call_unless("s3:AbortMultipartUpload", "NoSuchUpload", || request.clone().send()).await.map(drop)
+        self.call_optional("s3:AbortMultipartUpload", "NoSuchUpload", || request.clone().send()).await.map(drop)
     }
 
     /// Deletes the object if it has this ETag.
     pub async fn delete(&self, key: &str, etag: &str) -> Result<(), CallError> {
         let request = self.client.delete_object().bucket(&self.name).key(key).if_match(etag);
-        self.call_unless("s3:DeleteObject", "NoSuchKey", || request.clone().send()).await.map(drop)
+        self.call_optional("s3:DeleteObject", "NoSuchKey", || request.clone().send()).await.map(drop)
     }
 
     /// Writes a test object. Returns its version, if the bucket has versions.
@@ -275,7 +283,7 @@ impl Bucket {
     }
 
     /// None: S3 responded with the error code `missing`.
-    async fn call_unless<T, E, F>(
+    async fn call_optional<T, E, F>(
         &self,
         action: &'static str,
         missing: &str,
@@ -286,7 +294,7 @@ impl Bucket {
         E: ProvideErrorMetadata + Error + 'static,
     {
         match self.call(action, send).await {
-            Err(error) if error.is(missing) => Ok(None),
+            Err(error) if error.has_code(missing) => Ok(None),
             output => output.map(Some),
         }
     }
@@ -296,12 +304,12 @@ impl Bucket {
         F: Future<Output = Result<T, SdkError<E>>>,
         E: ProvideErrorMetadata + Error + 'static,
     {
-        self.aws.tried(action, RESPONSE_WITHIN, send).await.result
+        self.aws.call_with_retries(action, RESPONSE_TIMEOUT, send).await.result
     }
 }
 
-impl Keeping {
-    fn encryption(&self) -> Option<ServerSideEncryption> {
+impl TargetEncryption {
+    fn algorithm(&self) -> Option<ServerSideEncryption> {
         self.kms_key.as_ref().map(|_| ServerSideEncryption::AwsKms)
     }
 }
@@ -317,10 +325,10 @@ fn s3_client(aws: &Aws, region: &RegionId) -> Client {
 }
 
 /// `If-Match` and `If-None-Match`.
-fn conditions(over: &Held) -> (Option<String>, Option<String>) {
-    match over {
-        Held::Nothing => (None, Some("*".to_owned())),
-        Held::Object(etag) => (Some(etag.clone()), None),
+fn conditions(precondition: &Precondition) -> (Option<String>, Option<String>) {
+    match precondition {
+        Precondition::Absent => (None, Some("*".to_owned())),
+        Precondition::Object(etag) => (Some(etag.clone()), None),
     }
 }
 
@@ -328,11 +336,11 @@ fn storage_class(object: &Object) -> Option<StorageClass> {
     Some(object.storage_class.as_str()).filter(|class| !["", "STANDARD"].contains(class)).map(StorageClass::from)
 }
 
-fn etag(found: Option<String>) -> Result<String, CallError> {
-    found.ok_or_else(|| CallError::incomplete(PUT, "ETag"))
+fn etag(value: Option<String>) -> Result<String, CallError> {
+    value.ok_or_else(|| CallError::incomplete(PUT, "ETag"))
 }
 
-fn listed(entry: types::Object) -> Option<(String, Object)> {
+fn parse_entry(entry: types::Object) -> Option<(String, Object)> {
     // S3 writes a space as a plus there.
     let key = percent_decode_str(&entry.key?.replace('+', " ")).decode_utf8().ok()?.into_owned();
     let object = Object {
@@ -365,7 +373,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_listed_key_is_the_key_that_it_was() {
+    async fn a_listed_key_is_decoded() {
         let bucket = bucket(&Fake::new([listing(1, &format!("{ENTRY}</ListBucketResult>"))]));
         let (page, _) = bucket.list("", "").await.expect("a listing");
         let (key, object) = &page[0];
@@ -376,19 +384,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_listing_that_lacks_keys_is_refused() {
-        for cut in [listing(2, &format!("{ENTRY}</ListBucketResult>")), response(200, &[], "<ListBucketResult/>")] {
-            let listed = bucket(&Fake::new([cut])).list("", "").await;
+        for truncated in [listing(2, &format!("{ENTRY}</ListBucketResult>")), response(200, &[], "<ListBucketResult/>")]
+        {
+            let listed = bucket(&Fake::new([truncated])).list("", "").await;
             assert!(matches!(listed, Err(CallError::Unreadable { .. })), "{listed:?}");
         }
     }
 
     #[tokio::test]
-    async fn an_error_under_a_success_is_an_error_that_may_have_had_its_effect() {
+    async fn an_error_with_status_200_may_have_been_applied() {
         let late = format!("<?xml version=\"1.0\"?>\n{}<Error><Code>SlowDown</Code></Error>", " ".repeat(500));
         let bucket = bucket(&Fake::new([response(200, &[], &late), response(412, &[], "")]));
         let object = Object { etag: "1".to_owned(), size: 1, modified_ms: 0, storage_class: String::new() };
-        let (copied, is_doubtful) = bucket.copy(&bucket, ("key", &object), &Held::Nothing, &Keeping::default()).await;
-        assert!(copied.expect_err("refused").is("PreconditionFailed") && is_doubtful);
+        let (copied, may_have_applied) =
+            bucket.copy(&bucket, ("key", &object), &Precondition::Absent, &TargetEncryption::default()).await;
+        assert!(copied.expect_err("refused").has_code("PreconditionFailed") && may_have_applied);
     }
 
     #[tokio::test]

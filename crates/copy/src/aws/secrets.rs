@@ -16,7 +16,7 @@ use super::{Aws, CallError, client};
 const PAGES_MAX: usize = 5001;
 const CURRENT: &str = "AWSCURRENT";
 /// The tag of a secret that a copy has created. Its value is a [`mark`].
-const MARK: &str = "mesh:copied-from";
+const MARKER_TAG: &str = "mesh:copied-from";
 /// The limit of AWS for one secret.
 const TAGS_MAX: usize = 50;
 /// The longest time for which AWS can restore a deleted secret.
@@ -46,14 +46,14 @@ pub(crate) struct Secret {
 }
 
 /// A version of a secret with its value. It has no `Debug`, so that no message can show it.
-pub(crate) struct Opened {
+pub(crate) struct SecretValue {
     pub version: String,
     string: Option<String>,
     binary: Option<Blob>,
 }
 
 impl Secret {
-    fn listed(entry: SecretListEntry) -> Option<Self> {
+    fn from_listing(entry: SecretListEntry) -> Option<Self> {
         Some(Self {
             name: entry.name?,
             description: entry.description,
@@ -66,7 +66,7 @@ impl Secret {
         })
     }
 
-    fn described(output: DescribeSecretOutput) -> Option<Self> {
+    fn from_description(output: DescribeSecretOutput) -> Option<Self> {
         Some(Self {
             name: output.name?,
             description: output.description,
@@ -84,18 +84,18 @@ impl Secret {
         self.version_ids_to_stages.iter().find(|(_, stages)| has(stages)).map(|(id, _)| id)
     }
 
-    fn mark(&self) -> Option<&str> {
-        self.tags.iter().find(|tag| is_mark(tag))?.value()
+    fn marker(&self) -> Option<&str> {
+        self.tags.iter().find(|tag| is_marker(tag))?.value()
     }
 
     /// Has a copy from this region created it?
     pub fn is_copy_from(&self, region: &RegionId) -> bool {
-        self.mark().and_then(|mark| mark.split_once(' ')).is_some_and(|(from, _)| from == region.as_str())
+        self.marker().and_then(|marker| marker.split_once(' ')).is_some_and(|(from, _)| from == region.as_str())
     }
 
     /// Has a copy from this region created it, and written its current value?
-    pub fn is_as_copied_from(&self, region: &RegionId) -> bool {
-        self.current().is_some_and(|version| self.mark() == Some(&mark(region, version)))
+    pub fn is_unmodified_copy_from(&self, region: &RegionId) -> bool {
+        self.current().is_some_and(|version| self.marker() == Some(&marker(region, version)))
     }
 
     pub fn is_replica_in(&self, region: &RegionId) -> bool {
@@ -104,19 +104,19 @@ impl Secret {
 }
 
 /// The source's region and the version that was copied last, in the characters that a tag may have.
-fn mark(from: &RegionId, version: &str) -> String {
+fn marker(from: &RegionId, version: &str) -> String {
     format!("{from} {}", version.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-', "_"))
 }
 
-fn mark_tag(from: &RegionId, version: &str) -> Tag {
-    Tag::builder().key(MARK).value(mark(from, version)).build()
+fn marker_tag(from: &RegionId, version: &str) -> Tag {
+    Tag::builder().key(MARKER_TAG).value(marker(from, version)).build()
 }
 
-fn is_mark(tag: &Tag) -> bool {
-    tag.key() == Some(MARK)
+fn is_marker(tag: &Tag) -> bool {
+    tag.key() == Some(MARKER_TAG)
 }
 
-impl Opened {
+impl SecretValue {
     pub fn has_value_of(&self, other: &Self) -> bool {
         self.string == other.string && self.binary == other.binary
     }
@@ -140,13 +140,14 @@ impl Secrets {
         let (mut all, mut token) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
             let page = self.aws.call(action, || request.clone().set_next_token(token.clone()).send()).await?;
-            let secrets: Option<Vec<Secret>> = page.secret_list.into_iter().flatten().map(Secret::listed).collect();
+            let secrets: Option<Vec<Secret>> =
+                page.secret_list.into_iter().flatten().map(Secret::from_listing).collect();
             let secrets = secrets.ok_or_else(|| CallError::incomplete(action, "Name"))?;
             // AWS also finds names in which a later word begins like this.
             all.extend(secrets.into_iter().filter(|secret| secret.name.starts_with(prefix)));
             token = page.next_token;
             if token.is_none() {
-                all.sort_by(|one: &Secret, other| one.name.cmp(&other.name));
+                all.sort_by(|left: &Secret, right| left.name.cmp(&right.name));
                 return Ok(all);
             }
         }
@@ -156,29 +157,29 @@ impl Secrets {
     pub async fn describe(&self, name: &str) -> Result<Option<Secret>, CallError> {
         let action = "secretsmanager:DescribeSecret";
         match self.aws.call(action, || self.client.describe_secret().secret_id(name).send()).await {
-            Err(error) if error.is("ResourceNotFoundException") => Ok(None),
-            output => Secret::described(output?).map(Some).ok_or_else(|| CallError::incomplete(action, "Name")),
+            Err(error) if error.has_code("ResourceNotFoundException") => Ok(None),
+            output => Secret::from_description(output?).map(Some).ok_or_else(|| CallError::incomplete(action, "Name")),
         }
     }
 
-    pub async fn open(&self, name: &str) -> Result<Opened, CallError> {
+    pub async fn current_value(&self, name: &str) -> Result<SecretValue, CallError> {
         self.value(name, None).await
     }
 
     /// Also one without a label, which a listing does not show.
     pub async fn has_version(&self, name: &str, version: &str) -> Result<bool, CallError> {
         match self.value(name, Some(version)).await {
-            Err(error) if error.is("ResourceNotFoundException") => Ok(false),
+            Err(error) if error.has_code("ResourceNotFoundException") => Ok(false),
             value => value.map(|_| true),
         }
     }
 
-    async fn value(&self, name: &str, version: Option<&str>) -> Result<Opened, CallError> {
+    async fn value(&self, name: &str, version: Option<&str>) -> Result<SecretValue, CallError> {
         let action = "secretsmanager:GetSecretValue";
         let request = self.client.get_secret_value().secret_id(name).set_version_id(version.map(str::to_owned));
         let output = self.aws.call(action, || request.clone().send()).await?;
         let version = output.version_id.ok_or_else(|| CallError::incomplete(action, "VersionId"))?;
-        Ok(Opened { version, string: output.secret_string, binary: output.secret_binary })
+        Ok(SecretValue { version, string: output.secret_string, binary: output.secret_binary })
     }
 
     /// Under the same version id as in the source, so that a repetition changes nothing, and the two can be compared without
@@ -186,12 +187,12 @@ impl Secrets {
     pub async fn create(
         &self,
         (from, secret): (&RegionId, &Secret),
-        value: &Opened,
+        value: &SecretValue,
         key: Option<&str>,
     ) -> Result<(), CallError> {
-        let mut tags: Vec<Tag> = secret.tags.iter().filter(|tag| !is_mark(tag)).cloned().collect();
+        let mut tags: Vec<Tag> = secret.tags.iter().filter(|tag| !is_marker(tag)).cloned().collect();
         if tags.len() < TAGS_MAX {
-            tags.push(mark_tag(from, &value.version));
+            tags.push(marker_tag(from, &value.version));
         }
         let request = self
             .client
@@ -207,7 +208,7 @@ impl Secrets {
     }
 
     /// The same for a secret that exists.
-    pub async fn put(&self, name: &str, value: &Opened) -> Result<(), CallError> {
+    pub async fn put(&self, name: &str, value: &SecretValue) -> Result<(), CallError> {
         let request = self.client.put_secret_value().secret_id(name).client_request_token(&value.version);
         let request = request.set_secret_string(value.string.clone()).set_secret_binary(value.binary.clone());
         self.aws.call("secretsmanager:PutSecretValue", || request.clone().send()).await.map(drop)
@@ -221,8 +222,8 @@ impl Secrets {
     }
 
     /// Notes on a secret that a copy has created which version it has copied last.
-    pub async fn mark(&self, name: &str, from: &RegionId, version: &str) -> Result<(), CallError> {
-        let request = self.client.tag_resource().secret_id(name).tags(mark_tag(from, version));
+    pub async fn set_marker(&self, name: &str, from: &RegionId, version: &str) -> Result<(), CallError> {
+        let request = self.client.tag_resource().secret_id(name).tags(marker_tag(from, version));
         self.aws.call("secretsmanager:TagResource", || request.clone().send()).await.map(drop)
     }
 
@@ -231,19 +232,19 @@ impl Secrets {
         let request = self.client.delete_secret().secret_id(name).recovery_window_in_days(RECOVERY_DAYS);
         match self.aws.call("secretsmanager:DeleteSecret", || request.clone().send()).await {
             // An earlier attempt may have done it.
-            Err(error) if self.is_gone(name, &error).await? => Ok(()),
+            Err(error) if self.is_deleted(name, &error).await? => Ok(()),
             deleted => deleted.map(drop),
         }
     }
 
     /// Did a call about this secret fail because the secret is deleted?
-    pub async fn is_gone(&self, name: &str, error: &CallError) -> Result<bool, CallError> {
-        let may_be = error.is("InvalidRequestException") || error.is("ResourceNotFoundException");
-        Ok(may_be && self.lacks(name).await?)
+    pub async fn is_deleted(&self, name: &str, error: &CallError) -> Result<bool, CallError> {
+        let may_be_deleted = error.has_code("InvalidRequestException") || error.has_code("ResourceNotFoundException");
+        Ok(may_be_deleted && self.is_missing(name).await?)
     }
 
     /// True also while the secret waits for its deletion.
-    pub async fn lacks(&self, name: &str) -> Result<bool, CallError> {
+    pub async fn is_missing(&self, name: &str) -> Result<bool, CallError> {
         Ok(self.describe(name).await?.is_none_or(|secret| secret.deleted_date.is_some()))
     }
 
@@ -268,7 +269,7 @@ mod tests {
             let source = json!({"VersionId": "0123", member: value}).to_string();
             let fake = Fake::new([response(200, &[], &source), response(200, &[], "{}")]);
             let secrets = Secrets::new(&fake.aws(), &region());
-            secrets.put("a/b", &secrets.open("a/b").await.expect("readable")).await.expect("accepted");
+            secrets.put("a/b", &secrets.current_value("a/b").await.expect("readable")).await.expect("accepted");
             let sent: Value =
                 serde_json::from_slice(fake.take_requests()[1].body().bytes().expect("a body")).expect("JSON");
             assert_eq!(sent, json!({"SecretId": "a/b", "ClientRequestToken": "0123", member: value}));
@@ -278,13 +279,13 @@ mod tests {
     #[tokio::test]
     async fn no_error_shows_a_value() {
         let fake = Fake::new([response(200, &[], r#"{"VersionId": 7, "SecretString": "hunter2"}"#)]);
-        let error = Secrets::new(&fake.aws(), &region()).open("a/b").await.err().expect("no version id");
+        let error = Secrets::new(&fake.aws(), &region()).current_value("a/b").await.err().expect("no version id");
         assert_eq!(error.to_string(), "secretsmanager:GetSecretValue: the response cannot be read");
     }
 
     #[test]
     fn equal_values_are_equal_whatever_their_version() {
-        let of = |version: &str, value: &str| Opened {
+        let of = |version: &str, value: &str| SecretValue {
             version: version.to_owned(),
             string: Some(value.to_owned()),
             binary: None,

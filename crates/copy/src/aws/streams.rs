@@ -7,8 +7,8 @@ use mesh_core::model::ids::RegionId;
 
 use super::dynamodb::items::from_stream;
 use super::{Aws, CallError, client, unix_ms};
-use crate::plan::change::Record;
-use crate::plan::shards::Position;
+use crate::plan::change::StreamRecord;
+use crate::plan::shards::ShardPosition;
 
 const GET_RECORDS: &str = "dynamodb:GetRecords";
 /// Parsed records take ten times the memory of small attributes.
@@ -26,7 +26,7 @@ pub(crate) struct Stream {
 /// An answer of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
-    pub records: Vec<Record>,
+    pub records: Vec<StreamRecord>,
     /// How many of them create an item, and how many delete one.
     pub inserted: u64,
     pub removed: u64,
@@ -62,20 +62,20 @@ impl Stream {
     }
 
     /// Valid for 15 minutes.
-    pub async fn iterator(&self, shard: &str, position: &Position, since_ms: u64) -> Result<String, CallError> {
+    pub async fn iterator(&self, shard: &str, position: &ShardPosition, since_ms: u64) -> Result<String, CallError> {
         let action = "dynamodb:GetShardIterator";
         let of_type =
             |kind| self.client.get_shard_iterator().stream_arn(&self.arn).shard_id(shard).shard_iterator_type(kind);
         let request = match position {
-            Position::After(sequence) => of_type(ShardIteratorType::AfterSequenceNumber).sequence_number(sequence),
-            Position::Start | Position::Ended => {
+            ShardPosition::After(sequence) => of_type(ShardIteratorType::AfterSequenceNumber).sequence_number(sequence),
+            ShardPosition::Start | ShardPosition::Ended => {
                 let since = DateTime::from_secs(i64::try_from(since_ms / 1000).unwrap_or_default());
                 of_type(ShardIteratorType::AtTimestamp).timestamp(since)
             }
         };
         let output = match self.aws.call(action, || request.clone().send()).await {
             // Nothing was written after that record for a day: it is gone, and the oldest that is left comes next.
-            Err(error) if error.is("TrimmedDataAccessException") => {
+            Err(error) if error.has_code("TrimmedDataAccessException") => {
                 self.aws.call(action, || of_type(ShardIteratorType::TrimHorizon).send()).await?
             }
             output => output?,
@@ -106,7 +106,7 @@ impl Batch {
             written_ms.ok_or_else(|| missing("ApproximateCreationDateTime"))?,
         ));
         let item = |attributes| from_stream(GET_RECORDS, attributes);
-        self.records.push(Record {
+        self.records.push(StreamRecord {
             key: item(change.keys.ok_or_else(|| missing("Keys"))?)?,
             before: change.old_image.map(item).transpose()?,
             after: change.new_image.map(item).transpose()?,

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::bring::Brought;
-use super::notes::{Reader, Writer};
-use super::verify::{Verdict, contents};
-use super::{Run, Under, lock, note};
+use super::index::{Reader, Writer};
+use super::transfer::TransferResult;
+use super::verify::{ObjectComparison, compare_contents};
+use super::{Copier, PassState, lock, record_skipped};
 use crate::error::CopyError;
-use crate::plan::merge::{Merge, Step, Which};
-use crate::plan::object::{Begun, Conflict, Copied, Deed, Known, Object};
+use crate::plan::merge::{Listing, Merge, MergeStep};
+use crate::plan::object::{Conflict, CopyAction, CopyRecord, KeyState, Object, PendingAction};
 
 /// Keys that are under way between two notes.
 const CHUNK: usize = 1000;
 /// Objects that are copied side by side.
-const COPIERS: usize = 64;
+const CONCURRENCY: usize = 64;
 /// How often an object that changed on its way is listed and copied again at once. In a busy bucket, some object has always
 /// changed since its page was listed.
-const LOOKS_MAX: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
 /// S3 dates objects in whole seconds.
 const SECOND_MS: u64 = 1000;
 
@@ -31,218 +31,233 @@ struct Lists {
 }
 
 /// What became of a key.
-struct Done {
+struct KeyResult {
     key: String,
     is_in_source: bool,
     /// What the next list says of it.
-    copied: Option<Copied>,
+    copied: Option<CopyRecord>,
     /// It changed on its way, and is not in the target yet.
-    is_later: bool,
+    is_deferred: bool,
 }
 
-impl Run<'_> {
+impl Copier<'_> {
     /// From the beginning, or from where a killed run stopped.
-    pub(super) async fn pass(&self) -> Result<Under, CopyError> {
-        let dir = &self.home.dir;
+    pub(super) async fn pass(&self) -> Result<PassState, CopyError> {
+        let dir = &self.state_dir.dir;
         self.state().first_ms.get_or_insert(self.clock.latest_ms());
-        let noted = self.state().pass.clone();
-        let mut under = match noted.filter(|pass| Writer::is_begun(dir, pass.list_bytes)) {
-            Some(under) => under,
+        let saved = self.state().pass.clone();
+        let mut pass_state = match saved.filter(|pass| Writer::can_resume(dir, pass.list_bytes)) {
+            Some(pass_state) => pass_state,
             None => {
                 // The new list will be as long as the old note says, and must not be taken for the list of that pass.
                 if self.state().pass.take().is_some() {
                     self.save()?;
                 }
-                Under { began_ms: self.clock.now_ms(), ..Under::default() }
+                PassState { started_ms: self.clock.now_ms(), ..PassState::default() }
             }
         };
-        let mut notes = Writer::open(dir, under.list_bytes)?;
+        let mut index = Writer::open(dir, pass_state.list_bytes)?;
         let mut lists = Lists {
             merge: Merge::default(),
-            source_after: under.after.clone(),
-            target_after: under.after.clone(),
-            copied: Reader::open(dir, &under.after)?,
+            source_after: pass_state.after.clone(),
+            target_after: pass_state.after.clone(),
+            copied: Reader::open(dir, &pass_state.after)?,
         };
-        let (unnoted, unnoted_ms) = (std::mem::take(&mut under.begun), under.begun_ms);
+        let (unrecorded, unrecorded_ms) = (std::mem::take(&mut pass_state.pending), pass_state.pending_since_ms);
         let (mut deletions, mut deletions_max) = (0, 0);
         loop {
-            let chunk = self.chunk(&mut lists, &unnoted).await?;
+            let chunk = self.chunk(&mut lists, &unrecorded).await?;
             let Some((last, _)) = chunk.last() else { break };
             let last = last.clone();
-            let deeds: Vec<(String, Known, Deed)> = chunk
+            let actions: Vec<(String, KeyState, CopyAction)> = chunk
                 .into_iter()
-                .map(|(key, known)| {
-                    let begun = unnoted.get(&key).map(|begun| (begun, unnoted_ms));
-                    let deed = if self.is_excluded(&key) { Deed::Leave } else { known.deed(begun) };
-                    (key, known, deed)
+                .map(|(key, key_state)| {
+                    let pending = unrecorded.get(&key).map(|pending| (pending, unrecorded_ms));
+                    let action = if self.is_excluded(&key) { CopyAction::Skip } else { key_state.action(pending) };
+                    (key, key_state, action)
                 })
                 .collect();
-            let due: u64 = deeds.iter().map(|(.., deed)| u64::from(matches!(deed, Deed::Delete { .. }))).sum();
+            let due: u64 =
+                actions.iter().map(|(.., action)| u64::from(matches!(action, CopyAction::Delete { .. }))).sum();
             deletions += due;
             if due > 0 && deletions > deletions_max && !self.options.allow_deletions {
                 deletions_max = self.check_deletions().await?;
             }
-            let begun = deeds.iter().filter_map(|(key, known, deed)| Some((key.clone(), known.begun(deed)?)));
+            let pending =
+                actions.iter().filter_map(|(key, key_state, action)| Some((key.clone(), key_state.pending(action)?)));
             // Keys that the killed run had begun count as begun until they are done.
-            let ahead: Vec<(String, Begun)> = unnoted
+            let later_keys: Vec<(String, PendingAction)> = unrecorded
                 .iter()
                 .filter(|(key, _)| **key > last)
-                .map(|(key, begun)| (key.clone(), begun.clone()))
+                .map(|(key, pending)| (key.clone(), pending.clone()))
                 .collect();
-            let is_all_noted = ahead.is_empty();
-            under.begun = begun.chain(ahead).collect();
+            let is_all_recorded = later_keys.is_empty();
+            pass_state.pending = pending.chain(later_keys).collect();
             // Comparing a pair takes two calls, so a killed run must not start again at the first key.
-            let compares =
-                self.options.only_changes && deeds.iter().any(|(.., deed)| matches!(deed, Deed::Conflict(_)));
-            if !under.begun.is_empty() || compares {
+            let compares = self.options.only_changes
+                && actions.iter().any(|(.., action)| matches!(action, CopyAction::Conflict(_)));
+            if !pass_state.pending.is_empty() || compares {
                 let now_ms = self.clock.now_ms().saturating_sub(SECOND_MS) / SECOND_MS * SECOND_MS;
-                under.begun_ms = if is_all_noted { now_ms } else { unnoted_ms.min(now_ms) };
-                under.list_bytes = notes.sync()?;
-                self.state().pass = Some(under.clone());
+                pass_state.pending_since_ms = if is_all_recorded { now_ms } else { unrecorded_ms.min(now_ms) };
+                pass_state.list_bytes = index.sync()?;
+                self.state().pass = Some(pass_state.clone());
                 self.save()?;
             }
-            let mut done = self.carry_out_all(deeds).await?;
-            self.catch_up(&mut done, &mut under).await?;
-            for Done { key, is_in_source, copied, is_later } in done {
+            let mut done = self.execute_all(actions).await?;
+            self.retry_deferred(&mut done, &mut pass_state).await?;
+            for KeyResult { key, is_in_source, copied, is_deferred } in done {
                 if let Some(copied) = copied {
-                    notes.add(&key, &copied)?;
+                    index.add(&key, &copied)?;
                 }
-                under.objects += u64::from(is_in_source);
-                under.later += u64::from(is_later);
+                pass_state.objects += u64::from(is_in_source);
+                pass_state.deferred += u64::from(is_deferred);
             }
-            under.after = last;
+            pass_state.after = last;
             let mut state = self.state();
             if let Some(pass) = &mut state.pass {
-                pass.objects = under.objects;
+                pass.objects = pass_state.objects;
             }
-            let progress = state.progress(*lock(&self.about));
+            let progress = state.progress(*lock(&self.estimated_total));
             drop(state);
-            self.report.set(progress);
+            self.tracker.set(progress);
         }
-        notes.finish()?;
+        index.finish()?;
         let mut state = self.state();
         state.pass = None;
-        state.objects = under.objects;
+        state.objects = pass_state.objects;
         state.objects_max =
-            if self.options.allow_deletions { under.objects } else { state.objects_max.max(under.objects) };
+            if self.options.allow_deletions { pass_state.objects } else { state.objects_max.max(pass_state.objects) };
         let has_conflicts = {
             let outcome = lock(&self.outcome);
             state.failed.clone_from(&outcome.failed);
             !outcome.conflicts.is_empty()
         };
-        if under.later == 0 && !has_conflicts {
-            state.through_ms = Some(under.began_ms);
+        if pass_state.deferred == 0 && !has_conflicts {
+            state.through_ms = Some(pass_state.started_ms);
         }
         drop(state);
         self.save()?;
-        Ok(under)
+        Ok(pass_state)
     }
 
     /// The next keys that the copy has to handle.
     async fn chunk(
         &self,
         lists: &mut Lists,
-        unnoted: &BTreeMap<String, Begun>,
-    ) -> Result<Vec<(String, Known)>, CopyError> {
+        unrecorded: &BTreeMap<String, PendingAction>,
+    ) -> Result<Vec<(String, KeyState)>, CopyError> {
         let mut chunk = Vec::new();
         while chunk.len() < CHUNK {
             match lists.merge.step() {
-                Step::Needs(Which::Source) => {
+                MergeStep::NeedsPage(Listing::Source) => {
                     let (page, is_last) = self.source.list(&self.options.prefix, &lists.source_after).await?;
                     lists.source_after = page.last().map_or_else(String::new, |(key, _)| key.clone());
                     lists.merge.source.add(page, is_last);
                 }
-                Step::Needs(Which::Target) => {
+                MergeStep::NeedsPage(Listing::Target) => {
                     let (page, is_last) = self.target.list(&self.options.prefix, &lists.target_after).await?;
                     lists.target_after = page.last().map_or_else(String::new, |(key, _)| key.clone());
                     lists.merge.target.add(page, is_last);
                 }
-                Step::Needs(Which::Copied) => {
+                MergeStep::NeedsPage(Listing::Copied) => {
                     let (page, is_last) = lists.copied.page()?;
                     lists.merge.copied.add(page, is_last);
                 }
-                Step::Key(key, known) => {
-                    if known.source.is_some() || known.copied.is_some() || unnoted.contains_key(&key) {
-                        chunk.push((key, known));
+                MergeStep::Key(key, key_state) => {
+                    if key_state.source.is_some() || key_state.copied.is_some() || unnoted.contains_key(&key) {
+                        chunk.push((key, key_state));
                     }
                 }
-                Step::End => break,
+                MergeStep::End => break,
             }
         }
         Ok(chunk)
     }
 
     /// Tries again the keys of a chunk that changed on their way, each as it is now.
-    async fn catch_up(&self, done: &mut [Done], under: &mut Under) -> Result<(), CopyError> {
-        for _ in 0..LOOKS_MAX {
-            let open: Vec<&mut Done> = done.iter_mut().filter(|one| one.is_later).collect();
-            if open.is_empty() {
+    async fn retry_deferred(&self, done: &mut [KeyResult], pass_state: &mut PassState) -> Result<(), CopyError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let remaining: Vec<&mut KeyResult> = done.iter_mut().filter(|result| result.is_deferred).collect();
+            if remaining.is_empty() {
                 break;
             }
-            let looks = open.iter().map(|one| self.look_again(one.key.clone(), one.copied.clone()));
-            let deeds: Vec<(String, Known, Deed)> = stream::iter(looks).buffered(COPIERS).try_collect().await?;
-            under.begun.extend(deeds.iter().filter_map(|(key, known, deed)| Some((key.clone(), known.begun(deed)?))));
+            let listings = remaining.iter().map(|result| self.relist(result.key.clone(), result.copied.clone()));
+            let actions: Vec<(String, KeyState, CopyAction)> =
+                stream::iter(listings).buffered(CONCURRENCY).try_collect().await?;
+            under.pending.extend(
+                actions.iter().filter_map(|(key, key_state, action)| Some((key.clone(), key_state.pending(action)?))),
+            );
             self.state().pass = Some(under.clone());
             self.save()?;
-            for (one, now) in open.into_iter().zip(self.carry_out_all(deeds).await?) {
-                *one = now;
+            for (result, retried) in remaining.into_iter().zip(self.execute_all(actions).await?) {
+                *result = retried;
             }
         }
         Ok(())
     }
 
-    async fn look_again(&self, key: String, copied: Option<Copied>) -> Result<(String, Known, Deed), CopyError> {
-        let (source, target) = tokio::try_join!(self.source.listed(&key), self.target.listed(&key))?;
-        let known = Known { source, target, copied };
-        let deed = known.deed(None);
-        Ok((key, known, deed))
+    async fn relist(
+        &self,
+        key: String,
+        copied: Option<CopyRecord>,
+    ) -> Result<(String, KeyState, CopyAction), CopyError> {
+        let (source, target) = tokio::try_join!(self.source.list_one(&key), self.target.list_one(&key))?;
+        let key_state = KeyState { source, target, copied };
+        let action = key_state.action(None);
+        Ok((key, key_state, action))
     }
 
-    async fn carry_out_all(&self, deeds: Vec<(String, Known, Deed)>) -> Result<Vec<Done>, CopyError> {
-        stream::iter(deeds).map(|deed| self.carry_out(deed)).buffered(COPIERS).try_collect().await
+    async fn execute_all(&self, actions: Vec<(String, KeyState, CopyAction)>) -> Result<Vec<KeyResult>, CopyError> {
+        stream::iter(deeds).map(|action| self.execute_action(action)).buffered(CONCURRENCY).try_collect().await
     }
 
     /// With `only_changes`: the note for an object of the target that is the source's, although their ETags differ. A copy gets
     /// another ETag if it is encrypted with KMS, or if one of the two was written in parts.
-    async fn as_equal(&self, key: &str, known: &Known) -> Result<Option<Copied>, CopyError> {
-        let may_be = |(source, target): &(&Object, &Object)| self.options.only_changes && source.size == target.size;
-        let Some((source, target)) = known.source.as_ref().zip(known.target.as_ref()).filter(may_be) else {
+    async fn record_if_equal(&self, key: &str, key_state: &KeyState) -> Result<Option<CopyRecord>, CopyError> {
+        let may_be_equal =
+            |(source, target): &(&Object, &Object)| self.options.only_changes && source.size == target.size;
+        let Some((source, target)) = known.source.as_ref().zip(known.target.as_ref()).filter(may_be_equal) else {
             return Ok(None);
         };
-        let is_equal = match contents(&self.source, &self.target, key).await? {
-            Verdict::Equal => true,
+        let is_equal = match compare_contents(&self.source, &self.target, key).await? {
+            ObjectComparison::Equal => true,
             // The buckets were equal when the copy began. An object that is younger than that has changed since.
-            Verdict::Unproven => {
+            ObjectComparison::Unverified => {
                 known.copied.is_none() && self.state().first_ms.is_some_and(|first| source.modified_ms <= first)
             }
-            Verdict::Differs(_) => false,
+            ObjectComparison::Differs(_) => false,
         };
-        Ok(is_equal.then(|| Copied::new(source, target.etag.clone())))
+        Ok(is_equal.then(|| CopyRecord::new(source, target.etag.clone())))
     }
 
-    async fn carry_out(&self, (key, known, deed): (String, Known, Deed)) -> Result<Done, CopyError> {
-        let is_in_source = known.source.is_some() && !self.is_excluded(&key);
-        let (copied, is_later) = match (deed, &known.source) {
-            (Deed::Copy { over }, Some(object)) => match self.bring(&key, object, &over).await? {
-                Brought::Copied(copied) => {
-                    let mut state = self.state();
-                    match known.copied {
-                        Some(_) => state.changed += 1,
-                        None => state.copied += 1,
+    async fn execute_action(
+        &self,
+        (key, key_state, action): (String, KeyState, CopyAction),
+    ) -> Result<KeyResult, CopyError> {
+        let is_in_source = key_state.source.is_some() && !self.is_excluded(&key);
+        let (copied, is_deferred) = match (action, &key_state.source) {
+            (CopyAction::Copy { precondition }, Some(object)) => {
+                match self.transfer(&key, object, &precondition).await? {
+                    TransferResult::Copied(copied) => {
+                        let mut state = self.state();
+                        match key_state.copied {
+                            Some(_) => state.changed += 1,
+                            None => state.copied += 1,
+                        }
+                        (Some(copied), false)
                     }
-                    (Some(copied), false)
+                    TransferResult::Deferred => (precondition.unchanged_record(key_state.copied), true),
+                    TransferResult::Failed(reason) => {
+                        record_skipped(&mut lock(&self.outcome).failed, &key, &reason);
+                        (precondition.unchanged_record(key_state.copied), false)
+                    }
                 }
-                Brought::Later => (over.unchanged(known.copied), true),
-                Brought::Failed(reason) => {
-                    note(&mut lock(&self.outcome).failed, &key, &reason);
-                    (over.unchanged(known.copied), false)
-                }
-            },
-            (Deed::Adopt(copied), _) => (Some(copied), false),
-            (Deed::Delete { etag }, _) => match self.target.delete(&key, &etag).await {
-                Err(error) if error.is("PreconditionFailed") => {
+            }
+            (CopyAction::Adopt(copied), _) => (Some(copied), false),
+            (CopyAction::Delete { etag }, _) => match self.target.delete(&key, &etag).await {
+                Err(error) if error.has_code("PreconditionFailed") => {
                     self.conflict(&key, Conflict::Changed);
-                    (known.copied, false)
+                    (key_state.copied, false)
                 }
                 deleted => {
                     deleted?;
@@ -250,16 +265,16 @@ impl Run<'_> {
                     (None, false)
                 }
             },
-            (Deed::Forget, _) => (None, false),
-            (Deed::Conflict(conflict), _) => {
-                let equal = self.as_equal(&key, &known).await?;
+            (CopyAction::Forget, _) => (None, false),
+            (CopyAction::Conflict(conflict), _) => {
+                let equal = self.record_if_equal(&key, &key_state).await?;
                 if equal.is_none() {
                     self.conflict(&key, conflict);
                 }
-                (equal.or(known.copied), false)
+                (equal.or(key_state.copied), false)
             }
-            (Deed::Leave | Deed::Copy { .. }, _) => (known.copied, false),
+            (CopyAction::Skip | CopyAction::Copy { .. }, _) => (key_state.copied, false),
         };
-        Ok(Done { key, is_in_source, copied, is_later })
+        Ok(KeyResult { key, is_in_source, copied, is_deferred })
     }
 }

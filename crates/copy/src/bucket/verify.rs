@@ -6,21 +6,21 @@ use aws_sdk_s3::types::ServerSideEncryption;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
-use super::notes::Reader;
-use super::{Left, Options, note};
+use super::index::Reader;
+use super::{BucketOptions, SkippedObject, record_skipped};
 use crate::aws::Aws;
 use crate::aws::s3::Bucket;
 use crate::error::CopyError;
-use crate::plan::merge::{Merge, Step, Which};
-use crate::plan::object::{Copied, Known, Object, is_same};
+use crate::plan::merge::{Listing, Merge, MergeStep};
+use crate::plan::object::{CopyRecord, KeyState, Object, is_same};
 use crate::plan::settings::{Difference, differences};
-use crate::report::{Progress, Report};
+use crate::progress::{Progress, ProgressTracker};
 
 const CHUNK: usize = 1000;
-const LOOKERS: usize = 32;
+const CONCURRENCY: usize = 32;
 
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Comparison {
+pub struct BucketComparison {
     pub equal: bool,
     pub source_objects: u64,
     pub target_objects: u64,
@@ -28,29 +28,33 @@ pub struct Comparison {
     pub target_bytes: u64,
     pub differing: u64,
     /// The first hundred of them.
-    pub objects: Vec<Left>,
+    pub objects: Vec<SkippedObject>,
     /// Equal in size, but the content cannot be compared: encrypted or copied in parts, without a checksum, and not by
     /// this copy.
-    pub unproven: u64,
+    pub unverified: u64,
     /// Settings that differ. `None`: they were not compared.
     pub settings: Option<Vec<Difference>>,
 }
 
-pub(super) enum Verdict {
+pub(super) enum ObjectComparison {
     Equal,
     Differs(&'static str),
-    Unproven,
+    Unverified,
 }
 
-pub async fn verify(options: &Options, with_settings: bool, report: &Report) -> Result<Comparison, CopyError> {
-    let aws = Aws::load(&options.asked).await?;
-    let (source, _) = Bucket::find(&aws, &options.source, &options.asked).await?;
-    let (target, _) = Bucket::find(&aws, &options.target, &options.asked).await?;
-    let mut notes = Reader::open(&options.home, "")?;
-    let (mut merge, mut found) = (Merge::default(), Comparison::default());
+pub async fn verify(
+    options: &BucketOptions,
+    with_settings: bool,
+    tracker: &ProgressTracker,
+) -> Result<BucketComparison, CopyError> {
+    let aws = Aws::load(&options.lookup_region).await?;
+    let (source, _) = Bucket::find(&aws, &options.source, &options.lookup_region).await?;
+    let (target, _) = Bucket::find(&aws, &options.target, &options.lookup_region).await?;
+    let mut index = Reader::open(&options.state_dir, "")?;
+    let (mut merge, mut comparison) = (Merge::default(), BucketComparison::default());
     if with_settings {
-        let (one, other) = tokio::try_join!(source.compared_settings(), target.compared_settings())?;
-        found.settings = Some(differences(&one, &other));
+        let (left, right) = tokio::try_join!(source.compared_settings(), target.compared_settings())?;
+        comparison.settings = Some(differences(&left, &right));
     }
     let (mut source_after, mut target_after) = (String::new(), String::new());
     let mut has_ended = false;
@@ -58,47 +62,50 @@ pub async fn verify(options: &Options, with_settings: bool, report: &Report) -> 
         let mut chunk = Vec::new();
         while chunk.len() < CHUNK {
             match merge.step() {
-                Step::Needs(Which::Source) => {
+                MergeStep::NeedsPage(Listing::Source) => {
                     let (page, is_last) = source.list(&options.prefix, &source_after).await?;
                     source_after = page.last().map_or_else(String::new, |(key, _)| key.clone());
                     merge.source.add(page, is_last);
                 }
-                Step::Needs(Which::Target) => {
+                MergeStep::NeedsPage(Listing::Target) => {
                     let (page, is_last) = target.list(&options.prefix, &target_after).await?;
                     target_after = page.last().map_or_else(String::new, |(key, _)| key.clone());
                     merge.target.add(page, is_last);
                 }
-                Step::Needs(Which::Copied) => {
-                    let (page, is_last) = notes.page()?;
+                MergeStep::NeedsPage(Listing::Copied) => {
+                    let (page, is_last) = index.page()?;
                     merge.copied.add(page, is_last);
                 }
-                Step::Key(key, _) if options.excludes(&key) => {}
-                Step::Key(key, known) => chunk.push((key, known)),
-                Step::End => {
+                MergeStep::Key(key, _) if options.excludes(&key) => {}
+                MergeStep::Key(key, key_state) => chunk.push((key, key_state)),
+                MergeStep::End => {
                     has_ended = true;
                     break;
                 }
             }
         }
-        for (_, known) in &chunk {
-            add(&mut found.source_objects, &mut found.source_bytes, known.source.as_ref());
-            add(&mut found.target_objects, &mut found.target_bytes, known.target.as_ref());
+        for (_, key_state) in &chunk {
+            add(&mut comparison.source_objects, &mut comparison.source_bytes, key_state.source.as_ref());
+            add(&mut comparison.target_objects, &mut comparison.target_bytes, key_state.target.as_ref());
         }
-        let verdicts = stream::iter(chunk).map(|(key, known)| compare(&source, &target, key, known)).buffered(LOOKERS);
-        for (key, verdict) in verdicts.try_collect::<Vec<_>>().await? {
-            match verdict {
-                Verdict::Equal => {}
-                Verdict::Unproven => found.unproven += 1,
-                Verdict::Differs(how) => {
-                    found.differing += 1;
-                    note(&mut found.objects, &key, how);
+        let results =
+            stream::iter(chunk).map(|(key, key_state)| compare(&source, &target, key, key_state)).buffered(CONCURRENCY);
+        for (key, result) in results.try_collect::<Vec<_>>().await? {
+            match result {
+                ObjectComparison::Equal => {}
+                ObjectComparison::Unverified => comparison.unverified += 1,
+                ObjectComparison::Differs(reason) => {
+                    comparison.differing += 1;
+                    record_skipped(&mut comparison.objects, &key, reason);
                 }
             }
         }
-        report.set(Progress { seen: found.source_objects, ..Progress::default() });
+        report.set(Progress { processed: comparison.source_objects, ..Progress::default() });
     }
-    found.equal = found.differing == 0 && found.unproven == 0 && found.settings.as_ref().is_none_or(Vec::is_empty);
-    Ok(found)
+    comparison.equal = comparison.differing == 0
+        && comparison.unverified == 0
+        && comparison.settings.as_ref().is_none_or(Vec::is_empty);
+    Ok(comparison)
 }
 
 fn add(objects: &mut u64, bytes: &mut u64, object: Option<&Object>) {
@@ -106,28 +113,37 @@ fn add(objects: &mut u64, bytes: &mut u64, object: Option<&Object>) {
     *bytes += object.map_or(0, |object| object.size);
 }
 
-async fn compare(source: &Bucket, target: &Bucket, key: String, known: Known) -> Result<(String, Verdict), CopyError> {
-    let verdict = match (&known.source, &known.target) {
-        (None, None) => Verdict::Equal,
-        (Some(_), None) => Verdict::Differs("missing in the target"),
-        (None, Some(_)) => Verdict::Differs("only in the target"),
-        (Some(one), Some(other)) if one.size != other.size => Verdict::Differs("another size"),
-        (Some(one), Some(other)) if is_same(one, other) => Verdict::Equal,
-        (Some(one), Some(other)) => {
-            let is_ours = |copied: &Copied| copied.source == one.etag && copied.target == other.etag;
+async fn compare(
+    source: &Bucket,
+    target: &Bucket,
+    key: String,
+    key_state: KeyState,
+) -> Result<(String, ObjectComparison), CopyError> {
+    let result = match (&known.source, &known.target) {
+        (None, None) => ObjectComparison::Equal,
+        (Some(_), None) => ObjectComparison::Differs("missing in the target"),
+        (None, Some(_)) => ObjectComparison::Differs("only in the target"),
+        (Some(left), Some(right)) if left.size != right.size => ObjectComparison::Differs("another size"),
+        (Some(left), Some(right)) if is_same(left, right) => ObjectComparison::Equal,
+        (Some(left), Some(right)) => {
+            let is_ours = |copied: &CopyRecord| copied.source == left.etag && copied.target == right.etag;
             match known.copied.as_ref().is_some_and(is_ours) {
-                true => Verdict::Equal,
-                false => contents(source, target, &key).await?,
+                true => ObjectComparison::Equal,
+                false => compare_contents(source, target, &key).await?,
             }
         }
     };
-    Ok((key, verdict))
+    Ok((key, result))
 }
 
 /// What S3 knows about the contents of two objects with different ETags.
-pub(super) async fn contents(source: &Bucket, target: &Bucket, key: &str) -> Result<Verdict, CopyError> {
-    let (one, other) = tokio::try_join!(source.head(key), target.head(key))?;
-    Ok(checksums(one.as_ref(), other.as_ref()))
+pub(super) async fn compare_contents(
+    source: &Bucket,
+    target: &Bucket,
+    key: &str,
+) -> Result<ObjectComparison, CopyError> {
+    let (left, right) = tokio::try_join!(source.head(key), target.head(key))?;
+    Ok(compare_checksums(left.as_ref(), right.as_ref()))
 }
 
 /// The ETag, if it is the MD5 of the content: the object was written in one piece, and not with a KMS key.
@@ -137,7 +153,7 @@ fn md5(head: &HeadObjectOutput) -> Option<&str> {
 }
 
 /// By algorithm. S3 keeps one of them for each object that was written since the end of 2024.
-fn whole_checksums(head: &HeadObjectOutput) -> [Option<&str>; 5] {
+fn full_object_checksums(head: &HeadObjectOutput) -> [Option<&str>; 5] {
     let all = [
         head.checksum_crc64_nvme(),
         head.checksum_crc32(),
@@ -149,12 +165,15 @@ fn whole_checksums(head: &HeadObjectOutput) -> [Option<&str>; 5] {
     all.map(|sum| sum.filter(|sum| !sum.contains('-')))
 }
 
-fn checksums(one: Option<&HeadObjectOutput>, other: Option<&HeadObjectOutput>) -> Verdict {
-    let (Some(one), Some(other)) = (one, other) else { return Verdict::Differs("deleted meanwhile") };
-    let both = whole_checksums(one).into_iter().zip(whole_checksums(other)).find_map(|(one, other)| one.zip(other));
-    match both.or_else(|| md5(one).zip(md5(other))) {
-        Some((one, other)) if one == other => Verdict::Equal,
-        Some(_) => Verdict::Differs("another content"),
-        None => Verdict::Unproven,
+fn compare_checksums(left: Option<&HeadObjectOutput>, right: Option<&HeadObjectOutput>) -> ObjectComparison {
+    let (Some(left), Some(right)) = (left, right) else { return ObjectComparison::Differs("deleted meanwhile") };
+    let both = full_object_checksums(left)
+        .into_iter()
+        .zip(full_object_checksums(right))
+        .find_map(|(left, right)| left.zip(right));
+    match both.or_else(|| md5(left).zip(md5(right))) {
+        Some((left, right)) if left == right => ObjectComparison::Equal,
+        Some(_) => ObjectComparison::Differs("another content"),
+        None => ObjectComparison::Unverified,
     }
 }

@@ -18,29 +18,29 @@ pub struct Condition {
 
 /// What the target may hold for a write to happen.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Expected<'a> {
-    Nothing,
+pub enum ExpectedItem<'a> {
+    Absent,
     Item(&'a Item),
-    NothingOr(&'a Item),
+    AbsentOr(&'a Item),
 }
 
 /// `key` is the name of the partition key: an item without it does not exist.
-pub fn condition(key: &str, expected: Expected<'_>) -> Condition {
-    let (item, or_nothing) = match expected {
-        Expected::Nothing => (None, true),
-        Expected::Item(item) => (Some(item), false),
-        Expected::NothingOr(item) => (Some(item), true),
+pub fn condition(key: &str, expected: ExpectedItem<'_>) -> Condition {
+    let (item, or_absent) = match expected {
+        ExpectedItem::Absent => (None, true),
+        ExpectedItem::Item(item) => (Some(item), false),
+        ExpectedItem::AbsentOr(item) => (Some(item), true),
     };
     let (mut names, mut values) = (HashMap::new(), Item::default());
     let mut compared = Vec::new();
     let attributes = item.into_iter().flat_map(|item| &item.0);
-    for (at, (name, value)) in attributes.take(ATTRIBUTES_MAX).enumerate() {
-        names.insert(format!("#a{at}"), name.clone());
-        values.0.insert(format!(":a{at}"), value.clone());
-        compared.push(format!("#a{at} = :a{at}"));
+    for (index, (name, value)) in attributes.take(ATTRIBUTES_MAX).enumerate() {
+        names.insert(format!("#a{index}"), name.clone());
+        values.0.insert(format!(":a{index}"), value.clone());
+        compared.push(format!("#a{index} = :a{index}"));
     }
     let compared = compared.join(" AND ");
-    let expression = match or_nothing {
+    let expression = match or_absent {
         false => compared,
         true => {
             names.insert("#key".to_owned(), key.to_owned());
@@ -59,19 +59,19 @@ mod tests {
     #[test]
     fn every_attribute_is_compared() {
         let item = item!({"pk": {"S": "a"}, "v": {"N": "1"}});
-        let made = condition("pk", Expected::Item(&item));
-        assert_eq!(made.expression, "#a0 = :a0 AND #a1 = :a1");
-        assert_eq!(serde_json::json!(made.names), serde_json::json!({"#a0": "pk", "#a1": "v"}));
-        assert_eq!(made.values, Some(item!({":a0": {"S": "a"}, ":a1": {"N": "1"}})));
-        let made = condition("pk", Expected::NothingOr(&item));
-        assert_eq!(made.expression, "attribute_not_exists(#key) OR (#a0 = :a0 AND #a1 = :a1)");
-        assert_eq!(condition("pk", Expected::Nothing).values, None, "DynamoDB refuses an empty map of values");
+        let built = condition("pk", ExpectedItem::Item(&item));
+        assert_eq!(built.expression, "#a0 = :a0 AND #a1 = :a1");
+        assert_eq!(serde_json::json!(built.names), serde_json::json!({"#a0": "pk", "#a1": "v"}));
+        assert_eq!(built.values, Some(item!({":a0": {"S": "a"}, ":a1": {"N": "1"}})));
+        let built = condition("pk", ExpectedItem::AbsentOr(&item));
+        assert_eq!(built.expression, "attribute_not_exists(#key) OR (#a0 = :a0 AND #a1 = :a1)");
+        assert_eq!(condition("pk", ExpectedItem::Absent).values, None, "DynamoDB refuses an empty map of values");
     }
 
     #[test]
-    fn an_expression_stays_within_what_dynamodb_takes() {
-        let many = (0..1000).map(|at| (format!("attribute-{at}"), Attribute::N("1".to_owned()))).collect();
-        let made = condition("pk", Expected::NothingOr(&Item(many)));
-        assert!(made.expression.len() < 4096, "{}", made.expression.len());
+    fn an_expression_stays_within_the_limits_of_dynamodb() {
+        let many = (0..1000).map(|index| (format!("attribute-{index}"), Attribute::N("1".to_owned()))).collect();
+        let built = condition("pk", ExpectedItem::AbsentOr(&Item(many)));
+        assert!(built.expression.len() < 4096, "{}", built.expression.len());
     }
 }

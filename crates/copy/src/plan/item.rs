@@ -39,8 +39,8 @@ pub enum Attribute {
 pub struct Binary(pub Vec<u8>);
 
 pub fn digest(bytes: &[u8]) -> Digest {
-    let whole: [u8; 32] = Sha256::digest(bytes).into();
-    whole.first_chunk().copied().unwrap_or_default()
+    let hash: [u8; 32] = Sha256::digest(bytes).into();
+    hash.first_chunk().copied().unwrap_or_default()
 }
 
 impl Item {
@@ -109,15 +109,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_of_attributes_and_of_sets_means_nothing_and_that_of_lists_does() {
-        let one = item!({"a": {"SS": ["x", "y"]}, "b": {"M": {"c": {"N": "1"}, "d": {"BOOL": true}}}});
+    fn the_order_of_attributes_and_of_sets_is_ignored_and_that_of_lists_is_not() {
+        let left = item!({"a": {"SS": ["x", "y"]}, "b": {"M": {"c": {"N": "1"}, "d": {"BOOL": true}}}});
         let same = item!({"b": {"M": {"d": {"BOOL": true}, "c": {"N": "1"}}}, "a": {"SS": ["y", "x"]}});
-        assert_eq!((&one, one.digest()), (&same, same.digest()));
+        assert_eq!((&left, left.digest()), (&same, same.digest()));
         assert_ne!(item!({"a": {"L": [{"S": "x"}, {"S": "y"}]}}), item!({"a": {"L": [{"S": "y"}, {"S": "x"}]}}));
     }
 
     #[test]
-    fn values_that_look_alike_are_told_apart() {
+    fn similar_values_are_distinguished() {
         let alike = [
             item!({"a": {"S": "1"}}),
             item!({"a": {"N": "1"}}),
@@ -127,10 +127,10 @@ mod tests {
             item!({"a": {"S": "1"}, "b": {"NULL": true}}),
             item!({"ab": {"S": "1"}}),
         ];
-        for (at, one) in alike.iter().enumerate() {
-            for other in alike.iter().skip(at + 1) {
-                assert_ne!(one, other);
-                assert_ne!(one.digest(), other.digest());
+        for (at, left) in alike.iter().enumerate() {
+            for right in alike.iter().skip(at + 1) {
+                assert_ne!(left, right);
+                assert_ne!(left.digest(), right.digest());
             }
         }
     }

@@ -3,24 +3,24 @@
 
 use std::collections::VecDeque;
 
-use super::object::{Copied, Known, Object};
+use super::object::{CopyRecord, KeyState, Object};
 
 /// A list of which only the next part is held.
 #[derive(Debug)]
-pub struct Side<T> {
-    ahead: VecDeque<(String, T)>,
+pub struct Cursor<T> {
+    buffered: VecDeque<(String, T)>,
     has_ended: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct Merge {
-    pub source: Side<Object>,
-    pub target: Side<Object>,
-    pub copied: Side<Copied>,
+    pub source: Cursor<Object>,
+    pub target: Cursor<Object>,
+    pub copied: Cursor<CopyRecord>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Which {
+pub enum Listing {
     Source,
     Target,
     Copied,
@@ -28,55 +28,55 @@ pub enum Which {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly each is a key")]
-pub enum Step {
+pub enum MergeStep {
     /// This side must be given its next page first.
-    Needs(Which),
-    Key(String, Known),
+    NeedsPage(Listing),
+    Key(String, KeyState),
     End,
 }
 
-impl<T> Default for Side<T> {
+impl<T> Default for Cursor<T> {
     fn default() -> Self {
-        Self { ahead: VecDeque::new(), has_ended: false }
+        Self { buffered: VecDeque::new(), has_ended: false }
     }
 }
 
-impl<T> Side<T> {
+impl<T> Cursor<T> {
     pub fn add(&mut self, page: impl IntoIterator<Item = (String, T)>, is_last: bool) {
-        self.ahead.extend(page);
+        self.buffered.extend(page);
         self.has_ended = is_last;
     }
 
-    fn is_short(&self) -> bool {
-        self.ahead.is_empty() && !self.has_ended
+    fn needs_page(&self) -> bool {
+        self.buffered.is_empty() && !self.has_ended
     }
 
     fn first(&self) -> Option<&String> {
-        self.ahead.front().map(|(key, _)| key)
+        self.buffered.front().map(|(key, _)| key)
     }
 
     fn take(&mut self, key: &str) -> Option<T> {
         self.first().filter(|first| *first == key)?;
-        self.ahead.pop_front().map(|(_, value)| value)
+        self.buffered.pop_front().map(|(_, value)| value)
     }
 }
 
 impl Merge {
-    pub fn step(&mut self) -> Step {
-        if self.source.is_short() {
-            return Step::Needs(Which::Source);
+    pub fn step(&mut self) -> MergeStep {
+        if self.source.needs_page() {
+            return MergeStep::NeedsPage(Listing::Source);
         }
-        if self.target.is_short() {
-            return Step::Needs(Which::Target);
+        if self.target.needs_page() {
+            return MergeStep::NeedsPage(Listing::Target);
         }
-        if self.copied.is_short() {
-            return Step::Needs(Which::Copied);
+        if self.copied.needs_page() {
+            return MergeStep::NeedsPage(Listing::Copied);
         }
         let firsts = [self.source.first(), self.target.first(), self.copied.first()];
-        let Some(key) = firsts.into_iter().flatten().min().cloned() else { return Step::End };
-        let known =
-            Known { source: self.source.take(&key), target: self.target.take(&key), copied: self.copied.take(&key) };
-        Step::Key(key, known)
+        let Some(key) = firsts.into_iter().flatten().min().cloned() else { return MergeStep::End };
+        let state =
+            KeyState { source: self.source.take(&key), target: self.target.take(&key), copied: self.copied.take(&key) };
+        MergeStep::Key(key, state)
     }
 }
 
@@ -102,10 +102,10 @@ mod tests {
         Object { etag: String::new(), size: 0, modified_ms: 0, storage_class: String::new() }
     }
 
-    fn feed<T>(side: &mut Side<T>, rest: &mut Vec<String>, rng: &mut StdRng, make: impl Fn() -> T) {
+    fn feed<T>(cursor: &mut Cursor<T>, rest: &mut Vec<String>, rng: &mut StdRng, make: impl Fn() -> T) {
         let count = rng.random_range(0..=rest.len().min(7));
         let page: Vec<_> = rest.drain(..count).map(|key| (key, make())).collect();
-        side.add(page, rest.is_empty());
+        cursor.add(page, rest.is_empty());
     }
 
     #[test]
@@ -114,23 +114,23 @@ mod tests {
             let mut rng = StdRng::seed_from_u64(seed);
             let sets = [keys(&mut rng), keys(&mut rng), keys(&mut rng)];
             let mut rests = sets.clone().map(|set| set.into_iter().collect::<Vec<_>>());
-            let (mut merge, mut seen) = (Merge::default(), Vec::new());
-            let make = || Copied { source: String::new(), size: 0, modified_ms: 0, target: String::new() };
+            let (mut merge, mut merged) = (Merge::default(), Vec::new());
+            let make = || CopyRecord { source: String::new(), size: 0, modified_ms: 0, target: String::new() };
             loop {
                 match merge.step() {
-                    Step::Needs(Which::Source) => feed(&mut merge.source, &mut rests[0], &mut rng, object),
-                    Step::Needs(Which::Target) => feed(&mut merge.target, &mut rests[1], &mut rng, object),
-                    Step::Needs(Which::Copied) => feed(&mut merge.copied, &mut rests[2], &mut rng, make),
-                    Step::Key(key, known) => {
-                        let has = [known.source.is_some(), known.target.is_some(), known.copied.is_some()];
+                    MergeStep::NeedsPage(Listing::Source) => feed(&mut merge.source, &mut rests[0], &mut rng, object),
+                    MergeStep::NeedsPage(Listing::Target) => feed(&mut merge.target, &mut rests[1], &mut rng, object),
+                    MergeStep::NeedsPage(Listing::Copied) => feed(&mut merge.copied, &mut rests[2], &mut rng, make),
+                    MergeStep::Key(key, state) => {
+                        let has = [state.source.is_some(), state.target.is_some(), state.copied.is_some()];
                         assert_eq!(has, [0, 1, 2].map(|at: usize| sets[at].contains(&key)), "seed {seed}: {key}");
-                        seen.push(key);
+                        merged.push(key);
                     }
-                    Step::End => break,
+                    MergeStep::End => break,
                 }
             }
             let all: Vec<String> = sets.iter().flatten().collect::<BTreeSet<_>>().into_iter().cloned().collect();
-            assert_eq!(seen, all, "seed {seed}");
+            assert_eq!(merged, all, "seed {seed}");
         }
     }
 }

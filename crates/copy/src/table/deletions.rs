@@ -1,28 +1,28 @@
 //! The check before deletions are copied: has the source lost more items than it still has?
 
-use super::{Run, lock};
+use super::{Copier, lock};
 use crate::aws::streams::Batch;
 use crate::error::CopyError;
+use crate::plan::budget::{CapacityUnits, Priority};
 use crate::plan::deletions::{is_emptied, shrinkage};
-use crate::plan::pace::{Units, Urgency};
-use crate::plan::speed::number;
+use crate::plan::throughput::to_f64;
 
 const PAGE_ITEMS: u64 = 1000;
 const UNIT_BYTES: f64 = 4096.0;
 
-impl Run<'_> {
+impl Copier<'_> {
     /// Call it before the batch is applied.
     pub(super) async fn check_deletions(&self, batch: &Batch) -> Result<(), CopyError> {
-        let gone = shrinkage(self.state().shrinkage, batch.inserted, batch.removed);
+        let deleted = shrinkage(self.state().shrinkage, batch.inserted, batch.removed);
         let counted = *lock(&self.counted);
-        if self.options.allow_deletions || batch.removed == 0 || !is_emptied(gone, counted) {
+        if self.options.allow_deletions || batch.removed == 0 || !is_emptied(deleted, counted) {
             return Ok(());
         }
         // Count a quarter more than needed, so that the next batches need no scan.
-        let remaining = self.count_up_to(gone.saturating_add(gone / 4)).await?;
-        if is_emptied(gone, remaining) {
+        let remaining = self.count_up_to(deleted.saturating_add(deleted / 4)).await?;
+        if is_emptied(deleted, remaining) {
             let source = format!("{} in {}", self.source.name, self.source.region());
-            return Err(CopyError::emptied(&source, gone, remaining));
+            return Err(CopyError::emptied(&source, deleted, remaining));
         }
         *lock(&self.counted) = remaining;
         Ok(())
@@ -35,16 +35,16 @@ impl Run<'_> {
     }
 
     /// DynamoDB's own count is hours old.
-    async fn count_up_to(&self, enough: u64) -> Result<u64, CopyError> {
+    async fn count_up_to(&self, limit: u64) -> Result<u64, CopyError> {
         let (mut items, mut after) = (0, None);
         while items < enough {
-            let wanted = (enough - items).min(PAGE_ITEMS);
-            let claimed = Units::of_table(number(wanted * self.item_bytes) / UNIT_BYTES);
-            self.reads.claim(&claimed, Urgency::Change).await;
-            let page = self.source.scan((0, 1), after.as_ref(), wanted).await?;
-            self.reads.correct(&claimed, &page.consumed, Urgency::Change);
+            let page_size = (enough - items).min(PAGE_ITEMS);
+            let estimate = CapacityUnits::of_table(to_f64(page_size * self.item_bytes) / UNIT_BYTES);
+            self.read_limiter.acquire(&estimate, Priority::Change).await;
+            let page = self.source.scan((0, 1), after.as_ref(), page_size).await?;
+            self.read_limiter.adjust(&estimate, &page.consumed, Priority::Change);
             items += u64::try_from(page.items.len()).unwrap_or_default();
-            after = page.last;
+            after = page.last_key;
             if after.is_none() {
                 break;
             }

@@ -4,14 +4,14 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::sleep;
 
-use super::Run;
-use crate::aws::dynamodb::{Insert, Written};
-use crate::aws::pause;
+use super::Copier;
+use crate::aws::backoff;
+use crate::aws::dynamodb::{Insert, WriteResult};
 use crate::error::CopyError;
-use crate::plan::condition::{Expected, condition};
+use crate::plan::budget::{CapacityUnits, Priority};
+use crate::plan::condition::{ExpectedItem, condition};
 use crate::plan::item::Item;
-use crate::plan::pace::{Units, Urgency};
-use crate::plan::speed::number;
+use crate::plan::throughput::to_f64;
 
 /// BatchExecuteStatement takes 25 statements, each of 8,192 characters.
 const BATCH_MAX: usize = 25;
@@ -19,13 +19,13 @@ const STATEMENT_MAX: usize = 8192;
 /// Smaller requests than DynamoDB takes, so that few bytes wait in memory.
 const BATCH_BYTES: usize = 512 * 1024;
 /// Batches of one page that are under way.
-const WRITERS: usize = 4;
+const WRITE_CONCURRENCY: usize = 4;
 const ATTEMPTS_MAX: u32 = 18;
 /// What a write unit pays for.
 const UNIT_BYTES: usize = 1024;
 
-const IS_THERE: [&str; 2] = ["DuplicateItem", "ConditionalCheckFailed"];
-const PASSING: [&str; 5] = [
+const ALREADY_EXISTS: [&str; 2] = ["DuplicateItem", "ConditionalCheckFailed"];
+const RETRYABLE: [&str; 5] = [
     "ProvisionedThroughputExceeded",
     "ThrottlingError",
     "RequestLimitExceeded",
@@ -33,63 +33,66 @@ const PASSING: [&str; 5] = [
     "TransactionConflict",
 ];
 
-impl Run<'_> {
+impl Copier<'_> {
     /// Returns how many of them the target did not have.
     pub(super) async fn insert(&self, items: &[Item]) -> Result<u64, CopyError> {
-        let batches = stream::iter(batches(items)).map(|batch| self.insert_batch(batch)).buffer_unordered(WRITERS);
+        let batches =
+            stream::iter(batches(items)).map(|batch| self.insert_batch(batch)).buffer_unordered(WRITE_CONCURRENCY);
         batches.try_fold(0, |sum, copied| async move { Ok(sum + copied) }).await
     }
 
     async fn insert_batch(&self, items: &[Item]) -> Result<u64, CopyError> {
         let mut copied = 0;
-        let mut open: Vec<Insert<'_>> = Vec::with_capacity(items.len());
+        let mut remaining: Vec<Insert<'_>> = Vec::with_capacity(items.len());
         for item in items {
             match statement(&self.target.name, item) {
-                Some(statement) => open.push(Insert { statement, item }),
-                None => copied += self.insert_alone(item).await?,
+                Some(statement) => remaining.push(Insert { statement, item }),
+                None => copied += self.insert_single(item).await?,
             }
         }
         let mut attempt = 0;
-        while !open.is_empty() {
+        while !remaining.is_empty() {
             attempt += 1;
-            let claimed = Units::of_table(open.iter().map(|insert| cost(insert.item.bytes())).sum());
-            self.writes.claim(&claimed, Urgency::Scan).await;
-            let inserted = match self.target.insert(&open).await {
+            let estimate = CapacityUnits::of_table(remaining.iter().map(|insert| cost(insert.item.bytes())).sum());
+            self.write_limiter.acquire(&estimate, Priority::Scan).await;
+            let inserted = match self.target.insert(&remaining).await {
                 // DynamoDB cannot parse a statement, for whatever reason.
-                Err(error) if error.is("ValidationException") => {
-                    for insert in &open {
-                        copied += self.insert_alone(insert.item).await?;
+                Err(error) if error.has_code("ValidationException") => {
+                    for insert in &remaining {
+                        copied += self.insert_single(insert.item).await?;
                     }
                     return Ok(copied);
                 }
-                answered => answered?,
+                result => result?,
             };
-            self.writes.correct(&claimed, &inserted.consumed, Urgency::Scan);
-            let mut again = Vec::new();
-            for (insert, error) in open.into_iter().zip(inserted.errors) {
+            self.write_limiter.adjust(&estimate, &inserted.consumed, Priority::Scan);
+            let mut retries = Vec::new();
+            for (insert, error) in remaining.into_iter().zip(inserted.errors) {
                 match error {
                     None => copied += 1,
-                    Some(error) if IS_THERE.contains(&error.code()) => {}
-                    Some(error) if error.is("ValidationError") => copied += self.insert_alone(insert.item).await?,
-                    Some(error) if PASSING.contains(&error.code()) && attempt < ATTEMPTS_MAX => again.push(insert),
+                    Some(error) if ALREADY_EXISTS.contains(&error.code()) => {}
+                    Some(error) if error.has_code("ValidationError") => {
+                        copied += self.insert_single(insert.item).await?
+                    }
+                    Some(error) if RETRYABLE.contains(&error.code()) && attempt < ATTEMPTS_MAX => retries.push(insert),
                     Some(error) => return Err(error.into()),
                 }
             }
-            open = again;
-            if !open.is_empty() {
-                sleep(pause(attempt)).await;
+            remaining = retries;
+            if !remaining.is_empty() {
+                sleep(backoff(attempt)).await;
             }
         }
         Ok(copied)
     }
 
     /// The same for an item that no statement can hold.
-    async fn insert_alone(&self, item: &Item) -> Result<u64, CopyError> {
-        let claimed = Units::of_table(cost(item.bytes()));
-        self.writes.claim(&claimed, Urgency::Scan).await;
-        match self.target.put(item, Some(&condition(&self.key, Expected::Nothing))).await? {
-            Written::Applied(used) => self.writes.correct(&claimed, &used, Urgency::Scan),
-            Written::Rejected(_) => return Ok(0),
+    async fn insert_single(&self, item: &Item) -> Result<u64, CopyError> {
+        let estimate = CapacityUnits::of_table(cost(item.bytes()));
+        self.write_limiter.acquire(&estimate, Priority::Scan).await;
+        match self.target.put(item, Some(&condition(&self.partition_key, ExpectedItem::Absent))).await? {
+            WriteResult::Applied(used) => self.write_limiter.adjust(&estimate, &used, Priority::Scan),
+            WriteResult::Rejected(_) => return Ok(0),
         }
         Ok(1)
     }
@@ -97,7 +100,7 @@ impl Run<'_> {
 
 /// The capacity units that a write of this size costs.
 pub(super) fn cost(bytes: usize) -> f64 {
-    number(u64::try_from(bytes.div_ceil(UNIT_BYTES).max(1)).unwrap_or(u64::MAX))
+    to_f64(u64::try_from(bytes.div_ceil(UNIT_BYTES).max(1)).unwrap_or(u64::MAX))
 }
 
 fn batches(items: &[Item]) -> Vec<&[Item]> {

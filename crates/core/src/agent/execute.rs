@@ -8,13 +8,13 @@ use std::time::Duration;
 pub mod repeat;
 
 use crate::model::step_output::ONLY_STANDALONE;
-use crate::plan::job::{CallResult, Job, Observation};
-use crate::plan::{Retry, Role, System};
+use crate::plan::job::{CallResult, Job, ResourceObservation};
+use crate::plan::{RetryPolicy, StepRole, TargetSystem};
 use crate::state::run::{Outcome, OutcomeResult};
 
 /// What the executor has done so far with this intent, from its journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct IntentProgress {
     /// Mutating calls journalled as started.
     pub calls: u32,
     /// Result of the last one; `None` with `calls > 0` after a crash between call and journal.
@@ -24,25 +24,25 @@ pub struct Progress {
     /// Time since the intent was offered to this agent.
     pub elapsed: Duration,
     /// How long the last observation took.
-    pub look_took: Duration,
+    pub observation_time: Duration,
     /// Observations without an answer, in a row.
-    pub unreadable: u32,
+    pub read_failures: u32,
     /// The provider's state before the first call that may have been applied.
     pub before: Option<String>,
     /// Reference of the newest accepted call.
     pub accepted: Option<String>,
     /// A call of this intent was accepted, or may have been applied: a later refusal proves nothing about that one.
-    pub in_doubt: bool,
+    pub maybe_applied: bool,
 }
 
-impl Progress {
+impl IntentProgress {
     /// A call is about to be sent. From here on, until its end is recorded, it may have been applied.
     pub fn record_call_started(&mut self, before: &str) {
-        self.in_doubt |= self.lost_a_call();
+        self.maybe_applied |= self.has_unfinished_call();
         self.calls = self.calls.saturating_add(1);
         self.last_call = None;
         // If no earlier call can have been applied, `before` is still the original state.
-        if !self.in_doubt {
+        if !self.maybe_applied {
             self.before = Some(before.to_owned());
         }
     }
@@ -51,22 +51,22 @@ impl Progress {
         match &result {
             CallResult::Accepted { reference } => {
                 self.accepted = Some(reference.clone());
-                self.in_doubt = true;
+                self.maybe_applied = true;
             }
-            CallResult::Unknown { .. } => self.in_doubt = true,
+            CallResult::Unknown { .. } => self.maybe_applied = true,
             CallResult::NotApplied { .. } | CallResult::Rejected { .. } => {}
         }
         self.last_call = Some(result);
     }
 
     /// Whether a call was started and its end was never recorded.
-    pub fn lost_a_call(&self) -> bool {
+    pub fn has_unfinished_call(&self) -> bool {
         self.calls > 0 && self.last_call.is_none()
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum NextAction {
     /// Journal, then make the call with this `before`.
     Call {
         before: String,
@@ -79,12 +79,12 @@ pub enum Next {
 /// Shortest pause between observations; it grows with the time spent, to [`POLL_MAX`].
 pub const POLL_MIN: Duration = Duration::from_millis(10);
 /// A pause is the time already spent divided by this, so that a finished change is noticed at most 1 % late.
-const POLL_SHARE: u32 = 100;
+const POLL_DIVISOR: u32 = 100;
 /// A pause is at least this many times as long as the previous observation, so that a slow provider or machine is
 /// polled less often. AWS answers in 50 to 200 ms, so it is polled at most a few times a second.
-const POLL_LOOKS: u32 = 2;
+const POLL_LATENCY_FACTOR: u32 = 2;
 /// One slow answer delays the next observation by at most this long.
-const POLL_LOOKS_MAX: Duration = Duration::from_secs(1);
+const POLL_LATENCY_MAX: Duration = Duration::from_secs(1);
 /// RDS and Route 53 state changes take seconds to minutes: polling more often would only use up API quota.
 pub const POLL_MAX: Duration = Duration::from_secs(5);
 /// An intent that opens a region for writes makes its call within this time or not at all, so that the guard decides again
@@ -94,71 +94,78 @@ pub const GUARD_VALID_FOR: Duration = Duration::from_secs(20);
 const UNPERMITTED_POLL_MAX: Duration = Duration::from_secs(1);
 
 /// Decides after an observation. `permitted`: mutating calls are allowed at this moment (not paused, leader heard).
-pub fn next(job: &Job, progress: &Progress, observation: &Observation, permitted: bool) -> Next {
-    let out_of_time = progress.elapsed >= job.time_left;
+pub fn next(job: &Job, progress: &IntentProgress, observation: &ResourceObservation, permitted: bool) -> NextAction {
+    let is_timed_out = progress.elapsed >= job.time_left;
     match observation {
-        Observation::Satisfied { read_back } => {
+        ResourceObservation::Satisfied { read_back } => {
             let detail = match progress.calls {
-                0 if job.action.role() == Role::Clients => "clients have moved",
+                0 if job.action.role() == StepRole::Drain => "clients have moved",
                 0 => "already as wanted",
                 _ => "done",
             };
             finish(progress, OutcomeResult::Done, detail, read_back)
         }
-        Observation::Blocked { .. } | Observation::Denied { .. } | Observation::WritesAlone { .. }
-            if in_doubt(job, progress) && !out_of_time =>
+        ResourceObservation::Blocked { .. }
+        | ResourceObservation::Denied { .. }
+        | ResourceObservation::Standalone { .. }
+            if may_have_applied(job, progress) && !is_timed_out =>
         {
-            Next::Wait(poll(progress))
+            NextAction::Wait(poll_interval(progress))
         }
-        Observation::Blocked { reason } | Observation::Denied { reason } => {
+        ResourceObservation::Blocked { reason } | ResourceObservation::Denied { reason } => {
             not_done(job, progress, &reason.to_string(), false)
         }
-        Observation::WritesAlone { reason } => Next::Finish(Outcome {
+        ResourceObservation::Standalone { reason } => NextAction::Finish(Outcome {
             read_back: ONLY_STANDALONE.to_owned(),
             ..outcome_not_done(job, progress, &reason.to_string(), false)
         }),
         // If a call consists of several requests, some may have been applied before the newer change arrived.
-        Observation::Superseded { found } if in_doubt(job, progress) && !job.action.provider_checked() => {
-            not_done(job, progress, &format!("a newer change was found: {found}"), false)
+        ResourceObservation::Superseded { current }
+            if may_have_applied(job, progress) && !job.action.is_provider_checked() =>
+        {
+            not_done(job, progress, &format!("a newer change was found: {current}"), false)
         }
-        Observation::Superseded { found } => {
-            let detail = format!("a newer change was found: {found}");
+        ResourceObservation::Superseded { current } => {
+            let detail = format!("a newer change was found: {current}");
             finish(progress, OutcomeResult::Refused { retry: false }, &detail, "")
         }
         // This attempt has run nothing: a person decides whether another one may.
-        Observation::Ambiguous { reason } if progress.calls == 0 && job.action.system() == System::Program => {
+        ResourceObservation::Ambiguous { reason }
+            if progress.calls == 0 && job.action.system() == TargetSystem::Program =>
+        {
             finish(progress, OutcomeResult::Refused { retry: false }, reason, "")
         }
-        Observation::Ambiguous { reason } => finish(progress, OutcomeResult::Unknown, reason, ""),
-        Observation::Pending { note } if out_of_time => not_done(job, progress, &timed_out(note), false),
-        Observation::Pending { .. } => Next::Wait(poll(progress)),
-        Observation::Unreadable { reason } if out_of_time => not_done(job, progress, &timed_out(reason), true),
-        Observation::Unreadable { .. } => Next::Wait(backoff(progress.unreadable, job.retry)),
-        Observation::Ready { .. } if out_of_time => {
+        ResourceObservation::Ambiguous { reason } => finish(progress, OutcomeResult::Unknown, reason, ""),
+        ResourceObservation::Pending { note } if is_timed_out => not_done(job, progress, &timed_out(note), false),
+        ResourceObservation::Pending { .. } => NextAction::Wait(poll_interval(progress)),
+        ResourceObservation::Unreadable { reason } if is_timed_out => not_done(job, progress, &timed_out(reason), true),
+        ResourceObservation::Unreadable { .. } => NextAction::Wait(backoff(progress.read_failures, job.retry)),
+        ResourceObservation::Ready { .. } if is_timed_out => {
             let reason = match &progress.last_call {
                 Some(CallResult::NotApplied { reason }) => timed_out(reason),
                 _ => "out of time before the call succeeded".to_owned(),
             };
             not_done(job, progress, &reason, true)
         }
-        Observation::Ready { before } => after_ready(job, progress, before, permitted),
+        ResourceObservation::Ready { before } => after_ready(job, progress, before, permitted),
     }
 }
 
 /// Gives a job up without observing further: `Refused` if nothing can have been changed by it, else `Unknown`.
-pub fn give_up(job: &Job, progress: &Progress, reason: &str) -> Outcome {
+pub fn abandon(job: &Job, progress: &IntentProgress, reason: &str) -> Outcome {
     outcome_not_done(job, progress, reason, false)
 }
 
-fn after_ready(job: &Job, progress: &Progress, before: &str, permitted: bool) -> Next {
-    let is_program = job.action.system() == System::Program;
-    let settle_rest = |since: Duration, wait: Duration| wait.checked_sub(since).filter(|rest| !rest.is_zero());
+fn after_ready(job: &Job, progress: &IntentProgress, before: &str, permitted: bool) -> NextAction {
+    let is_program = job.action.system() == TargetSystem::Program;
+    let remaining_wait =
+        |since: Duration, wait: Duration| wait.checked_sub(since).filter(|remaining| !remaining.is_zero());
     if let Some(CallResult::Rejected { reason }) = &progress.last_call {
         // The cause of the refusal may be an earlier call that was applied but is not visible yet.
-        if let Some(rest) =
-            settle_rest(progress.since_call, job.action.properties().settle).filter(|_| in_doubt(job, progress))
+        if let Some(remaining) = remaining_wait(progress.since_call, job.action.properties().settle_time)
+            .filter(|_| may_have_applied(job, progress))
         {
-            return Next::Wait(rest.min(poll(progress)));
+            return NextAction::Wait(remaining.min(poll_interval(progress)));
         }
         if is_program {
             return program_failed(progress, reason);
@@ -177,32 +184,38 @@ fn after_ready(job: &Job, progress: &Progress, before: &str, permitted: bool) ->
         }
         return not_done(job, progress, &reason, !is_program);
     }
-    let rest = match (&progress.last_call, progress.calls) {
+    let remaining = match (&progress.last_call, progress.calls) {
         // Another agent may have sent the same call a moment ago.
-        (_, 0) if job.maybe_sent_since.is_some() => settle_rest(progress.elapsed, job.action.properties().settle),
+        (_, 0) if job.maybe_sent_since.is_some() => {
+            remaining_wait(progress.elapsed, job.action.properties().settle_time)
+        }
         (_, 0) => None,
         (Some(CallResult::NotApplied { .. }), calls) => {
-            settle_rest(progress.since_call, backoff(calls.saturating_sub(1), job.retry))
+            remaining_wait(progress.since_call, backoff(calls.saturating_sub(1), job.retry))
         }
         (Some(CallResult::Accepted { .. } | CallResult::Unknown { .. } | CallResult::Rejected { .. }) | None, _) => {
-            settle_rest(progress.since_call, job.action.properties().settle)
+            remaining_wait(progress.since_call, job.action.properties().settle_time)
         }
     };
-    if let Some(rest) = rest {
-        return Next::Wait(rest.min(poll(progress)));
+    if let Some(remaining) = remaining {
+        return NextAction::Wait(remaining.min(poll_interval(progress)));
     }
     if !permitted {
-        return Next::Wait(poll(progress).min(UNPERMITTED_POLL_MAX));
+        return NextAction::Wait(poll_interval(progress).min(UNPERMITTED_POLL_MAX));
     }
-    if job.action.lets_write() && !progress.in_doubt && !progress.lost_a_call() && progress.elapsed > GUARD_VALID_FOR {
+    if job.action.enables_writes()
+        && !progress.maybe_applied
+        && !progress.has_unfinished_call()
+        && progress.elapsed > GUARD_VALID_FOR
+    {
         return not_done(job, progress, "the other region must be read again before this call", true);
     }
-    Next::Call { before: before.to_owned() }
+    NextAction::Call { before: before.to_owned() }
 }
 
 /// Ends the intent of a program that this agent saw fail. The result of an earlier attempt does not matter then,
 /// because a person checks before the program runs again.
-fn program_failed(progress: &Progress, reason: &str) -> Next {
+fn program_failed(progress: &IntentProgress, reason: &str) -> NextAction {
     finish(progress, OutcomeResult::Refused { retry: false }, reason, "")
 }
 
@@ -210,20 +223,21 @@ fn timed_out(cause: &str) -> String {
     format!("out of time: {cause}")
 }
 
-fn not_done(job: &Job, progress: &Progress, reason: &str, retry: bool) -> Next {
-    Next::Finish(outcome_not_done(job, progress, reason, retry))
+fn not_done(job: &Job, progress: &IntentProgress, reason: &str, retry: bool) -> NextAction {
+    NextAction::Finish(outcome_not_done(job, progress, reason, retry))
 }
 
-fn outcome_not_done(job: &Job, progress: &Progress, reason: &str, retry: bool) -> Outcome {
-    let result = if in_doubt(job, progress) { OutcomeResult::Unknown } else { OutcomeResult::Refused { retry } };
+fn outcome_not_done(job: &Job, progress: &IntentProgress, reason: &str, retry: bool) -> Outcome {
+    let result =
+        if may_have_applied(job, progress) { OutcomeResult::Unknown } else { OutcomeResult::Refused { retry } };
     outcome(progress, result, reason, "")
 }
 
-fn finish(progress: &Progress, result: OutcomeResult, detail: &str, read_back: &str) -> Next {
-    Next::Finish(outcome(progress, result, detail, read_back))
+fn finish(progress: &IntentProgress, result: OutcomeResult, detail: &str, read_back: &str) -> NextAction {
+    NextAction::Finish(outcome(progress, result, detail, read_back))
 }
 
-fn outcome(progress: &Progress, result: OutcomeResult, detail: &str, read_back: &str) -> Outcome {
+fn outcome(progress: &IntentProgress, result: OutcomeResult, detail: &str, read_back: &str) -> Outcome {
     Outcome {
         result,
         detail: detail.to_owned(),
@@ -235,19 +249,19 @@ fn outcome(progress: &Progress, result: OutcomeResult, detail: &str, read_back: 
 }
 
 /// May a call for this effect, of this intent or of an earlier one, have been applied, now or later?
-fn in_doubt(job: &Job, progress: &Progress) -> bool {
-    progress.in_doubt || progress.lost_a_call() || job.maybe_sent_since.is_some()
+fn may_have_applied(job: &Job, progress: &IntentProgress) -> bool {
+    progress.maybe_applied || progress.has_unfinished_call() || job.maybe_sent_since.is_some()
 }
 
 /// The pause between observations. It grows with the time spent, so that a ten-minute promotion is not polled twenty
 /// times a second.
-fn poll(progress: &Progress) -> Duration {
-    let looks = progress.look_took.saturating_mul(POLL_LOOKS).min(POLL_LOOKS_MAX);
-    (progress.elapsed / POLL_SHARE).max(looks).clamp(POLL_MIN, POLL_MAX)
+fn poll_interval(progress: &IntentProgress) -> Duration {
+    let latency_pause = progress.observation_time.saturating_mul(POLL_LATENCY_FACTOR).min(POLL_LATENCY_MAX);
+    (progress.elapsed / POLL_DIVISOR).max(latency_pause).clamp(POLL_MIN, POLL_MAX)
 }
 
-fn backoff(times: u32, retry: Retry) -> Duration {
-    let factor = 1u32 << times.min(16);
+fn backoff(attempts: u32, retry: RetryPolicy) -> Duration {
+    let factor = 1u32 << attempts.min(16);
     retry.backoff_min.saturating_mul(factor).clamp(retry.backoff_min, retry.backoff_max.max(retry.backoff_min))
 }
 

@@ -1,7 +1,7 @@
 //! May an agent start a mutating call now?
 //!
 //! A call may start only if the leader was heard recently, the intent was offered in the current session, its run is
-//! neither paused nor halted, and no older call of the same service is in flight. Notices sent outside of runs neither
+//! neither paused nor halted, and no older call of the same service is in flight. Notifications sent outside of runs neither
 //! wait for other calls nor delay them.
 //!
 //! A run that two people ordered while no coordinator answers may make calls until a leader is heard.
@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use crate::agent::journal::IntentId;
 use crate::alerts::notification;
-use crate::lease::Stamp;
+use crate::lease::ClockReading;
 use crate::model::ids::{RunId, ServiceId, Token};
-use crate::plan::System;
+use crate::plan::TargetSystem;
 use crate::plan::job::Job;
 
 /// How long an answered ping permits calls, counted from when it was sent. The leader relies on this value: see Ping in
@@ -23,11 +23,11 @@ pub const PERMIT_FOR: Duration = Duration::from_secs(5);
 const PINGS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default)]
-pub struct Gate {
+pub struct CallGate {
     /// When the newest answered ping was sent.
-    heard: Option<Stamp>,
+    last_acked_ping: Option<ClockReading>,
     /// Pings of this session without an answer, and when they were sent.
-    pings: BTreeMap<u64, Stamp>,
+    pings: BTreeMap<u64, ClockReading>,
     last_nonce: u64,
     /// Runs that the newest answer reported as paused.
     paused: BTreeSet<RunId>,
@@ -36,10 +36,10 @@ pub struct Gate {
     /// Intents offered in this session. Others may have been closed while the agent was disconnected.
     offered: BTreeSet<IntentId>,
     /// Runs that two people ordered since a leader last answered.
-    ordered: BTreeSet<RunId>,
+    emergency_runs: BTreeSet<RunId>,
     /// When a leader last answered in any session, or else when this process started.
-    led: Stamp,
-    was_led: bool,
+    leader_last_seen: ClockReading,
+    has_seen_leader: bool,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
     draining: bool,
@@ -56,25 +56,25 @@ struct Call {
     token: Token,
     /// A program may take hours, and a failover does not wait for it.
     is_program: bool,
-    /// The receiver of a notice may hang, and a failover does not wait for it.
-    is_notice: bool,
+    /// The receiver of a notification may hang, and a failover does not wait for it.
+    is_notification: bool,
 }
 
-impl Gate {
+impl CallGate {
     /// `now`: the start of the process.
-    pub fn new(now: Stamp) -> Self {
-        Self { led: now, ..Self::default() }
+    pub fn new(now: ClockReading) -> Self {
+        Self { leader_last_seen: now, ..Self::default() }
     }
 
     /// Starts a new session. Before any call, its leader must answer a ping and offer the intent again.
     pub fn session_started(&mut self) {
-        self.heard = None;
+        self.last_acked_ping = None;
         self.offered.clear();
         self.pings.clear();
     }
 
     /// The nonce of a ping that is sent now.
-    pub fn ping(&mut self, now: Stamp) -> u64 {
+    pub fn ping(&mut self, now: ClockReading) -> u64 {
         self.last_nonce = self.last_nonce.saturating_add(1);
         self.pings.insert(self.last_nonce, now);
         while self.pings.len() > PINGS_MAX {
@@ -84,7 +84,7 @@ impl Gate {
     }
 
     /// When the ping of this session was sent, if it has not been answered.
-    pub fn sent(&self, nonce: u64) -> Option<Stamp> {
+    pub fn ping_sent_at(&self, nonce: u64) -> Option<ClockReading> {
         self.pings.get(&nonce).copied()
     }
 
@@ -93,43 +93,43 @@ impl Gate {
     }
 
     /// Returns false, and changes nothing, if this session sent no such ping.
-    pub fn pong(&mut self, nonce: u64, paused: BTreeSet<RunId>, now: Stamp) -> bool {
-        let Some(sent) = self.pings.remove(&nonce) else { return false };
+    pub fn pong(&mut self, nonce: u64, paused: BTreeSet<RunId>, now: ClockReading) -> bool {
+        let Some(sent_at) = self.pings.remove(&nonce) else { return false };
         self.pings.retain(|other, _| *other > nonce);
-        self.heard = Some(sent);
-        (self.led, self.was_led) = (now, true);
+        self.last_acked_ping = Some(sent_at);
+        (self.leader_last_seen, self.has_seen_leader) = (now, true);
         // A leader has answered, so emergency orders no longer apply.
-        self.ordered.clear();
-        self.halted.retain(|run, mark| nonce <= *mark || paused.contains(run));
+        self.emergency_runs.clear();
+        self.halted.retain(|run, halt_nonce| nonce <= *halt_nonce || paused.contains(run));
         self.paused = paused;
         true
     }
 
     /// Has a leader answered a ping that was sent within [`PERMIT_FOR`]?
-    pub fn hears_leader(&self, now: Stamp) -> bool {
-        self.heard.is_some_and(|sent| now.since(sent) < PERMIT_FOR)
+    pub fn has_leader_contact(&self, now: ClockReading) -> bool {
+        self.last_acked_ping.is_some_and(|sent| now.since(sent) < PERMIT_FOR)
     }
 
     /// How long ago a leader last answered this agent, in this process.
-    pub fn silent_for(&self, now: Stamp) -> Duration {
-        now.certainly_since(self.led)
+    pub fn leaderless_for(&self, now: ClockReading) -> Duration {
+        now.min_elapsed_since(self.leader_last_seen)
     }
 
     /// Has a leader answered this process?
-    pub const fn was_led(&self) -> bool {
-        self.was_led
+    pub const fn has_seen_leader(&self) -> bool {
+        self.has_seen_leader
     }
 
     /// Two people ordered this run. Returns false if a leader is heard.
-    pub fn order(&mut self, run: &RunId, now: Stamp) -> bool {
-        if self.hears_leader(now) {
+    pub fn permit_emergency_run(&mut self, run: &RunId, now: ClockReading) -> bool {
+        if self.has_leader_contact(now) {
             return false;
         }
-        self.ordered.insert(run.clone());
+        self.emergency_runs.insert(run.clone());
         true
     }
 
-    pub fn offered(&mut self, intent: IntentId) {
+    pub fn record_offer(&mut self, intent: IntentId) {
         self.offered.insert(intent);
     }
 
@@ -140,11 +140,11 @@ impl Gate {
 
     /// Has the leader offered the intent in this session? None if no leader was heard a moment ago. A paused run's intents are not
     /// offered again, so they count as offered.
-    pub fn is_offered(&self, job: &Job, now: Stamp) -> Option<bool> {
-        if self.ordered.contains(&job.run) {
+    pub fn is_offered(&self, job: &Job, now: ClockReading) -> Option<bool> {
+        if self.emergency_runs.contains(&job.run) {
             return Some(true);
         }
-        self.hears_leader(now).then(|| self.is_stopped(&job.run) || self.offered.contains(&IntentId::from(job)))
+        self.has_leader_contact(now).then(|| self.is_stopped(&job.run) || self.offered.contains(&IntentId::from(job)))
     }
 
     /// No call of `run` starts from here on.
@@ -157,26 +157,26 @@ impl Gate {
         self.draining = true;
     }
 
-    pub fn permits(&self, job: &Job, now: Stamp) -> bool {
+    pub fn permits(&self, job: &Job, now: ClockReading) -> bool {
         let stopped = self.draining || self.is_stopped(&job.run);
-        let older_is_out = self
+        let older_in_flight = self
             .calls
             .values()
-            .filter(|call| call.service == job.service && !call.is_program && !call.is_notice)
+            .filter(|call| call.service == job.service && !call.is_program && !call.is_notification)
             .any(|call| call.token.generation < job.token.generation);
-        let waits = older_is_out && !notification::is_beside_runs(job);
-        let given = self.hears_leader(now) && self.offered.contains(&IntentId::from(job));
-        (given || self.ordered.contains(&job.run)) && !stopped && !waits
+        let waits = older_in_flight && !notification::is_standalone(job);
+        let is_authorized = self.has_leader_contact(now) && self.offered.contains(&IntentId::from(job));
+        (is_authorized || self.emergency_runs.contains(&job.run)) && !stopped && !waits
     }
 
     /// Records a call as in flight until [`Self::end_call`]. Check [`Self::permits`] first, under the same lock.
     pub fn record_call(&mut self, job: &Job) -> CallId {
         self.last_call = self.last_call.saturating_add(1);
         let id = CallId(self.last_call);
-        let is_program = job.action.system() == System::Program;
-        let is_notice = notification::is_beside_runs(job);
+        let is_program = job.action.system() == TargetSystem::Program;
+        let is_notification = notification::is_standalone(job);
         let (run, service) = (job.run.clone(), job.service.clone());
-        self.calls.insert(id, Call { run, service, token: job.token, is_program, is_notice });
+        self.calls.insert(id, Call { run, service, token: job.token, is_program, is_notification });
         id
     }
 
@@ -205,18 +205,18 @@ impl Gate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::{job, notice_job, stamp};
+    use crate::fixtures::{job, notification_job, stamp};
 
-    fn hear(gate: &mut Gate, paused: &[&RunId], now: Stamp) {
+    fn ping_pong(gate: &mut CallGate, paused: &[&RunId], now: ClockReading) {
         let nonce = gate.ping(now);
         assert!(gate.pong(nonce, paused.iter().map(|run| (*run).clone()).collect(), now));
     }
 
     /// A leader has offered the jobs and answered a ping of time 0.
-    fn open_gate(jobs: &[&Job]) -> Gate {
-        let mut gate = Gate::new(stamp(0));
-        jobs.iter().for_each(|job| gate.offered(IntentId::from(*job)));
-        hear(&mut gate, &[], stamp(0));
+    fn open_gate(jobs: &[&Job]) -> CallGate {
+        let mut gate = CallGate::new(stamp(0));
+        jobs.iter().for_each(|job| gate.record_offer(IntentId::from(*job)));
+        ping_pong(&mut gate, &[], stamp(0));
         gate
     }
 
@@ -233,16 +233,16 @@ mod tests {
     #[test]
     fn a_pause_of_the_machine_ends_permission() {
         let job = job(3, 7);
-        assert!(!open_gate(&[&job]).permits(&job, Stamp { boottime: PERMIT_FOR, ..stamp(0) }));
+        assert!(!open_gate(&[&job]).permits(&job, ClockReading { boottime: PERMIT_FOR, ..stamp(0) }));
     }
 
     #[test]
-    fn an_answer_to_no_ping_of_ours_permits_nothing() {
+    fn a_pong_with_an_unknown_nonce_permits_nothing() {
         let (job, now) = (job(3, 7), stamp(5_000));
         let mut gate = open_gate(&[&job]);
         let nonce = gate.ping(now);
         gate.session_started();
-        gate.offered(IntentId::from(&job));
+        gate.record_offer(IntentId::from(&job));
         assert!(!gate.pong(nonce, BTreeSet::new(), now), "it was asked in an earlier session");
         assert!(!gate.permits(&job, now));
     }
@@ -252,13 +252,13 @@ mod tests {
         let (job, now) = (job(3, 7), stamp(0));
         let mut gate = open_gate(&[&job]);
         gate.session_started();
-        hear(&mut gate, &[], now);
+        ping_pong(&mut gate, &[], now);
         assert!(!gate.permits(&job, now), "the intent may have been closed meanwhile");
         assert_eq!(gate.is_offered(&job, now), Some(false));
-        gate.offered(IntentId::from(&job));
+        gate.record_offer(IntentId::from(&job));
         assert!(gate.permits(&job, now));
         gate.session_started();
-        gate.offered(IntentId::from(&job));
+        gate.record_offer(IntentId::from(&job));
         assert!(!gate.permits(&job, now), "the new leader has not answered yet: it may know of a pause");
         assert_eq!(gate.is_offered(&job, now), None);
     }
@@ -267,19 +267,19 @@ mod tests {
     fn only_the_answer_to_a_later_ping_lifts_a_halt() {
         let (job, now) = (job(3, 7), stamp(0));
         let mut gate = open_gate(&[&job]);
-        let asked_before = gate.ping(now);
+        let earlier_nonce = gate.ping(now);
         gate.halt(&job.run);
-        gate.pong(asked_before, BTreeSet::new(), now);
+        gate.pong(earlier_nonce, BTreeSet::new(), now);
         assert!(!gate.permits(&job, now), "that answer may be older than the pause");
-        hear(&mut gate, &[&job.run], now);
+        ping_pong(&mut gate, &[&job.run], now);
         assert!(!gate.permits(&job, now), "still paused");
-        hear(&mut gate, &[], now);
+        ping_pong(&mut gate, &[], now);
         assert!(gate.permits(&job, now));
     }
 
     #[test]
-    fn a_notice_beside_the_runs_neither_waits_for_a_call_nor_holds_one_up() {
-        let (old, new, hanging, later) = (job(3, 7), job(5, 9), notice_job(3, 6), notice_job(4, 8));
+    fn a_standalone_notification_neither_waits_for_a_call_nor_blocks_one() {
+        let (old, new, hanging, later) = (job(3, 7), job(5, 9), notification_job(3, 6), notification_job(4, 8));
         let (mut gate, now) = (open_gate(&[&old, &new, &hanging, &later]), stamp(0));
         gate.record_call(&hanging);
         assert!(gate.permits(&old, now));
@@ -291,17 +291,17 @@ mod tests {
     }
 
     #[test]
-    fn what_two_people_ordered_is_permitted_until_a_leader_is_heard() {
+    fn an_emergency_run_is_permitted_until_a_leader_responds() {
         let (job, now) = (job(3, 7), stamp(5_000));
         let mut gate = open_gate(&[&job]);
-        assert!(!gate.order(&job.run, stamp(0)), "a leader answers");
+        assert!(!gate.permit_emergency_run(&job.run, stamp(0)), "a leader answers");
         assert!(!gate.permits(&job, now));
-        assert!(gate.order(&job.run, now) && gate.permits(&job, now));
+        assert!(gate.permit_emergency_run(&job.run, now) && gate.permits(&job, now));
         gate.session_started();
         assert!(gate.permits(&job, now), "a session alone is no leader with a quorum");
-        assert_eq!(gate.silent_for(now), PERMIT_FOR);
-        hear(&mut gate, &[], now);
+        assert_eq!(gate.leaderless_for(now), PERMIT_FOR);
+        ping_pong(&mut gate, &[], now);
         assert!(!gate.permits(&job, now), "the leader has not offered it");
-        assert_eq!(gate.silent_for(now), Duration::ZERO);
+        assert_eq!(gate.leaderless_for(now), Duration::ZERO);
     }
 }

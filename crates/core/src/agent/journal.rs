@@ -1,4 +1,4 @@
-//! The records of an agent's journal, and the [`Book`] that they add up to. The agent has the file.
+//! The records of an agent's journal, and the [`JournalState`] that they add up to. The agent has the file.
 //!
 //! ```text
 //! accepted → (call started → call ended)* → outcome → acknowledged
@@ -12,9 +12,9 @@ use crate::model::time::Timestamp;
 use crate::plan::job::{CallResult, Job};
 use crate::state::run::{Approval, Outcome};
 
-pub mod book;
+pub mod state;
 
-pub use book::{Book, Entry};
+pub use state::{JournalEntry, JournalState};
 
 /// An intent's name within an agent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,15 +36,15 @@ impl From<&Job> for IntentId {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct JournalRecord {
     /// Wall time of the agent, for people and for ages across a restart.
     pub at: Timestamp,
-    pub event: Event,
+    pub event: JournalEvent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
-    Named(JournalId),
+pub enum JournalEvent {
+    Identity(JournalId),
     Accepted(Box<Job>),
     CallStarted {
         intent: IntentId,
@@ -61,7 +61,7 @@ pub enum Event {
     Acknowledged {
         intent: IntentId,
     },
-    Floor {
+    MinGeneration {
         service: ServiceId,
         generation: Generation,
     },
@@ -74,14 +74,14 @@ pub enum Event {
         regions: BTreeSet<RegionId>,
     },
     /// Two people have ordered this generation while no coordinator answered.
-    Ordered {
+    EmergencyAccepted {
         service: ServiceId,
-        order: Ordered,
+        order: EmergencyRecord,
     },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ordered {
+pub struct EmergencyRecord {
     pub generation: Generation,
     /// The order lets this agent's region write, until the agent learns of a newer generation.
     pub writes: bool,
@@ -89,9 +89,9 @@ pub struct Ordered {
     pub approvals: Vec<Approval>,
 }
 
-impl Ordered {
+impl EmergencyRecord {
     /// Whether this has a newer generation than `known`, or grants the right that `known` did not.
-    pub fn supersedes(&self, known: Option<&Self>) -> bool {
-        known.is_none_or(|known| (known.generation, known.writes) < (self.generation, self.writes))
+    pub fn supersedes(&self, current: Option<&Self>) -> bool {
+        current.is_none_or(|current| (current.generation, current.writes) < (self.generation, self.writes))
     }
 }

@@ -1,100 +1,118 @@
-//! Notifications of what needs a person, and of runs: one for each episode, beside every run and never before one. As with a
+//! Notifications of what needs a person, and of runs: one for each alert, beside every run and never before one. As with a
 //! step the intent is committed first, an agent acts and looks, and its outcome is committed.
 //!
-//! An episode begins when an item of [`crate::alerts`] appears, ends when it is gone, and is replicated: so a new leader, a
+//! An alert begins when an item of [`crate::alerts`] appears, ends when it is gone, and is replicated: so a new leader, a
 //! restart or another check of the same problem notifies nobody again.
 //!
-//! A channel that knows its alerts by a key (PagerDuty, Opsgenie) is sent a notice again when nobody knows whether it
-//! arrived, and is sent its end. Others are never sent a notice that may have arrived. A channel with `repeat` gets reminders
-//! until somebody acknowledges the episode: each is a notice of its own, with its own number and key.
+//! A channel that knows its alerts by a key (PagerDuty, Opsgenie) is sent a notification again when nobody knows whether it
+//! arrived, and is sent its end. Others are never sent a notification that may have arrived. A channel with `repeat` gets reminders
+//! until somebody acknowledges the alert: each is a notification of its own, with its own number and key.
 //!
-//! An event of AWS Health is shown nowhere else for long, so its notice is sent again if it is in doubt, and says so.
+//! An event of AWS Health is shown nowhere else for long, so its notification is sent again if it is in doubt, and says so.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::alerts::{self, Item};
-use crate::controller::engine::{AgentPresence, View};
-use crate::manifest::{Notice, Outlet};
+use crate::alerts::{self, AlertCondition};
+use crate::controller::engine::{AgentPresence, LeaderView};
+use crate::manifest::{Notification, Receiver};
 use crate::model::ids::{AgentId, IntentSeq, RegionId, ServiceId, StepId, Token};
-use crate::model::text::words;
+use crate::model::text::format_duration;
 use crate::model::time::Timestamp;
 use crate::plan::job::Job;
-use crate::plan::{Action, Alert, Direction, Retry};
-use crate::state::alert::{DriftPhase, HANDED_ON_AFTER, Kind, ROUND, closes, is_settled, reminds, times_passed};
-use crate::state::aws_event::{self, Ask, AwsEvent};
-use crate::state::{Command, Fleet, Service};
+use crate::plan::{Action, AlertPayload, Direction, RetryPolicy};
+use crate::state::alert::{
+    AlertKind, DriftPhase, REASSIGN_AFTER, RETRY_ROUND, intervals_elapsed, is_settled, parse_reminder_step,
+    parse_resolve_step,
+};
+use crate::state::aws_event::{self, AwsEvent, NotificationAssignment};
+use crate::state::{ClusterState, Command, Service};
 
-pub use crate::state::alert::{Episode, Episodes, RefusedAttempt, Telling, drops_repeats, is_end, run_name, sent_as};
+pub use crate::state::alert::{
+    Alert, Alerts, DeliveryState, RefusedAttempt, deduplicates, is_resolve_step, notification_for, notification_run_id,
+};
 
 /// After this time without success another agent, or the topic of another region, is tried.
-const TIME: Duration = Duration::from_secs(60);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// More attempts than fit into that time, so that a receiver that refuses at once does not exhaust them early.
-const RETRY: Retry =
-    Retry { attempts_max: 30, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(10) };
-/// The limit for a test notice, since a person waits for the result.
-const RETRY_TEST: Retry = Retry { attempts_max: 5, ..RETRY };
-/// How long to wait for the outcome from an agent that was assigned a notice. After that, the agent is assumed gone.
-const ANSWER_WITHIN: Duration = Duration::from_secs(180);
+const RETRY: RetryPolicy =
+    RetryPolicy { attempts_max: 30, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(10) };
+/// The limit for a test notification, since a person waits for the result.
+const RETRY_TEST: RetryPolicy = RetryPolicy { attempts_max: 5, ..RETRY };
+/// How long to wait for the outcome from an agent that was assigned a notification. After that, the agent is assumed gone.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(180);
 /// After an hour it is given up.
 const ROUNDS_MAX: u64 = 12;
 
-/// Agents that try one notice of a channel other than SNS, each with its own attempts.
+/// Agents that try one notification of a channel other than SNS, each with its own attempts.
 const AGENTS_MAX: usize = 4;
-/// Notices that an agent has at a time. It takes 64 intents, and the steps of runs need room as well.
-const IN_HAND_MAX: usize = 32;
-/// The most notices of one channel that an agent has at a time, so that a hanging receiver delays no other channel.
-const OF_CHANNEL_MAX: usize = 4;
-/// A topic gets more than that while the agent has fewer notices than this in all: SNS takes bursts, and a notice keeps its place
+/// Notifications that an agent has at a time. It takes 64 intents, and the steps of runs need room as well.
+const IN_FLIGHT_MAX: usize = 32;
+/// The most notifications of one channel that an agent has at a time, so that a hanging receiver delays no other channel.
+const IN_FLIGHT_PER_CHANNEL_MAX: usize = 4;
+/// A topic gets more than that while the agent has fewer notifications than this in all: SNS takes bursts, and a notification keeps its place
 /// for two commits.
-const BURST_MAX: usize = IN_HAND_MAX / 2;
-/// Notices that are asked for in the commit of their event. Others get commits of their own.
-const FIRST_ASKS_MAX: usize = 16;
-/// Alerts of earlier episodes of the same kind that are still to be closed; the oldest are left to people.
-const UNCLOSED_MAX: usize = 8;
+const BURST_MAX: usize = IN_FLIGHT_MAX / 2;
+/// Notifications that are asked for in the commit of their event. Others get commits of their own.
+const INITIAL_ASSIGNMENTS_MAX: usize = 16;
+/// Alerts of earlier alerts of the same kind that are still to be closed; the oldest are left to people.
+const UNRESOLVED_MAX: usize = 8;
 /// "Healthy again" is sent after this time, so that a service that flaps is not reported as healthy. Longer than
-/// [`SAME_WITHIN`], after which a new outage is committed and withdraws it.
+/// [`FLAP_WINDOW`], after which a new outage is committed and withdraws it.
 const RECOVERED_AFTER: Duration = Duration::from_secs(90);
 
-/// Replaces the last episode of the same kind. Alerts that the last one left open are still closed.
-pub(crate) fn begin(service: &mut Service, kind: Kind, mut episode: Episode) {
+/// Replaces the last alert of the same kind. Alerts that the last one left open are still closed.
+pub(crate) fn raise(service: &mut Service, kind: AlertKind, mut alert: Alert) {
     let manifest = &service.manifest;
-    if let Some(last) = service.episodes.get(&kind).filter(|last| last.at != episode.at) {
-        let pending = last.told.iter().filter(|(step, telling)| closes(step).is_some() && !is_settled(telling));
+    if let Some(last) = service.alerts.get(&kind).filter(|last| last.at != alert.at) {
+        let pending = last
+            .deliveries
+            .iter()
+            .filter(|(step, delivery)| parse_resolve_step(step).is_some() && !is_settled(delivery));
         let pending = pending.map(|(step, _)| step.clone());
-        let open: BTreeSet<StepId> = pending.chain(last.open_alerts(manifest)).collect();
-        let newest = open.into_iter().rev().take(UNCLOSED_MAX);
-        episode.told.extend(newest.map(|step| (step, Telling::Due)));
+        let open: BTreeSet<StepId> = pending.chain(last.pending_resolutions(manifest)).collect();
+        let newest = open.into_iter().rev().take(UNRESOLVED_MAX);
+        alert.deliveries.extend(newest.map(|step| (step, DeliveryState::Due)));
     }
-    service.episodes.insert(kind, episode);
+    service.alerts.insert(kind, alert);
 }
 
-/// The state to commit for a notice whose delivery is unknown.
-pub fn in_doubt(service: &Service, step: &StepId, reason: &str) -> Telling {
-    let keyed = sent_as(&service.manifest, step).and_then(Notice::outlet).is_some_and(Outlet::knows_keys);
-    match keyed {
-        true => Telling::Refused { reason: format!("it may have arrived; sending it again does no harm: {reason}") },
-        false => Telling::Failed { reason: reason.to_owned() },
+/// The state to commit for a notification whose delivery is unknown.
+pub fn unknown_delivery(service: &Service, step: &StepId, reason: &str) -> DeliveryState {
+    let deduplicates = notification_for(&service.manifest, step)
+        .and_then(Notification::receiver)
+        .is_some_and(Receiver::supports_dedup_key);
+    match deduplicates {
+        true => {
+            DeliveryState::Refused { reason: format!("it may have arrived; sending it again does no harm: {reason}") }
+        }
+        false => DeliveryState::Failed { reason: reason.to_owned() },
     }
 }
 
-/// Begins and ends the episodes of the kinds that follow from the state. True if anything changed.
-pub(crate) fn follow(service: &mut Service, items: &[Item], now: Timestamp) -> bool {
+/// Begins and ends the alerts of the kinds that follow from the state. True if anything changed.
+pub(crate) fn sync_derived_alerts(service: &mut Service, conditions: &[AlertCondition], now: Timestamp) -> bool {
     let mut changed = false;
-    for kind in Kind::ALL.into_iter().filter(|kind| kind.is_derived()) {
-        let item = items.iter().find(|item| item.kind == kind);
-        let known = service.episodes.get_mut(&kind);
-        match (item, known) {
-            (Some(item), Some(episode)) if episode.is_about(&item.subject) && episode.lasts(now) => {
-                changed |= episode.ended.take().is_some();
+    for kind in AlertKind::ALL.into_iter().filter(|kind| kind.is_derived()) {
+        let condition = conditions.iter().find(|condition| condition.kind == kind);
+        let existing = service.alerts.get_mut(&kind);
+        match (condition, existing) {
+            (Some(condition), Some(alert))
+                if alert.has_subject(&condition.subject) && alert.is_active_or_recent(now) =>
+            {
+                changed |= alert.resolved_at.take().is_some();
             }
-            (Some(item), _) => {
-                let text = item.in_full();
-                begin(service, kind, Episode::new(kind, now, &item.subject, &item.to, &text, &service.manifest));
+            (Some(condition), _) => {
+                let text = condition.full_text();
+                raise(
+                    service,
+                    kind,
+                    Alert::new(kind, now, &condition.subject, &condition.to, &text, &service.manifest),
+                );
                 changed = true;
             }
-            (None, Some(episode)) if episode.ended.is_none() => {
-                episode.ended = Some(now);
+            (None, Some(alert)) if alert.resolved_at.is_none() => {
+                alert.resolved_at = Some(now);
                 changed = true;
             }
             (None, _) => {}
@@ -103,89 +121,101 @@ pub(crate) fn follow(service: &mut Service, items: &[Item], now: Timestamp) -> b
     changed
 }
 
-/// Whether the job is a notice outside of any run. It carries its service's generation, but accepting it ends no older
-/// lease, and no call waits for it. A notice that is a step of a run belongs to that run's generation.
-pub fn is_beside_runs(job: &Job) -> bool {
-    run_name(&job.service).is_some_and(|name| name == job.run)
+/// Whether the job is a notification outside of any run. It carries its service's generation, but accepting it ends no older
+/// lease, and no call waits for it. A notification that is a step of a run belongs to that run's generation.
+pub fn is_standalone(job: &Job) -> bool {
+    notification_run_id(&job.service).is_some_and(|name| name == job.run)
 }
 
-/// Whether the job is a notice about an AWS Health event.
-pub fn is_of_event(job: &Job) -> bool {
-    is_beside_runs(job) && job.key.split('/').nth(1) == Some(Kind::Health.name())
+/// Whether the job is a notification about an AWS Health event.
+pub fn is_for_aws_event(job: &Job) -> bool {
+    is_standalone(job) && job.key.split('/').nth(1) == Some(AlertKind::AwsHealth.name())
 }
 
-/// An episode with the service whose channels it is sent by.
+/// An alert with the service whose channels it is sent by.
 #[derive(Clone, Copy)]
-pub struct Noted<'f> {
+pub struct AlertEntry<'f> {
     pub service: &'f Service,
-    pub kind: Kind,
+    pub kind: AlertKind,
     /// The event of AWS Health that it is about.
     pub event: Option<(&'f str, &'f AwsEvent)>,
-    pub episode: &'f Episode,
+    pub alert: &'f Alert,
 }
 
-/// Every episode of the mesh.
-pub fn noted(fleet: &Fleet) -> impl Iterator<Item = Noted<'_>> {
-    fleet.services.values().flat_map(own).chain(of_events(fleet, fleet.events.iter()))
+/// Every alert of the mesh.
+pub fn all_alerts(cluster: &ClusterState) -> impl Iterator<Item = AlertEntry<'_>> {
+    cluster.services.values().flat_map(service_alerts).chain(event_alerts(cluster, cluster.events.iter()))
 }
 
-/// Every episode that may still have something to send. An event has no reminders and no end.
-fn unsettled(fleet: &Fleet) -> impl Iterator<Item = Noted<'_>> {
-    fleet.services.values().flat_map(own).chain(of_events(fleet, fleet.events.open()))
+/// Every alert that may still have something to send. An event has no reminders and no end.
+fn pending_alerts(cluster: &ClusterState) -> impl Iterator<Item = AlertEntry<'_>> {
+    cluster.services.values().flat_map(service_alerts).chain(event_alerts(cluster, cluster.events.open()))
 }
 
-fn of_events<'f>(
-    fleet: &'f Fleet,
+fn event_alerts<'f>(
+    cluster: &'f ClusterState,
     events: impl Iterator<Item = (&'f String, &'f AwsEvent)>,
-) -> impl Iterator<Item = Noted<'f>> {
+) -> impl Iterator<Item = AlertEntry<'f>> {
     events.flat_map(move |(name, event)| {
-        event.notes.iter().filter_map(move |(id, episode)| {
-            let service = fleet.services.get(id)?;
-            Some(Noted { service, kind: Kind::Health, event: Some((name.as_str(), event)), episode })
+        event.alerts.iter().filter_map(move |(id, alert)| {
+            let service = cluster.services.get(id)?;
+            Some(AlertEntry { service, kind: AlertKind::AwsHealth, event: Some((name.as_str(), event)), alert })
         })
     })
 }
 
-/// The episodes that are about the service itself.
-fn own(service: &Service) -> impl Iterator<Item = Noted<'_>> {
-    service.episodes.iter().map(move |(kind, episode)| Noted { service, kind: *kind, event: None, episode })
+/// The alerts that are about the service itself.
+fn service_alerts(service: &Service) -> impl Iterator<Item = AlertEntry<'_>> {
+    service.alerts.iter().map(move |(kind, alert)| AlertEntry { service, kind: *kind, event: None, alert })
 }
 
-/// The notice that an agent has under this number.
-pub fn asked<'f>(fleet: &'f Fleet, id: &ServiceId, number: IntentSeq) -> Option<(Noted<'f>, &'f StepId, &'f Telling)> {
-    let is_asked = |telling: &Telling| matches!(telling, Telling::Asked { seq, .. } if *seq == number);
-    let service = fleet.services.get(id)?;
-    let events = of_events(fleet, fleet.events.open()).filter(|noted| noted.service.manifest.service == *id);
-    own(service).chain(events).find_map(|noted| {
-        let (step, telling) = noted.episode.told.iter().find(|(_, telling)| is_asked(telling))?;
-        Some((noted, step, telling))
+/// The notification that an agent has under this number.
+pub fn find_assigned<'f>(
+    cluster: &'f ClusterState,
+    id: &ServiceId,
+    number: IntentSeq,
+) -> Option<(AlertEntry<'f>, &'f StepId, &'f DeliveryState)> {
+    let is_assigned =
+        |delivery: &DeliveryState| matches!(delivery, DeliveryState::Assigned { seq, .. } if *seq == number);
+    let service = cluster.services.get(id)?;
+    let events = event_alerts(cluster, cluster.events.open()).filter(|entry| entry.service.manifest.service == *id);
+    service_alerts(service).chain(events).find_map(|entry| {
+        let (step, delivery) = entry.alert.deliveries.iter().find(|(_, delivery)| is_assigned(delivery))?;
+        Some((entry, step, delivery))
     })
 }
 
-/// The notices that an agent has to publish now.
-pub fn jobs(fleet: &Fleet, now: Timestamp) -> Vec<(AgentId, Job)> {
-    let of_episode = |noted: Noted<'_>| {
-        let open = noted.episode.told.iter().filter_map(|(step, telling)| job(fleet, noted, step, telling, now));
+/// The notifications that an agent has to publish now.
+pub fn jobs(cluster: &ClusterState, now: Timestamp) -> Vec<(AgentId, Job)> {
+    let alert_jobs = |entry: AlertEntry<'_>| {
+        let open =
+            entry.alert.deliveries.iter().filter_map(|(step, delivery)| job(cluster, entry, step, delivery, now));
         open.collect::<Vec<_>>()
     };
-    unsettled(fleet).flat_map(of_episode).collect()
+    pending_alerts(cluster).flat_map(alert_jobs).collect()
 }
 
-fn job(fleet: &Fleet, noted: Noted<'_>, step: &StepId, telling: &Telling, now: Timestamp) -> Option<(AgentId, Job)> {
-    let Telling::Asked { agent, seq, topic, at, first_at } = telling else { return None };
-    let id = &noted.service.manifest.service;
+fn job(
+    cluster: &ClusterState,
+    entry: AlertEntry<'_>,
+    step: &StepId,
+    delivery: &DeliveryState,
+    now: Timestamp,
+) -> Option<(AgentId, Job)> {
+    let DeliveryState::Assigned { agent, seq, topic, at, first_assigned_at } = delivery else { return None };
+    let id = &entry.service.manifest.service;
     let job = Job {
         service: id.clone(),
-        run: run_name(id)?,
+        run: notification_run_id(id)?,
         step: step.clone(),
         direction: Direction::Forward,
-        token: Token { generation: noted.service.generation, intent: *seq },
-        key: noted.key(step),
-        region: fleet.agents.get(agent)?.region.clone(),
-        action: noted.action(step, topic),
-        time_left: TIME.saturating_sub(now.since(*at)),
-        retry: if noted.kind == Kind::Test { RETRY_TEST } else { RETRY },
-        maybe_sent_since: *first_at,
+        token: Token { generation: entry.service.generation, intent: *seq },
+        key: entry.key(step),
+        region: cluster.agents.get(agent)?.region.clone(),
+        action: entry.action(step, topic),
+        time_left: DELIVERY_TIMEOUT.saturating_sub(now.since(*at)),
+        retry: if entry.kind == AlertKind::Test { RETRY_TEST } else { RETRY },
+        maybe_sent_since: *first_assigned_at,
         mesh_time: Some(now),
         retried_by_person: false,
         evidence: BTreeMap::new(),
@@ -193,145 +223,148 @@ fn job(fleet: &Fleet, noted: Noted<'_>, step: &StepId, telling: &Telling, now: T
     Some((agent.clone(), job))
 }
 
-/// The idempotency key of one notice of one episode of a service.
-pub fn key(service: &ServiceId, kind: Kind, step: &StepId, episode: &Episode) -> String {
-    format!("{service}/{}/{step}/{}", kind.name(), episode.at.as_millis())
+/// The idempotency key of one notification of one alert of a service.
+pub fn key(service: &ServiceId, kind: AlertKind, step: &StepId, alert: &Alert) -> String {
+    format!("{service}/{}/{step}/{}", kind.name(), alert.at.as_millis())
 }
 
-impl Noted<'_> {
-    /// The idempotency key of one notice.
+impl AlertEntry<'_> {
+    /// The idempotency key of one notification.
     fn key(&self, step: &StepId) -> String {
         let id = &self.service.manifest.service;
         match self.event {
             Some((event, _)) => format!("{id}/{}/{step}/{event}", self.kind.name()),
-            None => key(id, self.kind, step, self.episode),
+            None => key(id, self.kind, step, self.alert),
         }
     }
 
     fn action(&self, step: &StepId, topic: &str) -> Action {
         let id = &self.service.manifest.service;
-        let notice = sent_as(&self.service.manifest, step);
-        let subject = match reminds(step) {
+        let notification = notification_for(&self.service.manifest, step);
+        let subject = match parse_reminder_step(step) {
             Some((nth, _)) => format!("Reminder {nth}: {}", self.subject()),
             None => self.subject(),
         };
-        let message = format!("{}{}", self.message(step), self.repetition(notice));
+        let message = format!("{}{}", self.message(step), self.reminder_footer(notification));
         // A manifest that was applied meanwhile may name another channel under this name, or none.
-        let Some(outlet) = notice.and_then(Notice::outlet) else {
+        let Some(receiver) = notification.and_then(Notification::receiver) else {
             return Action::SnsNotify {
                 topic_arn: topic.to_owned(),
                 subject,
                 message,
-                possible_repeat: self.is_marked(step),
+                possible_repeat: self.is_possible_duplicate(step),
             };
         };
-        let of = closes(step).map_or(self.episode.at, |(of, _)| of);
+        let raised_at = parse_resolve_step(step).map_or(self.alert.at, |(raised_at, _)| raised_at);
         let key = match self.event {
             Some((event, _)) => aws_event::alert_key(event),
-            None => format!("{id}/{}/{}", self.kind.name(), of.as_millis()),
+            None => format!("{id}/{}/{}", self.kind.name(), raised_at.as_millis()),
         };
-        let (closes, pages) = (closes(step).is_some(), self.kind.needs_a_person_now() || self.episode.pages);
+        let (resolves, pages) = (parse_resolve_step(step).is_some(), self.kind.is_urgent() || self.alert.pages);
         Action::Notify {
-            outlet: outlet.clone(),
-            alert: Alert { service: id.clone(), subject, message, key, closes, pages },
+            receiver: receiver.clone(),
+            alert: AlertPayload { service: id.clone(), subject, message, key, resolves, pages },
         }
     }
 
-    /// How to end the reminders, if the notice has any.
-    fn repetition(&self, notice: Option<&Notice>) -> String {
-        let every = notice.and_then(|notice| notice.repeat).filter(|_| self.kind.needs_a_person_now());
+    /// How to end the reminders, if the notification has any.
+    fn reminder_footer(&self, notification: Option<&Notification>) -> String {
+        let every = notification.and_then(|notification| notification.repeat).filter(|_| self.kind.is_urgent());
         let id = &self.service.manifest.service;
         every.map_or_else(String::new, |every| {
-            format!("\nStop the reminders, which come every {}:\n  meshctl alert ack {id}", words(every))
+            format!("\nStop the reminders, which come every {}:\n  meshctl alert ack {id}", format_duration(every))
         })
     }
 
     /// What is wrong, short enough for a lock screen.
     pub fn subject(&self) -> String {
         match self.event {
-            Some((_, event)) => event.facts.subject(),
-            None => subject(self.kind, &self.service.manifest.service, self.episode),
+            Some((_, event)) => event.details.subject(),
+            None => subject(self.kind, &self.service.manifest.service, self.alert),
         }
     }
 
-    /// Does this notice say that it may be a repeat?
-    pub fn is_marked(&self, step: &StepId) -> bool {
-        self.event.is_some_and(|(_, event)| event.facts.possible_repeat || self.episode.in_doubt.contains(step))
+    /// Does this notification say that it may be a repeat?
+    pub fn is_possible_duplicate(&self, step: &StepId) -> bool {
+        self.event
+            .is_some_and(|(_, event)| event.details.possible_repeat || self.alert.unknown_deliveries.contains(step))
     }
 
     fn message(&self, step: &StepId) -> String {
         match self.event {
-            Some((_, event)) if self.is_marked(step) => event.facts.repeated().message(),
-            Some((_, event)) => event.facts.message(),
-            None => message(self.kind, self.service, self.episode),
+            Some((_, event)) if self.is_possible_duplicate(step) => event.details.marked_as_repeat().message(),
+            Some((_, event)) => event.details.message(),
+            None => message(self.kind, self.service, self.alert),
         }
     }
 }
 
 /// The kinds that follow from the state keep their commands in the text: those that were accepted when it was written.
-fn message(kind: Kind, service: &Service, episode: &Episode) -> String {
-    let remedies = alerts::noted_remedies(kind, service, episode);
-    alerts::in_full(&episode.text, &remedies)
+fn message(kind: AlertKind, service: &Service, alert: &Alert) -> String {
+    let remediations = alerts::recorded_remediations(kind, service, alert);
+    alerts::full_text(&alert.text, &remediations)
 }
 
-fn subject(kind: Kind, service: &ServiceId, episode: &Episode) -> String {
+fn subject(kind: AlertKind, service: &ServiceId, alert: &Alert) -> String {
     match kind {
-        Kind::Unconfirmed => format!("{service}: no region may write until you name the one that does"),
-        Kind::Consent => format!("{service} needs two approvals to move to {}", episode.to),
-        Kind::Approval => format!("{service} needs an approval to move to {}", episode.to),
-        Kind::Decision => format!("{service}: a run is held and needs a decision"),
-        Kind::SecondWriter if episode.is_in(DriftPhase::NoWriter) => {
+        AlertKind::WriterUnconfirmed => format!("{service}: no region may write until you name the one that does"),
+        AlertKind::LossApproval => format!("{service} needs two approvals to move to {}", alert.to),
+        AlertKind::Approval => format!("{service} needs an approval to move to {}", alert.to),
+        AlertKind::Decision => format!("{service}: a run is held and needs a decision"),
+        AlertKind::SecondWriter if alert.is_in_phase(DriftPhase::NoWriter) => {
             format!("{service}: a database accepts writes outside the active region")
         }
-        Kind::SecondWriter if episode.is_in(DriftPhase::Corrected) => {
+        AlertKind::SecondWriter if alert.is_in_phase(DriftPhase::Corrected) => {
             format!("{service}: a database accepted writes outside the active region")
         }
-        Kind::SecondWriter => format!("{service}: two databases accept writes"),
-        Kind::Unfenced => format!("{service}: a fence in {} was found open", episode.to),
-        Kind::DnsDrift => format!("{service}: a DNS name does not lead to {}", episode.to),
-        Kind::Unclosed => format!("{service}: the old region may still accept writes"),
-        Kind::Outage => format!("{service} is FAILING in {}", episode.subject),
-        Kind::RollbackBlocked => format!("{service}: a rollback is BLOCKED"),
-        Kind::Unobserved => format!("{service}: no health data for {}", episode.subject),
-        Kind::TrafficReverted => format!("{service}: traffic is being moved back to {}", episode.to),
-        Kind::Shifted => format!("{service}: traffic was shifted"),
-        Kind::Blocked => format!("{service} is down and is not moved"),
-        Kind::ShouldMove => format!("{service} should be moved to {}", episode.to),
-        Kind::Drill => format!("{service}: a drill needs attention"),
-        Kind::Down => format!("{service} is DOWN, and only a person can move it"),
-        Kind::Missed => format!("{service}: the scheduled switchover to {} did not start", episode.to),
-        Kind::Overdue => format!("{service} is still NOT PROTECTED"),
-        Kind::Unprotected => format!("{service} is NOT PROTECTED: no standby could take over"),
-        Kind::Began => format!("{service} is being moved to {}", episode.to),
-        Kind::ProtectedAgain => format!("{service} is protected again"),
-        Kind::Recovered => format!("{service} is healthy again in {}", episode.to),
-        Kind::Certificate if episode.subject.is_empty() => {
+        AlertKind::SecondWriter => format!("{service}: two databases accept writes"),
+        AlertKind::FenceDrift => format!("{service}: a fence in {} was found open", alert.to),
+        AlertKind::DnsDrift => format!("{service}: a DNS name does not lead to {}", alert.to),
+        AlertKind::Unfenced => format!("{service}: the old region may still accept writes"),
+        AlertKind::Outage => format!("{service} is FAILING in {}", alert.subject),
+        AlertKind::RollbackBlocked => format!("{service}: a rollback is BLOCKED"),
+        AlertKind::NoHealthData => format!("{service}: no health data for {}", alert.subject),
+        AlertKind::TrafficReverted => format!("{service}: traffic is being moved back to {}", alert.to),
+        AlertKind::Shifted => format!("{service}: traffic was shifted"),
+        AlertKind::FailoverBlocked => format!("{service} is down and is not moved"),
+        AlertKind::FailoverRecommended => format!("{service} should be moved to {}", alert.to),
+        AlertKind::Drill => format!("{service}: a drill needs attention"),
+        AlertKind::Down => format!("{service} is DOWN, and only a person can move it"),
+        AlertKind::SwitchoverMissed => format!("{service}: the scheduled switchover to {} did not start", alert.to),
+        AlertKind::StandbyOverdue => format!("{service} is still NOT PROTECTED"),
+        AlertKind::NotReady => format!("{service} is NOT PROTECTED: no standby could take over"),
+        AlertKind::Started => format!("{service} is being moved to {}", alert.to),
+        AlertKind::ReadinessRestored => format!("{service} is protected again"),
+        AlertKind::Recovered => format!("{service} is healthy again in {}", alert.to),
+        AlertKind::Certificate if alert.subject.is_empty() => {
             "mesh: certificates can soon no longer be renewed".to_owned()
         }
-        Kind::Certificate => "mesh: a certificate was not renewed, and expires soon".to_owned(),
-        Kind::Replica => format!("mesh: coordinator {} had a different state than the others", episode.subject),
-        Kind::Moved => format!("{service} now runs in {}", episode.to),
-        Kind::RolledBack => format!("{service} was not moved to {}", episode.to),
-        Kind::Health => "AWS Health".to_owned(),
-        Kind::Test => format!("{service}: a test, nothing is wrong"),
+        AlertKind::Certificate => "mesh: a certificate was not renewed, and expires soon".to_owned(),
+        AlertKind::StateDivergence => {
+            format!("mesh: coordinator {} had a different state than the others", alert.subject)
+        }
+        AlertKind::Moved => format!("{service} now runs in {}", alert.to),
+        AlertKind::RolledBack => format!("{service} was not moved to {}", alert.to),
+        AlertKind::AwsHealth => "AWS Health".to_owned(),
+        AlertKind::Test => format!("{service}: a test, nothing is wrong"),
     }
 }
 
-/// How many notices each agent has, by channel.
+/// How many notifications each agent has, by channel.
 #[derive(Default)]
-struct InHand(BTreeMap<AgentId, BTreeMap<String, usize>>);
+struct InFlight(BTreeMap<AgentId, BTreeMap<String, usize>>);
 
-impl InHand {
-    fn count(fleet: &Fleet) -> Self {
-        let mut in_hand = Self::default();
-        for Noted { service, episode, .. } in unsettled(fleet) {
-            for (step, telling) in &episode.told {
-                if let Telling::Asked { agent, topic, .. } = telling {
-                    in_hand.add(agent, channel(sent_as(&service.manifest, step), topic));
+impl InFlight {
+    fn count(cluster: &ClusterState) -> Self {
+        let mut in_flight = Self::default();
+        for AlertEntry { service, alert, .. } in pending_alerts(cluster) {
+            for (step, delivery) in &alert.deliveries {
+                if let DeliveryState::Assigned { agent, topic, .. } = delivery {
+                    in_flight.add(agent, channel(notification_for(&service.manifest, step), topic));
                 }
             }
         }
-        in_hand
+        in_flight
     }
 
     fn add(&mut self, agent: &AgentId, channel: String) {
@@ -339,244 +372,270 @@ impl InHand {
         *count = count.saturating_add(1);
     }
 
-    pub(crate) fn all(&self, agent: &AgentId) -> usize {
+    pub(crate) fn total(&self, agent: &AgentId) -> usize {
         self.0.get(agent).map_or(0, |channels| channels.values().sum())
     }
 
-    fn has_room(&self, agent: &AgentId, channel: &str) -> bool {
-        let of_channel = self.0.get(agent).and_then(|channels| channels.get(channel)).copied().unwrap_or_default();
-        of_channel < OF_CHANNEL_MAX && self.all(agent) < IN_HAND_MAX
+    fn has_capacity(&self, agent: &AgentId, channel: &str) -> bool {
+        let channel_count = self.0.get(agent).and_then(|channels| channels.get(channel)).copied().unwrap_or_default();
+        channel_count < IN_FLIGHT_PER_CHANNEL_MAX && self.total(agent) < IN_FLIGHT_MAX
     }
 
-    fn has_room_for_topic(&self, agent: &AgentId, topic: &str) -> bool {
-        self.all(agent) < BURST_MAX || self.has_room(agent, topic)
+    fn has_topic_capacity(&self, agent: &AgentId, topic: &str) -> bool {
+        self.total(agent) < BURST_MAX || self.has_capacity(agent, topic)
     }
 }
 
 /// The key of a receiver, which may hang as a whole. Channels of several services can share a name and still have
 /// different receivers.
-fn channel(notice: Option<&Notice>, topic: &str) -> String {
-    let outlet = notice.and_then(Notice::outlet);
-    outlet.map_or_else(|| topic.to_owned(), |outlet| format!("{} {}", outlet.name(), outlet.secret()))
+fn channel(notification: Option<&Notification>, topic: &str) -> String {
+    let receiver = notification.and_then(Notification::receiver);
+    receiver.map_or_else(|| topic.to_owned(), |receiver| format!("{} {}", receiver.name(), receiver.secret()))
 }
 
-/// The commands that assign notices to agents, or give up on an agent. A notice that no agent has room for stays due.
-pub fn due(fleet: &Fleet, view: &View) -> Vec<Command> {
-    due_with(fleet, view, &mut InHand::count(fleet))
+/// The commands that assign notifications to agents, or give up on an agent. A notification that no agent has room for stays due.
+pub fn due(cluster: &ClusterState, view: &LeaderView) -> Vec<Command> {
+    due_with(cluster, view, &mut InFlight::count(cluster))
 }
 
-/// Who is asked to send the notices of an event that is not committed yet. Notices that are due already get room first.
-pub(crate) fn first_asks(fleet: &Fleet, view: &View, notes: &BTreeMap<ServiceId, Episode>) -> Vec<Ask> {
-    let mut in_hand = InHand::count(fleet);
-    due_with(fleet, view, &mut in_hand);
-    let notices = notes.iter().flat_map(|(id, episode)| episode.told.keys().map(move |step| (id, episode, step)));
-    let asks = notices.filter_map(|(id, episode, step)| {
-        let (topic, agent) = choose(fleet.services.get(id)?, episode, step, view, &mut in_hand)?;
-        Some(Ask { service: id.clone(), step: step.clone(), topic, agent })
+/// Who is asked to send the notifications of an event that is not committed yet. Notifications that are due already get room first.
+pub(crate) fn initial_assignments(
+    cluster: &ClusterState,
+    view: &LeaderView,
+    event_alerts: &BTreeMap<ServiceId, Alert>,
+) -> Vec<NotificationAssignment> {
+    let mut in_flight = InFlight::count(cluster);
+    due_with(cluster, view, &mut in_flight);
+    let notifications =
+        event_alerts.iter().flat_map(|(id, alert)| alert.deliveries.keys().map(move |step| (id, alert, step)));
+    let assignments = notifications.filter_map(|(id, alert, step)| {
+        let (topic, agent) = select_route(cluster.services.get(id)?, alert, step, view, &mut in_flight)?;
+        Some(NotificationAssignment { service: id.clone(), step: step.clone(), topic, agent })
     });
-    asks.take(FIRST_ASKS_MAX).collect()
+    assignments.take(INITIAL_ASSIGNMENTS_MAX).collect()
 }
 
 /// Those of `asks` whose agents have room. Events that are reported together choose their agents without knowing of each other.
-pub(crate) fn with_room<'a>(fleet: &Fleet, asks: &'a [Ask]) -> Vec<&'a Ask> {
-    if asks.is_empty() {
+pub(crate) fn within_capacity<'a>(
+    cluster: &ClusterState,
+    assignments: &'a [NotificationAssignment],
+) -> Vec<&'a NotificationAssignment> {
+    if assignments.is_empty() {
         return Vec::new();
     }
-    let mut in_hand = InHand::count(fleet);
-    let fits = |Ask { service, step, topic, agent }: &&Ask| {
-        let notice = fleet.services.get(service).and_then(|service| sent_as(&service.manifest, step));
-        let channel = channel(notice, topic);
-        let has_room = match notice.and_then(Notice::topics) {
-            Some(_) => in_hand.has_room_for_topic(agent, &channel),
-            None => in_hand.has_room(agent, &channel),
+    let mut in_flight = InFlight::count(cluster);
+    let fits = |NotificationAssignment { service, step, topic, agent }: &&NotificationAssignment| {
+        let notification = cluster.services.get(service).and_then(|service| notification_for(&service.manifest, step));
+        let channel = channel(notification, topic);
+        let has_capacity = match notification.and_then(Notification::topics) {
+            Some(_) => in_flight.has_topic_capacity(agent, &channel),
+            None => in_flight.has_capacity(agent, &channel),
         };
-        if has_room {
-            in_hand.add(agent, channel);
+        if has_capacity {
+            in_flight.add(agent, channel);
         }
-        has_room
+        has_capacity
     };
-    asks.iter().filter(fits).collect()
+    assignments.iter().filter(fits).collect()
 }
 
-fn due_with(fleet: &Fleet, view: &View, in_hand: &mut InHand) -> Vec<Command> {
+fn due_with(cluster: &ClusterState, view: &LeaderView, in_flight: &mut InFlight) -> Vec<Command> {
     let mut commands = Vec::new();
-    for noted in unsettled(fleet) {
-        let Noted { service, episode, .. } = noted;
-        for (step, telling) in &episode.told {
-            match telling {
-                Telling::Due | Telling::Refused { .. } => commands.extend(ask(noted, step, view, in_hand)),
-                Telling::Asked { agent, seq, at, .. } if is_given_up(noted, step, (agent, *at), view) => {
-                    let reason = format!("{agent} was sending it and did not report the result: it may have been sent");
-                    let outcome = in_doubt(service, step, &reason);
-                    let service = service.manifest.service.clone();
-                    commands.push(Command::CloseNotice { service, seq: *seq, outcome });
+    for entry in pending_alerts(cluster) {
+        let AlertEntry { service, alert, .. } = entry;
+        for (step, delivery) in &alert.deliveries {
+            match delivery {
+                DeliveryState::Due | DeliveryState::Refused { .. } => {
+                    commands.extend(assign(entry, step, view, in_flight))
                 }
-                Telling::Asked { .. } => commands.extend(hand_on(noted, step, telling, view, in_hand)),
-                Telling::Published { .. } | Telling::Failed { .. } => {}
+                DeliveryState::Assigned { agent, seq, at, .. } if has_timed_out(entry, step, (agent, *at), view) => {
+                    let reason = format!("{agent} was sending it and did not report the result: it may have been sent");
+                    let outcome = unknown_delivery(service, step, &reason);
+                    let service = service.manifest.service.clone();
+                    commands.push(Command::FinishNotification { service, seq: *seq, outcome });
+                }
+                DeliveryState::Assigned { .. } => commands.extend(reassign(entry, step, delivery, view, in_flight)),
+                DeliveryState::Published { .. } | DeliveryState::Failed { .. } => {}
             }
         }
-        let closing = episode.closing_due(&service.manifest, view.now);
-        let more = closing.chain(episode.reminders_due(noted.kind, &service.manifest, view.now));
-        commands.extend(more.filter_map(|step| ask(noted, &step, view, in_hand)));
+        let resolutions = alert.resolutions_due(&service.manifest, view.now);
+        let more = resolutions.chain(alert.reminders_due(entry.kind, &service.manifest, view.now));
+        commands.extend(more.filter_map(|step| assign(entry, &step, view, in_flight)));
     }
     commands
 }
 
 /// Whether to stop waiting for the agent. If the receiver detects duplicates by key, that is as soon as the agent is
-/// lost, and another one sends the notice.
-fn is_given_up(noted: Noted<'_>, step: &StepId, (agent, at): (&AgentId, Timestamp), view: &View) -> bool {
-    let outlet = sent_as(&noted.service.manifest, step).and_then(Notice::outlet);
-    let is_keyed = outlet.is_some_and(Outlet::knows_keys);
+/// lost, and another one sends the notification.
+fn has_timed_out(entry: AlertEntry<'_>, step: &StepId, (agent, at): (&AgentId, Timestamp), view: &LeaderView) -> bool {
+    let receiver = notification_for(&entry.service.manifest, step).and_then(Notification::receiver);
+    let deduplicates = receiver.is_some_and(Receiver::supports_dedup_key);
     // The agent may have waited for this leader to report that it sent the event. A repeat would then be needless, and late.
-    if noted.event.is_some() && view.now.since(view.led_since) < view.agent_silence {
+    if entry.event.is_some() && view.now.since(view.leader_since) < view.agent_timeout {
         return false;
     }
     let waited = view.now.since(at);
-    waited >= ANSWER_WITHIN || (is_keyed && waited >= HANDED_ON_AFTER && is_lost(view, agent))
+    waited >= OUTCOME_TIMEOUT || (deduplicates && waited >= REASSIGN_AFTER && is_lost(view, agent))
 }
 
-fn is_lost(view: &View, agent: &AgentId) -> bool {
-    view.agents.get(agent).is_none_or(|seen| view.now.since(seen.last_heard) >= view.agent_silence)
+fn is_lost(view: &LeaderView, agent: &AgentId) -> bool {
+    view.agents.get(agent).is_none_or(|presence| view.now.since(presence.last_seen) >= view.agent_timeout)
 }
 
-fn ask(noted: Noted<'_>, step: &StepId, view: &View, in_hand: &mut InHand) -> Option<Command> {
-    let Noted { service, kind, episode, .. } = noted;
+fn assign(entry: AlertEntry<'_>, step: &StepId, view: &LeaderView, in_flight: &mut InFlight) -> Option<Command> {
+    let AlertEntry { service, kind, alert, .. } = entry;
     // Skip a problem that a person resolved before anybody was notified. An automatic run may end just as quickly.
-    if episode.ended.is_some() && kind.needs_a_person() && closes(step).is_none() {
+    if alert.resolved_at.is_some() && kind.is_actionable() && parse_resolve_step(step).is_none() {
         return None;
     }
     // A reminder that no agent could send is not tried again once somebody has acknowledged the problem.
-    if episode.acknowledged.is_some() && reminds(step).is_some() {
+    if alert.acknowledged_by.is_some() && parse_reminder_step(step).is_some() {
         return None;
     }
-    if kind == Kind::Recovered && view.now.since(episode.at) < RECOVERED_AFTER {
+    if kind == AlertKind::Recovered && view.now.since(alert.at) < RECOVERED_AFTER {
         return None;
     }
     // A test gets one round, since a person waits for the result.
-    let rounds = if kind == Kind::Test { 1 } else { ROUNDS_MAX };
-    let was_refused = matches!(episode.told.get(step), Some(Telling::Refused { .. }));
+    let rounds = if kind == AlertKind::Test { 1 } else { ROUNDS_MAX };
+    let was_refused = matches!(alert.deliveries.get(step), Some(DeliveryState::Refused { .. }));
     // An alert that stays open keeps paging people, so its closing gets its own hour of retries.
-    let due_at = episode.over_at().filter(|_| closes(step).is_some()).unwrap_or(episode.at);
-    if was_refused && times_passed(due_at, ROUND, view.now) >= rounds && !episode.is_in_round(view.now) {
+    let due_at = alert.flap_window_end().filter(|_| parse_resolve_step(step).is_some()).unwrap_or(alert.at);
+    if was_refused
+        && intervals_elapsed(due_at, RETRY_ROUND, view.now) >= rounds
+        && !alert.has_refusal_in_round(view.now)
+    {
         return None;
     }
-    let (topic, agent) = choose(service, episode, step, view, in_hand)?;
-    Some(asks(noted, step, topic, agent))
+    let (topic, agent) = select_route(service, alert, step, view, in_flight)?;
+    Some(assign_command(entry, step, topic, agent))
 }
 
 /// Chooses a topic and an agent: first in the service's target region, then in another, and last in the region that is
 /// being left.
-fn choose(
+fn select_route(
     service: &Service,
-    episode: &Episode,
+    alert: &Alert,
     step: &StepId,
-    view: &View,
-    in_hand: &mut InHand,
+    view: &LeaderView,
+    in_flight: &mut InFlight,
 ) -> Option<(String, AgentId)> {
-    let notice = sent_as(&service.manifest, step)?;
-    let (topic, agent) = match notice.topics() {
-        Some(topics) => by_topic(topics, service, episode, view, in_hand)?,
-        None => (notice.label(), by_any_region(service, episode, (step, notice), view, in_hand)?),
+    let notification = notification_for(&service.manifest, step)?;
+    let (topic, agent) = match notification.topics() {
+        Some(topics) => route_to_topic(topics, service, alert, view, in_flight)?,
+        None => (notification.label(), select_agent(service, alert, (step, notification), view, in_flight)?),
     };
-    in_hand.add(&agent, channel(Some(notice), &topic));
+    in_flight.add(&agent, channel(Some(notification), &topic));
     Some((topic, agent))
 }
 
-fn asks(noted: Noted<'_>, step: &StepId, topic: String, agent: AgentId) -> Command {
-    let Noted { service, kind, event, episode } = noted;
-    Command::AskNotice {
+fn assign_command(entry: AlertEntry<'_>, step: &StepId, topic: String, agent: AgentId) -> Command {
+    let AlertEntry { service, kind, event, alert } = entry;
+    Command::AssignNotification {
         service: service.manifest.service.clone(),
         kind,
         event: event.map(|(name, _)| name.to_owned()),
         step: step.clone(),
-        at: episode.at,
+        at: alert.at,
         topic,
         agent,
     }
 }
 
-fn by_topic(
+fn route_to_topic(
     topics: &BTreeMap<RegionId, String>,
     service: &Service,
-    episode: &Episode,
-    view: &View,
-    in_hand: &InHand,
+    alert: &Alert,
+    view: &LeaderView,
+    in_flight: &InFlight,
 ) -> Option<(String, AgentId)> {
-    let left = topics.iter().filter(|(_, topic)| !episode.was_refused_by(topic, view.now));
-    let mut regions: Vec<&RegionId> = left.map(|(region, _)| region).collect();
-    regions.sort_by_key(|region| (**region == service.active && **region != episode.to, **region != episode.to));
-    // If none of them has room the notice waits: another region may be the one that is being left.
-    let region = regions.into_iter().find(|region| present(view, region).next().is_some())?;
+    let remaining = topics.iter().filter(|(_, topic)| !alert.was_refused_by(topic, view.now));
+    let mut regions: Vec<&RegionId> = remaining.map(|(region, _)| region).collect();
+    regions.sort_by_key(|region| (**region == service.active && **region != alert.to, **region != alert.to));
+    // If none of them has room the notification waits: another region may be the one that is being left.
+    let region = regions.into_iter().find(|region| connected_agents(view, region).next().is_some())?;
     let topic = topics.get(region)?;
-    Some((topic.clone(), least_busy(region, topic, view, in_hand)?))
+    Some((topic.clone(), least_busy(region, topic, view, in_flight)?))
 }
 
-fn present<'v>(view: &'v View, region: &'v RegionId) -> impl Iterator<Item = (&'v AgentId, &'v AgentPresence)> {
-    let agents = view.agents.iter().filter(move |(_, seen)| seen.region == *region);
-    agents.filter(|(_, seen)| view.now.since(seen.last_heard) < view.agent_silence)
+fn connected_agents<'v>(
+    view: &'v LeaderView,
+    region: &'v RegionId,
+) -> impl Iterator<Item = (&'v AgentId, &'v AgentPresence)> {
+    let agents = view.agents.iter().filter(move |(_, presence)| presence.region == *region);
+    agents.filter(|(_, presence)| view.now.since(presence.last_seen) < view.agent_timeout)
 }
 
 /// The agent of the region that publishes to its topic.
-fn least_busy(region: &RegionId, topic: &str, view: &View, in_hand: &InHand) -> Option<AgentId> {
-    let free = present(view, region).filter(|(agent, _)| in_hand.has_room_for_topic(agent, topic));
-    free.min_by_key(|(agent, seen)| (seen.load, in_hand.all(agent), *agent)).map(|(agent, _)| agent.clone())
+fn least_busy(region: &RegionId, topic: &str, view: &LeaderView, in_flight: &InFlight) -> Option<AgentId> {
+    let free = connected_agents(view, region).filter(|(agent, _)| in_flight.has_topic_capacity(agent, topic));
+    free.min_by_key(|(agent, presence)| (presence.load, in_flight.total(agent), *agent)).map(|(agent, _)| agent.clone())
 }
 
-/// The agent that has the notice is lost: another one of its region publishes it again, where the topic drops repeats.
-fn hand_on(noted: Noted<'_>, step: &StepId, telling: &Telling, view: &View, in_hand: &mut InHand) -> Option<Command> {
-    let Telling::Asked { agent: last, topic, .. } = telling else { return None };
-    if !telling.may_be_handed_on(view.now) || !is_lost(view, last) {
+/// The agent that has the notification is lost: another one of its region publishes it again, where the topic drops repeats.
+fn reassign(
+    entry: AlertEntry<'_>,
+    step: &StepId,
+    delivery: &DeliveryState,
+    view: &LeaderView,
+    in_flight: &mut InFlight,
+) -> Option<Command> {
+    let DeliveryState::Assigned { agent: last, topic, .. } = delivery else { return None };
+    if !delivery.may_be_reassigned(view.now) || !is_lost(view, last) {
         return None;
     }
-    let topics = sent_as(&noted.service.manifest, step)?.topics()?;
-    let (region, _) = topics.iter().find(|(_, known)| *known == topic)?;
-    let agent = least_busy(region, topic, view, in_hand)?;
-    in_hand.add(&agent, topic.clone());
-    Some(asks(noted, step, topic.clone(), agent))
+    let topics = notification_for(&entry.service.manifest, step)?.topics()?;
+    let (region, _) = topics.iter().find(|(_, existing)| *existing == topic)?;
+    let agent = least_busy(region, topic, view, in_flight)?;
+    in_flight.add(&agent, topic.clone());
+    Some(assign_command(entry, step, topic.clone(), agent))
 }
 
 /// Chooses an agent for a channel that any region can reach. After a failure it prefers another region, since the whole
 /// region may be cut off.
-fn by_any_region(
+fn select_agent(
     service: &Service,
-    episode: &Episode,
-    (step, notice): (&StepId, &Notice),
-    view: &View,
-    in_hand: &InHand,
+    alert: &Alert,
+    (step, notification): (&StepId, &Notification),
+    view: &LeaderView,
+    in_flight: &InFlight,
 ) -> Option<AgentId> {
-    let tried: Vec<&AgentId> = episode.failed_agents(step, view.now).collect();
+    let tried: Vec<&AgentId> = alert.failed_agents(step, view.now).collect();
     if tried.len() >= AGENTS_MAX {
         return None;
     }
     let regions: BTreeSet<&RegionId> =
-        view.agents.iter().filter(|(agent, _)| tried.contains(agent)).map(|(_, seen)| &seen.region).collect();
-    let channel = channel(Some(notice), "");
-    let present = view.agents.iter().filter(|(agent, seen)| {
-        let is_present = view.now.since(seen.last_heard) < view.agent_silence;
-        is_present && !tried.contains(agent) && in_hand.has_room(agent, &channel)
+        view.agents.iter().filter(|(agent, _)| tried.contains(agent)).map(|(_, presence)| &presence.region).collect();
+    let channel = channel(Some(notification), "");
+    let connected_agents = view.agents.iter().filter(|(agent, presence)| {
+        let is_connected = view.now.since(presence.last_seen) < view.agent_timeout;
+        is_connected && !tried.contains(agent) && in_flight.has_capacity(agent, &channel)
     });
-    let order = |(agent, seen): &(&AgentId, &AgentPresence)| {
-        let left = seen.region == service.active && seen.region != episode.to;
-        let busy = (seen.load, in_hand.all(agent));
-        (regions.contains(&seen.region), left, seen.region != episode.to, busy, (*agent).clone())
+    let order = |(agent, presence): &(&AgentId, &AgentPresence)| {
+        let is_source = presence.region == service.active && presence.region != alert.to;
+        let load = (presence.load, in_flight.total(agent));
+        (regions.contains(&presence.region), is_source, presence.region != alert.to, load, (*agent).clone())
     };
-    present.min_by_key(order).map(|(agent, _)| agent.clone())
+    connected_agents.min_by_key(order).map(|(agent, _)| agent.clone())
 }
 
 /// When `due` may return more commands without any new event.
-pub fn next_wakeup(fleet: &Fleet, now: Timestamp) -> Option<Timestamp> {
-    let times = unsettled(fleet).flat_map(|Noted { service, kind, episode, .. }| {
-        let asked = episode.told.values().filter_map(|telling| match telling {
-            Telling::Asked { at, .. } => Some(at.plus(ANSWER_WITHIN)),
-            Telling::Due | Telling::Published { .. } | Telling::Refused { .. } | Telling::Failed { .. } => None,
+pub fn next_wakeup(cluster: &ClusterState, now: Timestamp) -> Option<Timestamp> {
+    let times = pending_alerts(cluster).flat_map(|AlertEntry { service, kind, alert, .. }| {
+        let deadlines = alert.deliveries.values().filter_map(|delivery| match delivery {
+            DeliveryState::Assigned { at, .. } => Some(at.plus(OUTCOME_TIMEOUT)),
+            DeliveryState::Due
+            | DeliveryState::Published { .. }
+            | DeliveryState::Refused { .. }
+            | DeliveryState::Failed { .. } => None,
         });
-        let closes = episode.over_at().filter(|_| episode.open_alerts(&service.manifest).next().is_some());
-        let reminders = episode.reminded(kind, &service.manifest).map(|(_, every)| {
-            let next = u32::try_from(times_passed(episode.at, every, now).saturating_add(1)).unwrap_or(u32::MAX);
-            episode.at.plus(every.saturating_mul(next))
+        let resolves_at =
+            alert.flap_window_end().filter(|_| alert.pending_resolutions(&service.manifest).next().is_some());
+        let reminders = alert.reminder_intervals(kind, &service.manifest).map(|(_, every)| {
+            let next = u32::try_from(intervals_elapsed(alert.at, every, now).saturating_add(1)).unwrap_or(u32::MAX);
+            alert.at.plus(every.saturating_mul(next))
         });
-        let recovered = (kind == Kind::Recovered).then(|| episode.at.plus(RECOVERED_AFTER));
-        asked.chain(closes).chain(reminders).chain(recovered)
+        let recovered = (kind == AlertKind::Recovered).then(|| alert.at.plus(RECOVERED_AFTER));
+        deadlines.chain(resolves_at).chain(reminders).chain(recovered)
     });
     times.filter(|at| *at > now).min()
 }

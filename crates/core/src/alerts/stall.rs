@@ -6,30 +6,30 @@ use std::time::Duration;
 
 use crate::model::ids::{AgentId, IntentSeq, ServiceId, StepId};
 use crate::model::time::Timestamp;
-use crate::plan::Role;
-use crate::state::run::{Run, Stall, WorkState};
-use crate::state::{Command, Fleet};
+use crate::plan::StepRole;
+use crate::state::run::{ExecutionState, Run, Stall};
+use crate::state::{ClusterState, Command};
 
 /// The stalled intents of each agent that has reported in its current session. Its other intents make progress.
-pub type Reported = BTreeMap<AgentId, BTreeMap<(ServiceId, IntentSeq), Stall>>;
+pub type StallReports = BTreeMap<AgentId, BTreeMap<(ServiceId, IntentSeq), Stall>>;
 
 /// How often a decrease in the remaining clients is committed.
-const CLIENTS_EVERY: Duration = Duration::from_secs(10);
+const DRAIN_PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One command for each open intent whose committed state differs in kind from what its agent reports. A new wording of the
 /// same kind is not worth an entry of the log, unless it says who is still in the old region.
-pub fn due(fleet: &Fleet, reported: &Reported, now: Timestamp) -> Vec<Command> {
-    let open = fleet.live_runs().map(|(_, run)| run).flat_map(|run| run.open_intents().map(move |open| (run, open)));
-    let differs = open.filter_map(|(run, (step, direction, intent))| {
-        let agent = reported.get(&intent.agent)?;
+pub fn due(cluster: &ClusterState, reports: &StallReports, now: Timestamp) -> Vec<Command> {
+    let open = cluster.live_runs().map(|(_, run)| run).flat_map(|run| run.open_intents().map(move |open| (run, open)));
+    let commands = open.filter_map(|(run, (step, direction, intent))| {
+        let agent = reports.get(&intent.agent)?;
         let stall = agent.get(&(run.plan.service.clone(), intent.seq));
-        let work = run.work(&step.id, direction).filter(|work| work.state == WorkState::Open)?;
-        let known = work.stall.as_ref();
-        let is_news = stall.map(|stall| stall.kind) != known.map(|known| known.kind)
-            || (step.action.role() == Role::Clients
-                && stall.map(|stall| &stall.reason) != known.map(|known| &known.reason)
-                && now.since(noted_at(run, &step.id)) >= CLIENTS_EVERY);
-        is_news.then(|| Command::NoteStall {
+        let work = run.work(&step.id, direction).filter(|work| work.state == ExecutionState::Open)?;
+        let committed = work.stall.as_ref();
+        let has_changed = stall.map(|stall| stall.kind) != committed.map(|committed| committed.kind)
+            || (step.action.role() == StepRole::Drain
+                && stall.map(|stall| &stall.reason) != committed.map(|committed| &committed.reason)
+                && now.since(recorded_at(run, &step.id)) >= DRAIN_PROGRESS_INTERVAL);
+        has_changed.then(|| Command::RecordStall {
             run: run.id.clone(),
             step: step.id.clone(),
             direction,
@@ -37,10 +37,10 @@ pub fn due(fleet: &Fleet, reported: &Reported, now: Timestamp) -> Vec<Command> {
             stall: stall.cloned(),
         })
     });
-    differs.collect()
+    commands.collect()
 }
 
-fn noted_at(run: &Run, step: &StepId) -> Timestamp {
-    let of_step = run.timeline.iter().rev().find(|entry| entry.step.as_ref() == Some(step));
-    of_step.map(|entry| entry.at).unwrap_or_default()
+fn recorded_at(run: &Run, step: &StepId) -> Timestamp {
+    let last_entry = run.timeline.iter().rev().find(|entry| entry.step.as_ref() == Some(step));
+    last_entry.map(|entry| entry.at).unwrap_or_default()
 }

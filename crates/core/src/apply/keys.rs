@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::{Change, KEYS_MAX, Outcome, conflict, invalid, not_found, precondition, refuse};
+use super::{ApplyResult, KEYS_MAX, StateChange, conflict, invalid, not_found, precondition, refuse};
 use crate::auth;
 use crate::model::ids::KeyId;
 use crate::state::run::Approval;
 use crate::state::spent::SPENT_MAX;
-use crate::state::{EnrolledKey, Entity, Fleet, Refusal, RefusalCode, Reply};
+use crate::state::{ClusterState, EnrolledKey, Entity, Refusal, RefusalCode, Reply};
 
-impl Fleet {
+impl ClusterState {
     pub(super) fn enroll_key(
         &mut self,
         id: &KeyId,
@@ -17,17 +17,17 @@ impl Fleet {
         public_key: &[u8],
         approvals: &[Approval],
         by: &str,
-    ) -> Outcome {
+    ) -> ApplyResult {
         if public_key.len() != 32 {
             return Err(invalid(format!("an Ed25519 public key has 32 bytes, this one {}", public_key.len())));
         }
         if owner.is_empty() {
             return Err(invalid("a key needs an owner"));
         }
-        if let Some(known) = self.keys.get(id) {
-            if known.public_key == public_key && known.owner == owner {
+        if let Some(existing) = self.keys.get(id) {
+            if existing.public_key == public_key && existing.owner == owner {
                 let text = format!("key {id} is enrolled already");
-                return Ok(Change { reply: Reply::Ok, touched: Vec::new(), text });
+                return Ok(StateChange { reply: Reply::Ok, touched: Vec::new(), text });
             }
             return Err(conflict(format!("key {id} is enrolled with another owner or public key")));
         }
@@ -38,7 +38,7 @@ impl Fleet {
             return Err(precondition(format!("a mesh keeps at most {KEYS_MAX} keys")));
         }
         let hex = hex::encode(public_key);
-        self.require_two(&auth::enroll_subject(id, owner, &hex), approvals)?;
+        self.consume_two_approvals(&auth::enroll_subject(id, owner, &hex), approvals)?;
         let key = EnrolledKey {
             owner: owner.to_owned(),
             public_key: public_key.to_vec(),
@@ -46,27 +46,27 @@ impl Fleet {
             enrolled_at: self.now,
         };
         self.keys.insert(id.clone(), key);
-        Ok(Change {
+        Ok(StateChange {
             reply: Reply::Ok,
             touched: vec![Entity::Key(id.clone())],
             text: format!("key {id} of {owner} enrolled"),
         })
     }
 
-    pub(super) fn revoke_key(&mut self, id: &KeyId, approvals: &[Approval]) -> Outcome {
+    pub(super) fn revoke_key(&mut self, id: &KeyId, approvals: &[Approval]) -> ApplyResult {
         if !self.keys.contains_key(id) {
             return Err(not_found(format!("no key {id}: `meshctl admin key list`")));
         }
-        self.require_two(&auth::revoke_subject(id), approvals)?;
+        self.consume_two_approvals(&auth::revoke_subject(id), approvals)?;
         self.keys.remove(id);
         let mut touched = vec![Entity::Key(id.clone())];
-        touched.extend(self.withdraw_consents(id));
-        touched.extend(self.withdraw_releases(id));
-        Ok(Change { reply: Reply::Ok, touched, text: format!("key {id} revoked") })
+        touched.extend(self.withdraw_loss_approvals(id));
+        touched.extend(self.withdraw_promotion_approvals(id));
+        Ok(StateChange { reply: Reply::Ok, touched, text: format!("key {id} revoked") })
     }
 
     /// Removes a revoked key's approvals from all unfinished runs, since the key may have been stolen.
-    fn withdraw_consents(&mut self, key: &KeyId) -> Vec<Entity> {
+    fn withdraw_loss_approvals(&mut self, key: &KeyId) -> Vec<Entity> {
         let mut touched = Vec::new();
         for run in self.runs.values_mut().filter(|run| !run.state.is_terminal()) {
             let before = run.approvals.len();
@@ -81,41 +81,48 @@ impl Fleet {
     }
 
     /// Withdraws the releases that the key signed, unless a released step has already started.
-    fn withdraw_releases(&mut self, key: &KeyId) -> Vec<Entity> {
-        let by_key =
-            |run: &&mut crate::state::run::Run| run.released.as_ref().is_some_and(|known| known.keys.contains(key));
-        let mut held = Vec::new();
+    fn withdraw_promotion_approvals(&mut self, key: &KeyId) -> Vec<Entity> {
+        let by_key = |run: &&mut crate::state::run::Run| {
+            run.promotion_approval.as_ref().is_some_and(|existing| existing.keys.contains(key))
+        };
+        let mut blocked = Vec::new();
         for run in self.runs.values_mut().filter(|run| !run.state.is_terminal()).filter(by_key) {
-            let released = run.released.take();
-            let begun = run.plan.steps.iter().filter(|step| run.awaits_release(step)).any(|step| {
-                run.steps.get(&step.id).is_some_and(|work| work.forward.state != crate::state::run::WorkState::Waiting)
+            let approval = run.promotion_approval.take();
+            let has_started = run.plan.steps.iter().filter(|step| run.awaits_promotion_approval(step)).any(|step| {
+                run.steps
+                    .get(&step.id)
+                    .is_some_and(|work| work.forward.state != crate::state::run::ExecutionState::Waiting)
             });
-            if begun {
-                run.released = released;
+            if has_started {
+                run.promotion_approval = approval;
             } else {
-                held.push(run.id.clone());
+                blocked.push(run.id.clone());
             }
         }
-        held.iter().flat_map(|id| self.settle(id)).collect()
+        blocked.iter().flat_map(|id| self.advance_run(id)).collect()
     }
 
-    pub(super) fn note_membership(&mut self, text: &str, approvals: &[Approval]) -> Outcome {
+    pub(super) fn record_membership(&mut self, text: &str, approvals: &[Approval]) -> ApplyResult {
         let subject = auth::membership_subject(text);
-        self.require_two(&subject, approvals)?;
+        self.consume_two_approvals(&subject, approvals)?;
         self.spent.last_membership = Some(subject);
-        Ok(Change { reply: Reply::Ok, touched: Vec::new(), text: format!("membership: {text}") })
+        Ok(StateChange { reply: Reply::Ok, touched: Vec::new(), text: format!("membership: {text}") })
     }
 
-    /// Like [`Self::check_two`], and uses the approvals up. Call it after all other checks of a command.
-    pub(super) fn require_two(&mut self, subject: &str, approvals: &[Approval]) -> Result<(), Refusal> {
-        let counted = self.check_two(subject, approvals)?;
+    /// Like [`Self::check_two_approvals`], and uses the approvals up. Call it after all other checks of a command.
+    pub(super) fn consume_two_approvals(&mut self, subject: &str, approvals: &[Approval]) -> Result<(), Refusal> {
+        let counted = self.check_two_approvals(subject, approvals)?;
         self.spent.record(counted);
         Ok(())
     }
 
     /// Requires the signatures of two owners for `subject`, unless fewer than two owners are enrolled. Without that
     /// exception, a second owner could never be added. Returns the approvals that counted.
-    pub(super) fn check_two<'a>(&self, subject: &str, approvals: &'a [Approval]) -> Result<Vec<&'a Approval>, Refusal> {
+    pub(super) fn check_two_approvals<'a>(
+        &self,
+        subject: &str,
+        approvals: &'a [Approval],
+    ) -> Result<Vec<&'a Approval>, Refusal> {
         if !self.has_two_owners() {
             return Ok(Vec::new());
         }

@@ -2,28 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use super::{AGENTS_MAX, Change, Outcome, SERVICES_MAX, conflict, invalid, not_found, precondition};
-use crate::auth::Role;
-use crate::auth::denied::Holder;
+use super::{AGENTS_MAX, ApplyResult, SERVICES_MAX, StateChange, conflict, invalid, not_found, precondition};
+use crate::auth::AccessRole;
+use crate::auth::denied::Principal;
 use crate::controller::rollout::{Rollout, RolloutSpec};
 use crate::controller::routing;
-use crate::kinds::dns::Mechanism;
+use crate::kinds::dns::RoutingMechanism;
 use crate::manifest::{Manifest, Resource, TrafficRecord, WriterMode};
 use crate::model::ids::{AgentId, RegionId, ServiceId};
 use crate::plan::shift;
 use crate::plan::workflow::Workflow;
 use crate::planner::validation;
 use crate::state::run::{Run, RunState};
-use crate::state::{AgentRecord, Authority, AuthorityState, Entity, Fleet, Refusal, Removed, Reply, Service};
+use crate::state::{
+    AgentRecord, Authority, AuthorityState, ClusterState, Entity, Refusal, RemovedWatermarks, Reply, Service,
+};
 
-impl Fleet {
-    pub(super) fn name_mesh(&mut self, mesh: &str) -> Outcome {
+impl ClusterState {
+    pub(super) fn name_mesh(&mut self, mesh: &str) -> ApplyResult {
         if !self.mesh.is_empty() && self.mesh != mesh {
             return Err(conflict(format!("the mesh is named {:?} already", self.mesh)));
         }
         RegionId::new(mesh).map_err(|error| invalid(format!("mesh name: {}", error.rule)))?;
         self.mesh = mesh.to_owned();
-        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Mesh], text: format!("the mesh is named {mesh}") })
+        Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Mesh], text: format!("the mesh is named {mesh}") })
     }
 
     pub(super) fn apply_manifest(
@@ -32,7 +34,7 @@ impl Fleet {
         source: &str,
         by: &str,
         expected_version: u64,
-    ) -> Outcome {
+    ) -> ApplyResult {
         if let Some(problem) = validation::check(manifest).first() {
             return Err(invalid(format!("{}: {} ({})", problem.path, problem.message, problem.hint)));
         }
@@ -42,7 +44,7 @@ impl Fleet {
         // The reply to an earlier, equal request may have been lost.
         if current.is_some_and(|service| service.source == source && service.manifest == *manifest) {
             let text = format!("{id}: version {version} is already this manifest");
-            return Ok(Change { reply: Reply::ManifestApplied { version }, touched: Vec::new(), text });
+            return Ok(StateChange { reply: Reply::ManifestApplied { version }, touched: Vec::new(), text });
         }
         if version != expected_version {
             return Err(conflict(format!(
@@ -50,7 +52,7 @@ impl Fleet {
                  run the command again"
             )));
         }
-        if let Some((record, other)) = self.answered_already(manifest) {
+        if let Some((record, other)) = self.conflicting_dns_name(manifest) {
             return Err(precondition(format!(
                 "{record} already belongs to {other}: correct `record`. To give the name to {id}, remove it from the \
                  manifest of {other} first; until this manifest is applied, clients cannot resolve it"
@@ -58,19 +60,19 @@ impl Fleet {
         }
         self.check_exclusive(manifest)?;
         let checks_since = match current {
-            Some(former) if asks_the_same(&former.manifest, manifest) => former.checks_since,
+            Some(previous) if has_same_checks(&previous.manifest, manifest) => previous.checks_since,
             Some(_) | None => self.now,
         };
         let service = match current {
             Some(service) => {
-                self.check_migration_keeps(service, manifest)?;
+                self.check_migration_compatible(service, manifest)?;
                 self.check_failback_target(service, manifest)?;
-                updated(service, manifest, self.changing(service))?
+                updated_service(service, manifest, self.mutating_run(service))?
             }
             None if self.services.len() >= SERVICES_MAX => {
                 return Err(precondition(format!("a mesh keeps at most {SERVICES_MAX} services")));
             }
-            None => adopted(manifest, self.removed)?,
+            None => new_service(manifest, self.removed)?,
         };
         let version = service.version + 1;
         let had_leases = service.manifest.fence.is_leased();
@@ -81,21 +83,21 @@ impl Fleet {
             applied_by: by.to_owned(),
             applied_at: self.now,
             checks_since,
-            lease_longest: service.lease_longest.max(manifest.fence.length),
+            longest_lease: service.longest_lease.max(manifest.fence.length),
             ..service
         };
         if !had_leases && !service.unconfirmed {
             // Agents that have carried out a run refuse a lease of an older generation.
-            service.write_on_at(service.generation);
+            service.advance_writer_generation(service.generation);
         }
-        let watching = service.current_run.clone();
+        let draining_run = service.current_run.clone();
         self.services.insert(id.clone(), service);
         let text = format!("{id}: version {version} of the manifest");
         let mut touched = vec![Entity::Service(id)];
         // The steps that watch clients were planned from the previous manifest.
         let reason = format!("version {version} of the manifest was stored");
-        touched.extend(watching.into_iter().flat_map(|run| self.leave_clients(&run, &reason)));
-        Ok(Change { reply: Reply::ManifestApplied { version }, touched, text })
+        touched.extend(draining_run.into_iter().flat_map(|run| self.stop_draining(&run, &reason)));
+        Ok(StateChange { reply: Reply::ManifestApplied { version }, touched, text })
     }
 
     /// A failback targets the region that was the primary when it was requested.
@@ -114,18 +116,18 @@ impl Fleet {
 
     /// A migration plans its cutover and its rollback from the newest manifest, weeks after its own plan. So what they move
     /// and copy must stay as it is.
-    fn check_migration_keeps(&self, service: &Service, manifest: &Manifest) -> Result<(), Refusal> {
+    fn check_migration_compatible(&self, service: &Service, manifest: &Manifest) -> Result<(), Refusal> {
         let procedure = service.procedure.as_ref().and_then(|run| self.runs.get(run));
         let Some(run) = procedure.filter(|run| run.plan.is_migration()) else { return Ok(()) };
-        let (id, former) = (&manifest.service, &service.manifest);
+        let (id, previous) = (&manifest.service, &service.manifest);
         let has_resource = |old: &Resource| manifest.resources.iter().any(|new| new.name == old.name);
         let has_name = |old: &TrafficRecord| manifest.traffic.iter().any(|new| new.record == old.record);
         let changes = [
-            (manifest.migration != former.migration, "changes `migration`"),
-            (manifest.regions != former.regions, "changes `regions`"),
-            (manifest.fence != former.fence, "changes `fence`"),
-            (!former.resources.iter().all(has_resource), "removes an entry of `resources`"),
-            (!former.traffic.iter().all(has_name), "removes a name of `traffic`"),
+            (manifest.migration != previous.migration, "changes `migration`"),
+            (manifest.regions != previous.regions, "changes `regions`"),
+            (manifest.fence != previous.fence, "changes `fence`"),
+            (!previous.resources.iter().all(has_resource), "removes an entry of `resources`"),
+            (!previous.traffic.iter().all(has_name), "removes a name of `traffic`"),
         ];
         changes.into_iter().find(|(differs, _)| *differs).map_or(Ok(()), |(_, change)| {
             Err(conflict(format!(
@@ -137,25 +139,25 @@ impl Fleet {
     }
 
     /// A DNS name of the manifest that agents already answer for another service, and that service.
-    fn answered_already(&self, manifest: &Manifest) -> Option<(&str, &ServiceId)> {
+    fn conflicting_dns_name(&self, manifest: &Manifest) -> Option<(&str, &ServiceId)> {
         let others = self.services.values().map(|service| &service.manifest);
         others
             .filter(|other| other.service != manifest.service)
-            .flat_map(|other| answered_by_agents(other).map(move |record| (record, &other.service)))
-            .find(|(record, _)| answered_by_agents(manifest).any(|own| own == *record))
+            .flat_map(|other| agent_dns_names(other).map(move |record| (record, &other.service)))
+            .find(|(record, _)| agent_dns_names(manifest).any(|own| own == *record))
     }
 
-    pub(super) fn set_armed(&mut self, id: &ServiceId, armed: bool, writer: Option<&RegionId>) -> Outcome {
+    pub(super) fn set_enabled(&mut self, id: &ServiceId, enabled: bool, writer: Option<&RegionId>) -> ApplyResult {
         let service =
             self.services.get_mut(id).ok_or_else(|| not_found(format!("no service {id}: see `meshctl status`")))?;
-        if let (false, Some(run)) = (armed, service.current_run.as_ref().or(service.procedure.as_ref())) {
+        if let (false, Some(run)) = (enabled, service.current_run.as_ref().or(service.procedure.as_ref())) {
             return Err(conflict(format!("run {run} of {id} is still in progress: pause or abort it, then disarm")));
         }
-        if armed && service.unconfirmed {
-            return self.name_writer(id, writer);
+        if enabled && service.unconfirmed {
+            return self.designate_writer(id, writer);
         }
-        if let Some(writer) = writer.filter(|_| armed && service.unheard.is_some()) {
-            return self.rule_out_order(id, writer);
+        if let Some(writer) = writer.filter(|_| enabled && service.missing_reports.is_some()) {
+            return self.rule_out_emergency_failover(id, writer);
         }
         // The reply to an earlier, equal request may have been lost.
         if let Some(writer) = writer.filter(|writer| **writer != service.active) {
@@ -164,26 +166,26 @@ impl Fleet {
                 service.active
             )));
         }
-        service.armed = armed;
-        service.named = false;
-        let text = if armed { format!("{id} is armed") } else { format!("{id} is only observed") };
-        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
+        service.enabled = enabled;
+        service.writer_designated = false;
+        let text = if enabled { format!("{id} is armed") } else { format!("{id} is only observed") };
+        Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
-    pub(super) fn register_agent(&mut self, agent: &AgentId, region: &RegionId) -> Outcome {
+    pub(super) fn register_agent(&mut self, agent: &AgentId, region: &RegionId) -> ApplyResult {
         if self.retired.contains_key(agent) {
             return Err(precondition(format!("agent {agent} was retired: give the new agent another name")));
         }
-        if let Some(known) = self.agents.get(agent) {
-            if known.region != *region {
+        if let Some(existing) = self.agents.get(agent) {
+            if existing.region != *region {
                 return Err(conflict(format!(
                     "agent {agent} is registered in {}, and an agent cannot change its region: give the new agent \
                      another name",
-                    known.region
+                    existing.region
                 )));
             }
             let text = format!("agent {agent} is registered already");
-            return Ok(Change { reply: Reply::Ok, touched: Vec::new(), text });
+            return Ok(StateChange { reply: Reply::Ok, touched: Vec::new(), text });
         }
         if self.agents.len() >= AGENTS_MAX {
             return Err(precondition(format!("a mesh keeps at most {AGENTS_MAX} agents")));
@@ -191,25 +193,26 @@ impl Fleet {
         let record = AgentRecord { region: region.clone(), registered_at: self.now, address: None, journal: None };
         self.agents.insert(agent.clone(), record);
         let text = format!("agent {agent} of {region}");
-        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Agent(agent.clone())], text })
+        Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Agent(agent.clone())], text })
     }
 
-    pub(super) fn retire_agent(&mut self, agent: &AgentId, by: &str) -> Outcome {
+    pub(super) fn retire_agent(&mut self, agent: &AgentId, by: &str) -> ApplyResult {
         if self.retired.contains_key(agent) {
             let text = format!("agent {agent} is retired already");
-            return Ok(Change { reply: Reply::Ok, touched: Vec::new(), text });
+            return Ok(StateChange { reply: Reply::Ok, touched: Vec::new(), text });
         }
         self.check_has_no_step(agent)?;
         let record =
             self.agents.remove(agent).ok_or_else(|| not_found(format!("no agent {agent}: see `meshctl status`")))?;
         let text = format!("agent {agent} of {} is retired", record.region);
         self.retired.insert(agent.clone(), record);
-        let denied = self.deny(Holder::of_role(Role::Agent, agent), format!("agent {agent} was retired"), by);
-        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Agent(agent.clone()), denied], text })
+        let denied =
+            self.deny(Principal::with_role(AccessRole::Agent, agent), format!("agent {agent} was retired"), by);
+        Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Agent(agent.clone()), denied], text })
     }
 }
 
-impl Fleet {
+impl ClusterState {
     /// Refuses if the agent has an open intent in an unfinished run. Ended runs do not count: an agent that is
     /// permanently gone never reports the outcome of a step whose run was overridden.
     pub(super) fn check_has_no_step(&self, agent: &AgentId) -> Result<(), Refusal> {
@@ -225,26 +228,26 @@ impl Fleet {
 }
 
 /// Whether both manifests have the same checks on the same resources.
-fn asks_the_same(former: &Manifest, manifest: &Manifest) -> bool {
-    let named = |manifest: &Manifest| -> Vec<Resource> {
-        let is_named = |resource: &&Resource| {
+fn has_same_checks(previous: &Manifest, manifest: &Manifest) -> bool {
+    let checked_resources = |manifest: &Manifest| -> Vec<Resource> {
+        let is_checked = |resource: &&Resource| {
             manifest.checks.iter().any(|check| check.probe.resource() == Some(resource.name.as_str()))
         };
-        manifest.resources.iter().filter(is_named).cloned().collect()
+        manifest.resources.iter().filter(is_checked).cloned().collect()
     };
-    former.checks == manifest.checks && named(former) == named(manifest)
+    previous.checks == manifest.checks && checked_resources(previous) == checked_resources(manifest)
 }
 
-fn answered_by_agents(manifest: &Manifest) -> impl Iterator<Item = &str> {
+fn agent_dns_names(manifest: &Manifest) -> impl Iterator<Item = &str> {
     manifest
         .traffic
         .iter()
-        .filter(|record| record.steer.mechanism() == Mechanism::AgentAnswers)
+        .filter(|record| record.routing.mechanism() == RoutingMechanism::AgentAnswers)
         .map(|record| record.record.as_str())
 }
 
 /// The initial state of a new service: its primary region is active and, for a `single` service, has write authority.
-fn adopted(manifest: &Manifest, removed: Removed) -> Result<Service, Refusal> {
+fn new_service(manifest: &Manifest, removed: RemovedWatermarks) -> Result<Service, Refusal> {
     let primary = manifest.primary().cloned().ok_or_else(|| invalid("no region is the primary"))?;
     let authority = match manifest.writer {
         WriterMode::Single => {
@@ -267,49 +270,49 @@ fn adopted(manifest: &Manifest, removed: Removed) -> Result<Service, Refusal> {
         current_run: None,
         procedure: None,
         workflows: Default::default(),
-        closing: BTreeMap::new(),
-        left_behind: Vec::new(),
+        fence_runs: BTreeMap::new(),
+        lost_writes: Vec::new(),
         unreplicated: BTreeMap::new(),
         rejoined: Default::default(),
         unconfirmed: false,
-        unheard: None,
-        named: false,
-        newer: None,
+        missing_reports: None,
+        writer_designated: false,
+        newer_generation: None,
         open_calls: Vec::new(),
-        armed: false,
-        automatic_at: None,
+        enabled: false,
+        last_automatic_at: None,
         acknowledged_at: None,
         freeze: None,
         scheduled: None,
         ttls: Default::default(),
-        episodes: Default::default(),
+        alerts: Default::default(),
         shares: Default::default(),
         rollout: None,
         drills: Vec::new(),
-        asks: Vec::new(),
-        merged_asks: None,
-        lease_longest: manifest.fence.length,
+        lease_peers: Vec::new(),
+        merged_lease_peers: None,
+        longest_lease: manifest.fence.length,
     })
 }
 
 /// A held run may need a fix that only a new manifest can bring. Its plan does not change, so the resources that it
 /// closes and promotes must not change either.
-fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<Service, Refusal> {
-    let (id, former) = (&manifest.service, &service.manifest);
-    let is_held = run.is_some_and(|run| matches!(run.state, RunState::Held { .. }));
-    let keeps = manifest.regions == former.regions
-        && manifest.resources == former.resources
-        && manifest.fence == former.fence
-        && manifest.writer == former.writer
-        && (manifest.copies_data() || !former.copies_data());
+fn updated_service(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<Service, Refusal> {
+    let (id, previous) = (&manifest.service, &service.manifest);
+    let is_blocked = run.is_some_and(|run| matches!(run.state, RunState::Blocked { .. }));
+    let is_compatible = manifest.regions == previous.regions
+        && manifest.resources == previous.resources
+        && manifest.fence == previous.fence
+        && manifest.writer == previous.writer
+        && (manifest.copies_data() || !previous.copies_data());
     match run.map(|run| &run.id) {
-        Some(run) if !is_held => {
+        Some(run) if !is_blocked => {
             return Err(conflict(format!(
                 "run {run} of {id} is still in progress: apply the manifest when it has ended \
                  (`meshctl run watch {run}`)"
             )));
         }
-        Some(run) if !keeps => {
+        Some(run) if !is_compatible => {
             return Err(conflict(format!(
                 "run {run} of {id} is held: until it ends, `regions`, `resources` and `fence` cannot change, and \
                  `migration.data` cannot be removed. `meshctl run show {run}` shows what it waits for"
@@ -326,15 +329,15 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
     if manifest.writer != service.manifest.writer {
         return Err(precondition(format!("the `writer` of {id} cannot change: give the service a new name")));
     }
-    if !routing::follows_health(manifest)
-        && let Some(why) = routing::needs_agents(service, run)
+    if !routing::is_health_routed(manifest)
+        && let Some(reason) = routing::needs_agents(service, run)
     {
-        return Err(precondition(why));
+        return Err(precondition(reason));
     }
-    if let Some((rollout, spec)) = service.rolling() {
+    if let Some((rollout, spec)) = service.active_rollout() {
         let shares = |spec: &RolloutSpec| spec.steps.iter().map(|stage| stage.percent).collect::<Vec<_>>();
-        let goes_on = |new: &RolloutSpec| new.to == spec.to && shares(new) == shares(spec);
-        if !manifest.rollout(&rollout.name).is_some_and(goes_on) {
+        let has_same_stages = |new: &RolloutSpec| new.to == spec.to && shares(new) == shares(spec);
+        if !manifest.rollout(&rollout.name).is_some_and(has_same_stages) {
             return Err(conflict(format!(
                 "rollout {name} of {id} is still in progress: only its soak times, gates and rollback checks can \
                  change now. A rollback ends it: `{command}`",
@@ -342,7 +345,7 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
                 name = rollout.name
             )));
         }
-        if !goes_back_alike(rollout, service, manifest) {
+        if !has_same_rollback(rollout, service, manifest) {
             return Err(conflict(format!(
                 "rollout {name} of {id} is still in progress, and with the new manifest it could not be rolled back: \
                  the records for {before} cannot change until it ends. A rollback ends it: `{command}`",
@@ -352,11 +355,11 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
             )));
         }
     }
-    if let Err(why) = shift::check(manifest, &service.active, &service.shares_now()) {
+    if let Err(reason) = shift::check(manifest, &service.active, &service.current_shares()) {
         return Err(precondition(format!(
-            "the traffic of {id} goes to {}, which the new manifest does not allow: {why}. \
+            "the traffic of {id} goes to {}, which the new manifest does not allow: {reason}. \
              `meshctl traffic shift {id} {}=100` sends it to the active region again",
-            service.shares_now(),
+            service.current_shares(),
             service.active
         )));
     }
@@ -364,12 +367,12 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
 }
 
 /// Does a rollback restore the same records with the new manifest?
-fn goes_back_alike(rollout: &Rollout, service: &Service, manifest: &Manifest) -> bool {
-    let (former, before) = (&service.manifest, &rollout.before);
-    let stays = |record: &TrafficRecord| {
+fn has_same_rollback(rollout: &Rollout, service: &Service, manifest: &Manifest) -> bool {
+    let (previous, before) = (&service.manifest, &rollout.before);
+    let is_unchanged = |record: &TrafficRecord| {
         let is_same = |new: &&TrafficRecord| new.zone_id == record.zone_id && new.record == record.record;
         let new = manifest.traffic.iter().find(is_same);
-        new.is_some_and(|new| shift::answers(manifest, new, before) == shift::answers(former, record, before))
+        new.is_some_and(|new| shift::answers(manifest, new, before) == shift::answers(previous, record, before))
     };
-    shift::check(manifest, &service.active, before).is_ok() && former.traffic.iter().all(stays)
+    shift::check(manifest, &service.active, before).is_ok() && previous.traffic.iter().all(is_unchanged)
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{Change, Outcome, conflict, invalid, not_found, precondition};
+use super::{ApplyResult, StateChange, conflict, invalid, not_found, precondition};
 use crate::auth;
 use crate::controller::evaluation::rules::replicated;
 use crate::controller::evaluation::{RuleRecord, RuleState, order};
@@ -12,29 +12,35 @@ use crate::model::ids::{Hash32, RunId, ServiceId};
 use crate::model::time::Timestamp;
 use crate::plan::{Plan, PlanKind, PredictedLoss};
 use crate::policy::safety;
-use crate::state::run::{Approval, Cause};
-use crate::state::{Entity, Fleet, Freeze, Refusal, RefusalCode, Reply, Service};
+use crate::state::run::{Approval, RunCause};
+use crate::state::{ClusterState, Entity, Freeze, Refusal, RefusalCode, Reply, Service};
 
 /// Longest freeze: one that is forgotten must not outlive its reason by much.
 pub const FREEZE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
-/// A judgement that takes longer than this to be committed is stale.
-pub const JUDGEMENT_AGE_MAX: Duration = Duration::from_secs(30);
+/// An evaluation that takes longer than this to be committed is stale.
+pub const EVALUATION_AGE_MAX: Duration = Duration::from_secs(30);
 /// Longest reason of a freeze.
 const REASON_MAX: usize = 1024;
 
-impl Fleet {
+impl ClusterState {
     /// Describes the freeze, and the command that ends it.
-    pub(crate) fn in_words(&self, service: &ServiceId, freeze: &Freeze) -> String {
+    pub(crate) fn describe_freeze(&self, service: &ServiceId, freeze: &Freeze) -> String {
         let own = self.services.get(service).and_then(|service| service.freeze.as_ref());
-        let (what, end) = if own == Some(freeze) {
+        let (scope, end) = if own == Some(freeze) {
             (service.to_string(), format!("meshctl unfreeze {service}"))
         } else {
             (format!("the whole mesh, and so {service},"), "meshctl unfreeze".to_owned())
         };
-        format!("{what} is frozen until {} by {}: {}. `{end}` ends it", freeze.until, freeze.by, freeze.reason)
+        format!("{scope} is frozen until {} by {}: {}. `{end}` ends it", freeze.until, freeze.by, freeze.reason)
     }
 
-    pub(crate) fn freeze(&mut self, service: Option<&ServiceId>, until: Timestamp, by: &str, reason: &str) -> Outcome {
+    pub(crate) fn freeze(
+        &mut self,
+        service: Option<&ServiceId>,
+        until: Timestamp,
+        by: &str,
+        reason: &str,
+    ) -> ApplyResult {
         let now = self.now;
         if until <= now {
             return Err(invalid("the end of the freeze is in the past"));
@@ -50,47 +56,51 @@ impl Fleet {
         match service {
             None => {
                 self.freeze = Some(freeze);
-                self.note_runs(None, &format!("the mesh is frozen by {by} until {until}: {reason}"));
+                self.log_to_runs(None, &format!("the mesh is frozen by {by} until {until}: {reason}"));
             }
             Some(id) => {
-                let known = self.services.get_mut(id).ok_or_else(|| no_service(id))?;
-                known.freeze = Some(freeze);
-                self.note_runs(Some(id), &format!("frozen by {by} until {until}: {reason}"));
+                let existing = self.services.get_mut(id).ok_or_else(|| no_service(id))?;
+                existing.freeze = Some(freeze);
+                self.log_to_runs(Some(id), &format!("frozen by {by} until {until}: {reason}"));
             }
         }
-        Ok(Change { reply: Reply::Ok, touched: self.touched_by_freeze(service), text })
+        Ok(StateChange { reply: Reply::Ok, touched: self.touched_by_freeze(service), text })
     }
 
-    pub(super) fn unfreeze(&mut self, service: Option<&ServiceId>, by: &str) -> Outcome {
+    pub(super) fn unfreeze(&mut self, service: Option<&ServiceId>, by: &str) -> ApplyResult {
         let now = self.now;
         let freeze = match service {
             None => &mut self.freeze,
             Some(id) => &mut self.services.get_mut(id).ok_or_else(|| no_service(id))?.freeze,
         };
         let Some(frozen) = freeze.as_mut().filter(|freeze| freeze.until > now) else {
-            let what = service.map_or_else(|| "the mesh".to_owned(), ToString::to_string);
-            return Err(precondition(format!("{what} is not frozen")));
+            let scope = service.map_or_else(|| "the mesh".to_owned(), ToString::to_string);
+            return Err(precondition(format!("{scope} is not frozen")));
         };
         // The freeze is kept as one that ended now, so that its duration does not count against the timeouts of steps.
         frozen.until = now;
-        self.note_runs(service, &format!("unfrozen by {by}"));
-        Ok(Change { reply: Reply::Ok, touched: self.touched_by_freeze(service), text: format!("unfrozen by {by}") })
+        self.log_to_runs(service, &format!("unfrozen by {by}"));
+        Ok(StateChange {
+            reply: Reply::Ok,
+            touched: self.touched_by_freeze(service),
+            text: format!("unfrozen by {by}"),
+        })
     }
 
-    fn note_runs(&mut self, service: Option<&ServiceId>, text: &str) {
+    fn log_to_runs(&mut self, service: Option<&ServiceId>, text: &str) {
         let now = self.now;
         for id in self.current_runs(service) {
             if let Some(run) = self.runs.get_mut(&id) {
-                super::runs::note(run, now, None, text.to_owned());
+                super::runs::log_event(run, now, None, text.to_owned());
             }
         }
     }
 
     fn current_runs(&self, service: Option<&ServiceId>) -> Vec<RunId> {
-        let meant = |id: &ServiceId| service.is_none_or(|service| service == id);
-        let services = self.services.iter().filter(|(id, _)| meant(id));
+        let is_selected = |id: &ServiceId| service.is_none_or(|service| service == id);
+        let services = self.services.iter().filter(|(id, _)| is_selected(id));
         services
-            .flat_map(|(_, known)| known.current_run.iter().chain(&known.procedure).chain(&known.workflows))
+            .flat_map(|(_, existing)| existing.current_run.iter().chain(&existing.procedure).chain(&existing.workflows))
             .cloned()
             .collect()
     }
@@ -100,48 +110,48 @@ impl Fleet {
         self.current_runs(service).into_iter().map(Entity::Run).chain([own]).collect()
     }
 
-    pub(super) fn acknowledge(&mut self, id: &ServiceId, by: &str) -> Outcome {
+    pub(super) fn acknowledge(&mut self, id: &ServiceId, by: &str) -> ApplyResult {
         let now = self.now;
         let service = self.services.get_mut(id).ok_or_else(|| no_service(id))?;
         service.acknowledged_at = Some(now);
-        let text = format!("{id}: acknowledged by {by}; the cool-down is over");
-        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
+        let text = format!("{id}: acknowledged by {by}; the cooldown is over");
+        Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
-    pub(super) fn note_loss(&mut self, id: &RunId, loss: &PredictedLoss) -> Outcome {
+    pub(super) fn record_loss(&mut self, id: &RunId, loss: &PredictedLoss) -> ApplyResult {
         let now = self.now;
         let run = self.live_run(id)?;
-        if !crate::controller::evaluation::next::loss_decides(run, now) {
+        if !crate::controller::evaluation::next::is_loss_relevant(run, now) {
             return Err(conflict(format!("run {id} asks nobody to accept a loss")));
         }
         if !loss.exceeds(&run.loss) {
-            return Err(conflict(format!("run {id} already expects at least this loss: {}", run.loss.in_words())));
+            return Err(conflict(format!("run {id} already expects at least this loss: {}", run.loss.describe())));
         }
-        let text = format!("expected loss now: {}; before: {}", loss.in_words(), run.loss.in_words());
+        let text = format!("expected loss now: {}; before: {}", loss.describe(), run.loss.describe());
         run.loss = loss.clone();
-        super::runs::note(run, now, None, text.clone());
-        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text })
+        super::runs::log_event(run, now, None, text.clone());
+        Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text })
     }
 
     /// Checks the conditions for every start, and the additional ones for an automatic start. The replicated state is
     /// checked again, since the leader may have missed a change; the leader's evidence is not.
-    pub(super) fn check_start(&self, service: &Service, plan: &Plan, cause: &Cause) -> Result<(), Refusal> {
+    pub(super) fn check_start(&self, service: &Service, plan: &Plan, cause: &RunCause) -> Result<(), Refusal> {
         let id = &service.manifest.service;
-        let frozen = self.frozen(id, self.now).map(|freeze| self.in_words(id, freeze));
-        let judgement = match (cause, frozen) {
-            (Cause::DespiteFreeze { reason }, _) if reason.trim().is_empty() || reason.len() > REASON_MAX => {
+        let frozen = self.active_freeze(id, self.now).map(|freeze| self.describe_freeze(id, freeze));
+        let evaluation = match (cause, frozen) {
+            (RunCause::OverrideFreeze { reason }, _) if reason.trim().is_empty() || reason.len() > REASON_MAX => {
                 return Err(invalid("give a reason of 1 to 1024 bytes, so that others know why"));
             }
-            (Cause::Asked | Cause::DespiteFreeze { .. }, None) | (Cause::DespiteFreeze { .. }, Some(_)) => {
+            (RunCause::Manual | RunCause::OverrideFreeze { .. }, None) | (RunCause::OverrideFreeze { .. }, Some(_)) => {
                 return Ok(());
             }
-            (Cause::Asked, Some(frozen)) => {
+            (RunCause::Manual, Some(frozen)) => {
                 return Err(precondition(format!("{frozen}; `--override-freeze REASON` starts it anyway")));
             }
-            (Cause::Automatic { .. }, Some(frozen)) => return Err(precondition(frozen)),
-            (Cause::Automatic { judgement }, None) => judgement,
+            (RunCause::Automatic { .. }, Some(frozen)) => return Err(precondition(frozen)),
+            (RunCause::Automatic { evaluation }, None) => evaluation,
         };
-        if plan.kind != PlanKind::Failover || judgement.service != *id {
+        if plan.kind != PlanKind::Failover || evaluation.service != *id {
             return Err(invalid("only a failover of the judged service can start automatically"));
         }
         let mode = service.automatic_mode(self.now);
@@ -151,10 +161,10 @@ impl Fleet {
                 mode.name()
             )));
         }
-        if self.now.since(judgement.at) > JUDGEMENT_AGE_MAX {
-            return Err(conflict(format!("the judgement of {id} is too old: it was made at {}", judgement.at)));
+        if self.now.since(evaluation.at) > EVALUATION_AGE_MAX {
+            return Err(conflict(format!("the evaluation of {id} is too old: it was made at {}", evaluation.at)));
         }
-        let blocking = replicated(self, service, self.now).into_iter().find(|rule| rule.state == RuleState::Blocks);
+        let blocking = replicated(self, service, self.now).into_iter().find(|rule| rule.state == RuleState::Blocking);
         if let Some(rule) = blocking {
             return Err(precondition(format!("{}: {}", rule.rule, rule.text)));
         }
@@ -162,9 +172,9 @@ impl Fleet {
             return Err(precondition(format!("order: {other}, on which {id} depends, has not moved: run {run}")));
         }
         let objective = service.manifest.objectives.rpo;
-        let lossy = plan.loss != PredictedLoss::Nothing && !plan.loss.within(objective);
+        let lossy = plan.loss != PredictedLoss::Nothing && !plan.loss.is_within(objective);
         if lossy && mode == AutomaticMode::Full && service.manifest.policy.loss == LossPolicy::Block {
-            return Err(precondition(format!("rpo: expected loss: {}", plan.loss.in_words())));
+            return Err(precondition(format!("rpo: expected loss: {}", plan.loss.describe())));
         }
         Ok(())
     }
@@ -178,41 +188,41 @@ impl Fleet {
         evaluated: &[RuleRecord],
         approvals: &[Approval],
     ) -> Result<Vec<String>, Refusal> {
-        let mut set_aside = Vec::new();
+        let mut overrides = Vec::new();
         if !plan.kind.moves() {
-            return Ok(set_aside);
+            return Ok(overrides);
         }
-        let contradicted = safety::contradicted(self, service, plan);
+        let conflicts = safety::conflicting_rules(self, service, plan);
         for rule in safety::rules_of(self, service) {
-            let broken = if rule.rule.is_about_data() {
-                match evaluated.iter().find(|known| known.rule == rule.name) {
-                    Some(known) if matches!(known.state, RuleState::Held | RuleState::NotApplicable) => None,
-                    Some(known) => Some(known.text.clone()),
+            let violation = if rule.rule.needs_measurements() {
+                match evaluated.iter().find(|existing| existing.rule == rule.name) {
+                    Some(existing) if matches!(existing.state, RuleState::Passed | RuleState::NotApplicable) => None,
+                    Some(existing) => Some(existing.text.clone()),
                     None => Some("it was not evaluated".to_owned()),
                 }
             } else {
-                contradicted.iter().find(|(known, _)| known.name == rule.name).map(|(_, why)| why.clone())
+                conflicts.iter().find(|(existing, _)| existing.name == rule.name).map(|(_, reason)| reason.clone())
             };
             let subject = auth::override_subject(&rule.name, &service.manifest.service, &plan_hash);
-            let overridden = self.owners(&subject, approvals)? >= auth::APPROVALS_NEEDED;
-            match broken {
-                Some(why) if !overridden => {
+            let overridden = self.count_signers(&subject, approvals)? >= auth::APPROVALS_NEEDED;
+            match violation {
+                Some(reason) if !overridden => {
                     let message = format!(
-                        "safety rule {} (`{}`) does not hold: {why}. Two people can set it aside for this plan alone: \
+                        "safety rule {} (`{}`) does not hold: {reason}. Two people can set it aside for this plan alone: \
                          `meshctl admin key sign --subject {subject:?}`",
                         rule.name, rule.rule
                     );
                     return Err(super::refuse(RefusalCode::NeedsApproval, message));
                 }
-                Some(_) | None if overridden => set_aside.push(rule.name.clone()),
+                Some(_) | None if overridden => overrides.push(rule.name.clone()),
                 Some(_) | None => {}
             }
         }
-        Ok(set_aside)
+        Ok(overrides)
     }
 
     /// The number of different people who have signed `subject`.
-    fn owners(&self, subject: &str, approvals: &[Approval]) -> Result<usize, Refusal> {
+    fn count_signers(&self, subject: &str, approvals: &[Approval]) -> Result<usize, Refusal> {
         let mut owners = std::collections::BTreeSet::new();
         for approval in approvals.iter().filter(|approval| approval.subject == subject) {
             owners.insert(self.check_approval(approval)?);
@@ -222,9 +232,9 @@ impl Fleet {
 }
 
 /// How many people must approve a run of mode `fence`: two if the loss may exceed the objective.
-pub(super) fn people_to_proceed(service: &Service, loss: &PredictedLoss) -> usize {
+pub(super) fn approvals_required(service: &Service, loss: &PredictedLoss) -> usize {
     let accepted = service.manifest.policy.loss == LossPolicy::Accept;
-    if *loss == PredictedLoss::Nothing || accepted || loss.within(service.manifest.objectives.rpo) {
+    if *loss == PredictedLoss::Nothing || accepted || loss.is_within(service.manifest.objectives.rpo) {
         auth::APPROVALS_TO_PROCEED
     } else {
         auth::APPROVALS_NEEDED

@@ -1,26 +1,26 @@
 //! Removes a service from the mesh. No external resource is changed, and its runs move to the history.
 
-use super::{Change, Outcome, conflict, not_found, precondition};
+use super::{ApplyResult, StateChange, conflict, not_found, precondition};
 use crate::controller::routing;
-use crate::kinds::dns::Mechanism;
+use crate::kinds::dns::RoutingMechanism;
 use crate::manifest::TrafficRecord;
 use crate::model::ids::{Generation, ServiceId};
 use crate::model::time::Timestamp;
 use crate::state::run::Run;
-use crate::state::{Entity, Fleet, Refusal, Reply, Service};
+use crate::state::{ClusterState, Entity, Refusal, Reply, Service};
 
-impl Fleet {
-    pub(super) fn remove_service(&mut self, id: &ServiceId) -> Outcome {
+impl ClusterState {
+    pub(super) fn remove_service(&mut self, id: &ServiceId) -> ApplyResult {
         let service =
             self.services.get(id).ok_or_else(|| not_found(format!("no service {id}: see `meshctl status`")))?;
-        may_leave(service, self.now)?;
+        check_removable(service, self.now)?;
         self.removed.version = self.removed.version.max(service.version);
         self.removed.generation = self.removed.generation.max(Generation(service.generation.0.saturating_add(1)));
         self.removed.intent = self.removed.intent.max(service.intent);
         self.end_workflows(id, "its service was removed", |_| true);
         self.services.remove(id);
         let text = format!("{id} is removed");
-        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
+        Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
     /// Removes the runs of a removed service from the state.
@@ -30,22 +30,22 @@ impl Fleet {
 }
 
 /// A service stays while the mesh still has something to finish or to watch for it.
-fn may_leave(service: &Service, now: Timestamp) -> Result<(), Refusal> {
+fn check_removable(service: &Service, now: Timestamp) -> Result<(), Refusal> {
     let id = &service.manifest.service;
     if let Some(run) = service.current_run.as_ref().or(service.procedure.as_ref()) {
         return Err(conflict(format!("run {run} of {id} has not ended: let it end, or abort it, then remove {id}")));
     }
-    if let Some((region, _)) = service.unclosed().next() {
+    if let Some((region, _)) = service.unfenced_regions().next() {
         return Err(precondition(format!(
             "{region} may still accept writes of {id}, and nobody but the mesh would close it: `meshctl status {id}` \
              shows what it waits for"
         )));
     }
-    if let Some(left) = service.unreconciled().next() {
+    if let Some(remaining_secs) = service.unresolved_lost_writes().next() {
         return Err(precondition(format!(
             "the list of writes that {} left behind in {} would be lost: deal with them, close the entry with `meshctl \
              run resolve {}`, then remove {id}",
-            left.run, left.region, left.run
+            remaining_secs.run, remaining_secs.region, remaining_secs.run
         )));
     }
     if service.manifest.fence.is_leased() {
@@ -55,20 +55,20 @@ fn may_leave(service: &Service, now: Timestamp) -> Result<(), Refusal> {
             service.active
         )));
     }
-    let is_answered = |record: &&TrafficRecord| record.steer.mechanism() == Mechanism::AgentAnswers;
-    if let Some(TrafficRecord { name, record, .. }) = service.manifest.traffic.iter().find(is_answered) {
+    let uses_agent_dns = |record: &&TrafficRecord| record.routing.mechanism() == RoutingMechanism::AgentAnswers;
+    if let Some(TrafficRecord { name, record, .. }) = service.manifest.traffic.iter().find(uses_agent_dns) {
         return Err(precondition(format!(
             "clients could no longer resolve {record}, since only the agents answer it: let another name server answer \
              it, apply a manifest without {name} under `traffic`, then remove {id}"
         )));
     }
-    if let Some(why) = routing::needs_agents(service, None) {
-        return Err(precondition(why));
+    if let Some(reason) = routing::needs_agents(service, None) {
+        return Err(precondition(reason));
     }
     if let Some(call) = service.open_calls.iter().find(|call| call.until > now) {
-        let left = call.until.since(now).as_secs().saturating_add(1);
+        let remaining_secs = call.until.since(now).as_secs().saturating_add(1);
         return Err(precondition(format!(
-            "a call of an earlier run of {id} to {} may still arrive: remove {id} after {left} s",
+            "a call of an earlier run of {id} to {} may still arrive: remove {id} after {remaining_secs} s",
             call.resource
         )));
     }

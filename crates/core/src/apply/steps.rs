@@ -2,38 +2,39 @@
 
 use std::collections::BTreeMap;
 
-use super::runs::note;
-use super::{Change, Outcome, conflict, invalid, not_found, precondition};
+use super::runs::log_event;
+use super::{ApplyResult, StateChange, conflict, invalid, not_found, precondition};
 use crate::manifest::WriterMode;
 use crate::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, StepId};
 use crate::model::time::Timestamp;
 pub use crate::plan::CALL_LIFETIME;
-use crate::plan::{Action, Direction, PlanKind, Step, System};
+use crate::plan::{Action, Direction, PlanKind, Step, TargetSystem};
 use crate::policy::progress::{predecessors_settled, timing, write_pause};
 use crate::policy::safety;
 use crate::state::run::{
-    INTENTS_MAX, Intent, Outcome as StepOutcome, OutcomeResult, Run, RunState, Stall, Work, WorkState, effect_key,
+    ExecutionState, INTENTS_MAX, Intent, Outcome as StepOutcome, OutcomeResult, Run, RunState, Stall, StepExecution,
+    effect_key,
 };
-use crate::state::{Authority, AuthorityState, Entity, Fleet, OpenCall, Refusal, Reply};
+use crate::state::{Authority, AuthorityState, ClusterState, Entity, OpenCall, Refusal, Reply};
 
-impl Fleet {
+impl ClusterState {
     pub(crate) fn open_intent(
         &mut self,
         id: &RunId,
         step_id: &StepId,
         direction: Direction,
         agent: &AgentId,
-    ) -> Outcome {
+    ) -> ApplyResult {
         let now = self.now;
-        self.refuse_held_back(id, step_id, direction)?;
+        self.check_not_gated(id, step_id, direction)?;
         let region = self.agents.get(agent).map(|record| record.region.clone());
         let decision = self.guard(id, step_id, direction);
         let run = self.live_run(id)?;
-        let endless = run.is_endless(direction);
-        if endless {
-            super::returns::forget_attempts(run, step_id, now);
+        let retries_forever = run.retries_forever(direction);
+        if retries_forever {
+            super::deferred_fence::prune_attempts(run, step_id, now);
         }
-        let step = may_open(run, step_id, direction, now)?.clone();
+        let step = check_can_open(run, step_id, direction, now)?.clone();
         if region.as_ref() != Some(&step.region) {
             return Err(invalid(format!("agent {agent} is not of {}, where step {step_id} runs", step.region)));
         }
@@ -42,20 +43,20 @@ impl Fleet {
         }
         let service_id = run.plan.service.clone();
         let action = action_of(&step, direction)?;
-        if action.system() == System::Mesh {
+        if action.system() == TargetSystem::Mesh {
             return Err(invalid(format!("a {} is the coordinators' own step, not an agent's", action.name())));
         }
         let run = self.runs.get(id).ok_or_else(|| not_found(format!("no run {id}")))?;
         let service =
             self.services.get_mut(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
         let generation = service.intent_generation(run, direction);
-        if action.lets_write() && !service.lets_write(&step.region, generation) {
+        if action.enables_writes() && !service.permits_writes(&step.region, generation) {
             return Err(precondition(format!("{} has no write authority at generation {generation}", step.region)));
         }
         let resource = action.resource(&step.region);
         // A region that may still accept writes is closed at once, and checked again after the older call has expired.
-        let bars = action.mutates() && !endless;
-        if let Some(open) = blocking_call(&service.open_calls, &resource, generation, now).filter(|_| bars) {
+        let must_wait = action.mutates() && !retries_forever;
+        if let Some(open) = blocking_call(&service.open_calls, &resource, generation, now).filter(|_| must_wait) {
             return Err(precondition(format!("a call to {resource} may still arrive until {}", open.until)));
         }
         service.intent = IntentSeq(service.intent.0.saturating_add(1));
@@ -66,25 +67,25 @@ impl Fleet {
             generation,
             agent: agent.clone(),
             opened_at: now,
-            closed_at: None,
+            finished_at: None,
             outcome: None,
         };
         let run = self.live_run(id)?;
         let work = work_mut(run, step_id, direction)?;
         work.started_at.get_or_insert(now);
-        work.state = WorkState::Open;
+        work.state = ExecutionState::Open;
         work.intents.push(intent);
-        note(run, now, Some(step_id.clone()), format!("intent {seq} to {agent}"));
-        super::procedures::ask(run, now);
+        log_event(run, now, Some(step_id.clone()), format!("intent {seq} to {agent}"));
+        super::procedures::request_approval(run, now);
         let text = format!("{step_id} ({}): intent {seq} to {agent}", action.name());
         let touched = vec![Entity::Service(service_id), Entity::Run(id.clone())];
-        Ok(Change { reply: Reply::IntentOpened { seq }, touched, text })
+        Ok(StateChange { reply: Reply::IntentOpened { seq }, touched, text })
     }
 
-    pub(super) fn refuse_held_back(&self, id: &RunId, step: &StepId, direction: Direction) -> Result<(), Refusal> {
+    pub(super) fn check_not_gated(&self, id: &RunId, step: &StepId, direction: Direction) -> Result<(), Refusal> {
         let Some(run) = self.runs.get(id) else { return Ok(()) };
-        if let Some(why) = self.halted(run, self.now) {
-            return Err(precondition(why));
+        if let Some(reason) = self.halt_reason(run, self.now) {
+            return Err(precondition(reason));
         }
         let Some(step) = run.plan.step(step).filter(|_| direction == Direction::Forward) else { return Ok(()) };
         if let Some((rule, first)) = safety::gate(self, run, step) {
@@ -97,26 +98,26 @@ impl Fleet {
         if let Some(call) = call.filter(|call| call.until > self.now) {
             return Err(precondition(format!("a call to {} may still arrive until {}", call.resource, call.until)));
         }
-        if run.awaits_release(step) {
+        if run.awaits_promotion_approval(step) {
             return Err(precondition(format!("{} waits for an approval: `meshctl run approve {id}`", step.id)));
         }
         Ok(())
     }
 
-    pub(super) fn close_intent(
+    pub(super) fn finish_intent(
         &mut self,
         id: &RunId,
         step_id: &StepId,
         direction: Direction,
         seq: IntentSeq,
         outcome: &StepOutcome,
-    ) -> Outcome {
+    ) -> ApplyResult {
         let now = self.now;
         let run = self.runs.get_mut(id).ok_or_else(|| not_found(format!("no run {id}")))?;
         let step = run.plan.step(step_id).ok_or_else(|| not_found(format!("run {id} has no step {step_id}")))?.clone();
         let terminal = run.state.is_terminal();
-        let endless = run.is_endless(direction);
-        let (service, begun) = (self.services.get(&run.plan.service), run.plan.generation);
+        let retries_forever = run.retries_forever(direction);
+        let (service, run_generation) = (self.services.get(&run.plan.service), run.plan.generation);
         let is_procedure = run.plan.kind == PlanKind::Procedure;
         let work = work_mut(run, step_id, direction)?;
         let last = work.intents.last().map(|intent| intent.seq);
@@ -127,11 +128,11 @@ impl Fleet {
             .ok_or_else(|| not_found(format!("step {step_id} of {id} has no intent {seq}")))?;
         // A leader that lost the agent closed the intent as unknown. The agent's report replaces that, unless a newer
         // intent exists.
-        let better = intent.outcome.as_ref().is_some_and(|old| {
+        let supersedes = intent.outcome.as_ref().is_some_and(|old| {
             old.result == OutcomeResult::Unknown && outcome.result != OutcomeResult::Unknown && last == Some(seq)
         });
-        if intent.outcome.is_some() && (!better || terminal) {
-            return Ok(Change {
+        if intent.outcome.is_some() && (!supersedes || terminal) {
+            return Ok(StateChange {
                 reply: Reply::Ok,
                 touched: Vec::new(),
                 text: format!("intent {seq} of {id} was closed already"),
@@ -145,7 +146,7 @@ impl Fleet {
             }
             OutcomeResult::Done | OutcomeResult::Refused { .. } | OutcomeResult::Unknown => outcome.clone(),
         };
-        intent.closed_at = Some(now);
+        intent.finished_at = Some(now);
         intent.outcome = Some(outcome.clone());
         let (agent, intent) = (intent.agent.clone(), intent.clone());
         if last == Some(seq) {
@@ -153,29 +154,29 @@ impl Fleet {
         }
         let advances = !work.state.is_settled();
         if advances {
-            work.state = match service.filter(|_| endless) {
-                Some(service) => super::returns::state_after(work, &step, &intent, service, begun, now),
+            work.state = match service.filter(|_| retries_forever) {
+                Some(service) => super::deferred_fence::state_after(work, &step, &intent, service, run_generation, now),
                 None => state_after(work, &step, outcome, now),
             };
-            work.state = super::procedures::failure_allowed(&step, std::mem::take(&mut work.state));
-            super::procedures::begin_again(work, &step, now);
+            work.state = super::procedures::apply_failure_policy(&step, std::mem::take(&mut work.state));
+            super::procedures::schedule_repeat(work, &step, now);
             work.ended_at = work.state.is_settled().then_some(now);
         }
-        let word = match outcome.result {
+        let label = match outcome.result {
             OutcomeResult::Done => "done",
             OutcomeResult::Refused { .. } => "refused",
             OutcomeResult::Unknown => "unknown",
         };
-        let text = format!("{step_id}: intent {seq} by {agent} {word}: {}", outcome.detail);
-        note(run, now, Some(step_id.clone()), format!("{word} by {agent}: {}", outcome.detail));
-        let unwinds = run.unwind.is_some() && direction == Direction::Forward;
-        if advances && !unwinds && !terminal && !endless {
+        let text = format!("{step_id}: intent {seq} by {agent} {label}: {}", outcome.detail);
+        log_event(run, now, Some(step_id.clone()), format!("{label} by {agent}: {}", outcome.detail));
+        let is_aborted = run.rollback.is_some() && direction == Direction::Forward;
+        if advances && !is_aborted && !terminal && !retries_forever {
             super::guarded::after_recheck(run, &step, direction, now);
         }
-        if unwinds && !terminal {
-            super::orders::forget_needless_undo(run, &step);
+        if is_aborted && !terminal {
+            super::run_control::drop_unneeded_undo(run, &step);
         }
-        let late = calls_left_open(run, direction, now);
+        let late = outstanding_calls(run, direction, now);
         let (service, resource) = (run.plan.service.clone(), step.action.resource(&step.region));
         let mut touched = Vec::new();
         if terminal && outcome.result != OutcomeResult::Unknown && outcome.calls <= 1 {
@@ -183,29 +184,29 @@ impl Fleet {
             self.end_open_call(&service, &resource, intent.generation, &late);
             touched.push(Entity::Service(service.clone()));
         }
-        if unwinds {
+        if is_aborted {
             // The call that was in doubt at the abort now has a known result, so the undo need not wait for it.
             self.end_open_call(&service, &resource, intent.generation, &late);
-            self.keep_open_calls(&service, late);
+            self.track_open_calls(&service, late);
             touched.push(Entity::Service(service));
         }
-        touched.extend(self.settle(id));
+        touched.extend(self.advance_run(id));
         if advances && direction == Direction::Forward && outcome.result == OutcomeResult::Done {
             touched.extend(self.record_rejoined(id, &step));
         }
-        Ok(Change { reply: Reply::Ok, touched, text })
+        Ok(StateChange { reply: Reply::Ok, touched, text })
     }
 
     /// Records a stall. A fence that gets no answer will need the consent of two people; if they have already signed,
     /// the run continues.
-    pub(super) fn note_stall(
+    pub(super) fn record_stall(
         &mut self,
         id: &RunId,
         step_id: &StepId,
         direction: Direction,
         seq: IntentSeq,
         stall: Option<&Stall>,
-    ) -> Outcome {
+    ) -> ApplyResult {
         let now = self.now;
         let run = self.live_run(id)?;
         let work = work_mut(run, step_id, direction)?;
@@ -214,19 +215,19 @@ impl Fleet {
         }
         work.stall = stall.map(|stall| Stall { since: stall.since.min(now), ..stall.clone() });
         let text = stall.map_or_else(|| "makes progress again".to_owned(), |stall| stall.reason.clone());
-        note(run, now, Some(step_id.clone()), text.clone());
-        super::runs::go_on_by_consent(run, now);
-        let touched = self.settle(id);
-        Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: {text}") })
+        log_event(run, now, Some(step_id.clone()), text.clone());
+        super::runs::continue_if_loss_approved(run, now);
+        let touched = self.advance_run(id);
+        Ok(StateChange { reply: Reply::Ok, touched, text: format!("{step_id}: {text}") })
     }
 
     /// Records calls that may still arrive after their run has ended. An expired call is kept while a step counts its
     /// timeout from that expiry.
-    pub(super) fn keep_open_calls(&mut self, service: &ServiceId, calls: Vec<OpenCall>) {
+    pub(super) fn track_open_calls(&mut self, service: &ServiceId, calls: Vec<OpenCall>) {
         let (now, due) = (self.now, self.due_changes(service));
         let Some(service) = self.services.get_mut(service) else { return };
         service.open_calls.retain(|call| {
-            let is_needed = call.until > now || due.iter().any(|(resource, at)| call.bars(resource, *at));
+            let is_needed = call.until > now || due.iter().any(|(resource, at)| call.blocks(resource, *at));
             is_needed && !calls.iter().any(|new| new.resource == call.resource && new.generation == call.generation)
         });
         service.open_calls.extend(calls);
@@ -249,17 +250,17 @@ impl Fleet {
     /// The resources that the ready steps change or wait for, each with the generation of its calls.
     fn due_changes(&self, service: &ServiceId) -> Vec<(String, Generation)> {
         let Some(service) = self.services.get(service) else { return Vec::new() };
-        let closing = service.closing.values().map(|closing| &closing.run);
-        let runs = service.current_run.iter().chain(&service.procedure).chain(closing);
+        let fence_runs = service.fence_runs.values().map(|fence_runs| &fence_runs.run);
+        let runs = service.current_run.iter().chain(&service.procedure).chain(fence_runs);
         let mut due = Vec::new();
         for run in runs.filter_map(|run| self.runs.get(run)).filter(|run| !run.state.is_terminal()) {
-            let direction = if run.unwind.is_some() { Direction::Undo } else { Direction::Forward };
+            let direction = if run.rollback.is_some() { Direction::Undo } else { Direction::Forward };
             let generation = service.intent_generation(run, direction);
             due.extend(write_pause::resources(run).map(|resource| (resource, generation)));
             for step in &run.plan.steps {
-                let is_left = run.work(&step.id, direction).is_some_and(|work| !work.state.is_settled());
+                let is_remaining = run.work(&step.id, direction).is_some_and(|work| !work.state.is_settled());
                 let Ok(action) = action_of(step, direction) else { continue };
-                if is_left && action.mutates() && predecessors_settled(run, step, direction) {
+                if is_remaining && action.mutates() && predecessors_settled(run, step, direction) {
                     due.push((action.resource(&step.region), generation));
                 }
             }
@@ -267,57 +268,63 @@ impl Fleet {
         due
     }
 
-    pub(super) fn fail_step(&mut self, id: &RunId, step_id: &StepId, direction: Direction, reason: &str) -> Outcome {
+    pub(super) fn fail_step(
+        &mut self,
+        id: &RunId,
+        step_id: &StepId,
+        direction: Direction,
+        reason: &str,
+    ) -> ApplyResult {
         let now = self.now;
-        let everywhere = self.runs.get(id).and_then(|run| self.services.get(&run.plan.service));
-        let everywhere = everywhere.is_some_and(|service| service.manifest.writer == WriterMode::Multi);
+        let is_multi_writer = self.runs.get(id).and_then(|run| self.services.get(&run.plan.service));
+        let is_multi_writer = is_multi_writer.is_some_and(|service| service.manifest.writer == WriterMode::Multi);
         let is_denied = self.guard(id, step_id, direction).is_final();
         let run = self.live_run(id)?;
-        require_moving(run, step_id, direction)?;
-        if run.is_endless(direction) {
+        require_in_progress(run, step_id, direction)?;
+        if run.retries_forever(direction) {
             return Err(precondition(format!("run {id} continues until {} is closed", run.plan.from)));
         }
-        if timing::window(run, step_id).is_some_and(|(_, closes)| now <= closes) {
+        if timing::window(run, step_id).is_some_and(|(_, window_end)| now <= window_end) {
             return Err(conflict(format!("step {step_id} of {id} can still start")));
         }
         let step = run.plan.step(step_id).cloned();
-        let is_look = step.as_ref().is_some_and(|step| step.action.looks_at_name());
+        let is_dns_preflight = step.as_ref().is_some_and(|step| step.action.is_dns_preflight());
         // For a `multi` service, a failure to stop requests in the lost region must not keep clients without service.
-        let is_lost = everywhere && run.plan.kind == PlanKind::Failover && direction == Direction::Forward;
-        let is_left = is_lost
+        let is_lost = is_multi_writer && run.plan.kind == PlanKind::Failover && direction == Direction::Forward;
+        let is_skippable = is_lost
             && step.as_ref().is_some_and(|step| crate::policy::progress::fence::stops_requests(&run.plan, step));
         let work = work_mut(run, step_id, direction)?;
-        let in_vain = is_look && work.is_unanswered();
+        let is_unanswered = is_dns_preflight && work.is_unanswered();
         match work.state {
-            WorkState::Waiting | WorkState::Backoff { .. } => {}
-            WorkState::Open if in_vain => {}
-            WorkState::Open => return Err(conflict(format!("step {step_id} of {id} has an open intent"))),
-            WorkState::Done | WorkState::Skipped { .. } | WorkState::Failed { .. } => {
+            ExecutionState::Waiting | ExecutionState::Backoff { .. } => {}
+            ExecutionState::Open if is_unanswered => {}
+            ExecutionState::Open => return Err(conflict(format!("step {step_id} of {id} has an open intent"))),
+            ExecutionState::Done | ExecutionState::Skipped { .. } | ExecutionState::Failed { .. } => {
                 return Err(conflict(format!("step {step_id} of {id} is {} already", work.state.name())));
             }
         }
-        let (state, word) = match in_vain || is_left {
-            true => (WorkState::Skipped { reason: reason.to_owned() }, "skipped"),
-            false => (WorkState::Failed { reason: reason.to_owned() }, "failed"),
+        let (state, label) = match is_unanswered || is_skippable {
+            true => (ExecutionState::Skipped { reason: reason.to_owned() }, "skipped"),
+            false => (ExecutionState::Failed { reason: reason.to_owned() }, "failed"),
         };
         work.state = match &step {
             // `on-failure: continue` is for a command that fails, not for one that the guard has stopped.
-            Some(step) if !is_denied => super::procedures::failure_allowed(step, state),
+            Some(step) if !is_denied => super::procedures::apply_failure_policy(step, state),
             Some(_) | None => state,
         };
         work.ended_at = Some(now);
         work.soak = Default::default();
-        note(run, now, Some(step_id.clone()), format!("{word}: {reason}"));
-        let touched = self.settle(id);
-        Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: {word}: {reason}") })
+        log_event(run, now, Some(step_id.clone()), format!("{label}: {reason}"));
+        let touched = self.advance_run(id);
+        Ok(StateChange { reply: Reply::Ok, touched, text: format!("{step_id}: {label}: {reason}") })
     }
 
     /// Invariant OneWriter: the target gets authority once every other region that had it is closed.
-    pub(super) fn grant(&mut self, id: &RunId, step_id: &StepId) -> Outcome {
+    pub(super) fn grant(&mut self, id: &RunId, step_id: &StepId) -> ApplyResult {
         let now = self.now;
-        self.refuse_held_back(id, step_id, Direction::Forward)?;
+        self.check_not_gated(id, step_id, Direction::Forward)?;
         let run = self.live_run(id)?;
-        if may_open(run, step_id, Direction::Forward, now)?.action != Action::Grant {
+        if check_can_open(run, step_id, Direction::Forward, now)?.action != Action::Grant {
             return Err(invalid(format!("step {step_id} of {id} is not a grant")));
         }
         let (service_id, from, to, generation) =
@@ -325,12 +332,14 @@ impl Fleet {
         let service = self.services.get(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
         let leased = service.manifest.fence.is_leased();
         let run = self.runs.get(id).ok_or_else(|| not_found(format!("no run {id}")))?;
-        let closed = closing_proof(run, service.authority.get(&from).filter(|_| leased), now)?;
-        let closes = leased
-            || run.plan.steps.iter().any(|step| crate::policy::progress::fence::closes_old_region(&run.plan, step));
+        let fenced_state = fence_proof(run, service.authority.get(&from).filter(|_| leased), now)?;
+        let has_fence =
+            leased || run.plan.steps.iter().any(|step| crate::policy::progress::fence::fences_source(&run.plan, step));
         let service =
             self.services.get_mut(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
-        if !closes && from != to && service.authority.get(&from).is_some_and(|old| old.state == AuthorityState::Granted)
+        if !has_fence
+            && from != to
+            && service.authority.get(&from).is_some_and(|old| old.state == AuthorityState::Granted)
         {
             return Err(precondition(format!("{from} has write authority and the plan has no step that closes it")));
         }
@@ -340,7 +349,7 @@ impl Fleet {
             }
         }
         if let Some(authority) = service.authority.get_mut(&from) {
-            authority.state = closed;
+            authority.state = fenced_state;
         }
         service.authority.insert(to.clone(), Authority { generation, state: AuthorityState::Granted });
         service.rejoined.remove(&from);
@@ -348,32 +357,40 @@ impl Fleet {
         let unproven = service.authority.get(&from).is_some_and(|old| old.state.is_unproven());
         let run = self.live_run(id)?;
         let work = work_mut(run, step_id, Direction::Forward)?;
-        work.state = WorkState::Done;
+        work.state = ExecutionState::Done;
         work.started_at.get_or_insert(now);
         work.ended_at = Some(now);
-        note(run, now, Some(step_id.clone()), format!("{to} has write authority at generation {generation}"));
-        let mut touched = if unproven { self.close_on_return(id) } else { Vec::new() };
-        touched.extend(self.settle(id));
+        log_event(run, now, Some(step_id.clone()), format!("{to} has write authority at generation {generation}"));
+        let mut touched = if unproven { self.start_deferred_fence(id) } else { Vec::new() };
+        touched.extend(self.advance_run(id));
         touched.push(Entity::Service(service_id));
-        Ok(Change { reply: Reply::Ok, touched, text: format!("{to} has write authority at generation {generation}") })
+        Ok(StateChange {
+            reply: Reply::Ok,
+            touched,
+            text: format!("{to} has write authority at generation {generation}"),
+        })
     }
 }
 
 /// Requires that all fence steps are done, or skipped by a consent of two people that is still valid. A region with
 /// leases must be proven closed by this run, or accepted by two people.
-fn closing_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Result<AuthorityState, Refusal> {
+fn fence_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Result<AuthorityState, Refusal> {
     let mut unproven = leased.is_some_and(|old| old.state.may_write());
-    let mut by_consent = unproven;
-    for step in run.plan.steps.iter().filter(|step| crate::policy::progress::fence::closes_old_region(&run.plan, step))
-    {
+    let mut needs_approval = unproven;
+    for step in run.plan.steps.iter().filter(|step| crate::policy::progress::fence::fences_source(&run.plan, step)) {
         match run.steps.get(&step.id).map(|work| &work.forward.state) {
-            Some(WorkState::Done) => {}
-            Some(WorkState::Skipped { .. }) => {
-                by_consent = true;
+            Some(ExecutionState::Done) => {}
+            Some(ExecutionState::Skipped { .. }) => {
+                needs_approval = true;
                 // The old region is closed even if the wait for its last writes in the new region was skipped.
                 unproven |= step.region == run.plan.from;
             }
-            Some(WorkState::Waiting | WorkState::Open | WorkState::Backoff { .. } | WorkState::Failed { .. })
+            Some(
+                ExecutionState::Waiting
+                | ExecutionState::Open
+                | ExecutionState::Backoff { .. }
+                | ExecutionState::Failed { .. },
+            )
             | None => {
                 return Err(precondition(format!("{} is not closed yet: step {} is not done", run.plan.from, step.id)));
             }
@@ -384,8 +401,8 @@ fn closing_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Resul
     {
         return Ok(proven.clone());
     }
-    if by_consent {
-        let keys = crate::policy::progress::consent::consenting_keys(run, now);
+    if needs_approval {
+        let keys = crate::policy::progress::approvals::loss_approval_keys(run, now);
         if keys.len() < crate::auth::APPROVALS_NEEDED {
             return Err(precondition(format!(
                 "the consent to treat {} as closed has expired or was withdrawn: two people must approve {} again",
@@ -393,20 +410,20 @@ fn closing_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Resul
             )));
         }
         if unproven {
-            return Ok(AuthorityState::ClosedByConsent { run: run.id.clone(), keys });
+            return Ok(AuthorityState::AssumedFenced { run: run.id.clone(), keys });
         }
     }
-    Ok(AuthorityState::Closed { run: run.id.clone() })
+    Ok(AuthorityState::Fenced { run: run.id.clone() })
 }
 
 /// May an intent for this direction of this step be opened now? Order rules are enforced here, not by convention.
-pub(super) fn may_open<'r>(
+pub(super) fn check_can_open<'r>(
     run: &'r Run,
     step_id: &StepId,
     direction: Direction,
     now: Timestamp,
 ) -> Result<&'r Step, Refusal> {
-    require_moving(run, step_id, direction)?;
+    require_in_progress(run, step_id, direction)?;
     if let Some(pause) = &run.paused {
         return Err(precondition(format!("run {} is paused by {}", run.id, pause.by)));
     }
@@ -415,12 +432,15 @@ pub(super) fn may_open<'r>(
         .work(step_id, direction)
         .ok_or_else(|| invalid(format!("step {step_id} of {} has nothing to undo", run.id)))?;
     match &work.state {
-        WorkState::Waiting => {}
-        WorkState::Backoff { until, .. } if *until <= now => {}
-        WorkState::Backoff { until, .. } => {
+        ExecutionState::Waiting => {}
+        ExecutionState::Backoff { until, .. } if *until <= now => {}
+        ExecutionState::Backoff { until, .. } => {
             return Err(precondition(format!("step {step_id} of {} waits until {until}", run.id)));
         }
-        state @ (WorkState::Open | WorkState::Done | WorkState::Skipped { .. } | WorkState::Failed { .. }) => {
+        state @ (ExecutionState::Open
+        | ExecutionState::Done
+        | ExecutionState::Skipped { .. }
+        | ExecutionState::Failed { .. }) => {
             return Err(conflict(format!("step {step_id} of {} is {} already", run.id, state.name())));
         }
     }
@@ -433,30 +453,30 @@ pub(super) fn may_open<'r>(
     Ok(step)
 }
 
-fn require_moving(run: &Run, step: &StepId, direction: Direction) -> Result<(), Refusal> {
-    let goes_on = run.plan.step(step).is_some_and(|step| step.again().is_some()) && run.only_asks();
-    if goes_on && direction == Direction::Forward {
+fn require_in_progress(run: &Run, step: &StepId, direction: Direction) -> Result<(), Refusal> {
+    let repeats = run.plan.step(step).is_some_and(|step| step.repeat().is_some()) && run.only_awaits_approval();
+    if repeats && direction == Direction::Forward {
         return Ok(());
     }
-    let fits = match (&run.state, direction) {
-        (RunState::Running, Direction::Forward) | (RunState::Unwinding, Direction::Undo) => true,
-        (RunState::Running | RunState::Unwinding, _)
-        | (RunState::Held { .. } | RunState::Done | RunState::Compensated | RunState::Refused { .. }, _) => false,
+    let is_allowed = match (&run.state, direction) {
+        (RunState::Running, Direction::Forward) | (RunState::RollingBack, Direction::Undo) => true,
+        (RunState::Running | RunState::RollingBack, _)
+        | (RunState::Blocked { .. } | RunState::Done | RunState::Compensated | RunState::Refused { .. }, _) => false,
     };
-    if fits { Ok(()) } else { Err(precondition(format!("run {} is {}", run.id, run.state.name()))) }
+    if is_allowed { Ok(()) } else { Err(precondition(format!("run {} is {}", run.id, run.state.name()))) }
 }
 
-fn state_after(work: &Work, step: &Step, outcome: &StepOutcome, now: Timestamp) -> WorkState {
+fn state_after(work: &StepExecution, step: &Step, outcome: &StepOutcome, now: Timestamp) -> ExecutionState {
     let backoff = |reason: &str| {
         let times = u32::try_from(work.intents.len().saturating_sub(1)).unwrap_or(u32::MAX).min(16);
         let pause = step.retry.backoff_min.saturating_mul(1 << times).min(step.retry.backoff_max);
-        WorkState::Backoff { until: now.plus(pause), reason: reason.to_owned() }
+        ExecutionState::Backoff { until: now.plus(pause), reason: reason.to_owned() }
     };
     match outcome.result {
-        OutcomeResult::Done => WorkState::Done,
-        OutcomeResult::Refused { retry: false } => WorkState::Failed { reason: outcome.detail.clone() },
+        OutcomeResult::Done => ExecutionState::Done,
+        OutcomeResult::Refused { retry: false } => ExecutionState::Failed { reason: outcome.detail.clone() },
         OutcomeResult::Refused { retry: true } | OutcomeResult::Unknown if work.intents.len() >= INTENTS_MAX => {
-            WorkState::Failed { reason: format!("{INTENTS_MAX} attempts failed: {}", outcome.detail) }
+            ExecutionState::Failed { reason: format!("{INTENTS_MAX} attempts failed: {}", outcome.detail) }
         }
         OutcomeResult::Refused { retry: true } | OutcomeResult::Unknown => backoff(&outcome.detail),
     }
@@ -469,24 +489,24 @@ pub(crate) fn blocking_call<'c>(
     generation: crate::model::ids::Generation,
     now: Timestamp,
 ) -> Option<&'c OpenCall> {
-    calls.iter().find(|call| call.bars(resource, generation) && call.until > now)
+    calls.iter().find(|call| call.blocks(resource, generation) && call.until > now)
 }
 
 /// Calls of the run's forward direction that may still arrive after it is over, for providers that cannot refuse them.
-pub(super) fn calls_left_open(run: &Run, direction: Direction, now: Timestamp) -> Vec<OpenCall> {
+pub(super) fn outstanding_calls(run: &Run, direction: Direction, now: Timestamp) -> Vec<OpenCall> {
     let mut open: BTreeMap<String, OpenCall> = BTreeMap::new();
     for step in &run.plan.steps {
         let Some(work) = run.work(&step.id, direction) else { continue };
         let Ok(action) = action_of(step, direction) else { continue };
-        if !action.mutates() || action.provider_checked() {
+        if !action.mutates() || action.is_provider_checked() {
             continue;
         }
         // A repeated call leaves its first sending in doubt even when the step is done.
-        let doubtful = work.intents.iter().filter(|intent| {
+        let unknown_outcomes = work.intents.iter().filter(|intent| {
             intent.outcome.as_ref().is_none_or(|outcome| outcome.result == OutcomeResult::Unknown || outcome.calls > 1)
         });
-        for intent in doubtful {
-            let until = intent.closed_at.unwrap_or(now).plus(action.call_lifetime());
+        for intent in unknown_outcomes {
+            let until = intent.finished_at.unwrap_or(now).plus(action.call_lifetime());
             let resource = action.resource(&step.region);
             let call = OpenCall { resource: resource.clone(), generation: intent.generation, until };
             let kept = open.entry(resource).or_insert_with(|| call.clone());
@@ -500,7 +520,11 @@ pub(crate) fn action_of(step: &Step, direction: Direction) -> Result<&Action, Re
     step.action_in(direction).ok_or_else(|| invalid(format!("step {} has nothing to undo", step.id)))
 }
 
-pub(super) fn work_mut<'r>(run: &'r mut Run, step: &StepId, direction: Direction) -> Result<&'r mut Work, Refusal> {
+pub(super) fn work_mut<'r>(
+    run: &'r mut Run,
+    step: &StepId,
+    direction: Direction,
+) -> Result<&'r mut StepExecution, Refusal> {
     let id = run.id.clone();
     let missing = || not_found(format!("run {id} has no step {step} to carry out in that direction"));
     let steps = run.steps.get_mut(step).ok_or_else(missing)?;

@@ -10,17 +10,17 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Identity, Role};
-use crate::model::ids::{HolderName, NameError};
+use super::{AccessRole, Identity};
+use crate::model::ids::{NameError, PrincipalName};
 use crate::model::time::Timestamp;
 
 /// The holder of certificates: `ann` means every certificate of that name, `agent/use1-a` only those of an agent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub struct Holder {
+pub struct Principal {
     pub name: String,
     /// `None` matches any role.
-    pub role: Option<Role>,
+    pub role: Option<AccessRole>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,25 +30,25 @@ pub struct Denial {
     pub at: Timestamp,
 }
 
-pub type Denied = BTreeMap<Holder, Denial>;
+pub type DenyList = BTreeMap<Principal, Denial>;
 
-impl Holder {
-    pub fn of_role(role: Role, name: impl ToString) -> Self {
+impl Principal {
+    pub fn with_role(role: AccessRole, name: impl ToString) -> Self {
         Self { name: name.to_string(), role: Some(role) }
     }
 }
 
 /// Why this certificate is refused, if it is, and what to do.
-pub fn refusal(denied: &Denied, identity: &Identity) -> Option<String> {
-    let of = |role| denied.get(&Holder { name: identity.name.clone(), role });
-    let denial = of(None).or_else(|| of(Some(identity.role)))?;
+pub fn refusal(denied: &DenyList, identity: &Identity) -> Option<String> {
+    let lookup = |role| denied.get(&Principal { name: identity.name.clone(), role });
+    let denial = lookup(None).or_else(|| lookup(Some(identity.role)))?;
     Some(format!(
         "the certificate of {} {} is refused: {}. Issue one with another name: `meshctl admin pki issue`",
         identity.role, identity.name, denial.reason
     ))
 }
 
-impl fmt::Display for Holder {
+impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.role {
             Some(role) => write!(f, "{role}/{}", self.name),
@@ -57,29 +57,29 @@ impl fmt::Display for Holder {
     }
 }
 
-impl FromStr for Holder {
+impl FromStr for Principal {
     type Err = NameError;
 
-    fn from_str(given: &str) -> Result<Self, NameError> {
-        let (role, name) = match given.split_once('/') {
+    fn from_str(input: &str) -> Result<Self, NameError> {
+        let (role, name) = match input.split_once('/') {
             Some((role, name)) => (Some(role.parse()?), name),
-            None => (None, given),
+            None => (None, input),
         };
-        Ok(Self { name: HolderName::new(name)?.to_string(), role })
+        Ok(Self { name: PrincipalName::new(name)?.to_string(), role })
     }
 }
 
-impl From<Holder> for String {
-    fn from(holder: Holder) -> Self {
-        holder.to_string()
+impl From<Principal> for String {
+    fn from(principal: Principal) -> Self {
+        principal.to_string()
     }
 }
 
-impl TryFrom<String> for Holder {
+impl TryFrom<String> for Principal {
     type Error = NameError;
 
-    fn try_from(given: String) -> Result<Self, NameError> {
-        given.parse()
+    fn try_from(input: String) -> Result<Self, NameError> {
+        input.parse()
     }
 }
 
@@ -94,8 +94,8 @@ mod tests {
     #[test]
     fn a_name_is_denied_in_every_role_or_in_one() {
         let denial = Denial { reason: "stolen".to_owned(), by: "ada".to_owned(), at: Timestamp::default() };
-        let holders = ["ann", "agent/use1-a"].map(|holder| holder.parse::<Holder>().expect("a holder"));
-        let denied: Denied = holders.into_iter().map(|holder| (holder, denial.clone())).collect();
+        let principals = ["ann", "agent/use1-a"].map(|principal| principal.parse::<Principal>().expect("a holder"));
+        let denied: DenyList = principals.into_iter().map(|principal| (principal, denial.clone())).collect();
         for (role, name, refused) in [
             ("operator", "ann", true),
             ("admin", "ann", true),
@@ -108,12 +108,12 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_reads_back_as_it_was_written() {
+    fn a_principal_reads_back_as_it_was_written() {
         for text in ["ann", "coordinator/coordinator-2"] {
-            assert_eq!(text.parse::<Holder>().expect("a holder").to_string(), text);
+            assert_eq!(text.parse::<Principal>().expect("a holder").to_string(), text);
         }
         for bad in ["", "/", "king/ann", "agent/", "agent/a/b", "Ann Lee"] {
-            assert!(bad.parse::<Holder>().is_err(), "{bad:?} must be refused");
+            assert!(bad.parse::<Principal>().is_err(), "{bad:?} must be refused");
         }
     }
 }

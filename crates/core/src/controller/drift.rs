@@ -6,43 +6,48 @@
 
 use std::time::Duration;
 
-use crate::health::signal::FENCES;
-use crate::health::{self, Evidence, Verdict};
+use crate::health::signal::FENCE_PREFIX;
+use crate::health::{self, Evidence, HealthStatus};
 use crate::model::ids::{Generation, Hash32, RegionId};
-use crate::model::role::Role;
-use crate::plan::{Plan, Step, System};
-use crate::state::alert::{DriftPhase, Episode, Kind};
-use crate::state::evaluation::Readings;
+use crate::model::role::StepRole;
+use crate::plan::{Plan, Step, TargetSystem};
+use crate::state::alert::{Alert, AlertKind, DriftPhase};
+use crate::state::evaluation::DriftReadings;
 use crate::state::run::Run;
-use crate::state::{Command, Fleet, Service};
+use crate::state::{ClusterState, Command, Service};
 
+mod dns;
 mod fences;
-mod names;
 mod readings;
 mod regions;
 
-pub(crate) use regions::obstacle;
+pub(crate) use regions::fence_blocker;
 
 /// The time limit of one reading.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the leader proposes for the service now, in this order. `hash` names a plan, as in the log.
-pub fn due(fleet: &Fleet, service: &Service, evidence: &Evidence, hash: &dyn Fn(&Plan) -> Hash32) -> Vec<Command> {
-    let mut commands = fences::due(fleet, service, evidence);
-    commands.extend(names::due(fleet, service, evidence, hash));
+pub fn due(
+    cluster: &ClusterState,
+    service: &Service,
+    evidence: &Evidence,
+    hash: &dyn Fn(&Plan) -> Hash32,
+) -> Vec<Command> {
+    let mut commands = fences::due(cluster, service, evidence);
+    commands.extend(dns::due(cluster, service, evidence, hash));
     commands
 }
 
-pub(crate) fn readings(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Readings {
-    Readings {
-        fenced: fences::closed_in_active(fleet, service, evidence),
-        writers: fences::writers(fleet, service, evidence),
-        names: names::read(fleet, service, evidence),
+pub(crate) fn readings(cluster: &ClusterState, service: &Service, evidence: &Evidence) -> DriftReadings {
+    DriftReadings {
+        fenced: fences::fenced_in_active(cluster, service, evidence),
+        writers: fences::writers(cluster, service, evidence),
+        dns: dns::sync_state(cluster, service, evidence),
     }
 }
 
 /// The fences that the agents of `region` read. Steps that only complete a fence, such as a reboot, have no state.
-pub fn watched(manifest: &crate::manifest::Manifest, region: &RegionId) -> Vec<Step> {
+pub fn watched_fences(manifest: &crate::manifest::Manifest, region: &RegionId) -> Vec<Step> {
     let mut steps = crate::planner::fence_steps(manifest, region);
     steps.retain(|step| step.after.is_empty());
     steps
@@ -50,28 +55,34 @@ pub fn watched(manifest: &crate::manifest::Manifest, region: &RegionId) -> Vec<S
 
 /// The subject of the signals about this fence.
 pub fn subject(fence: &Step) -> String {
-    format!("{FENCES}{}", fence.id)
+    format!("{FENCE_PREFIX}{}", fence.id)
 }
 
-pub fn read_every(fence: &Step) -> Duration {
+pub fn read_interval(fence: &Step) -> Duration {
     fence.action.properties().fence_read_interval
 }
 
 /// The alert that this fence raises when it is open.
-pub(crate) fn kind_of(fence: &Step) -> Kind {
-    let is_database = fence.action.role() == Role::Fence && fence.action.system() != System::Hook;
-    if is_database { Kind::SecondWriter } else { Kind::Unfenced }
+pub(crate) fn alert_kind(fence: &Step) -> AlertKind {
+    let is_database = fence.action.role() == StepRole::Fence && fence.action.system() != TargetSystem::Hook;
+    if is_database { AlertKind::SecondWriter } else { AlertKind::FenceDrift }
 }
 
-pub(crate) fn open_alert(service: &Service, kind: Kind) -> Option<&Episode> {
-    service.episodes.get(&kind).filter(|episode| episode.ended.is_none())
+pub(crate) fn open_alert(service: &Service, kind: AlertKind) -> Option<&Alert> {
+    service.alerts.get(&kind).filter(|alert| alert.resolved_at.is_none())
 }
 
 /// The command that begins or updates the alert, unless the alert already has this content.
-fn note(service: &Service, kind: Kind, region: &RegionId, phase: DriftPhase, text: String) -> Option<Command> {
-    let is_same = |alert: &Episode| alert.is_in(phase) && alert.to == *region && alert.text == text;
+fn record_drift(
+    service: &Service,
+    kind: AlertKind,
+    region: &RegionId,
+    phase: DriftPhase,
+    text: String,
+) -> Option<Command> {
+    let is_same = |alert: &Alert| alert.is_in_phase(phase) && alert.to == *region && alert.text == text;
     let (id, region) = (service.manifest.service.clone(), region.clone());
-    (!open_alert(service, kind).is_some_and(is_same)).then_some(Command::NoteDrift {
+    (!open_alert(service, kind).is_some_and(is_same)).then_some(Command::RecordDrift {
         service: id,
         kind,
         region,
@@ -80,8 +91,8 @@ fn note(service: &Service, kind: Kind, region: &RegionId, phase: DriftPhase, tex
     })
 }
 
-fn end(service: &Service, kind: Kind) -> Command {
-    Command::EndEpisode { service: service.manifest.service.clone(), kind }
+fn resolve_alert(service: &Service, kind: AlertKind) -> Command {
+    Command::ResolveAlert { service: service.manifest.service.clone(), kind }
 }
 
 /// Until its first run, the names and event sources of a service are as its owner left them.
@@ -89,10 +100,10 @@ fn has_run(service: &Service) -> bool {
     service.generation > Generation::default()
 }
 
-fn runs<'f>(fleet: &'f Fleet, service: &'f Service) -> impl Iterator<Item = &'f Run> {
-    fleet.runs.values().filter(|run| run.plan.service == service.manifest.service)
+fn runs<'f>(cluster: &'f ClusterState, service: &'f Service) -> impl Iterator<Item = &'f Run> {
+    cluster.runs.values().filter(|run| run.plan.service == service.manifest.service)
 }
 
 fn is_down(service: &Service, region: &RegionId, evidence: &Evidence) -> bool {
-    health::assess(service, evidence).get(region).is_some_and(|health| health.verdict == Verdict::Down)
+    health::assess(service, evidence).get(region).is_some_and(|health| health.health == HealthStatus::Down)
 }

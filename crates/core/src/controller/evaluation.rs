@@ -1,4 +1,4 @@
-//! The decision to act: replicated state, verdicts and evidence in; a judgement, rule by rule, and commands out.
+//! The decision to act: replicated state, verdicts and evidence in; an evaluation, rule by rule, and commands out.
 //!
 //! Every rule is evaluated every time, even while nothing is wrong, so that `why` can report what would block a
 //! failover. A leader's decision is checked again when it is committed ([`crate::apply`]), as far as the replicated
@@ -17,11 +17,11 @@ use crate::model::time::Timestamp;
 use crate::plan::PredictedLoss;
 use crate::policy::progress::standby;
 use crate::policy::safety;
-use crate::state::alert::{Episode, Kind};
-use crate::state::health::{RegionVerdict, Verdict};
-use crate::state::{Fleet, Service};
+use crate::state::alert::{Alert, AlertKind};
+use crate::state::health::{HealthStatus, RegionHealth};
+use crate::state::{ClusterState, Service};
 
-pub mod last_look;
+pub mod loss_recheck;
 pub mod next;
 pub(crate) mod next_standby;
 pub mod order;
@@ -30,97 +30,103 @@ mod target;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use crate::state::evaluation::record::{JudgementRecord, RuleRecord};
-pub use crate::state::evaluation::{Conclusion, Judgement, RuleResult, RuleState};
+pub use crate::state::evaluation::record::{EvaluationRecord, RuleRecord};
+pub use crate::state::evaluation::{Conclusion, FailoverEvaluation, RuleResult, RuleState};
 pub use next::{commands, may_command, next};
-pub use target::{left_standing, recommended};
+pub use target::{recommended, suggest_target};
 
 /// Decides what to do about one service, based on its current verdicts. Pure.
-pub fn judge(
-    fleet: &Fleet,
+pub fn evaluate(
+    cluster: &ClusterState,
     service: &ServiceId,
-    verdicts: &BTreeMap<RegionId, RegionVerdict>,
+    region_health: &BTreeMap<RegionId, RegionHealth>,
     evidence: &Evidence,
-) -> Judgement {
-    judge_to(fleet, service, None, verdicts, evidence)
+) -> FailoverEvaluation {
+    evaluate_target(cluster, service, None, region_health, evidence)
 }
 
 /// As [`judge`], for a given target.
-pub fn judge_to(
-    fleet: &Fleet,
+pub fn evaluate_target(
+    cluster: &ClusterState,
     id: &ServiceId,
     to: Option<&RegionId>,
-    verdicts: &BTreeMap<RegionId, RegionVerdict>,
+    region_health: &BTreeMap<RegionId, RegionHealth>,
     evidence: &Evidence,
-) -> Judgement {
+) -> FailoverEvaluation {
     let now = evidence.now;
-    let judged = |rules, conclusion, next_look| Judgement {
+    let evaluation = |rules, conclusion, next_evaluation_at| FailoverEvaluation {
         service: id.clone(),
         at: now,
-        regions: verdicts.clone(),
-        readings: fleet.services.get(id).map(|service| drift::readings(fleet, service, evidence)).unwrap_or_default(),
+        regions: region_health.clone(),
+        readings: cluster
+            .services
+            .get(id)
+            .map(|service| drift::readings(cluster, service, evidence))
+            .unwrap_or_default(),
         rules,
         conclusion,
-        next_look,
+        next_evaluation_at,
     };
-    let Some(service) = fleet.services.get(id) else {
+    let Some(service) = cluster.services.get(id) else {
         let text = format!("no service {id}: see `meshctl status`");
-        return judged(Vec::new(), Conclusion::Nothing { text }, None);
+        return evaluation(Vec::new(), Conclusion::NoAction { text }, None);
     };
-    let case = Case::new(fleet, service, to, verdicts, evidence);
-    let rules = case.rules();
-    let conclusion = case.conclude(&rules);
-    judged(rules, conclusion, case.next_look())
+    let evaluator = Evaluator::new(cluster, service, to, region_health, evidence);
+    let rules = evaluator.rules();
+    let conclusion = evaluator.conclude(&rules);
+    evaluation(rules, conclusion, evaluator.next_evaluation_at())
 }
 
 /// One service, the evidence about it, and its failover target.
-struct Case<'a> {
-    fleet: &'a Fleet,
+struct Evaluator<'a> {
+    cluster: &'a ClusterState,
     service: &'a Service,
-    verdicts: &'a BTreeMap<RegionId, RegionVerdict>,
+    region_health: &'a BTreeMap<RegionId, RegionHealth>,
     evidence: &'a Evidence,
-    active: Option<&'a RegionVerdict>,
+    active: Option<&'a RegionHealth>,
     to: Option<RegionId>,
     onset: Onset,
     loss: PredictedLoss,
 }
 
-impl<'a> Case<'a> {
+impl<'a> Evaluator<'a> {
     fn new(
-        fleet: &'a Fleet,
+        cluster: &'a ClusterState,
         service: &'a Service,
         to: Option<&RegionId>,
-        verdicts: &'a BTreeMap<RegionId, RegionVerdict>,
+        region_health: &'a BTreeMap<RegionId, RegionHealth>,
         evidence: &'a Evidence,
     ) -> Self {
-        let active = verdicts.get(&service.active);
+        let active = region_health.get(&service.active);
         let onset = active.map_or(Onset::now(evidence.now), |active| loss::onset(service, active, evidence.now));
-        let wanted = to.filter(|to| **to != service.active && service.manifest.regions.contains_key(*to)).cloned();
+        let requested = to.filter(|to| **to != service.active && service.manifest.regions.contains_key(*to)).cloned();
         let samples = loss::samples(service, evidence, onset);
         let others = standby::targets(service);
-        let to = wanted.or_else(|| target::choose(fleet, service, onset, verdicts, evidence, &samples, others));
+        let to =
+            requested.or_else(|| target::choose(cluster, service, onset, region_health, evidence, &samples, others));
         let loss = match &to {
             Some(to) => loss::expected(&service.manifest, to, onset, &samples),
             None => PredictedLoss::Unknown,
         };
-        Self { fleet, service, verdicts, evidence, active, to, onset, loss }
+        Self { cluster, service, region_health, evidence, active, to, onset, loss }
     }
 
     fn rules(&self) -> Vec<RuleResult> {
         let now = self.evidence.now;
         let mut rules = vec![
-            rules::verdict(self.service, self.active, now),
+            rules::active_health(self.service, self.active, now),
             rules::quorum(self.service, self.active),
-            rules::most_regions(self.verdicts),
+            rules::most_regions(self.region_health),
         ];
-        rules.extend(rules::replicated(self.fleet, self.service, now));
-        rules.push(rules::fitness(self.fleet, self.service, self.to.as_ref(), self.verdicts, self.evidence));
+        rules.extend(rules::replicated(self.cluster, self.service, now));
+        rules.push(rules::readiness(self.cluster, self.service, self.to.as_ref(), self.region_health, self.evidence));
         rules.push(rules::rpo(self.service, &self.loss, self.onset, now));
-        rules.push(rules::dependencies(self.fleet, self.service, self.active, self.evidence));
-        rules.extend(self.to.as_ref().map(|to| rules::plan(self.fleet, self.service, to)));
+        rules.push(rules::dependencies(self.cluster, self.service, self.active, self.evidence));
+        rules.extend(self.to.as_ref().map(|to| rules::plan(self.cluster, self.service, to)));
         if let Some(to) = &self.to {
             let safety =
-                safety::evaluate(self.fleet, self.service, to, self.onset, self.verdicts, self.evidence).into_iter();
+                safety::evaluate(self.cluster, self.service, to, self.onset, self.region_health, self.evidence)
+                    .into_iter();
             rules.extend(safety.map(|record| RuleResult {
                 rule: "safety",
                 state: record.state,
@@ -131,20 +137,20 @@ impl<'a> Case<'a> {
     }
 
     fn conclude(&self, rules: &[RuleResult]) -> Conclusion {
-        let stops = |rule: &&RuleResult| matches!(rule.state, RuleState::Blocks | RuleState::Missing);
-        let seen = ["verdict", "quorum", "most-regions"];
-        if let Some(rule) = rules.iter().filter(|rule| seen.contains(&rule.rule)).find(stops) {
+        let is_blocking = |rule: &&RuleResult| matches!(rule.state, RuleState::Blocking | RuleState::Missing);
+        let detection_rules = ["verdict", "quorum", "most-regions"];
+        if let Some(rule) = rules.iter().filter(|rule| detection_rules.contains(&rule.rule)).find(is_blocking) {
             let text = rule.text.clone();
             // A "down" verdict that cannot be trusted is reported as blocked, not as healthy.
-            let down = self.active.is_some_and(|active| active.verdict == Verdict::Down);
-            return if down { Conclusion::Blocked { text } } else { Conclusion::Nothing { text } };
+            let down = self.active.is_some_and(|active| active.health == HealthStatus::Down);
+            return if down { Conclusion::Blocked { text } } else { Conclusion::NoAction { text } };
         }
         let blocking: Vec<String> =
-            rules.iter().filter(stops).map(|rule| format!("{}: {}", rule.rule, rule.text)).collect();
+            rules.iter().filter(is_blocking).map(|rule| format!("{}: {}", rule.rule, rule.text)).collect();
         let mode = self.service.automatic_mode(self.evidence.now);
         match &self.to {
             Some(to) if mode == AutomaticMode::Notify => self.notify(to, &blocking),
-            Some(to) if blocking.is_empty() => Conclusion::Act { to: to.clone(), mode },
+            Some(to) if blocking.is_empty() => Conclusion::Failover { to: to.clone(), mode },
             Some(_) | None => Conclusion::Blocked { text: blocking.join(". ") },
         }
     }
@@ -152,19 +158,20 @@ impl<'a> Case<'a> {
     fn notify(&self, to: &RegionId, blocking: &[String]) -> Conclusion {
         let (service, now) = (self.service, self.evidence.now);
         let id = &service.manifest.service;
-        if let Some(run) = self.fleet.moving(service) {
-            return Conclusion::Nothing { text: format!("run {} of {id} is already in progress", run.id) };
+        if let Some(run) = self.cluster.moving_run(service) {
+            return Conclusion::NoAction { text: format!("run {} of {id} is already in progress", run.id) };
         }
-        let notified = service.episodes.get(&Kind::ShouldMove).filter(|episode| episode.lasts(now));
-        if let Some(episode) = notified {
-            let ago = text::words(now.since(episode.at));
-            let text = format!("people were notified {ago} ago: {}. {}", episode.text, episode.telling());
-            return Conclusion::Nothing { text };
+        let notified =
+            service.alerts.get(&AlertKind::FailoverRecommended).filter(|alert| alert.is_active_or_recent(now));
+        if let Some(alert) = notified {
+            let ago = text::format_duration(now.since(alert.at));
+            let text = format!("people were notified {ago} ago: {}. {}", alert.text, alert.describe_deliveries());
+            return Conclusion::NoAction { text };
         }
         let mut text = format!(
             "{} is down: `meshctl failover {id} --to {to}` would move {id}, and lose {}",
             service.active,
-            self.loss.in_words()
+            self.loss.describe()
         );
         if !blocking.is_empty() {
             text.push_str(&format!(". Blocked by: {}", blocking.join(". ")));
@@ -172,13 +179,13 @@ impl<'a> Case<'a> {
         Conclusion::Notify { to: to.clone(), text }
     }
 
-    fn next_look(&self) -> Option<Timestamp> {
+    fn next_evaluation_at(&self) -> Option<Timestamp> {
         let (service, policy, now) = (self.service, &self.service.manifest.policy, self.evidence.now);
         let id = &service.manifest.service;
         let mut times: Vec<Timestamp> = policy.windows.iter().filter_map(|window| window.next_opening(now)).collect();
-        times.extend(service.automatic_at.map(|at| at.plus(policy.cool_down)));
-        times.extend(service.episodes.values().filter_map(Episode::over_at));
-        times.extend(self.fleet.frozen(id, now).map(|freeze| freeze.until));
+        times.extend(service.last_automatic_at.map(|at| at.plus(policy.cooldown)));
+        times.extend(service.alerts.values().filter_map(Alert::flap_window_end));
+        times.extend(self.cluster.active_freeze(id, now).map(|freeze| freeze.until));
         times.extend(self.active.and_then(|active| active.since).map(|since| since.plus(policy.sustained)));
         times.into_iter().filter(|time| *time > now).min()
     }

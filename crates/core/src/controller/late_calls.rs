@@ -6,48 +6,48 @@
 
 use std::collections::BTreeMap;
 
-use crate::lease::Mono;
+use crate::lease::MonotonicTime;
 use crate::model::ids::{Generation, ServiceId};
 use crate::model::time::Timestamp;
 use crate::plan::Direction;
-use crate::state::{Command, Fleet, OpenCall};
+use crate::state::{ClusterState, Command, OpenCall};
 
 /// Bounded by the state's open calls, plus those that the state has dropped and that have not ended here yet.
 #[derive(Clone, Debug, Default)]
 pub struct LateCalls {
     /// By service, resource and generation: the end by this node's clock, and the end that the state gave.
-    ends: BTreeMap<(ServiceId, String, Generation), (Mono, Timestamp)>,
+    expiries: BTreeMap<(ServiceId, String, Generation), (MonotonicTime, Timestamp)>,
 }
 
 impl LateCalls {
     /// Call it whenever the state has changed.
-    pub fn note(&mut self, fleet: &Fleet, now: Mono) {
-        self.ends.retain(|(service, resource, generation), (end, until)| {
-            let listed = fleet.services.get(service).is_some_and(|service| {
+    pub fn update(&mut self, cluster: &ClusterState, now: MonotonicTime) {
+        self.expiries.retain(|(service, resource, generation), (end, until)| {
+            let listed = cluster.services.get(service).is_some_and(|service| {
                 service.open_calls.iter().any(|call| call.resource == *resource && call.generation == *generation)
             });
             // Before its time is over, the state forgets a call only because it can no longer arrive.
-            listed || (*end > now && *until <= fleet.now)
+            listed || (*end > now && *until <= cluster.now)
         });
-        for (id, service) in &fleet.services {
+        for (id, service) in &cluster.services {
             for call in &service.open_calls {
-                let left = call.until.since(fleet.now);
+                let remaining = call.until.since(cluster.now);
                 let key = (id.clone(), call.resource.clone(), call.generation);
                 // The state counts down what is left of a known call. Its end changes when the call is sent again, or when an agent
                 // has reported its outcome.
-                let (end, until) = (now.saturating_add(left), call.until);
-                let known = self.ends.entry(key).or_insert((end, until));
-                if known.1 != until {
-                    *known = (end, until);
+                let (end, until) = (now.saturating_add(remaining), call.until);
+                let expiry = self.expiries.entry(key).or_insert((end, until));
+                if expiry.1 != until {
+                    *expiry = (end, until);
                 }
             }
         }
     }
 
     /// Must this command wait for a call that can still arrive, whatever the state says?
-    pub fn bars(&self, fleet: &Fleet, command: &Command, now: Mono) -> bool {
+    pub fn blocks(&self, cluster: &ClusterState, command: &Command, now: MonotonicTime) -> bool {
         let Command::OpenIntent { run, step, direction, .. } = command else { return false };
-        let Some(run) = fleet.runs.get(run).filter(|run| !run.is_endless(*direction)) else { return false };
+        let Some(run) = cluster.runs.get(run).filter(|run| !run.retries_forever(*direction)) else { return false };
         let Some(step) = run.plan.step(step) else { return false };
         let action = match direction {
             Direction::Forward => Some(&step.action),
@@ -59,9 +59,9 @@ impl LateCalls {
             Direction::Undo => run.generation(),
         };
         let resource = action.resource(&step.region);
-        self.ends.iter().any(|((service, called, at), (end, _))| {
-            let call = OpenCall { resource: called.clone(), generation: *at, until: Timestamp::default() };
-            *service == run.plan.service && *end > now && call.bars(&resource, generation)
+        self.expiries.iter().any(|((service, call_resource, at), (end, _))| {
+            let call = OpenCall { resource: call_resource.clone(), generation: *at, until: Timestamp::default() };
+            *service == run.plan.service && *end > now && call.blocks(&resource, generation)
         })
     }
 }
@@ -79,8 +79,8 @@ mod tests {
         Timestamp::from_millis(minutes * 60_000)
     }
 
-    fn left(calls: &LateCalls, now: Mono) -> Vec<u64> {
-        calls.ends.values().map(|(end, _)| end.saturating_sub(now).as_secs() / 60).collect()
+    fn remaining(calls: &LateCalls, now: MonotonicTime) -> Vec<u64> {
+        calls.expiries.values().map(|(end, _)| end.saturating_sub(now).as_secs() / 60).collect()
     }
 
     fn call(until: u64) -> OpenCall {
@@ -88,73 +88,73 @@ mod tests {
     }
 
     /// A state at minute 100 with one call that may arrive until 110.
-    fn fleet() -> Fleet {
-        let mut fleet = Fleet { now: at(100), ..fixtures::fleet() };
-        fleet.services.values_mut().for_each(|service| service.open_calls = vec![call(110)]);
-        fleet
+    fn cluster() -> ClusterState {
+        let mut cluster = ClusterState { now: at(100), ..fixtures::cluster() };
+        cluster.services.values_mut().for_each(|service| service.open_calls = vec![call(110)]);
+        cluster
     }
 
     #[test]
     fn a_node_that_starts_with_its_clock_ahead_waits_as_long_as_was_left() {
-        let (mut calls, start, mut fleet) = (LateCalls::default(), Mono::ZERO, fleet());
-        calls.note(&fleet, start);
+        let (mut calls, start, mut cluster) = (LateCalls::default(), MonotonicTime::ZERO, cluster());
+        calls.update(&cluster, start);
         // The leader's clock is an hour ahead, and the state now says that the call is long past.
-        fleet.now = at(160);
-        calls.note(&fleet, start + MINUTE);
-        assert_eq!(left(&calls, start + MINUTE), [9]);
-        fleet.services.values_mut().for_each(|service| service.open_calls.clear());
-        calls.note(&fleet, start + 2 * MINUTE);
-        assert_eq!(left(&calls, start + 2 * MINUTE), [8], "also once the state has forgotten it");
-        calls.note(&fleet, start + 11 * MINUTE);
-        assert!(left(&calls, start + 11 * MINUTE).is_empty());
+        cluster.now = at(160);
+        calls.update(&cluster, start + MINUTE);
+        assert_eq!(remaining(&calls, start + MINUTE), [9]);
+        cluster.services.values_mut().for_each(|service| service.open_calls.clear());
+        calls.update(&cluster, start + 2 * MINUTE);
+        assert_eq!(remaining(&calls, start + 2 * MINUTE), [8], "also once the state has forgotten it");
+        calls.update(&cluster, start + 11 * MINUTE);
+        assert!(remaining(&calls, start + 11 * MINUTE).is_empty());
     }
 
     #[test]
     fn a_call_that_was_seen_all_the_while_is_waited_for_no_longer() {
-        let (mut calls, start, mut fleet) = (LateCalls::default(), Mono::ZERO, fleet());
+        let (mut calls, start, mut cluster) = (LateCalls::default(), MonotonicTime::ZERO, cluster());
         for minute in 0..10 {
-            fleet.now = at(100 + u64::from(minute));
-            calls.note(&fleet, start + minute * MINUTE);
-            assert_eq!(left(&calls, start + minute * MINUTE), [u64::from(10 - minute)]);
+            cluster.now = at(100 + u64::from(minute));
+            calls.update(&cluster, start + minute * MINUTE);
+            assert_eq!(remaining(&calls, start + minute * MINUTE), [u64::from(10 - minute)]);
         }
     }
 
     #[test]
     fn a_call_whose_outcome_was_reported_is_waited_for_no_longer() {
         for listed in [vec![call(101)], Vec::new()] {
-            let (mut calls, start, mut fleet) = (LateCalls::default(), Mono::ZERO, fleet());
-            calls.note(&fleet, start);
-            fleet.now = at(101);
-            fleet.services.values_mut().for_each(|service| service.open_calls.clone_from(&listed));
-            calls.note(&fleet, start + MINUTE);
-            assert!(left(&calls, start + MINUTE).iter().all(|left| *left == 0), "{listed:?}");
+            let (mut calls, start, mut cluster) = (LateCalls::default(), MonotonicTime::ZERO, cluster());
+            calls.update(&cluster, start);
+            cluster.now = at(101);
+            cluster.services.values_mut().for_each(|service| service.open_calls.clone_from(&listed));
+            calls.update(&cluster, start + MINUTE);
+            assert!(remaining(&calls, start + MINUTE).iter().all(|remaining| *remaining == 0), "{listed:?}");
         }
     }
 
     #[test]
     fn a_call_that_is_sent_again_is_waited_for_anew() {
-        let (mut calls, start, mut fleet) = (LateCalls::default(), Mono::ZERO, fleet());
-        calls.note(&fleet, start);
-        fleet.now = at(105);
-        fleet.services.values_mut().for_each(|service| service.open_calls = vec![call(115)]);
-        calls.note(&fleet, start + 5 * MINUTE);
-        assert_eq!(left(&calls, start + 5 * MINUTE), [10]);
+        let (mut calls, start, mut cluster) = (LateCalls::default(), MonotonicTime::ZERO, cluster());
+        calls.update(&cluster, start);
+        cluster.now = at(105);
+        cluster.services.values_mut().for_each(|service| service.open_calls = vec![call(115)]);
+        calls.update(&cluster, start + 5 * MINUTE);
+        assert_eq!(remaining(&calls, start + 5 * MINUTE), [10]);
     }
 
     #[test]
-    fn after_a_restore_every_change_waits_for_the_calls_that_nobody_knows() {
-        let mut fleet = fixtures::fleet();
-        let start = fixtures::start(&fleet, fixtures::WEST);
-        fleet.apply(fleet.now, &start);
-        let run = fleet.runs.values().next().expect("the run").clone();
+    fn after_a_restore_every_change_waits_for_unknown_calls() {
+        let mut cluster = fixtures::cluster();
+        let start = fixtures::start(&cluster, fixtures::WEST);
+        cluster.apply(cluster.now, &start);
+        let run = cluster.runs.values().next().expect("the run").clone();
         let unknown = OpenCall {
-            resource: OpenCall::ANYTHING.to_owned(),
+            resource: OpenCall::ANY_RESOURCE.to_owned(),
             generation: Generation(0),
-            until: fleet.now.plus(MINUTE),
+            until: cluster.now.plus(MINUTE),
         };
-        fleet.services.values_mut().for_each(|service| service.open_calls = vec![unknown.clone()]);
+        cluster.services.values_mut().for_each(|service| service.open_calls = vec![unknown.clone()]);
         let mut calls = LateCalls::default();
-        calls.note(&fleet, Mono::ZERO);
+        calls.update(&cluster, MonotonicTime::ZERO);
         for step in &run.plan.steps {
             let open = Command::OpenIntent {
                 run: run.id.clone(),
@@ -162,8 +162,8 @@ mod tests {
                 direction: Direction::Forward,
                 agent: fixtures::agent("west-a"),
             };
-            assert_eq!(calls.bars(&fleet, &open, Mono::ZERO), step.action.mutates(), "{}", step.id);
-            assert!(!calls.bars(&fleet, &open, MINUTE), "{}", step.id);
+            assert_eq!(calls.blocks(&cluster, &open, MonotonicTime::ZERO), step.action.mutates(), "{}", step.id);
+            assert!(!calls.blocks(&cluster, &open, MINUTE), "{}", step.id);
         }
     }
 }

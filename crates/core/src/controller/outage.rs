@@ -7,20 +7,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::controller::evaluation::{Conclusion, Judgement, left_standing};
+use crate::controller::evaluation::{Conclusion, FailoverEvaluation, suggest_target};
 use crate::controller::rollout;
-use crate::health::{self, Evidence, Impact, SETTLE, Verdict};
+use crate::health::{self, Evidence, HealthStatus, Impact, LEADER_WARMUP};
 use crate::model::ids::{Hash32, RegionId, ServiceId};
-use crate::model::text::quoted;
+use crate::model::text::excerpt;
 use crate::model::time::Timestamp;
 use crate::plan::Plan;
-use crate::state::alert::Kind;
-use crate::state::{Command, Fleet, Service};
+use crate::state::alert::AlertKind;
+use crate::state::{ClusterState, Command, Service};
 
 mod serving;
 mod shares;
 
-pub use serving::serving;
+pub use serving::serving_regions;
 
 /// Added to `policy.sustained`, so that a verdict's more specific page usually comes first and is the only one.
 const GRACE: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const ROLLBACK_GRACE: Duration = Duration::from_secs(3);
 
 /// One leader's timers. A new leader starts without any: observers report for how long a check has failed.
 #[derive(Clone, Debug, Default)]
-pub struct Monitor {
+pub struct OutageMonitor {
     services: BTreeMap<ServiceId, Timers>,
 }
 
@@ -50,29 +50,29 @@ struct RegionTimer {
     impaired_for: Duration,
 }
 
-impl Monitor {
+impl OutageMonitor {
     /// The commands that are due for the service that was just judged by `evidence`. Call it at least once a second.
     pub fn due(
         &mut self,
-        fleet: &Fleet,
-        judgement: &Judgement,
+        cluster: &ClusterState,
+        evaluation: &FailoverEvaluation,
         evidence: &Evidence,
         hash: &dyn Fn(&Plan) -> Hash32,
     ) -> Vec<Command> {
-        let Some(service) = fleet.services.get(&judgement.service) else { return Vec::new() };
-        let timers = self.services.entry(judgement.service.clone()).or_default();
-        timers.update(fleet, service, judgement, evidence);
+        let Some(service) = cluster.services.get(&evaluation.service) else { return Vec::new() };
+        let timers = self.services.entry(evaluation.service.clone()).or_default();
+        timers.update(cluster, service, evaluation, evidence);
         // The first agents that reach a new leader may be the ones that are wrong.
-        if evidence.now.since(evidence.led_since) < SETTLE {
+        if evidence.now.since(evidence.leader_since) < LEADER_WARMUP {
             return Vec::new();
         }
         let sustained = service.manifest.policy.sustained;
         let failed = timers.regions.iter().filter(|(_, timer)| timer.impaired_for >= sustained);
         let failed: Vec<&RegionId> = failed.map(|(region, _)| region).collect();
         let mut commands: Vec<Command> =
-            shares::take_back(fleet, service, judgement, &failed, hash).into_iter().collect();
-        commands.extend(timers.outage(fleet, service, judgement, evidence));
-        commands.extend(timers.blocked_rollback(fleet, service, judgement, evidence));
+            shares::shift_from_failed_region(cluster, service, evaluation, &failed, hash).into_iter().collect();
+        commands.extend(timers.outage(cluster, service, evaluation, evidence));
+        commands.extend(timers.blocked_rollback(cluster, service, evaluation, evidence));
         commands
     }
 
@@ -82,22 +82,29 @@ impl Monitor {
 }
 
 impl Timers {
-    fn update(&mut self, fleet: &Fleet, service: &Service, judgement: &Judgement, evidence: &Evidence) {
+    fn update(
+        &mut self,
+        cluster: &ClusterState,
+        service: &Service,
+        evaluation: &FailoverEvaluation,
+        evidence: &Evidence,
+    ) {
         let now = evidence.now;
         let serves_since = if self.regions.is_empty() { Timestamp::default() } else { now };
-        let serving = serving(fleet, service);
+        let serving = serving_regions(cluster, service);
         self.regions.retain(|region, _| serving.contains(region));
         for region in serving {
-            let by_checks = || match is_healthy(judgement, region) || !service.is_managed() {
+            let by_checks = || match is_healthy(evaluation, region) || !service.is_managed() {
                 true => Impact::None,
                 false => health::impact(service, region, evidence),
             };
-            let fenced = || serving::seen_fenced(service, region, judgement);
-            let impact = serving::left_fenced(fleet, service, region, now).or_else(fenced).unwrap_or_else(by_checks);
+            let fenced = || serving::observed_fence_impact(service, region, evaluation);
+            let impact =
+                serving::halted_fence_impact(cluster, service, region, now).or_else(fenced).unwrap_or_else(by_checks);
             let impact = match impact {
                 Impact::Failing { .. } => impact,
                 Impact::None | Impact::Pending | Impact::Unobserved { .. } => {
-                    serving::failing_open(fleet, service, region, evidence).unwrap_or(impact)
+                    serving::fail_open_impact(cluster, service, region, evidence).unwrap_or(impact)
                 }
             };
             let new =
@@ -106,7 +113,13 @@ impl Timers {
         }
     }
 
-    fn outage(&self, fleet: &Fleet, service: &Service, judgement: &Judgement, evidence: &Evidence) -> Vec<Command> {
+    fn outage(
+        &self,
+        cluster: &ClusterState,
+        service: &Service,
+        evaluation: &FailoverEvaluation,
+        evidence: &Evidence,
+    ) -> Vec<Command> {
         let (mut failing, mut unobserved) = (BTreeMap::new(), BTreeMap::new());
         for (region, timer) in self.regions.iter().filter(|(_, timer)| timer.impaired_for >= alert_after(service)) {
             let (list, since, reason) = match &timer.impact {
@@ -116,43 +129,43 @@ impl Timers {
             };
             list.insert(region, (since.max(timer.serves_since), reason.as_str()));
         }
-        let is_silent = |regions: &Affected<'_>| {
-            regions.iter().any(|(region, (since, _))| !serving::is_handled(fleet, service, region, *since, evidence))
+        let is_unreported = |regions: &Affected<'_>| {
+            regions.iter().any(|(region, (since, _))| !serving::is_handled(cluster, service, region, *since, evidence))
         };
         let mut commands = Vec::new();
-        if is_silent(&failing) {
-            commands.extend(raise(service, judgement, Kind::Outage, &failing));
-        } else if is_silent(&unobserved) && service.open_alert(Kind::Outage).is_none() {
-            commands.extend(raise(service, judgement, Kind::Unobserved, &unobserved));
+        if is_unreported(&failing) {
+            commands.extend(raise_alert(service, evaluation, AlertKind::Outage, &failing));
+        } else if is_unreported(&unobserved) && service.open_alert(AlertKind::Outage).is_none() {
+            commands.extend(raise_alert(service, evaluation, AlertKind::NoHealthData, &unobserved));
         }
         let impacts = || self.regions.values().map(|timer| &timer.impact);
         // Without data, an outage is not known to be over.
         if impacts().all(|impact| *impact == Impact::None) {
-            commands.extend(resolve(service, Kind::Outage));
+            commands.extend(resolve(service, AlertKind::Outage));
         }
         if !impacts().any(|impact| matches!(impact, Impact::Unobserved { .. })) {
-            commands.extend(resolve(service, Kind::Unobserved));
+            commands.extend(resolve(service, AlertKind::NoHealthData));
         }
         commands
     }
 
     fn blocked_rollback(
         &mut self,
-        fleet: &Fleet,
+        cluster: &ClusterState,
         service: &Service,
-        judgement: &Judgement,
+        evaluation: &FailoverEvaluation,
         evidence: &Evidence,
     ) -> Option<Command> {
-        let kind = Kind::RollbackBlocked;
-        let Some(text) = rollout::blocked::reason(fleet, service, &judgement.regions, evidence) else {
+        let kind = AlertKind::RollbackBlocked;
+        let Some(text) = rollout::blocked::reason(cluster, service, &evaluation.regions, evidence) else {
             self.rollback_blocked_since = None;
             return resolve(service, kind);
         };
         let since = *self.rollback_blocked_since.get_or_insert(evidence.now);
         let subject = service.rollout.as_ref()?.started_at.as_millis().to_string();
-        let is_known = service.open_alert(kind).is_some_and(|alert| alert.is_about(&subject));
-        (!is_known && evidence.now.since(since) >= ROLLBACK_GRACE).then(|| Command::RaiseAlert {
-            service: judgement.service.clone(),
+        let is_raised = service.open_alert(kind).is_some_and(|alert| alert.has_subject(&subject));
+        (!is_raised && evidence.now.since(since) >= ROLLBACK_GRACE).then(|| Command::RaiseAlert {
+            service: evaluation.service.clone(),
             kind,
             subjects: BTreeSet::from([subject]),
             to: service.active.clone(),
@@ -178,30 +191,35 @@ impl RegionTimer {
 type Affected<'a> = BTreeMap<&'a RegionId, (Timestamp, &'a str)>;
 
 /// The command that opens the alert, or updates it if other regions are affected now.
-fn raise(service: &Service, judgement: &Judgement, kind: Kind, regions: &Affected<'_>) -> Option<Command> {
+fn raise_alert(
+    service: &Service,
+    evaluation: &FailoverEvaluation,
+    kind: AlertKind,
+    regions: &Affected<'_>,
+) -> Option<Command> {
     let subjects: BTreeSet<String> = regions.keys().map(ToString::to_string).collect();
     if service.open_alert(kind).is_some_and(|alert| alert.subjects().eq(subjects.iter().map(String::as_str))) {
         return None;
     }
-    let (id, shares) = (&judgement.service, service.shares_now());
+    let (id, shares) = (&evaluation.service, service.current_shares());
     let describe = |(region, (_, reason)): (&&RegionId, &(Timestamp, &str))| {
         let share = match service.shares.is_empty() {
             true => String::new(),
             false => format!(", which gets {} of the traffic", shares.percent_in(&service.manifest, region)),
         };
-        match kind == Kind::Outage {
+        match kind == AlertKind::Outage {
             true => format!("Clients of {id} fail in {region}{share}: {reason}."),
             false => format!("It is unknown whether {id} works in {region}{share}: {reason}."),
         }
     };
     let mut sentences: Vec<String> = regions.iter().map(describe).collect();
-    let standby = left_standing(service, &judgement.regions).filter(|region| is_healthy(judgement, region));
+    let standby = suggest_target(service, &evaluation.regions).filter(|region| is_healthy(evaluation, region));
     if regions.contains_key(&service.active) {
-        match &judgement.conclusion {
+        match &evaluation.conclusion {
             Conclusion::Blocked { text } => {
-                sentences.push(format!("No failover starts automatically: {}.", quoted(text)))
+                sentences.push(format!("No failover starts automatically: {}.", excerpt(text)))
             }
-            Conclusion::Nothing { .. } | Conclusion::Notify { .. } | Conclusion::Act { .. } => {}
+            Conclusion::NoAction { .. } | Conclusion::Notify { .. } | Conclusion::Failover { .. } => {}
         }
         sentences.extend(standby.is_none().then(|| "No other region is known to be healthy.".to_owned()));
     }
@@ -209,16 +227,16 @@ fn raise(service: &Service, judgement: &Judgement, kind: Kind, regions: &Affecte
     Some(Command::RaiseAlert { service: id.clone(), kind, subjects, to, text: sentences.join(" ") })
 }
 
-fn resolve(service: &Service, kind: Kind) -> Option<Command> {
-    service.open_alert(kind).map(|_| Command::EndEpisode { service: service.manifest.service.clone(), kind })
+fn resolve(service: &Service, kind: AlertKind) -> Option<Command> {
+    service.open_alert(kind).map(|_| Command::ResolveAlert { service: service.manifest.service.clone(), kind })
 }
 
 fn alert_after(service: &Service) -> Duration {
     service.manifest.policy.sustained.saturating_add(GRACE)
 }
 
-fn is_healthy(judgement: &Judgement, region: &RegionId) -> bool {
-    judgement.regions.get(region).is_some_and(|health| health.verdict == Verdict::Healthy)
+fn is_healthy(evaluation: &FailoverEvaluation, region: &RegionId) -> bool {
+    evaluation.regions.get(region).is_some_and(|health| health.health == HealthStatus::Healthy)
 }
 
 const fn onset(impact: &Impact) -> Option<Timestamp> {

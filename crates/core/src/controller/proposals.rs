@@ -4,64 +4,68 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::lease::Mono;
+use crate::lease::MonotonicTime;
 use crate::model::ids::{RunId, StepId};
 use crate::plan::Direction;
 use crate::state::Command;
 
 /// Proposals that are being committed at a time; consensus batches them.
-const FLYING_MAX: usize = 32;
-/// Notices are proposed only while fewer proposals are in flight: hundreds of them must not keep a failover waiting.
-const FLYING_WITH_NOTICES_MAX: usize = 16;
+const IN_FLIGHT_MAX: usize = 32;
+/// Notifications are proposed only while fewer proposals are in flight: hundreds of them must not keep a failover waiting.
+const NOTIFICATIONS_IN_FLIGHT_MAX: usize = 16;
 /// Pauses after a proposal that failed or was refused, doubling.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Subjects whose last proposal failed: more than one for each live step of a hundred runs.
-const PAUSED_MAX: usize = 4096;
+const BACKOFF_SUBJECTS_MAX: usize = 4096;
 
 /// The proposals of one term, by [`subject`].
 #[derive(Clone, Debug, Default)]
 pub struct Proposals {
-    flying: BTreeSet<String>,
-    paused: BTreeMap<String, Paused>,
+    in_flight: BTreeSet<String>,
+    backoffs: BTreeMap<String, Backoff>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Paused {
-    until: Mono,
-    pause: Duration,
+struct Backoff {
+    until: MonotonicTime,
+    delay: Duration,
 }
 
 impl Proposals {
     /// Returns true if the caller may propose now. It must then record how the proposal ended.
-    pub fn begin(&mut self, subject: &str, now: Mono) -> bool {
-        let paused = self.paused.get(subject).is_some_and(|paused| paused.until > now);
-        !paused && self.flying.len() < FLYING_MAX && self.flying.insert(subject.to_owned())
+    pub fn begin(&mut self, subject: &str, now: MonotonicTime) -> bool {
+        let backoff = self.backoffs.get(subject).is_some_and(|backoff| backoff.until > now);
+        !backoff && self.in_flight.len() < IN_FLIGHT_MAX && self.in_flight.insert(subject.to_owned())
     }
 
     pub fn record_success(&mut self, subject: &str) {
-        self.flying.remove(subject);
-        self.paused.remove(subject);
+        self.in_flight.remove(subject);
+        self.backoffs.remove(subject);
     }
 
     /// The state refused the command, or it is not known to be committed.
-    pub fn record_failure(&mut self, subject: String, now: Mono) {
-        self.flying.remove(&subject);
-        let before = self.paused.remove(&subject);
-        if self.paused.len() >= PAUSED_MAX {
-            self.paused.clear();
+    pub fn record_failure(&mut self, subject: String, now: MonotonicTime) {
+        self.in_flight.remove(&subject);
+        let before = self.backoffs.remove(&subject);
+        if self.backoffs.len() >= BACKOFF_SUBJECTS_MAX {
+            self.backoffs.clear();
         }
-        let pause = before.map_or(PAUSE_MIN, |before| before.pause.saturating_mul(2).min(PAUSE_MAX));
-        self.paused.insert(subject, Paused { until: now.saturating_add(pause), pause });
+        let delay = before.map_or(BACKOFF_MIN, |before| before.delay.saturating_mul(2).min(BACKOFF_MAX));
+        self.backoffs.insert(subject, Backoff { until: now.saturating_add(delay), delay });
     }
 
-    pub fn have_room_for_notices(&self) -> bool {
-        self.flying.len() < FLYING_WITH_NOTICES_MAX
+    pub fn has_notification_capacity(&self) -> bool {
+        self.in_flight.len() < NOTIFICATIONS_IN_FLIGHT_MAX
     }
 
     /// Time until the next pause ends, if there is one.
-    pub fn until_retry(&self, now: Mono) -> Option<Duration> {
-        self.paused.values().map(|paused| paused.until.saturating_sub(now)).filter(|left| !left.is_zero()).min()
+    pub fn until_retry(&self, now: MonotonicTime) -> Option<Duration> {
+        self.backoffs
+            .values()
+            .map(|backoff| backoff.until.saturating_sub(now))
+            .filter(|remaining| !remaining.is_zero())
+            .min()
     }
 }
 
@@ -78,77 +82,78 @@ pub fn kind(command: &Command) -> &'static str {
 
 /// The kind, and the subject if it is narrower than the kind.
 fn describe(command: &Command) -> (&'static str, Option<String>) {
-    let work = |run: &RunId, step: &StepId, direction: Direction| match direction {
+    let step_subject = |run: &RunId, step: &StepId, direction: Direction| match direction {
         Direction::Forward => format!("{run}/{step}"),
         Direction::Undo => format!("{run}/{step}/undo"),
     };
     let (kind, subject) = match command {
-        Command::OpenIntent { run, step, direction, .. } => ("open-intent", work(run, step, *direction)),
-        Command::CloseIntent { run, step, direction, .. } => ("close-intent", work(run, step, *direction)),
-        Command::FailStep { run, step, direction, .. } => ("fail-step", work(run, step, *direction)),
-        Command::Grant { run, step } => ("grant", work(run, step, Direction::Forward)),
-        Command::FinishWait { run, step } => ("finish-wait", work(run, step, Direction::Forward)),
-        Command::Recheck { run, step, direction } => ("recheck", work(run, step, *direction)),
-        Command::RecordGates { run, step, .. } => ("record-gates", work(run, step, Direction::Forward)),
+        Command::OpenIntent { run, step, direction, .. } => ("open-intent", step_subject(run, step, *direction)),
+        Command::FinishIntent { run, step, direction, .. } => ("close-intent", step_subject(run, step, *direction)),
+        Command::FailStep { run, step, direction, .. } => ("fail-step", step_subject(run, step, *direction)),
+        Command::Grant { run, step } => ("grant", step_subject(run, step, Direction::Forward)),
+        Command::FinishWait { run, step } => ("finish-wait", step_subject(run, step, Direction::Forward)),
+        Command::Recheck { run, step, direction } => ("recheck", step_subject(run, step, *direction)),
+        Command::RecordGates { run, step, .. } => ("record-gates", step_subject(run, step, Direction::Forward)),
         Command::RaiseAlert { service, kind, .. } => ("raise-alert", format!("{service}/{}/raise", kind.name())),
         Command::StartRun { plan, .. } => ("start-run", format!("{}/start", plan.service)),
-        Command::NoteAutomatic { service, .. } => ("note-automatic", format!("{service}/note")),
-        Command::NoteUnprotected { service, .. } => ("note-unprotected", format!("{service}/protection")),
-        Command::NoteDrift { service, kind, .. } => ("note-drift", format!("{service}/{}/note", kind.name())),
-        Command::FenceAgain { service, region, .. } => ("fence-again", format!("{service}/{region}/fence")),
-        Command::EndEpisode { service, kind } => ("end-episode", format!("{service}/{}/end", kind.name())),
-        Command::AskNotice { service, kind, event, step, .. } => {
-            ("ask-notice", format!("{service}/{}/{}/{step}/ask", kind.name(), event.as_deref().unwrap_or_default()))
+        Command::RecordFailoverNeeded { service, .. } => ("note-automatic", format!("{service}/note")),
+        Command::RecordNotReady { service, .. } => ("note-unprotected", format!("{service}/protection")),
+        Command::RecordDrift { service, kind, .. } => ("note-drift", format!("{service}/{}/note", kind.name())),
+        Command::Refence { service, region, .. } => ("fence-again", format!("{service}/{region}/fence")),
+        Command::ResolveAlert { service, kind } => ("end-alert", format!("{service}/{}/end", kind.name())),
+        Command::AssignNotification { service, kind, event, step, .. } => (
+            "ask-notification",
+            format!("{service}/{}/{}/{step}/ask", kind.name(), event.as_deref().unwrap_or_default()),
+        ),
+        Command::FinishNotification { service, seq, .. } => ("close-notification", format!("{service}/{seq}/told")),
+        Command::RecordStall { run, step, direction, .. } => {
+            ("note-stall", format!("{}/stall", step_subject(run, step, *direction)))
         }
-        Command::CloseNotice { service, seq, .. } => ("close-notice", format!("{service}/{seq}/told")),
-        Command::NoteStall { run, step, direction, .. } => {
-            ("note-stall", format!("{}/stall", work(run, step, *direction)))
-        }
-        Command::NoteLoss { run, .. } => ("note-loss", format!("{run}/loss")),
+        Command::RecordLoss { run, .. } => ("note-loss", format!("{run}/loss")),
         Command::ChangeTarget { run, .. } => ("change-target", format!("{run}/target")),
         Command::Abort { run, .. } => ("abort", format!("{run}/order")),
         Command::Retry { run, .. } => ("retry", format!("{run}/order")),
         Command::Revoke { run } => ("revoke", format!("{run}/revoke")),
-        Command::ProveClosed { run, .. } => ("prove-closed", format!("{run}/closed")),
-        Command::NoteNewer { service, .. } => ("note-newer", format!("{service}/newer")),
-        Command::NoteUnheard { service, .. } => ("note-unheard", format!("{service}/unheard")),
-        Command::EndOthers { service, .. } => ("end-others", format!("{service}/writer")),
+        Command::ProveFenced { run, .. } => ("prove-closed", format!("{run}/closed")),
+        Command::RecordNewerGeneration { service, .. } => ("note-newer", format!("{service}/newer")),
+        Command::RecordMissingReports { service, .. } => ("note-unheard", format!("{service}/unheard")),
+        Command::RevokeOthers { service, .. } => ("end-others", format!("{service}/writer")),
         Command::ConfirmWriter { service, .. } => ("confirm-writer", format!("{service}/writer")),
-        Command::SetAskList { service, .. } => ("set-ask-list", format!("{service}/asks")),
-        Command::RetireAskLists { service, version } => ("retire-ask-lists", format!("{service}/asks/{version}")),
-        Command::NoteReplicas { .. } => return ("note-replicas", None),
-        Command::NoteCertificate { .. } => return ("note-certificate", None),
+        Command::SetLeasePeers { service, .. } => ("set-ask-list", format!("{service}/asks")),
+        Command::RetireLeasePeers { service, version } => ("retire-ask-lists", format!("{service}/asks/{version}")),
+        Command::RecordDivergence { .. } => return ("note-replicas", None),
+        Command::RecordCertificateExpiry { .. } => return ("note-certificate", None),
         Command::NameMesh { .. }
-        | Command::RaiseLevel { .. }
+        | Command::RaiseClusterVersion { .. }
         | Command::ApplyManifest { .. }
-        | Command::SetArmed { .. }
+        | Command::SetEnabled { .. }
         | Command::AcceptWriter { .. }
         | Command::RemoveService { .. }
         | Command::RetireAgent { .. }
         | Command::BindJournal { .. }
         | Command::ForgetJournal { .. }
         | Command::DenyIdentity { .. }
-        | Command::NoteCoordinator { .. }
+        | Command::RecordCoordinator { .. }
         | Command::RetireCoordinator { .. }
         | Command::Restored { .. }
         | Command::RegisterAgent { .. }
-        | Command::NoteAddress { .. }
+        | Command::RecordAddress { .. }
         | Command::Pause { .. }
         | Command::Resume { .. }
         | Command::Approve { .. }
         | Command::EnrollKey { .. }
         | Command::RevokeKey { .. }
-        | Command::NoteMembership { .. }
+        | Command::RecordMembership { .. }
         | Command::Erase { .. }
         | Command::Freeze { .. }
         | Command::Unfreeze { .. }
-        | Command::Reconcile { .. }
-        | Command::TestNotices { .. }
-        | Command::AcknowledgeNotices { .. }
-        | Command::NoteAwsEvent { .. }
+        | Command::ResolveLostWrites { .. }
+        | Command::TestNotifications { .. }
+        | Command::AcknowledgeNotifications { .. }
+        | Command::RecordAwsEvent { .. }
         | Command::Acknowledge { .. }
         | Command::SetTtls { .. }
-        | Command::NoteOverdueDrill { .. } => return ("not the engine's", None),
+        | Command::RecordOverdueDrill { .. } => return ("not the engine's", None),
     };
     (kind, Some(subject))
 }
@@ -158,57 +163,57 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_proposal_about_a_subject_is_on_its_way_at_a_time() {
+    fn one_proposal_per_subject_is_in_flight() {
         let mut proposals = Proposals::default();
-        assert!(proposals.begin("one", Mono::ZERO));
-        assert!(!proposals.begin("one", PAUSE_MAX));
-        assert!(proposals.begin("another", Mono::ZERO));
+        assert!(proposals.begin("one", MonotonicTime::ZERO));
+        assert!(!proposals.begin("one", BACKOFF_MAX));
+        assert!(proposals.begin("another", MonotonicTime::ZERO));
         proposals.record_success("one");
-        assert!(proposals.begin("one", Mono::ZERO));
+        assert!(proposals.begin("one", MonotonicTime::ZERO));
     }
 
     #[test]
-    fn the_pause_doubles_with_each_failure_and_a_success_resets_it() {
-        let (mut proposals, mut now) = (Proposals::default(), Mono::ZERO);
-        for pause in [100, 200, 400, 800, 1_600, 3_200, 5_000, 5_000].map(Duration::from_millis) {
+    fn backoff_doubles_with_each_failure_and_resets_on_success() {
+        let (mut proposals, mut now) = (Proposals::default(), MonotonicTime::ZERO);
+        for delay in [100, 200, 400, 800, 1_600, 3_200, 5_000, 5_000].map(Duration::from_millis) {
             assert!(proposals.begin("one", now));
             proposals.record_failure("one".to_owned(), now);
-            assert_eq!(proposals.until_retry(now), Some(pause));
-            now += pause;
+            assert_eq!(proposals.until_retry(now), Some(delay));
+            now += delay;
             assert!(!proposals.begin("one", now - Duration::from_millis(1)));
             assert_eq!(proposals.until_retry(now), None);
         }
         proposals.record_success("one");
         proposals.record_failure("one".to_owned(), now);
-        assert_eq!(proposals.until_retry(now), Some(PAUSE_MIN));
+        assert_eq!(proposals.until_retry(now), Some(BACKOFF_MIN));
     }
 
     #[test]
-    fn a_storm_of_notices_leaves_room_for_a_failover() {
+    fn a_storm_of_notifications_leaves_room_for_a_failover() {
         let mut proposals = Proposals::default();
         for seq in 0..100 {
-            if proposals.have_room_for_notices() {
-                assert!(proposals.begin(&format!("notice/{seq}"), Mono::ZERO));
+            if proposals.has_notification_capacity() {
+                assert!(proposals.begin(&format!("notification/{seq}"), MonotonicTime::ZERO));
             }
         }
-        let steps = (0..100).filter(|step| proposals.begin(&format!("step/{step}"), Mono::ZERO)).count();
-        assert_eq!(steps, FLYING_MAX - FLYING_WITH_NOTICES_MAX);
+        let steps = (0..100).filter(|step| proposals.begin(&format!("step/{step}"), MonotonicTime::ZERO)).count();
+        assert_eq!(steps, IN_FLIGHT_MAX - NOTIFICATIONS_IN_FLIGHT_MAX);
     }
 
     #[test]
     fn a_refused_retry_of_one_run_does_not_delay_the_abort_of_another() {
         let (run, by) = (|name| RunId::new(name).expect("a name"), || "mesh".to_owned());
-        let retry = subject(&Command::Retry { run: run("maip-g1"), by: by() });
+        let retry = subject(&Command::Retry { run: run("shop-g1"), by: by() });
         let abort = subject(&Command::Abort { run: run("wiki-g1"), by: by(), reason: String::new() });
         let mut proposals = Proposals::default();
-        assert!(proposals.begin(&retry, Mono::ZERO));
-        proposals.record_failure(retry, Mono::ZERO);
-        assert!(proposals.begin(&abort, Mono::ZERO));
+        assert!(proposals.begin(&retry, MonotonicTime::ZERO));
+        proposals.record_failure(retry, MonotonicTime::ZERO);
+        assert!(proposals.begin(&abort, MonotonicTime::ZERO));
     }
 
     #[test]
     fn a_step_and_its_undoing_are_different_subjects() {
-        let (run, step) = (RunId::new("maip-g1").expect("a name"), StepId::new("promote").expect("a name"));
+        let (run, step) = (RunId::new("shop-g1").expect("a name"), StepId::new("promote").expect("a name"));
         let open = |direction| {
             let agent = crate::fixtures::agent("west-a");
             subject(&Command::OpenIntent { run: run.clone(), step: step.clone(), direction, agent })

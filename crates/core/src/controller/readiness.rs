@@ -2,8 +2,8 @@
 //!
 //! Agents of each region that a service could move to run the checks with which a failover would begin. One region that
 //! could take over protects the service. What could not be checked is unknown: it neither protects nor alarms
-//! (invariant UnknownIsNotEmpty). A single bad result raises no alarm either: [`Watch`] counts them. Only the beginning
-//! and the end of "not protected" are committed, as episodes of [`crate::alerts::notification`], so a new leader keeps the time and
+//! (invariant UnknownIsNotEmpty). A single bad result raises no alarm either: [`ReadinessTracker`] counts them. Only the beginning
+//! and the end of "not protected" are committed, as alerts of [`crate::alerts::notification`], so a new leader keeps the time and
 //! notifies nobody again.
 
 use std::collections::BTreeMap;
@@ -11,157 +11,169 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::controller::engine::first_change::changes;
+use crate::controller::engine::first_change::is_change;
 use crate::health::loss::LagSample;
 use crate::manifest::WriterMode;
 use crate::model::ids::RegionId;
-use crate::model::text::words;
+use crate::model::text::format_duration;
 use crate::model::time::Timestamp;
 use crate::plan::{Plan, Step};
 use crate::planner::PlanError;
 use crate::state::Service;
 
-mod again;
+mod reprotect;
 #[cfg(test)]
 mod tests;
-mod watch;
+mod tracker;
 
 pub use crate::policy::progress::standby::targets;
-pub use crate::state::readiness::{Cause, Fitness, Looks, Obstacle};
-pub use again::{Again, again, overdue};
-pub use watch::{LOOKS_NEEDED, Watch, due};
+pub use crate::state::readiness::{NotReadyCause, ReadinessBlocker, ReadinessChecks, StandbyReadiness};
+pub use reprotect::{ReprotectDecision, overdue, reprotect_decision};
+pub use tracker::{FAILURE_THRESHOLD, ReadinessTracker, due};
 
 /// CloudWatch publishes the lag of a replica once a minute. A lag that is older than this says nothing about now.
 const LAG_AGE_MAX: Duration = Duration::from_secs(900);
 
 /// The result of one check of a failover's plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
-    Well,
-    Stops(String),
+pub enum PreflightResult {
+    Passed,
+    Failed(String),
     /// The check was denied or throttled, or no agent could run it.
     Unknown(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "state")]
-pub enum Protection {
+pub enum ServiceReadiness {
     /// This region could take over.
-    Protected { by: RegionId },
+    Ready { standby: RegionId },
     /// No region could take over. `to` is the first region that `cause` and `text` describe.
-    Unprotected { to: RegionId, cause: Cause, text: String },
+    NotReady { to: RegionId, cause: NotReadyCause, text: String },
     /// No region is known to be fit, and not all are known to be unfit.
     Unknown { text: String },
 }
 
 /// The read-only checks with which the plan begins, in the region that would take over.
-pub fn looks(plan: &Plan) -> impl Iterator<Item = &Step> {
-    plan.steps.iter().filter(|step| step.after.is_empty() && step.region == plan.to && !changes(&step.action))
+pub fn preflight_steps(plan: &Plan) -> impl Iterator<Item = &Step> {
+    plan.steps.iter().filter(|step| step.after.is_empty() && step.region == plan.to && !is_change(&step.action))
 }
 
 /// Whether `to` could take over, given these checks and the lag measured there. A known obstacle outweighs an unknown
 /// result.
-pub fn fitness(
+pub fn standby_readiness(
     service: &Service,
     to: &RegionId,
-    looked: Result<&[(&Step, Seen)], &PlanError>,
+    results: Result<&[(&Step, PreflightResult)], &PlanError>,
     lags: &[LagSample],
     now: Timestamp,
-) -> Fitness {
-    let looked = match looked {
-        Ok(looked) => looked,
-        Err(error) => return Fitness::Unfit(Obstacle { cause: Cause::Manifest, text: error.to_string() }),
+) -> StandbyReadiness {
+    let results = match results {
+        Ok(results) => results,
+        Err(error) => {
+            return StandbyReadiness::NotReady(ReadinessBlocker {
+                cause: NotReadyCause::Manifest,
+                text: error.to_string(),
+            });
+        }
     };
-    let (mut obstacles, mut unknown) = (Vec::new(), Vec::new());
-    if let Some(closing) = service.closing.get(to).filter(|closing| !closing.again) {
-        let text = match service.unclosed().any(|(region, _)| region == to) {
-            true => format!("{to} is not proven closed since {}, and may still accept writes", closing.since),
-            false => format!("run {} has not finished in {to}", closing.run),
+    let (mut blockers, mut unknown) = (Vec::new(), Vec::new());
+    if let Some(fence_run) = service.fence_runs.get(to).filter(|fence_run| !fence_run.is_refence) {
+        let text = match service.unfenced_regions().any(|(region, _)| region == to) {
+            true => format!("{to} is not proven closed since {}, and may still accept writes", fence_run.since),
+            false => format!("run {} has not finished in {to}", fence_run.run),
         };
-        obstacles.push(Obstacle { cause: Cause::Unclosed, text });
+        blockers.push(ReadinessBlocker { cause: NotReadyCause::Unfenced, text });
     }
-    for (step, seen) in looked {
-        match seen {
-            Seen::Well => {}
-            Seen::Stops(reason) => {
+    for (step, result) in results {
+        match result {
+            PreflightResult::Passed => {}
+            PreflightResult::Failed(reason) => {
                 let text = format!("{}: {reason}", step.action.resource(&step.region));
-                obstacles.push(Obstacle { cause: Cause::of_look(&step.action), text });
+                blockers.push(ReadinessBlocker { cause: NotReadyCause::from_preflight(&step.action), text });
             }
-            Seen::Unknown(reason) => unknown.push(format!("{}: {reason}", step.action.resource(&step.region))),
+            PreflightResult::Unknown(reason) => {
+                unknown.push(format!("{}: {reason}", step.action.resource(&step.region)))
+            }
         }
     }
-    let (behind, unmeasured) = lag(service, to, lags, now);
-    obstacles.extend(behind);
+    let (lagging, unmeasured) = check_lag(service, to, lags, now);
+    blockers.extend(lagging);
     unknown.extend(unmeasured);
-    match obstacles.into_iter().min_by_key(|obstacle| obstacle.cause) {
-        Some(obstacle) => Fitness::Unfit(obstacle),
-        None if unknown.is_empty() => Fitness::Fit,
-        None => Fitness::Unknown(unknown.join("; ")),
+    match blockers.into_iter().min_by_key(|blocker| blocker.cause) {
+        Some(blocker) => StandbyReadiness::NotReady(blocker),
+        None if unknown.is_empty() => StandbyReadiness::Ready,
+        None => StandbyReadiness::Unknown(unknown.join("; ")),
     }
 }
 
 /// The copies that are too far behind, and those whose lag is unknown.
-fn lag(service: &Service, to: &RegionId, lags: &[LagSample], now: Timestamp) -> (Vec<Obstacle>, Vec<String>) {
-    let (mut behind, mut unmeasured) = (Vec::new(), Vec::new());
+fn check_lag(
+    service: &Service,
+    to: &RegionId,
+    lags: &[LagSample],
+    now: Timestamp,
+) -> (Vec<ReadinessBlocker>, Vec<String>) {
+    let (mut lagging, mut unmeasured) = (Vec::new(), Vec::new());
     let objective = service.manifest.objectives.rpo;
     for resource in service.manifest.resources.iter().filter(|resource| resource.kind.lag().is_some()) {
         // Where every copy accepts writes, no datapoint means that nothing was written.
         let must_be_known = resource.kind.is_promoted() && service.manifest.writer == WriterMode::Single;
         let name = &resource.name;
-        let of_it = lags.iter().filter(|sample| *sample.resource == **name && sample.region == *to);
-        match of_it.max_by_key(|sample| (sample.at, sample.lag)) {
+        let samples = lags.iter().filter(|sample| *sample.resource == **name && sample.region == *to);
+        match samples.max_by_key(|sample| (sample.at, sample.lag)) {
             Some(sample) if must_be_known && now.since(sample.at) > LAG_AGE_MAX => {
-                let ago = words(now.since(sample.at));
+                let ago = format_duration(now.since(sample.at));
                 unmeasured.push(format!("the lag of {name} in {to} was last measured {ago} ago"));
             }
             Some(sample) if now.since(sample.at) <= LAG_AGE_MAX && sample.lag > objective => {
                 let text = format!(
                     "{name} in {to} is {} behind, and the objective is {} (`objectives.rpo`)",
-                    words(sample.lag),
-                    words(objective)
+                    format_duration(sample.lag),
+                    format_duration(objective)
                 );
-                behind.push(Obstacle { cause: Cause::Lag, text });
+                lagging.push(ReadinessBlocker { cause: NotReadyCause::Lag, text });
             }
             Some(_) => {}
             None if must_be_known => unmeasured.push(format!("the lag of {name} in {to} was not measured yet")),
             None => {}
         }
     }
-    (behind, unmeasured)
+    (lagging, unmeasured)
 }
 
 /// Has the service been unprotected for longer than its manifest allows?
 pub fn is_overdue(service: &Service, since: Timestamp, now: Timestamp) -> bool {
-    service.manifest.objectives.protected_again.is_some_and(|limit| now.since(since) >= limit)
+    service.manifest.objectives.max_time_without_standby.is_some_and(|limit| now.since(since) >= limit)
 }
 
-/// Combines the fitness of all regions that the service could move to. `None` if it has no other region.
-pub fn conclude(service: &Service, regions: BTreeMap<RegionId, Fitness>) -> Option<Protection> {
+/// Combines the readiness of all regions that the service could move to. `None` if it has no other region.
+pub fn service_readiness(service: &Service, regions: BTreeMap<RegionId, StandbyReadiness>) -> Option<ServiceReadiness> {
     let manifest = &service.manifest;
-    let mut regions: Vec<(RegionId, Fitness)> = regions.into_iter().collect();
+    let mut regions: Vec<(RegionId, StandbyReadiness)> = regions.into_iter().collect();
     regions.sort_by_key(|(region, _)| (manifest.share_fate(region, &service.active), manifest.rank(region)));
-    let (mut obstacles, mut unknown) = (Vec::new(), Vec::new());
-    for (region, fitness) in regions {
-        match fitness {
-            Fitness::Fit => return Some(Protection::Protected { by: region }),
-            Fitness::Unfit(obstacle) => obstacles.push((region, obstacle)),
-            Fitness::Unknown(text) => unknown.push(text),
+    let (mut blockers, mut unknown) = (Vec::new(), Vec::new());
+    for (region, readiness) in regions {
+        match readiness {
+            StandbyReadiness::Ready => return Some(ServiceReadiness::Ready { standby: region }),
+            StandbyReadiness::NotReady(blocker) => blockers.push((region, blocker)),
+            StandbyReadiness::Unknown(text) => unknown.push(text),
         }
     }
     if !unknown.is_empty() {
-        return Some(Protection::Unknown { text: unknown.join("; ") });
+        return Some(ServiceReadiness::Unknown { text: unknown.join("; ") });
     }
-    let text = obstacles.iter().map(|(_, obstacle)| obstacle.text.as_str()).collect::<Vec<_>>().join("; ");
-    let (to, first) = obstacles.into_iter().next()?;
-    Some(Protection::Unprotected { to, cause: first.cause, text })
+    let text = blockers.iter().map(|(_, blocker)| blocker.text.as_str()).collect::<Vec<_>>().join("; ");
+    let (to, first) = blockers.into_iter().next()?;
+    Some(ServiceReadiness::NotReady { to, cause: first.cause, text })
 }
 
-impl Looks {
+impl ReadinessChecks {
     /// Why `to` could not take over from the present active region. None: it could, or nobody knows.
-    pub fn against(&self, service: &Service, to: &RegionId) -> Option<&Obstacle> {
+    pub fn blocker(&self, service: &Service, to: &RegionId) -> Option<&ReadinessBlocker> {
         match self.regions.get(to).filter(|_| self.version == service.version && self.active == service.active)? {
-            Fitness::Unfit(obstacle) => Some(obstacle),
-            Fitness::Fit | Fitness::Unknown(_) => None,
+            StandbyReadiness::NotReady(blocker) => Some(blocker),
+            StandbyReadiness::Ready | StandbyReadiness::Unknown(_) => None,
         }
     }
 }

@@ -17,20 +17,20 @@
 
 use std::time::Duration;
 
-use crate::kinds::dns::Mechanism;
+use crate::kinds::dns::RoutingMechanism;
 use crate::manifest::{Manifest, RecordSet, TrafficRecord, WriterMode};
 use crate::model::ids::{RegionId, ServiceId};
 use crate::plan::Action;
 use crate::state::Service;
-use crate::state::run::{Run, Work, WorkState};
+use crate::state::run::{ExecutionState, Run, StepExecution};
 
 /// How long the PRIMARY's region keeps saying "yes" after a leader's last report, for a service without leases. It
 /// equals the usual length of a lease.
-pub const KEPT_FOR: Duration = Duration::from_secs(15);
+pub const UPDATE_VALID_FOR: Duration = Duration::from_secs(15);
 
 /// Where the clients of a service go, as a leader reported it after ReadIndex.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct News {
+pub struct RoutingUpdate {
     pub to: RegionId,
     /// The region with the PRIMARY record set.
     pub primary: RegionId,
@@ -40,70 +40,74 @@ pub struct News {
 
 /// May the agent's region write the service?
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Right {
+pub enum LeaseValidity {
     /// The service has no leases.
     NotNeeded,
     /// By a lease or a hold: no other region can have been given the service.
-    Held,
-    Ended,
+    Valid,
+    Expired,
 }
 
 /// The answer to a health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum HealthCheckResponse {
     /// 200: clients go to this region.
-    Yes,
+    Healthy,
     /// 503.
-    No(Why),
+    Unhealthy(UnhealthyReason),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum UnhealthyReason {
     /// No leader has reported anything of the service since the agent started.
-    Unheard,
-    Elsewhere,
+    NoUpdate,
+    NotTarget,
     /// The region has neither lease nor hold.
-    NoRight,
-    /// No leader has been heard for [`KEPT_FOR`].
-    Silence,
+    NoLease,
+    /// No leader has been heard for [`UPDATE_VALID_FOR`].
+    LeaderTimeout,
 }
 
-impl Why {
-    pub const fn in_words(self) -> &'static str {
+impl UnhealthyReason {
+    pub const fn describe(self) -> &'static str {
         match self {
-            Self::Unheard => "no leader has reported yet where traffic goes",
-            Self::Elsewhere => "traffic goes to another region",
-            Self::NoRight => "this region has neither lease nor hold",
-            Self::Silence => "no leader has been heard for 15 s",
+            Self::NoUpdate => "no leader has reported yet where traffic goes",
+            Self::NotTarget => "traffic goes to another region",
+            Self::NoLease => "this region has neither lease nor hold",
+            Self::LeaderTimeout => "no leader has been heard for 15 s",
         }
     }
 }
 
 /// What an agent of `own` answers. `heard`: the last report, and its age.
-pub fn answer(own: &RegionId, heard: Option<(&News, Duration)>, right: Right) -> Answer {
-    let Some((news, age)) = heard else { return Answer::No(Why::Unheard) };
-    if news.to != *own {
-        return Answer::No(Why::Elsewhere);
+pub fn health_check_response(
+    own_region: &RegionId,
+    last_update: Option<(&RoutingUpdate, Duration)>,
+    lease: LeaseValidity,
+) -> HealthCheckResponse {
+    let Some((update, age)) = last_update else { return HealthCheckResponse::Unhealthy(UnhealthyReason::NoUpdate) };
+    if update.to != *own_region {
+        return HealthCheckResponse::Unhealthy(UnhealthyReason::NotTarget);
     }
-    if news.primary != *own {
-        return Answer::Yes;
+    if update.primary != *own_region {
+        return HealthCheckResponse::Healthy;
     }
-    match right {
-        Right::Held => Answer::Yes,
-        Right::Ended => Answer::No(Why::NoRight),
-        Right::NotNeeded if age <= KEPT_FOR => Answer::Yes,
-        Right::NotNeeded => Answer::No(Why::Silence),
+    match lease {
+        LeaseValidity::Valid => HealthCheckResponse::Healthy,
+        LeaseValidity::Expired => HealthCheckResponse::Unhealthy(UnhealthyReason::NoLease),
+        LeaseValidity::NotNeeded if age <= UPDATE_VALID_FOR => HealthCheckResponse::Healthy,
+        LeaseValidity::NotNeeded => HealthCheckResponse::Unhealthy(UnhealthyReason::LeaderTimeout),
     }
 }
 
 /// What to report to agents about a service. `None` if none of its names follows health checks, or if its writing
 /// region is unknown; the previous report then stays in effect.
-pub fn news(service: &Service, run: Option<&Run>) -> Option<News> {
-    if !follows_health(&service.manifest) || service.unconfirmed {
+pub fn routing_update(service: &Service, run: Option<&Run>) -> Option<RoutingUpdate> {
+    if !is_health_routed(&service.manifest) || service.unconfirmed {
         return None;
     }
     let manifest = &service.manifest;
-    Some(News {
+    Some(RoutingUpdate {
         to: target(service, run).clone(),
         primary: manifest.primary()?.clone(),
         leased: manifest.fence.is_leased() && manifest.writer == WriterMode::Single,
@@ -111,16 +115,16 @@ pub fn news(service: &Service, run: Option<&Run>) -> Option<News> {
 }
 
 /// Whether the agents' answers decide where the name leads. Only a leader changes those answers.
-pub fn follows_agents(name: &TrafficRecord) -> bool {
-    match name.steer.mechanism() {
-        Mechanism::HealthChecks | Mechanism::AgentAnswers => true,
-        Mechanism::ZoneUpdate => false,
+pub fn is_agent_routed(name: &TrafficRecord) -> bool {
+    match name.routing.mechanism() {
+        RoutingMechanism::HealthChecks | RoutingMechanism::AgentAnswers => true,
+        RoutingMechanism::ZoneUpdate => false,
     }
 }
 
 /// Does a name of the service follow health checks?
-pub fn follows_health(manifest: &Manifest) -> bool {
-    manifest.traffic.iter().any(|record| record.steer.mechanism() == Mechanism::HealthChecks)
+pub fn is_health_routed(manifest: &Manifest) -> bool {
+    manifest.traffic.iter().any(|record| record.routing.mechanism() == RoutingMechanism::HealthChecks)
 }
 
 /// Why the agents must keep answering for the service. None: without their answers Route 53 leads clients to the same
@@ -128,13 +132,13 @@ pub fn follows_health(manifest: &Manifest) -> bool {
 pub fn needs_agents(service: &Service, run: Option<&Run>) -> Option<String> {
     let (id, manifest) = (&service.manifest.service, &service.manifest);
     let (to, primary) = (target(service, run), manifest.primary()?);
-    let name = manifest.traffic.iter().find(|name| name.steer.mechanism() == Mechanism::HealthChecks)?;
-    let provider = name.steer.provider().noun();
+    let name = manifest.traffic.iter().find(|name| name.routing.mechanism() == RoutingMechanism::HealthChecks)?;
+    let provider = name.routing.provider().display_name();
     (to != primary).then(|| {
         format!(
             "clients of {id} reach {to} only while its agents answer the health checks of {provider}: without them, \
              {provider} sends the clients to {primary}. Move {id} there first: \
-             `meshctl switchover {id} --to {primary}`. If {primary} is lost for good, make {to} the `primary` in the \
+             `meshctl switchover {id} --to {primary}`. If {primary} is lost permanently, make {to} the `primary` in the \
              manifest, and run `meshctl traffic init {id}`"
         )
     })
@@ -145,11 +149,12 @@ pub fn needs_agents(service: &Service, run: Option<&Run>) -> Option<String> {
 /// one.
 pub(crate) fn target<'a>(service: &'a Service, run: Option<&'a Run>) -> &'a RegionId {
     let Some(run) = run.filter(|run| run.plan.kind.moves()) else { return &service.active };
-    let steers = run.plan.steps.iter().filter(|step| step.action.moves_by(Mechanism::HealthChecks).is_some());
+    let routing_steps =
+        run.plan.steps.iter().filter(|step| step.action.record_routed_by(RoutingMechanism::HealthChecks).is_some());
     let (mut forward, mut undone) = (false, false);
-    for step in steers.filter_map(|step| run.steps.get(&step.id)) {
-        forward |= begun(&step.forward);
-        undone |= step.undo.as_ref().is_some_and(begun);
+    for step in routing_steps.filter_map(|step| run.steps.get(&step.id)) {
+        forward |= has_started(&step.forward);
+        undone |= step.undo.as_ref().is_some_and(has_started);
     }
     if forward && !undone { &run.plan.to } else { &run.plan.from }
 }
@@ -162,28 +167,29 @@ pub struct ServedName {
     pub record: String,
     pub sets: Vec<RecordSet>,
     /// None if writing needs no lease, or if the name leads to several regions.
-    pub writer: Option<Writer>,
+    pub writer: Option<WriterRegion>,
 }
 
 /// The region that a name points to. Its own agents direct no clients there while it has no right to write: the service
 /// may have left it while they were cut off from the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Writer {
+pub struct WriterRegion {
     pub service: ServiceId,
     pub region: RegionId,
 }
 
 /// What agents answer for the service. `run`: its current one. As with health checks, the first intent of the step that steers
 /// changes it, and the first that undoes the step changes it back.
-pub fn served(service: &Service, run: Option<&Run>) -> Vec<ServedName> {
-    let service = &*service.published();
-    let names = service.manifest.traffic.iter().filter(|record| record.steer.mechanism() == Mechanism::AgentAnswers);
+pub fn served_names(service: &Service, run: Option<&Run>) -> Vec<ServedName> {
+    let service = &*service.with_effective_ttls();
+    let names =
+        service.manifest.traffic.iter().filter(|record| record.routing.mechanism() == RoutingMechanism::AgentAnswers);
     let served = |record: &TrafficRecord| {
         let sets = match service.unconfirmed {
             true => Vec::new(),
             false => run
-                .and_then(|run| steered_by(run, record))
-                .or_else(|| service.answers_now(record).ok())
+                .and_then(|run| record_sets_from_run(run, record))
+                .or_else(|| service.current_answers(record).ok())
                 .unwrap_or_default(),
         };
         let writer = writer(&service.manifest, record, &sets);
@@ -192,33 +198,33 @@ pub fn served(service: &Service, run: Option<&Run>) -> Vec<ServedName> {
     names.map(served).collect()
 }
 
-fn writer(manifest: &Manifest, record: &TrafficRecord, sets: &[RecordSet]) -> Option<Writer> {
+fn writer(manifest: &Manifest, record: &TrafficRecord, sets: &[RecordSet]) -> Option<WriterRegion> {
     if !manifest.fence.is_leased() || manifest.writer != WriterMode::Single {
         return None;
     }
     let mut regions = record.active.iter().filter(|(_, own)| own.as_slice() == sets).map(|(region, _)| region);
     match (regions.next(), regions.next()) {
-        (Some(region), None) => Some(Writer { service: manifest.service.clone(), region: region.clone() }),
+        (Some(region), None) => Some(WriterRegion { service: manifest.service.clone(), region: region.clone() }),
         _ => None,
     }
 }
 
 /// The record sets that the run has set for the name, or `None` if the run has not touched it.
-fn steered_by(run: &Run, record: &TrafficRecord) -> Option<Vec<RecordSet>> {
+fn record_sets_from_run(run: &Run, record: &TrafficRecord) -> Option<Vec<RecordSet>> {
     let answers = |action: &Action| {
-        let name = action.moves_by(Mechanism::AgentAnswers)?;
+        let name = action.record_routed_by(RoutingMechanism::AgentAnswers)?;
         (name.record == record.record).then(|| name.sets.to_vec())
     };
     let (step, after) = run.plan.steps.iter().find_map(|step| Some((step, answers(&step.action)?)))?;
     let work = run.steps.get(&step.id)?;
-    match begun(&work.forward) && !work.undo.as_ref().is_some_and(begun) {
+    match has_started(&work.forward) && !work.undo.as_ref().is_some_and(has_started) {
         true => Some(after),
         false => step.undo.as_ref().and_then(answers),
     }
 }
 
-fn begun(work: &Work) -> bool {
-    !work.intents.is_empty() || work.state == WorkState::Done
+fn has_started(work: &StepExecution) -> bool {
+    !work.intents.is_empty() || work.state == ExecutionState::Done
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ const MISSED_MAX: u32 = 3;
 /// time.
 const FRESH_MIN: Duration = Duration::from_secs(3);
 /// How often an agent reports its observations.
-const REPORTED_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long an answer counts. Older answers are ignored.
 pub fn fresh_for(check: &Check) -> Duration {
@@ -19,17 +19,17 @@ pub fn fresh_for(check: &Check) -> Duration {
 }
 
 /// The time within which the next answer of a live observer arrives, including the jitter of its schedule.
-pub fn next_within(check: &Check) -> Duration {
-    check.interval.saturating_add(check.interval / 2).saturating_add(check.timeout).saturating_add(REPORTED_EVERY)
+pub fn next_result_within(check: &Check) -> Duration {
+    check.interval.saturating_add(check.interval / 2).saturating_add(check.timeout).saturating_add(REPORT_INTERVAL)
 }
 
 /// The time within which a live observer reports the check as failing, once the region fails.
 pub fn failure_reported_within(check: &Check) -> Duration {
-    next_within(check).saturating_mul(check.fail_after.max(1))
+    next_result_within(check).saturating_mul(check.failure_threshold.max(1))
 }
 
 /// The checks that show whether the region serves: its critical checks, or all that count if none is critical.
-pub fn decisive<'m>(manifest: &'m Manifest, region: &RegionId) -> Vec<&'m Check> {
+pub fn decisive_checks<'m>(manifest: &'m Manifest, region: &RegionId) -> Vec<&'m Check> {
     let counted =
         manifest.checks.iter().filter(|check| !check.observe_only && check.regions(manifest).contains(&region));
     let (critical, others): (Vec<&Check>, Vec<&Check>) = counted.partition(|check| check.critical);

@@ -8,85 +8,85 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::health::signal::Reading;
-use crate::lease::Stamp;
+use crate::lease::ClockReading;
 use crate::model::time::Timestamp;
 
 /// Answers after which a change is forgotten.
 const WINDOW: u64 = 240;
 /// Changes that are remembered; more make no difference.
-const ALTERNATIONS_MAX: usize = 8;
+const FLAPS_MAX: usize = 8;
 /// A flapping reading needs at most this many times the usual number of passes.
-const WIDEN_MAX: u32 = 4;
+const FLAP_FACTOR_MAX: u32 = 4;
 
 /// When a signal was observed, by clocks that cannot be set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
-    pub at: Stamp,
+pub struct SignalTiming {
+    pub at: ClockReading,
     /// The first of the current consecutive failures.
-    pub failing_from: Option<Stamp>,
+    pub failing_since: Option<ClockReading>,
     /// How often the check recently began to fail.
-    pub alternations: u32,
+    pub flaps: u32,
     /// The age that the measurement already had when it was observed.
-    pub measured_before: Duration,
+    pub initial_age: Duration,
 }
 
-impl Seen {
+impl SignalTiming {
     /// For a measurement that another system made at wall-clock time `measured`.
-    pub fn measured(now: Stamp, measured: Timestamp) -> Self {
-        Self { at: now, measured_before: now.unix().since(measured), ..Self::default() }
+    pub fn measured(now: ClockReading, measured: Timestamp) -> Self {
+        Self { at: now, initial_age: now.unix().since(measured), ..Self::default() }
     }
 
     /// An upper bound on the signal's age: it includes time in which the machine was suspended.
-    pub fn age(&self, now: Stamp) -> Duration {
+    pub fn age(&self, now: ClockReading) -> Duration {
         let boottime = now.boottime.saturating_sub(self.at.boottime);
-        boottime.max(now.monotonic.saturating_sub(self.at.monotonic)).saturating_add(self.measured_before)
+        boottime.max(now.monotonic.saturating_sub(self.at.monotonic)).saturating_add(self.initial_age)
     }
 
     /// A lower bound on the duration of the failure: nothing was observed while the machine was suspended.
-    pub fn failing_for(&self, now: Stamp) -> Duration {
-        self.failing_from.map_or(Duration::ZERO, |from| now.monotonic.saturating_sub(from.monotonic))
+    pub fn failing_for(&self, now: ClockReading) -> Duration {
+        self.failing_since.map_or(Duration::ZERO, |from| now.monotonic.saturating_sub(from.monotonic))
     }
 }
 
 #[derive(Clone, Debug)]
 pub struct Hysteresis {
-    fail_after: u32,
-    pass_after: u32,
+    failure_threshold: u32,
+    success_threshold: u32,
     /// A longer gap between two answers ends a series of failures, since the state during the gap is unknown.
     gap_max: Duration,
     passes: u32,
     failures: u32,
     unknowns: u32,
-    answers: u64,
+    results: u64,
     /// The first of the current consecutive failures.
-    row: Option<Stamp>,
+    streak_start: Option<ClockReading>,
     /// When the last answer that counts arrived.
-    answered: Option<Stamp>,
+    last_result_at: Option<ClockReading>,
     /// The sequence numbers of the answers at which the reading began to fail.
-    alternations: VecDeque<u64>,
+    flaps: VecDeque<u64>,
     reading: Reading,
 }
 
 impl Hysteresis {
-    pub fn new(fail_after: u32, pass_after: u32, gap_max: Duration) -> Self {
+    pub fn new(failure_threshold: u32, success_threshold: u32, gap_max: Duration) -> Self {
         Self {
-            fail_after: fail_after.max(1),
-            pass_after: pass_after.max(1),
+            failure_threshold: failure_threshold.max(1),
+            success_threshold: success_threshold.max(1),
             gap_max,
             passes: 0,
             failures: 0,
             unknowns: 0,
-            answers: 0,
-            row: None,
-            answered: None,
-            alternations: VecDeque::new(),
+            results: 0,
+            streak_start: None,
+            last_result_at: None,
+            flaps: VecDeque::new(),
             reading: Reading::Unknown { reason: "not enough answers yet".to_owned() },
         }
     }
 
-    pub fn record(&mut self, answer: Result<Duration, String>, at: Stamp) -> Reading {
+    pub fn record(&mut self, result: Result<Duration, String>, at: ClockReading) -> Reading {
         self.begin(at);
-        match answer {
+        match result {
             Ok(latency) => self.pass(latency),
             Err(reason) => self.fail(reason, at),
         }
@@ -94,11 +94,11 @@ impl Hysteresis {
     }
 
     /// The probe could not run: neither a pass nor a failure.
-    pub fn record_unknown(&mut self, reason: String, at: Stamp) -> Reading {
+    pub fn record_unknown(&mut self, reason: String, at: ClockReading) -> Reading {
         self.unknowns = self.unknowns.saturating_add(1);
-        if self.unknowns >= self.fail_after {
-            (self.passes, self.failures, self.row) = (0, 0, None);
-            self.answered = Some(at);
+        if self.unknowns >= self.failure_threshold {
+            (self.passes, self.failures, self.streak_start) = (0, 0, None);
+            self.last_result_at = Some(at);
             self.reading = Reading::Unknown { reason };
         }
         self.reading.clone()
@@ -110,56 +110,56 @@ impl Hysteresis {
     }
 
     /// Records `passes` passes at once. The reading must be steady, and no gap between them may exceed `gap_max`.
-    pub fn pass_again(&mut self, passes: u32, last: Stamp) {
+    pub fn record_passes(&mut self, passes: u32, last: ClockReading) {
         assert!(self.is_steady(), "the answers in between would count");
         self.passes = self.passes.saturating_add(passes);
-        self.answers = self.answers.saturating_add(u64::from(passes));
-        let oldest = self.answers.saturating_sub(WINDOW);
-        self.alternations.retain(|answer| *answer > oldest);
-        self.answered = Some(last);
+        self.results = self.results.saturating_add(u64::from(passes));
+        let oldest = self.results.saturating_sub(WINDOW);
+        self.flaps.retain(|result| *result > oldest);
+        self.last_result_at = Some(last);
     }
 
     /// The evidence for the current reading.
-    pub fn seen(&self, now: Stamp) -> Seen {
+    pub fn timing(&self, now: ClockReading) -> SignalTiming {
         let failing = matches!(self.reading, Reading::Failing { .. });
-        Seen {
-            at: self.answered.unwrap_or(now),
-            failing_from: self.row.filter(|_| failing),
-            alternations: u32::try_from(self.alternations.len()).unwrap_or(u32::MAX),
-            measured_before: Duration::ZERO,
+        SignalTiming {
+            at: self.last_result_at.unwrap_or(now),
+            failing_since: self.streak_start.filter(|_| failing),
+            flaps: u32::try_from(self.flaps.len()).unwrap_or(u32::MAX),
+            initial_age: Duration::ZERO,
         }
     }
 
-    fn begin(&mut self, at: Stamp) {
-        if self.answered.is_some_and(|before| at.since(before) > self.gap_max) {
-            (self.passes, self.failures, self.row) = (0, 0, None);
+    fn begin(&mut self, at: ClockReading) {
+        if self.last_result_at.is_some_and(|before| at.since(before) > self.gap_max) {
+            (self.passes, self.failures, self.streak_start) = (0, 0, None);
         }
-        self.answered = Some(at);
+        self.last_result_at = Some(at);
         self.unknowns = 0;
-        self.answers = self.answers.saturating_add(1);
-        let oldest = self.answers.saturating_sub(WINDOW);
-        self.alternations.retain(|answer| *answer > oldest);
+        self.results = self.results.saturating_add(1);
+        let oldest = self.results.saturating_sub(WINDOW);
+        self.flaps.retain(|result| *result > oldest);
     }
 
     fn pass(&mut self, latency: Duration) {
-        (self.failures, self.row) = (0, None);
+        (self.failures, self.streak_start) = (0, None);
         self.passes = self.passes.saturating_add(1);
         let passing = matches!(self.reading, Reading::Passing { .. });
-        if passing || self.passes >= self.pass_after.saturating_mul(self.widening()) {
+        if passing || self.passes >= self.success_threshold.saturating_mul(self.flap_factor()) {
             self.reading = Reading::Passing { latency };
         }
     }
 
-    fn fail(&mut self, reason: String, at: Stamp) {
+    fn fail(&mut self, reason: String, at: ClockReading) {
         self.passes = 0;
         self.failures = self.failures.saturating_add(1);
-        let begins = self.row.is_none();
-        let row = *self.row.get_or_insert(at);
+        let starts_streak = self.streak_start.is_none();
+        let streak_start = *self.streak_start.get_or_insert(at);
         match &self.reading {
             Reading::Failing { since, .. } => {
                 let since = *since;
-                if begins {
-                    self.alternate();
+                if starts_streak {
+                    self.record_flap();
                 }
                 self.reading = Reading::Failing { reason, since };
             }
@@ -169,30 +169,30 @@ impl Hysteresis {
             | Reading::Fence { .. }
             | Reading::Drift { .. }
             | Reading::Unknown { .. } => {
-                if self.failures >= self.fail_after {
+                if self.failures >= self.failure_threshold {
                     if matches!(self.reading, Reading::Passing { .. }) {
-                        self.alternate();
+                        self.record_flap();
                     }
-                    self.reading = Reading::Failing { reason, since: wall(row) };
+                    self.reading = Reading::Failing { reason, since: wall(streak_start) };
                 }
             }
         }
     }
 
-    fn alternate(&mut self) {
-        if self.alternations.len() >= ALTERNATIONS_MAX {
-            self.alternations.pop_front();
+    fn record_flap(&mut self) {
+        if self.flaps.len() >= FLAPS_MAX {
+            self.flaps.pop_front();
         }
-        self.alternations.push_back(self.answers);
+        self.flaps.push_back(self.results);
     }
 
-    fn widening(&self) -> u32 {
-        u32::try_from(self.alternations.len()).unwrap_or(WIDEN_MAX).clamp(1, WIDEN_MAX)
+    fn flap_factor(&self) -> u32 {
+        u32::try_from(self.flaps.len()).unwrap_or(FLAP_FACTOR_MAX).clamp(1, FLAP_FACTOR_MAX)
     }
 }
 
 /// The wall-clock time, for display only. No decision depends on it.
-fn wall(stamp: Stamp) -> Timestamp {
+fn wall(stamp: ClockReading) -> Timestamp {
     stamp.unix()
 }
 
@@ -202,18 +202,18 @@ mod tests {
 
     const GAP: Duration = Duration::from_secs(5);
 
-    fn at(second: u64) -> Stamp {
+    fn at(second: u64) -> ClockReading {
         let second = Duration::from_secs(second);
-        Stamp { boottime: second, monotonic: second, realtime: second }
+        ClockReading { boottime: second, monotonic: second, realtime: second }
     }
 
     /// Answers a second apart: `+` passed, `-` failed, `?` unknown, `.` none.
-    fn play(hysteresis: &mut Hysteresis, answers: &str) -> Vec<String> {
-        let start = hysteresis.answered.map_or(1, |stamp| stamp.monotonic.as_secs() + 1);
-        let answers = answers.chars().zip(start..).filter(|(answer, _)| *answer != '.');
-        answers
-            .map(|(answer, second)| {
-                let reading = match answer {
+    fn replay(hysteresis: &mut Hysteresis, results: &str) -> Vec<String> {
+        let start = hysteresis.last_result_at.map_or(1, |stamp| stamp.monotonic.as_secs() + 1);
+        let results = results.chars().zip(start..).filter(|(result, _)| *result != '.');
+        results
+            .map(|(result, second)| {
+                let reading = match result {
                     '+' => hysteresis.record(Ok(Duration::from_millis(5)), at(second)),
                     '-' => hysteresis.record(Err("refused".to_owned()), at(second)),
                     _ => hysteresis.record_unknown("no resolver".to_owned(), at(second)),
@@ -231,13 +231,13 @@ mod tests {
             .collect()
     }
 
-    fn readings(answers: &str) -> Vec<String> {
-        play(&mut Hysteresis::new(3, 2, GAP), answers)
+    fn readings(results: &str) -> Vec<String> {
+        replay(&mut Hysteresis::new(3, 2, GAP), results)
     }
 
     /// Second at which the unbroken row began.
-    fn row(hysteresis: &Hysteresis) -> Option<u64> {
-        hysteresis.seen(at(0)).failing_from.map(|stamp| stamp.monotonic.as_secs())
+    fn streak_start(hysteresis: &Hysteresis) -> Option<u64> {
+        hysteresis.timing(at(0)).failing_since.map(|stamp| stamp.monotonic.as_secs())
     }
 
     #[test]
@@ -246,29 +246,30 @@ mod tests {
     }
 
     #[test]
-    fn many_passes_of_a_steady_reading_are_as_each_for_itself() {
+    fn batched_passes_equal_individual_passes() {
         for passes in [1, 2, 100, 239, 240, 241] {
             let mut each = Hysteresis::new(2, 1, GAP);
-            play(&mut each, "++--++--+++--++++++++++");
+            replay(&mut each, "++--++--+++--++++++++++");
             assert!(each.is_steady());
-            let (mut at_once, last) = (each.clone(), each.answered.map_or(0, |at| at.monotonic.as_secs()) + passes);
-            play(&mut each, &"+".repeat(usize::try_from(passes).expect("few")));
-            at_once.pass_again(u32::try_from(passes).expect("few"), at(last));
+            let (mut at_once, last) =
+                (each.clone(), each.last_result_at.map_or(0, |at| at.monotonic.as_secs()) + passes);
+            replay(&mut each, &"+".repeat(usize::try_from(passes).expect("few")));
+            at_once.record_passes(u32::try_from(passes).expect("few"), at(last));
             assert_eq!(format!("{each:?}"), format!("{at_once:?}"), "{passes} passes");
         }
     }
 
     #[test]
-    fn what_failed_last_is_not_steady() {
-        for answers in ["++-", "++--", "++--+", "?", "++?"] {
+    fn a_recent_failure_is_not_steady() {
+        for results in ["++-", "++--", "++--+", "?", "++?"] {
             let mut hysteresis = Hysteresis::new(2, 2, GAP);
-            play(&mut hysteresis, answers);
-            assert!(!hysteresis.is_steady(), "{answers}");
+            replay(&mut hysteresis, results);
+            assert!(!hysteresis.is_steady(), "{results}");
         }
     }
 
     #[test]
-    fn an_outage_began_with_the_first_failure_of_its_row() {
+    fn an_outage_starts_at_the_first_failure_of_its_streak() {
         assert_eq!(readings("++---"), ["?", "up", "up", "up", "down@3"]);
     }
 
@@ -278,54 +279,54 @@ mod tests {
     }
 
     #[test]
-    fn any_pass_breaks_the_row_that_the_leader_decides_by() {
+    fn any_pass_ends_the_failure_streak() {
         let mut hysteresis = Hysteresis::new(3, 2, GAP);
-        play(&mut hysteresis, "++---");
-        assert_eq!(row(&hysteresis), Some(3));
-        play(&mut hysteresis, "+");
-        assert_eq!(row(&hysteresis), None, "the last answer was a pass");
-        play(&mut hysteresis, "--");
-        assert_eq!(row(&hysteresis), Some(7));
+        replay(&mut hysteresis, "++---");
+        assert_eq!(streak_start(&hysteresis), Some(3));
+        replay(&mut hysteresis, "+");
+        assert_eq!(streak_start(&hysteresis), None, "the last answer was a pass");
+        replay(&mut hysteresis, "--");
+        assert_eq!(streak_start(&hysteresis), Some(7));
     }
 
     #[test]
-    fn a_pause_between_two_answers_breaks_the_row() {
+    fn a_gap_between_results_ends_the_failure_streak() {
         let mut hysteresis = Hysteresis::new(3, 2, GAP);
-        play(&mut hysteresis, "---");
-        play(&mut hysteresis, ".....-");
-        assert_eq!(row(&hysteresis), Some(9), "nobody looked for six seconds");
+        replay(&mut hysteresis, "---");
+        replay(&mut hysteresis, ".....-");
+        assert_eq!(streak_start(&hysteresis), Some(9), "nobody looked for six seconds");
     }
 
     #[test]
-    fn a_step_of_the_wall_clock_shortens_no_row_and_makes_none_longer() {
+    fn a_wall_clock_jump_never_lengthens_a_failure_streak() {
         let mut hysteresis = Hysteresis::new(2, 2, GAP);
         let hour = Duration::from_secs(3600);
-        let stamp = |second: u64, wall: Duration| Stamp { realtime: wall, ..at(second) };
+        let stamp = |second: u64, wall: Duration| ClockReading { realtime: wall, ..at(second) };
         hysteresis.record(Err("refused".to_owned()), stamp(1, hour));
         hysteresis.record(Err("refused".to_owned()), stamp(2, Duration::ZERO));
-        assert_eq!(row(&hysteresis), Some(1), "set back");
+        assert_eq!(streak_start(&hysteresis), Some(1), "set back");
         hysteresis.record(Err("refused".to_owned()), stamp(3, hour * 2));
-        assert_eq!(row(&hysteresis), Some(3), "set forward: it may have been suspended");
+        assert_eq!(streak_start(&hysteresis), Some(3), "set forward: it may have been suspended");
     }
 
     #[test]
-    fn what_could_not_be_asked_is_no_failure_and_in_the_end_unknown() {
+    fn a_probe_that_cannot_run_is_unknown_and_not_a_failure() {
         let mut hysteresis = Hysteresis::new(3, 2, GAP);
-        assert_eq!(play(&mut hysteresis, "++--?"), ["?", "up", "up", "up", "up"]);
-        let before = hysteresis.seen(at(9));
+        assert_eq!(replay(&mut hysteresis, "++--?"), ["?", "up", "up", "up", "up"]);
+        let before = hysteresis.timing(at(9));
         assert_eq!(before.at, at(4), "it does not make the last answer younger");
-        assert_eq!(play(&mut hysteresis, "??"), ["up", "?"]);
-        assert_eq!(play(&mut hysteresis, "--"), ["?", "?"], "the row began anew");
+        assert_eq!(replay(&mut hysteresis, "??"), ["up", "?"]);
+        assert_eq!(replay(&mut hysteresis, "--"), ["?", "?"], "the row began anew");
     }
 
     #[test]
-    fn an_alternating_reading_needs_more_passes_and_a_steady_one_is_trusted_again() {
+    fn a_flapping_reading_needs_more_passes_until_it_is_steady() {
         let mut hysteresis = Hysteresis::new(1, 1, GAP);
-        assert_eq!(play(&mut hysteresis, "+-+-+"), ["up", "down@2", "up", "down@4", "down@4"], "two passes now");
-        assert_eq!(play(&mut hysteresis, "+-+++"), ["up", "down@7", "down@7", "down@7", "up"], "three");
-        assert_eq!(hysteresis.seen(at(0)).alternations, 3);
-        play(&mut hysteresis, &"+".repeat(240));
-        assert_eq!(hysteresis.seen(at(0)).alternations, 0);
-        assert_eq!(play(&mut hysteresis, "-+"), ["down@251", "up"]);
+        assert_eq!(replay(&mut hysteresis, "+-+-+"), ["up", "down@2", "up", "down@4", "down@4"], "two passes now");
+        assert_eq!(replay(&mut hysteresis, "+-+++"), ["up", "down@7", "down@7", "down@7", "up"], "three");
+        assert_eq!(hysteresis.timing(at(0)).flaps, 3);
+        replay(&mut hysteresis, &"+".repeat(240));
+        assert_eq!(hysteresis.timing(at(0)).flaps, 0);
+        assert_eq!(replay(&mut hysteresis, "-+"), ["down@251", "up"]);
     }
 }

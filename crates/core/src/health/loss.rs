@@ -12,7 +12,7 @@ use crate::model::ids::{AgentId, RegionId};
 use crate::model::time::Timestamp;
 use crate::plan::PredictedLoss;
 use crate::state::Service;
-use crate::state::health::{RegionVerdict, Verdict};
+use crate::state::health::{HealthStatus, RegionHealth};
 
 /// A lag of one database, as one observer measured it, by the leader's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,29 +32,29 @@ pub struct Onset {
     /// When it was first seen. What was accepted before it may be lost.
     pub at: Timestamp,
     /// When the old primary was last known to live; lag measured later counts for nothing.
-    pub lived: Timestamp,
+    pub last_alive_at: Timestamp,
 }
 
 impl Onset {
     /// Nothing is wrong: the loss of a move that begins now.
     pub const fn now(now: Timestamp) -> Self {
-        Self { at: now, lived: now }
+        Self { at: now, last_alive_at: now }
     }
 }
 
 /// When the outage began. The region's state between two probes is unknown, so it is known to have been up only until
 /// the previous probe.
-pub fn onset(service: &Service, verdict: &RegionVerdict, now: Timestamp) -> Onset {
-    let failing = match verdict.verdict {
-        Verdict::Healthy | Verdict::Unknown => None,
-        Verdict::Suspect | Verdict::Down => verdict.since,
+pub fn onset(service: &Service, health: &RegionHealth, now: Timestamp) -> Onset {
+    let failing = match health.health {
+        HealthStatus::Healthy | HealthStatus::Unknown => None,
+        HealthStatus::Suspect | HealthStatus::Down => health.since,
     };
     let Some(at) = failing else { return Onset::now(now) };
-    Onset { at, lived: at.minus(unseen(&service.manifest)) }
+    Onset { at, last_alive_at: at.minus(detection_gap(&service.manifest)) }
 }
 
 /// The period before the first failure in which it is unknown whether the primary was up.
-pub(crate) fn unseen(manifest: &Manifest) -> Duration {
+pub(crate) fn detection_gap(manifest: &Manifest) -> Duration {
     let critical = manifest.checks.iter().filter(|check| check.critical);
     critical.map(|check| check.interval.saturating_add(check.timeout)).min().unwrap_or_default()
 }
@@ -63,25 +63,27 @@ pub(crate) fn unseen(manifest: &Manifest) -> Duration {
 /// counts.
 pub fn samples(service: &Service, evidence: &Evidence, onset: Onset) -> Vec<LagSample> {
     let mut samples: Vec<LagSample> = Vec::new();
-    for sight in evidence.of_service(&service.manifest.service) {
-        let Reading::ReplicaLag { lag } = sight.signal.reading else { continue };
-        if sight.observed_at > onset.lived {
+    for observation in evidence.for_service(&service.manifest.service) {
+        let Reading::ReplicaLag { lag } = observation.signal.reading else { continue };
+        if observation.observed_at > onset.last_alive_at {
             continue;
         }
-        let subject = &sight.signal.subject;
+        let subject = &observation.signal.subject;
         // Sights of one region come together, and in it those of one database.
-        let known = samples.last_mut().filter(|last| last.region == sight.signal.region && *last.resource == **subject);
-        match known {
-            Some(known) if (known.at, known.lag) > (sight.observed_at, lag) => {}
-            Some(known) => {
-                (known.at, known.lag, known.observer) = (sight.observed_at, lag, sight.signal.observer.clone());
+        let existing =
+            samples.last_mut().filter(|last| last.region == observation.signal.region && *last.resource == **subject);
+        match existing {
+            Some(existing) if (existing.at, existing.lag) > (observation.observed_at, lag) => {}
+            Some(existing) => {
+                (existing.at, existing.lag, existing.observer) =
+                    (observation.observed_at, lag, observation.signal.observer.clone());
             }
             None => samples.push(LagSample {
                 resource: Arc::from(subject.as_str()),
-                region: sight.signal.region.clone(),
+                region: observation.signal.region.clone(),
                 lag,
-                at: sight.observed_at,
-                observer: sight.signal.observer.clone(),
+                at: observation.observed_at,
+                observer: observation.signal.observer.clone(),
                 signal: Arc::from(signal_of(&service.manifest, subject)),
             }),
         }
@@ -91,7 +93,7 @@ pub fn samples(service: &Service, evidence: &Evidence, onset: Onset) -> Vec<LagS
 
 /// The name of the signal that shows how far a resource's copy is behind.
 fn signal_of(manifest: &Manifest, resource: &str) -> String {
-    let kind = manifest.resources.iter().find(|known| known.name == resource).map(|known| &known.kind);
+    let kind = manifest.resources.iter().find(|existing| existing.name == resource).map(|existing| &existing.kind);
     let signal = kind.and_then(ResourceSpec::lag).unwrap_or("lag");
     format!("{signal} of {resource}")
 }
@@ -101,7 +103,7 @@ pub fn expected(manifest: &Manifest, to: &RegionId, onset: Onset, samples: &[Lag
     // Nobody measures how old the last copy is.
     let mut worst = if manifest.copies_data() { PredictedLoss::Unknown } else { PredictedLoss::Nothing };
     for resource in manifest.promoted() {
-        let loss = of_resource(resource, to, onset, samples);
+        let loss = expected_for_resource(resource, to, onset, samples);
         if loss.exceeds(&worst) {
             worst = loss;
         }
@@ -110,10 +112,10 @@ pub fn expected(manifest: &Manifest, to: &RegionId, onset: Onset, samples: &[Lag
 }
 
 /// The expected loss of one resource.
-pub fn of_resource(resource: &str, to: &RegionId, onset: Onset, samples: &[LagSample]) -> PredictedLoss {
+pub fn expected_for_resource(resource: &str, to: &RegionId, onset: Onset, samples: &[LagSample]) -> PredictedLoss {
     let newest = samples
         .iter()
-        .filter(|sample| *sample.resource == *resource && sample.region == *to && sample.at <= onset.lived)
+        .filter(|sample| *sample.resource == *resource && sample.region == *to && sample.at <= onset.last_alive_at)
         .max_by_key(|sample| (sample.at, sample.lag));
     match newest {
         Some(sample) => PredictedLoss::Lag {

@@ -9,10 +9,10 @@ use crate::model::time::Timestamp;
 
 /// Prefix of the subject of a DNS record check; the name of the traffic entry follows. No health check has such a name,
 /// and these signals do not count for a verdict.
-pub const RECORDS: &str = "records/";
+pub const RECORDS_PREFIX: &str = "records/";
 
 /// Prefix of the subject of a fence's state; the id of the step that closes the fence follows.
-pub const FENCES: &str = "fence/";
+pub const FENCE_PREFIX: &str = "fence/";
 
 /// One agent's present view of one subject.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,8 +35,8 @@ pub struct Signal {
 
 impl Signal {
     /// Is it about published records, and not about a region's health?
-    pub fn is_of_records(&self) -> bool {
-        self.subject.starts_with(RECORDS)
+    pub fn is_dns_check(&self) -> bool {
+        self.subject.starts_with(RECORDS_PREFIX)
     }
 }
 
@@ -56,20 +56,20 @@ pub enum Reading {
     /// A table was counted at both ends, `from` first.
     Items {
         from: RegionId,
-        there: u64,
-        here: u64,
+        source_count: u64,
+        target_count: u64,
     },
     /// The state of a fence in the observer's own region, whether or not that region is active.
     Fence {
         state: FenceState,
         /// How long the observer has seen it open or partial without interruption.
-        open_for: Duration,
+        unfenced_for: Duration,
     },
     /// A DNS name does not have the committed record sets.
     Drift {
         reason: String,
-        /// See [`NameDrift::leads_to`].
-        leads_to: Option<RegionId>,
+        /// See [`DnsDrift::points_to`].
+        points_to: Option<RegionId>,
     },
     /// The observer could not determine a result.
     Unknown {
@@ -81,40 +81,40 @@ pub enum Reading {
 #[serde(rename_all = "kebab-case")]
 pub enum FenceState {
     /// The resource accepts no writes: it is fenced, or a replica.
-    Closed,
+    Fenced,
     /// The fence is not intact, but the service's own clients may be unable to write.
     Partial,
-    Open,
+    Unfenced,
     Unknown,
 }
 
 impl FenceState {
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Closed => "closed",
+            Self::Fenced => "closed",
             Self::Partial => "partial",
-            Self::Open => "open",
+            Self::Unfenced => "open",
             Self::Unknown => "unknown",
         }
     }
 
     /// Whether somebody can get past the fence.
-    pub const fn admits(self) -> bool {
-        matches!(self, Self::Open | Self::Partial)
+    pub const fn allows_writes(self) -> bool {
+        matches!(self, Self::Unfenced | Self::Partial)
     }
 }
 
 /// How a DNS name differs from its committed record sets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NameDrift {
+pub struct DnsDrift {
     pub reason: String,
     /// The region whose record sets the name has, apart from their TTL. `None` if they are those of no region, or if a
     /// repair would not last.
-    pub leads_to: Option<RegionId>,
+    pub points_to: Option<RegionId>,
 }
 
-impl From<String> for NameDrift {
+impl From<String> for DnsDrift {
     fn from(reason: String) -> Self {
-        Self { reason, leads_to: None }
+        Self { reason, points_to: None }
     }
 }

@@ -7,7 +7,7 @@ use crate::health::signal::Reading;
 use crate::manifest::{Check, Probe, Vantage};
 use crate::state::health::Quorum;
 
-mod grey;
+mod gray_failure;
 mod noise;
 mod table;
 
@@ -17,11 +17,11 @@ const NOW: u64 = 10_000;
 
 /// A service in two regions with one check, and what is seen of it. Observers are named by the first letter of their
 /// place: `e` east, `w` west, `x` and `y` elsewhere.
-struct Scene {
+struct Scenario {
     service: Service,
-    led_since: Timestamp,
+    leader_since: Timestamp,
     observers: BTreeMap<AgentId, Observer>,
-    sights: Vec<Sight>,
+    observations: Vec<Observation>,
 }
 
 fn http(name: &str) -> Check {
@@ -38,15 +38,15 @@ fn http(name: &str) -> Check {
         },
         interval: Duration::from_secs(1),
         timeout: Duration::from_secs(1),
-        fail_after: 3,
-        pass_after: 2,
+        failure_threshold: 3,
+        success_threshold: 2,
         critical: true,
         observe_only: false,
         from: Vantage::Both,
     }
 }
 
-fn place(observer: &str) -> &'static str {
+fn region_of(observer: &str) -> &'static str {
     match observer.chars().next() {
         Some('e') => EAST,
         Some('w') => WEST,
@@ -59,12 +59,12 @@ fn ago(seconds: u64) -> Timestamp {
     fixtures::at(NOW - seconds)
 }
 
-impl Scene {
+impl Scenario {
     fn new() -> Self {
-        let mut service = fixtures::fleet().services.remove(&fixtures::service("maip")).expect("the fixture has it");
+        let mut service = fixtures::cluster().services.remove(&fixtures::service("shop")).expect("the fixture has it");
         service.manifest.checks = vec![http("api")];
         service.manifest.policy.sustained = Duration::from_secs(30);
-        Self { service, led_since: fixtures::at(0), observers: BTreeMap::new(), sights: Vec::new() }
+        Self { service, leader_since: fixtures::at(0), observers: BTreeMap::new(), observations: Vec::new() }
     }
 
     /// What is seen of the east's `api`.
@@ -75,15 +75,15 @@ impl Scene {
     /// Words like `w1-30@2~3!`: observer, what it sees (`+` passes, `-30` has failed for 30 s, `/` fails, though it passed a
     /// moment ago, `?` cannot find out), how many seconds ago, alternations, and `!` doubts itself, `z` is silent,
     /// `a` got an answer though it fails.
-    fn and(mut self, about: &str, check: &str, script: &str) -> Self {
-        for word in script.split_whitespace() {
-            self.take(about, check, word);
+    fn and(mut self, target: &str, check: &str, script: &str) -> Self {
+        for token in script.split_whitespace() {
+            self.add_observation(target, check, token);
         }
         self
     }
 
-    fn take(&mut self, about: &str, check: &str, word: &str) {
-        let (observer, rest) = word.split_at(2);
+    fn add_observation(&mut self, target: &str, check: &str, token: &str) {
+        let (observer, rest) = token.split_at(2);
         let number = |mark: char| -> u64 {
             let digits = rest.split_once(mark).map_or("", |(_, rest)| rest);
             digits.chars().take_while(char::is_ascii_digit).collect::<String>().parse().unwrap_or(0)
@@ -95,12 +95,12 @@ impl Scene {
             _ => Reading::Unknown { reason: "no resolver".to_owned() },
         };
         let failing = rest.starts_with('-');
-        self.sights.push(Sight {
+        self.observations.push(Observation {
             signal: Arc::new(Signal {
                 observer: fixtures::agent(observer),
-                observer_region: fixtures::region(place(observer)),
+                observer_region: fixtures::region(region_of(observer)),
                 service: self.service.manifest.service.clone(),
-                region: fixtures::region(about),
+                region: fixtures::region(target),
                 subject: check.to_owned(),
                 reading,
                 at: Timestamp::default(),
@@ -108,19 +108,20 @@ impl Scene {
             }),
             observed_at: ago(number('@')),
             failing_since: failing.then(|| ago(number('-'))),
-            heard_at: ago(number('@')),
-            alternations: u32::try_from(number('~')).expect("small"),
+            received_at: ago(number('@')),
+            flaps: u32::try_from(number('~')).expect("small"),
         });
-        let heard_at = Some(ago(if rest.contains('z') { 7 } else { 0 }));
-        let doubt = rest.contains('!').then_some(Doubt::TimersSlip);
-        let region = fixtures::region(place(observer));
-        self.observers.insert(fixtures::agent(observer), Observer { region, heard_at, doubt });
+        let last_seen_at = Some(ago(if rest.contains('z') { 7 } else { 0 }));
+        let degradation = rest.contains('!').then_some(Degradation::TimersLate);
+        let region = fixtures::region(region_of(observer));
+        self.observers.insert(fixtures::agent(observer), Observer { region, last_seen_at, degradation });
     }
 
     /// Registered and never heard of.
-    fn with_unheard(mut self, observers: &str) -> Self {
+    fn with_unseen(mut self, observers: &str) -> Self {
         for observer in observers.split_whitespace() {
-            let observer_of = Observer { region: fixtures::region(place(observer)), heard_at: None, doubt: None };
+            let observer_of =
+                Observer { region: fixtures::region(region_of(observer)), last_seen_at: None, degradation: None };
             self.observers.insert(fixtures::agent(observer), observer_of);
         }
         self
@@ -135,24 +136,28 @@ impl Scene {
         self.set(|service| service.manifest.checks = checks)
     }
 
-    fn verdicts(&self) -> BTreeMap<RegionId, RegionVerdict> {
-        let evidence = Evidence::new(fixtures::at(NOW), self.led_since, self.observers.clone(), self.sights.clone());
-        let verdicts = assess(&self.service, &evidence);
-        for (region, verdict) in &verdicts {
-            let glance = glance(&self.service, region, &evidence);
-            let whole = (verdict.verdict, verdict.pattern);
-            assert!(glance.is_none_or(|glance| glance == whole), "a glance at {region} sees {glance:?}: {whole:?}");
+    fn region_health(&self) -> BTreeMap<RegionId, RegionHealth> {
+        let evidence =
+            Evidence::new(fixtures::at(NOW), self.leader_since, self.observers.clone(), self.observations.clone());
+        let region_health = assess(&self.service, &evidence);
+        for (region, health) in &region_health {
+            let status = assess_status(&self.service, region, &evidence);
+            let expected = (health.health, health.pattern);
+            assert!(
+                status.is_none_or(|status| status == expected),
+                "a glance at {region} sees {status:?}: {expected:?}"
+            );
         }
-        verdicts
+        region_health
     }
 
-    fn of(&self, region: &str) -> RegionVerdict {
-        self.verdicts().remove(&fixtures::region(region)).expect("every region of the service has a verdict")
+    fn health_of(&self, region: &str) -> RegionHealth {
+        self.region_health().remove(&fixtures::region(region)).expect("every region of the service has a verdict")
     }
 
     /// `down outage`.
-    fn judged(&self, region: &str) -> String {
-        let verdict = self.of(region);
-        format!("{} {}", verdict.verdict.name(), verdict.pattern.name())
+    fn summary(&self, region: &str) -> String {
+        let health = self.health_of(region);
+        format!("{} {}", health.health.name(), health.pattern.name())
     }
 }

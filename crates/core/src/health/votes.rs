@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::checks::{fresh_for, next_within};
-use super::{Doubt, Evidence, Observer, SILENCE_MAX, Sees, Sight, View};
+use super::checks::{fresh_for, next_result_within};
+use super::{Degradation, Evidence, OBSERVER_TIMEOUT, Observation, ObservedResult, Observer, ObserverReport};
 use crate::health::signal::Reading;
 use crate::manifest::Check;
 use crate::model::ids::{AgentId, RegionId};
@@ -11,151 +11,161 @@ use crate::model::time::Timestamp;
 use crate::state::Service;
 
 /// A flapping signal must fail for at most this many times the usual period, so that a real outage is still detected.
-const WIDEN_MAX: u32 = 4;
+const FLAP_FACTOR_MAX: u32 = 4;
 
 pub struct Vote<'a> {
-    pub sight: &'a Sight,
+    pub observation: &'a Observation,
     pub region: &'a RegionId,
     /// The observer is outside the region that is judged.
     pub outside: bool,
-    pub standing: Standing<'a>,
+    pub eligibility: Eligibility<'a>,
     /// The observer is heard and its answer is not overdue, so a pass reflects the current state.
     pub current: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing<'a> {
+pub enum Eligibility<'a> {
     /// It has a vote.
-    Votes,
+    Eligible,
     ObserveOnly,
-    NotAsked,
+    NotAssigned,
     Unregistered,
     Silent(Option<Duration>),
-    Doubts(&'a Doubt),
+    Degraded(&'a Degradation),
     Stale(Duration),
     /// The sight predates a change of the check.
     Superseded,
     /// The observer could not determine a result.
-    NoOpinion,
+    NoResult,
 }
 
 impl<'a> Vote<'a> {
     /// Returns `None` if the sight is not the result of a health check.
-    pub fn from_sight(
-        sight: &'a Sight,
+    pub fn from_observation(
+        observation: &'a Observation,
         observer: Option<&'a Observer>,
         check: &Check,
-        about: &RegionId,
+        target: &RegionId,
         service: &Service,
         evidence: &'a Evidence,
     ) -> Option<Self> {
         if matches!(
-            sight.signal.reading,
+            observation.signal.reading,
             Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Fence { .. } | Reading::Drift { .. }
         ) {
             return None;
         }
-        let region = observer.map_or(&sight.signal.observer_region, |observer| &observer.region);
-        let age = evidence.now.since(sight.observed_at);
-        let silence = observer.map(|observer| observer.heard_at.map(|heard| evidence.now.since(heard)));
-        let doubt = observer.and_then(|observer| observer.doubt.as_ref());
-        let standing = match silence {
-            _ if !check.is_asked_from(region, about) => Standing::NotAsked,
-            None => Standing::Unregistered,
-            Some(silence) if silence.is_none_or(|silence| silence > SILENCE_MAX) => Standing::Silent(silence),
-            Some(_) if age > fresh_for(check) => Standing::Stale(age),
-            Some(_) if sight.observed_at < service.checks_since => Standing::Superseded,
-            Some(_) if matches!(sight.signal.reading, Reading::Unknown { .. }) => Standing::NoOpinion,
-            Some(_) if check.observe_only => Standing::ObserveOnly,
-            Some(_) => doubt.map_or(Standing::Votes, Standing::Doubts),
+        let region = observer.map_or(&observation.signal.observer_region, |observer| &observer.region);
+        let age = evidence.now.since(observation.observed_at);
+        let silence = observer.map(|observer| observer.last_seen_at.map(|last_seen| evidence.now.since(last_seen)));
+        let degradation = observer.and_then(|observer| observer.degradation.as_ref());
+        let eligibility = match silence {
+            _ if !check.runs_from(region, target) => Eligibility::NotAssigned,
+            None => Eligibility::Unregistered,
+            Some(silence) if silence.is_none_or(|silence| silence > OBSERVER_TIMEOUT) => Eligibility::Silent(silence),
+            Some(_) if age > fresh_for(check) => Eligibility::Stale(age),
+            Some(_) if observation.observed_at < service.checks_since => Eligibility::Superseded,
+            Some(_) if matches!(observation.signal.reading, Reading::Unknown { .. }) => Eligibility::NoResult,
+            Some(_) if check.observe_only => Eligibility::ObserveOnly,
+            Some(_) => degradation.map_or(Eligibility::Eligible, Eligibility::Degraded),
         };
-        Some(Self { sight, region, outside: region != about, standing, current: age <= next_within(check) })
+        Some(Self {
+            observation,
+            region,
+            outside: region != target,
+            eligibility,
+            current: age <= next_result_within(check),
+        })
     }
 
-    pub fn votes(&self) -> bool {
-        self.standing == Standing::Votes
+    pub fn is_eligible(&self) -> bool {
+        self.eligibility == Eligibility::Eligible
     }
 
     pub fn observer(&self) -> &'a AgentId {
-        &self.sight.signal.observer
+        &self.observation.signal.observer
     }
 
     pub fn fails(&self) -> bool {
-        self.votes() && matches!(self.sight.signal.reading, Reading::Failing { .. })
+        self.is_eligible() && matches!(self.observation.signal.reading, Reading::Failing { .. })
     }
 
     pub fn passes(&self) -> bool {
-        self.votes() && matches!(self.sight.signal.reading, Reading::Passing { .. })
+        self.is_eligible() && matches!(self.observation.signal.reading, Reading::Passing { .. })
     }
 
     /// When the current series of failures began.
     pub fn since(&self) -> Timestamp {
-        self.sight.failing_since.unwrap_or(self.sight.observed_at)
+        self.observation.failing_since.unwrap_or(self.observation.observed_at)
     }
 
     /// The time between the first and the last of the consecutive failures. Time since the last one does not count.
-    pub fn seen_failing_for(&self) -> Duration {
-        self.sight.failing_since.map_or(Duration::ZERO, |since| self.sight.observed_at.since(since))
+    pub fn failing_for(&self) -> Duration {
+        self.observation.failing_since.map_or(Duration::ZERO, |since| self.observation.observed_at.since(since))
     }
 
-    pub fn wanted(&self, sustained: Duration) -> Duration {
-        wanted_for(sustained, self.sight.alternations)
+    pub fn required_duration(&self, sustained: Duration) -> Duration {
+        required_failure_duration(sustained, self.observation.flaps)
     }
 
     /// Whether the observer has seen failures for the whole required period.
     pub fn is_sustained(&self, sustained: Duration) -> bool {
-        let broken = self.sight.failing_since.is_none();
-        self.fails() && !broken && self.seen_failing_for() >= self.wanted(sustained)
+        let broken = self.observation.failing_since.is_none();
+        self.fails() && !broken && self.failing_for() >= self.required_duration(sustained)
     }
 
-    pub fn view(&self) -> View {
-        let sees = match &self.sight.signal.reading {
-            Reading::Failing { reason, .. } => Sees::Failing { since: self.since(), reason: reason.clone() },
-            Reading::Unknown { reason } => Sees::Unknown { reason: reason.clone() },
+    pub fn report(&self) -> ObserverReport {
+        let result = match &self.observation.signal.reading {
+            Reading::Failing { reason, .. } => ObservedResult::Failing { since: self.since(), reason: reason.clone() },
+            Reading::Unknown { reason } => ObservedResult::Unknown { reason: reason.clone() },
             Reading::Passing { .. }
             | Reading::ReplicaLag { .. }
             | Reading::Items { .. }
             | Reading::Fence { .. }
-            | Reading::Drift { .. } => Sees::Passing,
+            | Reading::Drift { .. } => ObservedResult::Passing,
         };
-        View {
+        ObserverReport {
             observer: self.observer().clone(),
             region: self.region.clone(),
-            subject: self.sight.signal.subject.clone(),
-            sees,
-            counts: self.outside && self.votes(),
-            because: self.because(),
+            subject: self.observation.signal.subject.clone(),
+            result,
+            has_vote: self.outside && self.is_eligible(),
+            reason: self.explain(),
         }
     }
 
-    fn because(&self) -> String {
-        match self.standing {
-            Standing::Votes if !self.outside => "the region's own view is compared, not counted".to_owned(),
-            Standing::Votes if self.fails() && self.sight.failing_since.is_none() => {
-                format!("{}, but recovery needs more passes", View::RECOVERING)
+    fn explain(&self) -> String {
+        match self.eligibility {
+            Eligibility::Eligible if !self.outside => "the region's own view is compared, not counted".to_owned(),
+            Eligibility::Eligible if self.fails() && self.observation.failing_since.is_none() => {
+                format!("{}, but recovery needs more passes", ObserverReport::RECOVERING)
             }
-            Standing::Votes if self.fails() => format!("fresh; failures seen over {}", words(self.seen_failing_for())),
-            Standing::Votes => "fresh".to_owned(),
-            Standing::ObserveOnly => "the check is observed only".to_owned(),
-            Standing::NotAsked => "the check no longer runs from that region".to_owned(),
-            Standing::Unregistered => "the observer is not registered".to_owned(),
-            Standing::Silent(Some(silence)) => format!("the observer has been silent for {}", words(silence)),
-            Standing::Silent(None) => "this leader has not heard from the observer".to_owned(),
-            Standing::Doubts(doubt) => format!("{}: {doubt}", View::DOUBTS),
-            Standing::Stale(age) => format!("seen {} ago, too old", words(age)),
-            Standing::Superseded => "seen before the checks were changed".to_owned(),
-            Standing::NoOpinion => "the observer could not determine a result".to_owned(),
+            Eligibility::Eligible if self.fails() => {
+                format!("fresh; failures seen over {}", format_seconds(self.failing_for()))
+            }
+            Eligibility::Eligible => "fresh".to_owned(),
+            Eligibility::ObserveOnly => "the check is observed only".to_owned(),
+            Eligibility::NotAssigned => "the check no longer runs from that region".to_owned(),
+            Eligibility::Unregistered => "the observer is not registered".to_owned(),
+            Eligibility::Silent(Some(silence)) => {
+                format!("the observer has been silent for {}", format_seconds(silence))
+            }
+            Eligibility::Silent(None) => "this leader has not heard from the observer".to_owned(),
+            Eligibility::Degraded(degradation) => format!("{}: {degradation}", ObserverReport::DEGRADED),
+            Eligibility::Stale(age) => format!("seen {} ago, too old", format_seconds(age)),
+            Eligibility::Superseded => "seen before the checks were changed".to_owned(),
+            Eligibility::NoResult => "the observer could not determine a result".to_owned(),
         }
     }
 }
 
 /// How long an observer must see a check fail, given how often it has flapped.
-pub fn wanted_for(sustained: Duration, alternations: u32) -> Duration {
-    sustained.saturating_mul(alternations.clamp(1, WIDEN_MAX))
+pub fn required_failure_duration(sustained: Duration, flaps: u32) -> Duration {
+    sustained.saturating_mul(flaps.clamp(1, FLAP_FACTOR_MAX))
 }
 
 /// `11 s`, `2.5 s`.
-pub fn words(duration: Duration) -> String {
+pub fn format_seconds(duration: Duration) -> String {
     let millis = duration.as_millis();
     match millis % 1000 {
         part if part < 100 || millis >= 10_000 => format!("{} s", millis / 1000),

@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 use crate::manifest::Window;
 
 /// Long enough for a region that cannot take the load to fail its checks.
-pub const STAY_DEFAULT: Duration = Duration::from_secs(60);
+pub const DURATION_DEFAULT: Duration = Duration::from_secs(60);
 
 /// Ordered by how much they prove.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum DrillKind {
     /// Agents check whether each step of a failover could run. Nothing is changed.
     #[default]
-    Rehearse,
+    Preflight,
     /// The service moves to another region and back.
     Switchover,
 }
@@ -32,18 +32,18 @@ pub struct DrillPolicy {
     /// rehearse: agents check whether each step of a failover could run, and nothing is changed. switchover: the
     /// service moves to another region and back.
     #[serde(default)]
-    pub kind: Kind,
+    pub kind: DrillKind,
     /// With policy.automatic: full, a person approves the promotion unless a drill has passed within this time.
     pub required_within: Option<Duration>,
     /// How long a switchover drill stays in the other region with passing checks, in addition to the TTL of its names.
     /// Default: 1m.
-    pub stay: Option<Duration>,
+    pub duration: Option<Duration>,
 }
 
-impl Kind {
+impl DrillKind {
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Rehearse => "rehearse",
+            Self::Preflight => "rehearse",
             Self::Switchover => "switchover",
         }
     }

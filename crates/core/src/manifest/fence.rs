@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::kinds::api_gateway::ApiStage;
-use crate::lease::{LEASE_DEFAULT, MARGIN_DEFAULT, Terms};
+use crate::lease::{LEASE_DEFAULT, LeaseTerms, MARGIN_DEFAULT};
 use crate::model::ids::RegionId;
 
 /// The `fence` list of a manifest and the terms of the leases. A service without fences has no leases: its old region
@@ -47,22 +47,22 @@ pub enum Fence {
 impl Fencing {
     /// Whether the service has leases.
     pub fn is_leased(&self) -> bool {
-        self.fences.iter().any(Fence::closes)
+        self.fences.iter().any(Fence::requires_lease)
     }
 
-    pub const fn terms(&self) -> Terms {
-        Terms { length: self.length, margin: self.margin }
+    pub const fn terms(&self) -> LeaseTerms {
+        LeaseTerms { length: self.length, margin: self.margin }
     }
 
     /// The time that the slowest dead-man fence needs, counted from the end of the right to write.
-    pub fn dead_man(&self) -> Option<Duration> {
-        self.fences.iter().filter_map(Fence::dead_man).max()
+    pub fn dead_man_reaction(&self) -> Option<Duration> {
+        self.fences.iter().filter_map(Fence::dead_man_reaction).max()
     }
 
     /// Whether the region closes without an agent once its leases have ended. This needs a dead-man fence, and no fence
     /// that depends on an agent.
-    pub fn closes_without_agents(&self) -> bool {
-        self.dead_man().is_some() && !self.fences.iter().any(Fence::needs_agent)
+    pub fn is_self_fencing(&self) -> bool {
+        self.dead_man_reaction().is_some() && !self.fences.iter().any(Fence::needs_agent)
     }
 
     pub fn accepts_unfenced(&self) -> bool {
@@ -94,7 +94,7 @@ impl Fencing {
 }
 
 impl Fence {
-    const fn dead_man(&self) -> Option<Duration> {
+    const fn dead_man_reaction(&self) -> Option<Duration> {
         match self {
             Self::LeaseEndpoint { reaction } | Self::Watchdog { reaction } => Some(*reaction),
             Self::PostgresqlReadOnly | Self::Hook { .. } | Self::ApiGatewayThrottle { .. } | Self::Unfenced => None,
@@ -112,7 +112,7 @@ impl Fence {
     }
 
     /// Whether this fence counts in deciding that the region is closed.
-    const fn closes(&self) -> bool {
+    const fn requires_lease(&self) -> bool {
         !matches!(self, Self::ApiGatewayThrottle { .. })
     }
 }

@@ -4,7 +4,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::steps::{Does, Procedure};
+use super::steps::{Procedure, ProcedureAction};
 use crate::model::ids::{Name, RegionId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,9 +63,9 @@ pub const PLACEHOLDERS: [&str; 3] = ["{environment}", "{account}", "{region}"];
 
 impl Environment {
     /// The actual name of a bucket or table in this environment.
-    pub fn fill(&self, name: &str, region: &RegionId) -> String {
-        let [own, account, place] = PLACEHOLDERS;
-        name.replace(own, &self.name).replace(account, &self.account).replace(place, region.as_str())
+    pub fn expand(&self, name: &str, region: &RegionId) -> String {
+        let [environment, account, region_key] = PLACEHOLDERS;
+        name.replace(environment, &self.name).replace(account, &self.account).replace(region_key, region.as_str())
     }
 }
 
@@ -73,9 +73,9 @@ impl Environment {
 pub fn approvals(procedure: &Procedure) -> u32 {
     let runs = |step: &super::steps::ProcedureStep| step.task().is_some_and(|task| task.run.is_some());
     let last = procedure.steps.iter().rposition(runs).unwrap_or(0);
-    let people = procedure.steps.iter().take(last).map(|step| match &step.does {
-        Does::Approve(question) => question.people,
-        Does::Task(_) | Does::Wait(_) => 0,
+    let people = procedure.steps.iter().take(last).map(|step| match &step.action {
+        ProcedureAction::Approve(question) => question.people,
+        ProcedureAction::Task(_) | ProcedureAction::Wait(_) => 0,
     });
     people.max().unwrap_or(0)
 }

@@ -13,11 +13,11 @@ use super::steps::ProcedureStep;
 use crate::model::ids::{Name, RegionId};
 
 /// Resolvers keep an answer for its old TTL. No runbook has a longer one than a day.
-pub const TTL_AHEAD_DEFAULT: Duration = Duration::from_secs(24 * 3600);
+pub const TTL_LEAD_TIME_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 /// A whole day has every peak and every nightly job.
 pub const WATCH_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 /// A whole week has every weekly job.
-pub const KEEP_OLD_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
+pub const RETAIN_SOURCE_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -26,7 +26,7 @@ pub struct Migration {
     /// with an enrolled key.
     #[serde(default)]
     #[schemars(with = "BTreeSet<Name>")]
-    pub decided_by: BTreeSet<String>,
+    pub approvers: BTreeSet<String>,
     /// Checklist before anything is built, in any order.
     #[serde(default)]
     pub prepare: Vec<ProcedureStep>,
@@ -35,13 +35,13 @@ pub struct Migration {
     pub build: Vec<ProcedureStep>,
     /// Data that nothing else replicates. It is copied after `build`, and the last changes during the cutover.
     #[serde(default)]
-    pub data: Vec<Copied>,
+    pub data: Vec<DataCopy>,
     /// Steps that test the new region, one after the other.
     #[serde(default)]
     pub test: Vec<ProcedureStep>,
     /// How long before the cutover the names get the TTLs of this manifest: at least as long as their former TTL.
-    #[schemars(extend("default" = TTL_AHEAD_DEFAULT))]
-    pub ttl_ahead: Duration,
+    #[schemars(extend("default" = TTL_LEAD_TIME_DEFAULT))]
+    pub ttl_lead_time: Duration,
     /// How long the `gates` must pass after the cutover.
     #[schemars(extend("default" = WATCH_DEFAULT))]
     pub watch: Duration,
@@ -50,16 +50,16 @@ pub struct Migration {
     #[schemars(with = "Vec<Name>")]
     pub gates: Vec<String>,
     /// How long the old region is kept after the cutover, so that you can return.
-    #[schemars(extend("default" = KEEP_OLD_DEFAULT))]
-    pub keep_old: Duration,
+    #[schemars(extend("default" = RETAIN_SOURCE_DEFAULT))]
+    pub retain_source: Duration,
     /// Steps that remove the old region, one after the other. Begin with backups.
     #[serde(default)]
-    pub clean_up: Vec<ProcedureStep>,
+    pub cleanup: Vec<ProcedureStep>,
 }
 
 /// Data that is copied from the region that serves to the other one. Each command can be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Copied {
+pub struct DataCopy {
     /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
     #[schemars(with = "Name")]
     pub name: String,
@@ -70,32 +70,32 @@ pub struct Copied {
     pub verify: Option<String>,
     /// As `copy`, but from the new region to the old one. It starts at the cutover and runs every 6 hours until the
     /// migration ends. Without it, `copy` is used in both directions.
-    pub back: Option<String>,
+    pub reverse_copy: Option<String>,
     /// Time limit for `copy`, 1s to 24h.
     #[schemars(extend("default" = "24h"))]
     pub timeout: Duration,
 }
 
-impl Copied {
+impl DataCopy {
     /// The command that copies to this region.
-    pub fn to(&self, manifest: &Manifest, region: &RegionId) -> &str {
-        let back = self.back.as_ref().filter(|_| manifest.primary() == Some(region));
-        back.unwrap_or(&self.copy)
+    pub fn command_for(&self, manifest: &Manifest, region: &RegionId) -> &str {
+        let reverse_copy = self.reverse_copy.as_ref().filter(|_| manifest.primary() == Some(region));
+        reverse_copy.unwrap_or(&self.copy)
     }
 }
 
 impl Manifest {
     /// Data that a planned move has to copy.
-    pub fn copied(&self) -> &[Copied] {
+    pub fn data_copies(&self) -> &[DataCopy] {
         self.migration.as_ref().map_or(&[], |migration| &migration.data)
     }
 
     pub fn copies_data(&self) -> bool {
-        !self.copied().is_empty()
+        !self.data_copies().is_empty()
     }
 
     /// The region that a migration of the service most likely leads to, if there is only one other.
-    pub fn only_other(&self, active: &RegionId) -> Option<&RegionId> {
+    pub fn sole_other_region(&self, active: &RegionId) -> Option<&RegionId> {
         let mut others = self.regions.keys().filter(|region| *region != active);
         others.next().filter(|_| others.next().is_none())
     }

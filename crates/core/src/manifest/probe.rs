@@ -33,10 +33,10 @@ pub struct Check {
     pub timeout: Duration,
     /// Failures in a row before the check counts as failing.
     #[schemars(range(min = 1, max = 100), extend("default" = 3))]
-    pub fail_after: u32,
+    pub failure_threshold: u32,
     /// Passes in a row before it counts as passing again.
     #[schemars(range(min = 1, max = 100), extend("default" = 2))]
-    pub pass_after: u32,
+    pub success_threshold: u32,
     /// Its failure alone makes the region unhealthy.
     #[schemars(extend("default" = true))]
     pub critical: bool,
@@ -154,7 +154,7 @@ pub enum Probe {
         threshold: Threshold,
         /// How a missing value counts.
         #[schemars(extend("default" = "unknown"))]
-        missing: Missing,
+        missing: MissingData,
     },
     /// Ask for the state of a CloudWatch alarm.
     Alarm {
@@ -171,7 +171,7 @@ pub enum Probe {
         threshold: Threshold,
         /// How a missing value counts.
         #[schemars(extend("default" = "unknown"))]
-        missing: Missing,
+        missing: MissingData,
         /// CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`. Default: those
         /// of the system.
         ca_file: Option<String>,
@@ -251,7 +251,7 @@ pub struct Threshold {
 
 impl Threshold {
     /// Why `value` fails, or `None` if it passes.
-    pub fn broken_by(self, value: f64) -> Option<String> {
+    pub fn violation(self, value: f64) -> Option<String> {
         if let Some(above) = self.above.filter(|above| value > above.as_f64()) {
             return Some(format!("{value} is above {above}"));
         }
@@ -262,7 +262,7 @@ impl Threshold {
 /// How a missing value is treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum Missing {
+pub enum MissingData {
     /// Nothing is known.
     Unknown,
     /// For example, an error count that is published only if there are errors.
@@ -317,22 +317,22 @@ impl Check {
     /// The regions that it is about.
     pub fn regions<'a>(&'a self, manifest: &'a Manifest) -> Vec<&'a RegionId> {
         match &self.probe {
-            Probe::Http { urls: of, .. }
-            | Probe::Tcp { addresses: of }
-            | Probe::Grpc { targets: of, .. }
-            | Probe::Dns { names: of, .. }
-            | Probe::Prometheus { urls: of, .. } => of.keys().collect(),
+            Probe::Http { urls: by_region, .. }
+            | Probe::Tcp { addresses: by_region }
+            | Probe::Grpc { targets: by_region, .. }
+            | Probe::Dns { names: by_region, .. }
+            | Probe::Prometheus { urls: by_region, .. } => by_region.keys().collect(),
             Probe::Cloudwatch { metrics, .. } => metrics.keys().collect(),
             Probe::Alarm { alarms } => alarms.keys().collect(),
             Probe::Postgresql { resource, .. } | Probe::AwsStatus { resource } => {
-                let named = manifest.resources.iter().find(|one| one.name == *resource);
-                named.map(|one| one.kind.regions()).unwrap_or_default()
+                let named = manifest.resources.iter().find(|candidate| candidate.name == *resource);
+                named.map(|candidate| candidate.kind.regions()).unwrap_or_default()
             }
         }
     }
 
     /// Do the agents of `observer` ask about `region`?
-    pub fn is_asked_from(&self, observer: &RegionId, region: &RegionId) -> bool {
+    pub fn runs_from(&self, observer: &RegionId, region: &RegionId) -> bool {
         match self.from {
             Vantage::Own => observer == region,
             Vantage::Others => observer != region,

@@ -11,15 +11,15 @@ impl Manifest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::{maip, steered};
-    use crate::manifest::steps::{CustomStep, OnFailure, Place, STEP_TIMEOUT_DEFAULT, Side, Task};
+    use crate::fixtures::{health_routed, shop};
+    use crate::manifest::steps::{CustomStep, OnFailure, STEP_TIMEOUT_DEFAULT, StepPosition, Task, TaskRegion};
     use crate::planner::validation::check;
 
     #[track_caller]
-    fn needs(risk: Risk, mut manifest: Manifest, path: &str) {
+    fn assert_requires(risk: Risk, mut manifest: Manifest, path: &str) {
         manifest.accepted_risks = Risk::ALL.iter().copied().filter(|other| *other != risk).collect();
-        let found = check(&manifest);
-        let [problem] = found.as_slice() else { panic!("{found:?}") };
+        let problems = check(&manifest);
+        let [problem] = problems.as_slice() else { panic!("{problems:?}") };
         assert_eq!(problem.path, path);
         assert!(problem.hint.contains(&format!("`accepted-risks: [{}]`", risk.name())), "{}", problem.hint);
         manifest.accepted_risks = [risk].into();
@@ -27,7 +27,7 @@ mod tests {
     }
 
     #[test]
-    fn every_risk_has_its_name_in_the_list_of_the_manifests_words() {
+    fn every_risk_serializes_as_its_manifest_name() {
         for risk in Risk::ALL {
             assert_eq!(serde_json::json!(risk), risk.name());
         }
@@ -35,14 +35,14 @@ mod tests {
 
     #[test]
     fn a_name_that_follows_health_checks_is_refused_unless_its_risk_is_accepted() {
-        needs(Risk::Route53HealthFailOpen, steered(), "traffic[0].steer");
+        assert_requires(Risk::Route53HealthFailOpen, health_routed(), "traffic[0].steer");
     }
 
     #[test]
     fn a_step_that_switches_routing_controls_is_refused_unless_its_risk_is_accepted() {
         for line in ["arc-switch {target}", "cloud route53-recovery-cluster update-routing-control-states"] {
             let task = Task {
-                region: Side::Target,
+                region: TaskRegion::Target,
                 run: Some(line.to_owned()),
                 check: Some("arc-switch --show".to_owned()),
                 expect: None,
@@ -50,10 +50,11 @@ mod tests {
                 repeatable: true,
                 save: None,
                 timeout: STEP_TIMEOUT_DEFAULT,
-                on_failure: OnFailure::Hold,
+                on_failure: OnFailure::Block,
             };
-            let step = CustomStep { name: "controls".to_owned(), place: Place::Before("traffic".to_owned()), task };
-            needs(Risk::LateArcCall, Manifest { steps: vec![step], ..maip() }, "steps[0].run");
+            let step =
+                CustomStep { name: "controls".to_owned(), position: StepPosition::Before("traffic".to_owned()), task };
+            assert_requires(Risk::LateArcCall, Manifest { steps: vec![step], ..shop() }, "steps[0].run");
         }
     }
 }

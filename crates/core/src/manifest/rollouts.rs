@@ -18,7 +18,7 @@ pub struct RolloutSpec {
     #[schemars(with = "Name")]
     pub to: String,
     /// Shares of all traffic, one after the other.
-    pub steps: Vec<Stage>,
+    pub steps: Vec<RolloutStage>,
     /// Checks that must pass during the whole soak time. If one fails, the soak time starts again.
     #[serde(default)]
     #[schemars(with = "Vec<Name>")]
@@ -30,7 +30,7 @@ pub struct RolloutSpec {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Stage {
+pub struct RolloutStage {
     /// Its share of all traffic.
     #[schemars(range(min = 1, max = 100))]
     pub percent: u32,

@@ -37,7 +37,7 @@ pub enum RuleScope {
 #[schemars(extend("x-type" = "rule"))]
 pub enum Predicate {
     /// `regions-on >= 1`: at least this number of regions are healthy, not counting the one that is being left.
-    RegionsOn { at_least: u32 },
+    RegionsOn { min_regions: u32 },
     /// `traffic after promotion`: no step of the first kind begins before every step of the second is done. A kind is a
     /// word of [`KINDS`](crate::plan::KINDS) or the id of a step.
     After { step: String, before: String },
@@ -52,9 +52,9 @@ pub enum Predicate {
 const TABLE_PART_MAX: usize = 63;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{given:?} is not a rule: {hint}", hint = Predicate::HINT)]
+#[error("{input:?} is not a rule: {hint}", hint = Predicate::HINT)]
 pub struct PredicateError {
-    pub given: String,
+    pub input: String,
 }
 
 impl Predicate {
@@ -62,7 +62,7 @@ impl Predicate {
                             `items-equal(DATABASE, TABLE)`";
 
     /// Whether the rule needs measurements, which only the leader has.
-    pub const fn is_about_data(&self) -> bool {
+    pub const fn needs_measurements(&self) -> bool {
         match self {
             Self::RegionsOn { .. } | Self::Lag { .. } | Self::ItemsEqual { .. } => true,
             Self::After { .. } => false,
@@ -70,7 +70,7 @@ impl Predicate {
     }
 
     /// The subject under which counts for this rule are reported as signals.
-    pub fn counted(&self) -> Option<String> {
+    pub fn count_subject(&self) -> Option<String> {
         match self {
             Self::ItemsEqual { resource, table: None } => Some(format!("items/{resource}")),
             Self::ItemsEqual { resource, table: Some(table) } => Some(format!("items/{resource}/{table}")),
@@ -90,7 +90,7 @@ impl Predicate {
 impl fmt::Display for Predicate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::RegionsOn { at_least } => write!(f, "regions-on >= {at_least}"),
+            Self::RegionsOn { min_regions } => write!(f, "regions-on >= {min_regions}"),
             Self::After { step, before } => write!(f, "{step} after {before}"),
             Self::Lag { resource, below } => write!(f, "lag({resource}) < {}ms", below.as_millis()),
             Self::ItemsEqual { resource, table: None } => write!(f, "items-equal({resource})"),
@@ -102,16 +102,16 @@ impl fmt::Display for Predicate {
 impl FromStr for Predicate {
     type Err = PredicateError;
 
-    fn from_str(given: &str) -> Result<Self, PredicateError> {
-        parse(given.trim()).ok_or_else(|| PredicateError { given: given.chars().take(128).collect() })
+    fn from_str(input: &str) -> Result<Self, PredicateError> {
+        parse(input.trim()).ok_or_else(|| PredicateError { input: input.chars().take(128).collect() })
     }
 }
 
 impl TryFrom<String> for Predicate {
     type Error = PredicateError;
 
-    fn try_from(given: String) -> Result<Self, PredicateError> {
-        given.parse()
+    fn try_from(input: String) -> Result<Self, PredicateError> {
+        input.parse()
     }
 }
 
@@ -123,8 +123,8 @@ impl From<Predicate> for String {
 
 fn parse(text: &str) -> Option<Predicate> {
     if let Some(number) = text.strip_prefix("regions-on") {
-        let at_least = number.trim().strip_prefix(">=")?.trim().parse().ok()?;
-        return Some(Predicate::RegionsOn { at_least });
+        let min_regions = number.trim().strip_prefix(">=")?.trim().parse().ok()?;
+        return Some(Predicate::RegionsOn { min_regions });
     }
     if let Some(rest) = text.strip_prefix("lag(") {
         let (resource, rest) = rest.split_once(')')?;
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_rule_reads_back_as_it_was_written() {
-        for (given, written) in [
+        for (input, formatted) in [
             ("regions-on >= 2", "regions-on >= 2"),
             ("regions-on>=1", "regions-on >= 1"),
             ("traffic after promotion", "traffic after promotion"),
@@ -176,9 +176,9 @@ mod tests {
             ("items_equal(sessions)", "items-equal(sessions)"),
             ("items-equal( database,public.orders )", "items-equal(database, public.orders)"),
         ] {
-            let rule: Predicate = given.parse().expect("a rule");
-            assert_eq!(rule.to_string(), written);
-            assert_eq!(written.parse::<Predicate>(), Ok(rule));
+            let rule: Predicate = input.parse().expect("a rule");
+            assert_eq!(rule.to_string(), formatted);
+            assert_eq!(formatted.parse::<Predicate>(), Ok(rule));
         }
     }
 

@@ -19,7 +19,7 @@ pub struct CustomStep {
     #[schemars(with = "Name")]
     pub name: String,
     #[serde(flatten)]
-    pub place: Place,
+    pub position: StepPosition,
     #[serde(flatten)]
     pub task: Task,
 }
@@ -32,8 +32,8 @@ fn without_save(schema: &mut schemars::Schema) {
 /// The steps that it runs before or after: a kind of [`KINDS`](crate::plan::KINDS), or the id of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum Place {
-    /// Run it before these steps: look, fence, capacity, data, promotion, traffic, verify, notice, or the id of a step.
+pub enum StepPosition {
+    /// Run it before these steps: look, fence, capacity, data, promotion, traffic, verify, notification, or the id of a step.
     Before(#[schemars(with = "Name")] String),
     /// Run it right after these steps. switchover: only after a planned move, to drain the old region.
     After(#[schemars(with = "Name")] String),
@@ -41,12 +41,12 @@ pub enum Place {
 
 impl CustomStep {
     /// `after: switchover`: it ends connections in the old region, once a planned move is over. No failover has it.
-    pub fn drains(&self) -> bool {
-        matches!(&self.place, Place::After(anchor) if anchor == "switchover")
+    pub fn is_drain(&self) -> bool {
+        matches!(&self.position, StepPosition::After(anchor) if anchor == "switchover")
     }
 }
 
-impl Place {
+impl StepPosition {
     pub fn anchor(&self) -> &str {
         match self {
             Self::Before(anchor) | Self::After(anchor) => anchor,
@@ -60,7 +60,7 @@ impl Place {
 pub struct Task {
     /// Whose agents run it: source (the region that serves), target, or a region by name.
     #[schemars(with = "Name", extend("default" = "source"))]
-    pub region: Side,
+    pub region: TaskRegion,
     /// The command. It runs without a shell, and the agents' `[programs]` must allow it. {region}, {source} and {target}
     /// are replaced.
     pub run: Option<String>,
@@ -87,7 +87,7 @@ pub struct Task {
 /// The region whose agents run it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Side {
+pub enum TaskRegion {
     /// The region that serves when the plan is made.
     Source,
     /// The region that is moved to; in a procedure the other one of two.
@@ -101,7 +101,7 @@ pub enum Side {
 pub enum OnFailure {
     /// The run is held until a person decides.
     #[default]
-    Hold,
+    Block,
     /// The run continues without the step.
     Continue,
 }
@@ -130,14 +130,14 @@ pub struct ProcedureStep {
     #[schemars(with = "Name")]
     pub name: String,
     #[serde(flatten)]
-    pub does: Does,
+    pub action: ProcedureAction,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
-pub enum Does {
+pub enum ProcedureAction {
     Wait(Soak),
-    Approve(Question),
+    Approve(ApprovalPrompt),
     // Last, because a task has no required key: every step can be read as one.
     Task(Task),
 }
@@ -148,7 +148,7 @@ pub struct Soak {
     /// Wait for this time after the previous step, like 24h. Restarts do not matter.
     #[serde(alias = "wait")]
     #[schemars(rename = "wait")]
-    pub lasting: Duration,
+    pub duration: Duration,
     /// Checks that must pass during the wait. If one fails, the run is held.
     #[serde(default)]
     #[schemars(with = "Vec<Name>")]
@@ -157,7 +157,7 @@ pub struct Soak {
 
 /// The question that people answer before a run continues.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Question {
+pub struct ApprovalPrompt {
     /// Wait until a person with an enrolled key approves this text.
     #[serde(alias = "approve")]
     #[schemars(rename = "approve")]
@@ -171,7 +171,7 @@ pub struct Question {
     pub people: u32,
 }
 
-impl Side {
+impl TaskRegion {
     pub fn as_str(&self) -> &str {
         match self {
             Self::Source => "source",
@@ -181,8 +181,8 @@ impl Side {
     }
 
     /// Returns `None` if `given` is not a valid region name.
-    pub fn parse(given: &str) -> Option<Self> {
-        match given {
+    pub fn parse(input: &str) -> Option<Self> {
+        match input {
             "source" => Some(Self::Source),
             "target" => Some(Self::Target),
             region => RegionId::new(region).ok().map(Self::Region),
@@ -192,25 +192,25 @@ impl Side {
 
 impl Task {
     /// Its command lines, each with its manifest key.
-    pub fn lines(&self) -> impl Iterator<Item = (&'static str, &str)> {
+    pub fn command_lines(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let lines = [("run", &self.run), ("check", &self.check), ("undo", &self.undo)];
         lines.into_iter().filter_map(|(key, line)| Some((key, line.as_deref()?)))
     }
 }
 
-impl Question {
+impl ApprovalPrompt {
     /// A question that any one person may answer.
     pub fn new(text: impl Into<String>) -> Self {
         Self { text: text.into(), by: BTreeSet::new(), people: 1 }
     }
 
     /// `ann or bob`, `two people`.
-    pub fn whom(&self) -> String {
+    pub fn describe_approvers(&self) -> String {
         let names: Vec<&str> = self.by.iter().map(String::as_str).collect();
         match (names.as_slice(), self.people) {
             ([], 0 | 1) => "one person".to_owned(),
             ([], people) => format!("{people} people"),
-            ([one], _) => (*one).to_owned(),
+            ([name], _) => (*name).to_owned(),
             (several, people) if usize::try_from(people) == Ok(several.len()) => several.join(" and "),
             (several, 0 | 1) => several.join(" or "),
             (several, people) => format!("{people} of {}", several.join(", ")),
@@ -220,9 +220,9 @@ impl Question {
 
 impl ProcedureStep {
     pub fn task(&self) -> Option<&Task> {
-        match &self.does {
-            Does::Task(task) => Some(task),
-            Does::Wait(_) | Does::Approve(_) => None,
+        match &self.action {
+            ProcedureAction::Task(task) => Some(task),
+            ProcedureAction::Wait(_) | ProcedureAction::Approve(_) => None,
         }
     }
 }

@@ -28,38 +28,38 @@ pub struct Window {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{given:?} is not a window: {hint}", hint = Window::HINT)]
+#[error("{input:?} is not a window: {hint}", hint = Window::HINT)]
 pub struct WindowError {
-    pub given: String,
+    pub input: String,
 }
 
 impl Window {
     pub const HINT: &str = "write DAYS HH:MM-HH:MM in UTC, like `mon-fri 08:00-18:00` or `daily 22:00-02:00`";
 
     pub fn contains(&self, now: Timestamp) -> bool {
-        self.closes_after(now).is_some()
+        self.end_if_open(now).is_some()
     }
 
     /// The next moment after `now` at which it opens.
     pub fn next_opening(&self, now: Timestamp) -> Option<Timestamp> {
         let today = now.as_millis() / DAY_MS;
         (0..=7)
-            .filter_map(|ahead| self.on(today.checked_add(ahead)?))
+            .filter_map(|ahead| self.span_on(today.checked_add(ahead)?))
             .map(|(opens, _)| opens)
             .find(|opens| *opens > now.as_millis())
             .map(Timestamp::from_millis)
     }
 
     /// When it closes, if it is open now.
-    pub fn closes_after(&self, now: Timestamp) -> Option<Timestamp> {
+    pub fn end_if_open(&self, now: Timestamp) -> Option<Timestamp> {
         let day = now.as_millis() / DAY_MS;
-        let open = [Some(day), day.checked_sub(1)].into_iter().flatten().filter_map(|day| self.on(day));
+        let open = [Some(day), day.checked_sub(1)].into_iter().flatten().filter_map(|day| self.span_on(day));
         let mut now_open = open.filter(|(opens, closes)| (*opens..*closes).contains(&now.as_millis()));
         now_open.next().map(|(_, closes)| Timestamp::from_millis(closes))
     }
 
     /// When it is open on the day with this number since 1970, in milliseconds, if it opens on that day.
-    fn on(&self, day: u64) -> Option<(u64, u64)> {
+    fn span_on(&self, day: u64) -> Option<(u64, u64)> {
         let weekday = usize::try_from((day + FIRST_DAY) % 7).ok()?;
         if !*self.days.get(weekday)? {
             return None;
@@ -87,16 +87,16 @@ impl fmt::Display for Window {
 impl FromStr for Window {
     type Err = WindowError;
 
-    fn from_str(given: &str) -> Result<Self, WindowError> {
-        parse(given).ok_or_else(|| WindowError { given: given.chars().take(64).collect() })
+    fn from_str(input: &str) -> Result<Self, WindowError> {
+        parse(input).ok_or_else(|| WindowError { input: input.chars().take(64).collect() })
     }
 }
 
 impl TryFrom<String> for Window {
     type Error = WindowError;
 
-    fn try_from(given: String) -> Result<Self, WindowError> {
-        given.parse()
+    fn try_from(input: String) -> Result<Self, WindowError> {
+        input.parse()
     }
 }
 
@@ -106,10 +106,10 @@ impl From<Window> for String {
     }
 }
 
-fn parse(given: &str) -> Option<Window> {
-    let (days, hours) = given.trim().split_once(' ')?;
+fn parse(input: &str) -> Option<Window> {
+    let (days, hours) = input.trim().split_once(' ')?;
     let (opens, closes) = hours.trim().split_once('-')?;
-    let (opens, closes) = (clock(opens)?, clock(closes)?);
+    let (opens, closes) = (parse_time(opens)?, parse_time(closes)?);
     (opens < DAY_MINUTES && opens != closes).then_some(Window { days: weekdays(days)?, opens, closes })
 }
 
@@ -131,7 +131,7 @@ fn weekdays(text: &str) -> Option<[bool; 7]> {
     Some(days)
 }
 
-fn clock(text: &str) -> Option<u32> {
+fn parse_time(text: &str) -> Option<u32> {
     let (hours, minutes) = text.split_once(':')?;
     let number = |text: &str| (text.len() == 2).then(|| text.parse::<u32>().ok()).flatten();
     let (hours, minutes) = (number(hours)?, number(minutes)?);
@@ -167,11 +167,11 @@ mod tests {
         let night = window("fri 22:00-02:00");
         assert!(night.contains(at(4, 23, 0)) && night.contains(at(5, 1, 59)));
         assert!(!night.contains(at(4, 1, 0)) && !night.contains(at(5, 22, 30)));
-        assert_eq!(night.closes_after(at(4, 23, 0)), Some(at(5, 2, 0)));
+        assert_eq!(night.end_if_open(at(4, 23, 0)), Some(at(5, 2, 0)));
     }
 
     #[test]
-    fn the_next_opening_is_looked_for_a_week_ahead() {
+    fn the_next_opening_is_searched_up_to_a_week_ahead() {
         assert_eq!(window("mon 08:00-09:00").next_opening(at(0, 8, 0)), Some(at(7, 8, 0)));
         assert_eq!(window("fri-mon 08:00-09:00").next_opening(at(1, 0, 0)), Some(at(4, 8, 0)));
         assert_eq!(window("daily 00:00-24:00").next_opening(at(1, 5, 0)), Some(at(2, 0, 0)));
@@ -179,13 +179,13 @@ mod tests {
 
     #[test]
     fn a_window_reads_back_as_it_was_written_and_nonsense_is_refused() {
-        for (given, written) in [
+        for (input, formatted) in [
             ("mon-fri 08:00-18:00", "mon,tue,wed,thu,fri 08:00-18:00"),
             ("daily 22:00-02:00", "daily 22:00-02:00"),
             ("sat,sun 00:00-24:00", "sat,sun 00:00-24:00"),
         ] {
-            assert_eq!(window(given).to_string(), written);
-            assert_eq!(window(written), window(given));
+            assert_eq!(window(input).to_string(), formatted);
+            assert_eq!(window(formatted), window(input));
         }
         for bad in ["", "mon", "mon 8:00-9:00", "mon 08:00-08:00", "mun 08:00-09:00", "mon 24:00-25:00", "mon 08:00"] {
             assert!(bad.parse::<Window>().is_err(), "{bad:?} must be refused");

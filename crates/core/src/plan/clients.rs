@@ -14,10 +14,10 @@ use crate::manifest::{Manifest, RecordData, TrafficRecord, WriterMode};
 use crate::model::aws::elb;
 use crate::model::ids::RegionId;
 
-pub use crate::manifest::clients::{Clients, MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT, Moved};
+pub use crate::manifest::clients::{Clients, DRAIN_THRESHOLD_DEFAULT, DRAIN_TIMEOUT_DEFAULT, DrainPolicy};
 
 /// A client that takes longer than this gets a warning, since people will suspect a fault.
-pub const SOON: Duration = Duration::from_secs(60);
+pub const RECOVERY_WARNING_THRESHOLD: Duration = Duration::from_secs(60);
 /// Route 53 answers an alias of a load balancer with this TTL.
 const ALIAS_TTL: Duration = Duration::from_secs(60);
 /// The TTL of the names in the measurements.
@@ -25,22 +25,22 @@ const MEASURED_TTL: Duration = Duration::from_secs(5);
 
 /// One kind of client, as it was measured.
 #[derive(Debug)]
-pub struct Client {
+pub struct ClientProfile {
     pub name: &'static str,
-    pub measured: Measured,
+    pub measured: RecoveryMeasurements,
     /// The settings that make the client follow sooner.
     pub setting: &'static str,
 }
 
 /// Seconds until a client works with the new region. None: it never did, or not within three minutes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Measured {
+pub enum RecoveryMeasurements {
     /// An HTTP or gRPC client, or a proxy.
     Web {
         /// The old region continues to serve, as after a planned move.
         planned: Option<u64>,
         /// The old address falls silent, as when a region is lost.
-        silent: Option<u64>,
+        blackholed: Option<u64>,
     },
     /// A PostgreSQL client.
     Database {
@@ -49,21 +49,30 @@ pub enum Measured {
         /// The fence ends its sessions, and drops what it sends from then on.
         dropped: Option<u64>,
         /// The old address falls silent, and its sessions are never ended.
-        silent: Option<u64>,
+        blackholed: Option<u64>,
     },
 }
 
-const fn web(name: &'static str, planned: Option<u64>, silent: Option<u64>, setting: &'static str) -> Client {
-    Client { name, measured: Measured::Web { planned, silent }, setting }
+const fn web(
+    name: &'static str,
+    planned: Option<u64>,
+    blackholed: Option<u64>,
+    setting: &'static str,
+) -> ClientProfile {
+    ClientProfile { name, measured: RecoveryMeasurements::Web { planned, blackholed }, setting }
 }
 
-const fn database(name: &'static str, [refused, dropped, silent]: [Option<u64>; 3], setting: &'static str) -> Client {
-    Client { name, measured: Measured::Database { refused, dropped, silent }, setting }
+const fn database(
+    name: &'static str,
+    [refused, dropped, blackholed]: [Option<u64>; 3],
+    setting: &'static str,
+) -> ClientProfile {
+    ClientProfile { name, measured: RecoveryMeasurements::Database { refused, dropped, blackholed }, setting }
 }
 
 /// 938 s are `net.ipv4.tcp_retries2` = 15, 134 s are `net.ipv4.tcp_syn_retries` = 6: Linux's defaults. A pool with four
 /// connections waits for one after the other.
-pub const CLIENTS: &[Client] = &[
+pub const CLIENTS: &[ClientProfile] = &[
     web("aiohttp", None, Some(301), "`ClientTimeout(total=10, sock_connect=3)`"),
     web("apache-httpclient", None, Some(938), "connect and socket time-outs; `networkaddress.cache.ttl=5`"),
     web("apache-httpd", Some(27), Some(30), "`addressttl=5` of `ProxyPass`: without it requests go to both regions"),
@@ -136,7 +145,7 @@ pub const NAMES: [&str; CLIENTS.len()] = {
 /// How soon a client works with the new region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Reach {
+pub enum RecoveryTime {
     Within(Duration),
     /// Not until somebody ends its connections or restarts it.
     Never,
@@ -144,73 +153,80 @@ pub enum Reach {
 
 /// How a move affects the clients of one kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Forecast {
+pub struct ClientForecast {
     pub client: &'static str,
     /// After a planned move, with the manifest's fence and TTL.
-    pub planned: Reach,
+    pub planned: RecoveryTime,
     /// When the old region is lost.
-    pub lost: Reach,
+    pub region_loss: RecoveryTime,
     pub setting: &'static str,
 }
 
-impl Reach {
-    fn from_measured(measured: Option<u64>, more: Duration) -> Self {
-        measured.map_or(Self::Never, |seconds| Self::Within(Duration::from_secs(seconds).saturating_add(more)))
+impl RecoveryTime {
+    fn from_measured(measured: Option<u64>, extra_ttl: Duration) -> Self {
+        measured.map_or(Self::Never, |seconds| Self::Within(Duration::from_secs(seconds).saturating_add(extra_ttl)))
     }
 
-    pub fn is_soon(self) -> bool {
-        matches!(self, Self::Within(time) if time <= SOON)
+    pub fn is_fast(self) -> bool {
+        matches!(self, Self::Within(time) if time <= RECOVERY_WARNING_THRESHOLD)
     }
 
     /// `up to 15 min 38 s`, or the given text for "never".
-    pub fn in_words(self, never: &str) -> String {
+    pub fn describe(self, never: &str) -> String {
         match self {
-            Self::Within(time) => format!("up to {}", words(time)),
+            Self::Within(time) => format!("up to {}", format_duration(time)),
             Self::Never => never.to_owned(),
         }
     }
 }
 
-impl Forecast {
+impl ClientForecast {
     /// Whether the interruption is too short to matter.
-    pub fn is_well(&self) -> bool {
-        self.planned.is_soon() && self.lost.is_soon()
+    pub fn is_acceptable(&self) -> bool {
+        self.planned.is_fast() && self.region_loss.is_fast()
     }
 
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let planned = match self.planned {
-            Reach::Within(time) => format!("after a planned move it needs up to {}", words(time)),
-            Reach::Never => "after a planned move it stays in the old region until its connections end".to_owned(),
+            RecoveryTime::Within(time) => format!("after a planned move it needs up to {}", format_duration(time)),
+            RecoveryTime::Never => {
+                "after a planned move it stays in the old region until its connections end".to_owned()
+            }
         };
-        let lost = match self.lost {
-            Reach::Within(time) => format!("when the old region is lost it hangs for up to {}", words(time)),
-            Reach::Never => "when the old region is lost it fails until it is started again".to_owned(),
+        let region_loss = match self.region_loss {
+            RecoveryTime::Within(time) => {
+                format!("when the old region is lost it hangs for up to {}", format_duration(time))
+            }
+            RecoveryTime::Never => "when the old region is lost it fails until it is started again".to_owned(),
         };
-        format!("{planned}; {lost}")
+        format!("{planned}; {region_loss}")
     }
 }
 
 /// How a move affects each kind of client that the manifest names.
-pub fn forecast(manifest: &Manifest) -> Vec<Forecast> {
-    let named = manifest.clients.kinds.iter();
-    let known = named.filter_map(|name| CLIENTS.iter().find(|client| client.name == name));
-    let more = ttl(manifest).saturating_sub(MEASURED_TTL);
+pub fn forecast(manifest: &Manifest) -> Vec<ClientForecast> {
+    let kinds = manifest.clients.kinds.iter();
+    let profiles = kinds.filter_map(|name| CLIENTS.iter().find(|client| client.name == name));
+    let extra_ttl = ttl(manifest).saturating_sub(MEASURED_TTL);
     let drops = drops_packets(manifest);
-    let of = |client: &'static Client| {
-        let (planned, lost) = match client.measured {
-            Measured::Web { planned, silent } => {
-                (Reach::from_measured(planned, more), Reach::from_measured(silent, Duration::ZERO))
-            }
-            Measured::Database { dropped, silent, .. } if drops => {
-                (Reach::from_measured(dropped, Duration::ZERO), Reach::from_measured(silent, Duration::ZERO))
-            }
-            Measured::Database { refused, silent, .. } => {
-                (Reach::from_measured(refused, more), Reach::from_measured(silent, Duration::ZERO))
-            }
+    let forecast_for = |client: &'static ClientProfile| {
+        let (planned, region_loss) = match client.measured {
+            RecoveryMeasurements::Web { planned, blackholed } => (
+                RecoveryTime::from_measured(planned, extra_ttl),
+                RecoveryTime::from_measured(blackholed, Duration::ZERO),
+            ),
+            RecoveryMeasurements::Database { dropped, blackholed, .. } if drops => (
+                RecoveryTime::from_measured(dropped, Duration::ZERO),
+                RecoveryTime::from_measured(blackholed, Duration::ZERO),
+            ),
+            RecoveryMeasurements::Database { refused, blackholed, .. } => (
+                RecoveryTime::from_measured(refused, extra_ttl),
+                RecoveryTime::from_measured(blackholed, Duration::ZERO),
+            ),
         };
-        Forecast { client: client.name, planned, lost, setting: client.setting }
+        ClientForecast { client: client.name, planned, region_loss, setting: client.setting }
     };
-    known.map(of).collect()
+    profiles.map(forecast_for).collect()
 }
 
 /// Whether the fence of a database drops its clients' packets.
@@ -235,17 +251,17 @@ pub fn longest_ttl<'a>(names: impl Iterator<Item = &'a TrafficRecord>) -> Durati
 
 /// Describes the clients that stay on the load balancers of `region` after a DNS change, and what moves them. The times
 /// are AWS's defaults; the actual settings are not read.
-pub fn stay_connected(manifest: &Manifest, region: &RegionId) -> Vec<String> {
+pub fn persistent_connection_warnings(manifest: &Manifest, region: &RegionId) -> Vec<String> {
     let sets = manifest.traffic.iter().filter_map(|record| record.active.get(region)).flatten();
     let hosts = sets.flat_map(|set| match &set.data {
         RecordData::Alias { dns_name, .. } => std::slice::from_ref(dns_name),
         RecordData::Values { values, .. } => values.as_slice(),
     });
-    let own = hosts.filter(|host| elb::region_of(host) == Some(region.as_str()));
-    let own: BTreeSet<(bool, &str)> =
-        own.filter_map(|host| Some((elb::metrics_of(host)?.is_network, elb::name_of(host)?))).collect();
-    let is_drained = manifest.steps.iter().any(CustomStep::drains);
-    let warnings = own.into_iter().filter(|(is_network, _)| !(*is_network && is_drained)).map(|(is_network, name)| match is_network {
+    let balancers = hosts.filter(|host| elb::region_of(host) == Some(region.as_str()));
+    let balancers: BTreeSet<(bool, &str)> =
+        balancers.filter_map(|host| Some((elb::metrics_of(host)?.is_network, elb::name_of(host)?))).collect();
+    let is_drained = manifest.steps.iter().any(CustomStep::is_drain);
+    let warnings = balancers.into_iter().filter(|(is_network, _)| !(*is_network && is_drained)).map(|(is_network, name)| match is_network {
         false => format!(
             "clients that stay connected to load balancer {name} use {region} for up to an hour after a planned move: set its \
              `client_keep_alive.seconds` (3600 unless it was changed) to 60 an hour before"
@@ -261,7 +277,7 @@ pub fn stay_connected(manifest: &Manifest, region: &RegionId) -> Vec<String> {
 }
 
 /// `45 s`, `15 min 38 s`.
-fn words(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     let seconds = time.as_secs();
     match (seconds / 60, seconds % 60) {
         (0, rest) => format!("{rest} s"),
@@ -273,33 +289,33 @@ fn words(time: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::maip;
+    use crate::fixtures::shop;
     use crate::manifest::clients::Clients;
 
-    fn named(kinds: &[&str]) -> Manifest {
+    fn with_clients(kinds: &[&str]) -> Manifest {
         let kinds = kinds.iter().map(|name| (*name).to_owned()).collect();
-        Manifest { clients: Clients { kinds, moved: None }, ..maip() }
+        Manifest { clients: Clients { kinds, drain: None }, ..shop() }
     }
 
-    fn planned(manifest: &Manifest) -> Vec<Reach> {
-        forecast(manifest).into_iter().map(|one| one.planned).collect()
+    fn planned(manifest: &Manifest) -> Vec<RecoveryTime> {
+        forecast(manifest).into_iter().map(|entry| entry.planned).collect()
     }
 
     #[test]
-    fn who_stays_connected_to_a_load_balancer_is_told_with_what_moves_them() {
-        let mut manifest = maip();
+    fn persistent_load_balancer_connections_get_a_warning_with_the_fix() {
+        let mut manifest = shop();
         let east = crate::fixtures::region(crate::fixtures::EAST);
-        assert_eq!(stay_connected(&manifest, &east), Vec::<String>::new(), "whose region is not known");
-        let mut of = |host: &str| {
+        assert_eq!(persistent_connection_warnings(&manifest, &east), Vec::<String>::new(), "whose region is not known");
+        let mut warnings_for = |host: &str| {
             for set in manifest.traffic.iter_mut().filter_map(|record| record.active.get_mut(&east)).flatten() {
                 let values = vec![host.to_owned()];
                 set.data = RecordData::Values { ttl_seconds: 60, values };
             }
-            stay_connected(&manifest, &east).join("")
+            persistent_connection_warnings(&manifest, &east).join("")
         };
-        assert!(of("maip-12.us-east-1.elb.amazonaws.com").contains("`client_keep_alive.seconds`"));
-        assert!(of("maip-12.elb.us-east-1.amazonaws.com").contains("connection_termination"));
-        assert_eq!(of("maip-12.us-west-2.elb.amazonaws.com"), "", "that of another region");
+        assert!(warnings_for("shop-12.us-east-1.elb.amazonaws.com").contains("`client_keep_alive.seconds`"));
+        assert!(warnings_for("shop-12.elb.us-east-1.amazonaws.com").contains("connection_termination"));
+        assert_eq!(warnings_for("shop-12.us-west-2.elb.amazonaws.com"), "", "that of another region");
     }
 
     #[test]
@@ -312,19 +328,19 @@ mod tests {
 
     #[test]
     fn a_fence_that_drops_packets_costs_database_clients_more_than_one_that_refuses() {
-        let dropped = named(&["psycopg"]);
-        assert_eq!(planned(&dropped), [Reach::Within(Duration::from_secs(136))]);
-        let refused = Manifest { resources: Vec::new(), ..named(&["psycopg"]) };
-        assert_eq!(planned(&refused), [Reach::Within(Duration::from_secs(56))], "1 s, and 55 s more of TTL");
+        let dropped = with_clients(&["psycopg"]);
+        assert_eq!(planned(&dropped), [RecoveryTime::Within(Duration::from_secs(136))]);
+        let refused = Manifest { resources: Vec::new(), ..with_clients(&["psycopg"]) };
+        assert_eq!(planned(&refused), [RecoveryTime::Within(Duration::from_secs(56))], "1 s, and 55 s more of TTL");
     }
 
     #[test]
     fn clients_that_stay_connected_stay_in_the_old_region() {
-        let found = forecast(&named(&["jvm", "envoy"]));
-        assert_eq!(found.iter().map(|one| one.planned.is_soon()).collect::<Vec<_>>(), [false, true]);
-        assert!(!found[0].is_well() && found[1].is_well());
+        let forecasts = forecast(&with_clients(&["jvm", "envoy"]));
+        assert_eq!(forecasts.iter().map(|entry| entry.planned.is_fast()).collect::<Vec<_>>(), [false, true]);
+        assert!(!forecasts[0].is_acceptable() && forecasts[1].is_acceptable());
         assert_eq!(
-            found[0].in_words(),
+            forecasts[0].describe(),
             "after a planned move it stays in the old region until its connections end; when the old region is lost it hangs \
              for up to 15 min 38 s"
         );

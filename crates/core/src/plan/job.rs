@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::model::ids::{RegionId, RunId, ServiceId, StepId, Token};
 use crate::model::problem::Problem;
 use crate::model::time::Timestamp;
-use crate::plan::{Action, Direction, Retry};
+use crate::plan::{Action, Direction, RetryPolicy};
 
-/// The key in a notice's evidence whose value describes the expected and the measured loss.
-pub const NOTICE_LOSS: &str = "loss";
+/// The key in a notification's evidence whose value describes the expected and the measured loss.
+pub const NOTIFICATION_LOSS: &str = "loss";
 
 /// Everything that an executor receives about one intent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub struct Job {
     pub action: Action,
     /// Time left for the whole step when the offer was sent.
     pub time_left: Duration,
-    pub retry: Retry,
+    pub retry: RetryPolicy,
     /// An earlier attempt at the same effect may have sent its call at this time (leader's clock).
     pub maybe_sent_since: Option<Timestamp>,
     /// The mesh's time when the job was offered. In the copy for a provider: the current mesh time, if the agent has
@@ -45,8 +45,8 @@ impl Job {
     /// The job as passed to a provider: with the current mesh time, and with this intent's own doubtful call, which
     /// only this agent knows about. That call was dated by the wall clock, so the time of the offer is used if it is
     /// earlier.
-    pub fn for_provider(&self, doubtful_since: Option<Timestamp>, mesh_now: Option<Timestamp>) -> Self {
-        let own = doubtful_since.map(|at| self.mesh_time.map_or(at, |offered| offered.min(at)));
+    pub fn for_provider(&self, unknown_since: Option<Timestamp>, mesh_now: Option<Timestamp>) -> Self {
+        let own = unknown_since.map(|at| self.mesh_time.map_or(at, |offered| offered.min(at)));
         Self { maybe_sent_since: self.maybe_sent_since.or(own), mesh_time: mesh_now, ..self.clone() }
     }
 }
@@ -61,7 +61,7 @@ pub const ENDED_CLIENTS: &str = "ended_clients";
 
 /// The state of a job's resource, as the provider shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Observation {
+pub enum ResourceObservation {
     /// The resource was read back in the desired terminal state. `read_back` is JSON.
     Satisfied { read_back: String },
     /// The call can be made now. `before` is JSON of what it would replace; the call gets it back.
@@ -73,22 +73,22 @@ pub enum Observation {
     /// Blocked, because the provider refused to report the state of the resource.
     Denied { reason: Problem },
     /// Blocked, because the target's database has no primary: somebody may have promoted it by hand, and clients may write there.
-    WritesAlone { reason: Problem },
+    Standalone { reason: Problem },
     /// A newer mutation has already been applied.
-    Superseded { found: String },
+    Superseded { current: String },
     /// An earlier call may or may not have been applied, the provider cannot tell, and repeating is not safe.
     Ambiguous { reason: String },
     /// The provider did not answer.
     Unreadable { reason: String },
 }
 
-impl Observation {
+impl ResourceObservation {
     pub fn blocked(reason: impl Into<Problem>) -> Self {
         Self::Blocked { reason: reason.into() }
     }
 
-    pub fn writes_alone(reason: impl Into<Problem>) -> Self {
-        Self::WritesAlone { reason: reason.into() }
+    pub fn standalone(reason: impl Into<Problem>) -> Self {
+        Self::Standalone { reason: reason.into() }
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Action, PROGRAM_LIFETIME, ResourceStep, Role, System};
-use crate::kinds::dns::{Mechanism, RecordStep};
-use crate::kinds::{FenceUse, StepProperties};
+use super::{Action, PROGRAM_LIFETIME, ResourceStep, StepRole, TargetSystem};
+use crate::kinds::dns::{RecordStep, RoutingMechanism};
+use crate::kinds::{FencePurpose, StepProperties};
 
 impl Action {
     pub const fn as_resource(&self) -> Option<&ResourceStep> {
@@ -12,7 +12,7 @@ impl Action {
     }
 
     pub fn properties(&self) -> StepProperties {
-        if self.system() == System::Program {
+        if self.system() == TargetSystem::Program {
             return StepProperties { call_lifetime: PROGRAM_LIFETIME, ..StepProperties::DEFAULT };
         }
         self.as_resource().map_or(StepProperties::DEFAULT, |step| step.properties())
@@ -30,28 +30,28 @@ impl Action {
 
     /// Whether the provider itself refuses the call if a newer change exists. Otherwise an outstanding call must expire
     /// before the next one on the same resource.
-    pub fn provider_checked(&self) -> bool {
+    pub fn is_provider_checked(&self) -> bool {
         self.properties().provider_checked
     }
 
     /// Whether observing this fence shows if its database accepts writes.
-    pub fn shows_writer(&self) -> bool {
-        self.as_resource().is_some_and(|step| step.role() == Role::Fence && !step.properties().completes_fence)
+    pub fn detects_writer(&self) -> bool {
+        self.as_resource().is_some_and(|step| step.role() == StepRole::Fence && !step.properties().completes_fence)
     }
 
     /// Whether this check shows if the target's database is still a replica.
     pub fn checks_replica(&self) -> bool {
-        self.role() == Role::LookAtTarget && !self.properties().managed_handover
+        self.role() == StepRole::TargetPreflight && !self.properties().managed_switchover
     }
 
     /// Whether it acts on data that every region writes.
-    pub fn is_of_multi_writer(&self) -> bool {
+    pub fn is_multi_writer(&self) -> bool {
         self.properties().multi_writer
     }
 
     /// Whether it checks the target's copy of the data.
-    pub fn looks_at_replica(&self) -> bool {
-        matches!((self.role(), self.is_of_multi_writer()), (Role::LookAtTarget, _) | (Role::Look, true))
+    pub fn is_replica_preflight(&self) -> bool {
+        matches!((self.role(), self.is_multi_writer()), (StepRole::TargetPreflight, _) | (StepRole::Preflight, true))
     }
 
     /// The name of the snapshot that it makes.
@@ -65,22 +65,22 @@ impl Action {
     }
 
     /// Whether it checks that a name can be moved.
-    pub fn looks_at_name(&self) -> bool {
-        self.role() == Role::Look && self.record().is_some()
+    pub fn is_dns_preflight(&self) -> bool {
+        self.role() == StepRole::Preflight && self.record().is_some()
     }
 
     /// The DNS name that it moves by this mechanism.
-    pub fn moves_by(&self, mechanism: Mechanism) -> Option<RecordStep<'_>> {
-        self.record().filter(|name| self.mutates() && name.steer.mechanism() == mechanism)
+    pub fn record_routed_by(&self, mechanism: RoutingMechanism) -> Option<RecordStep<'_>> {
+        self.record().filter(|name| self.mutates() && name.routing.mechanism() == mechanism)
     }
 
     /// The DNS name whose record sets it replaces.
-    pub fn published(&self) -> Option<RecordStep<'_>> {
-        self.record().filter(|name| self.mutates() && name.steer.changes_records())
+    pub fn replaced_record(&self) -> Option<RecordStep<'_>> {
+        self.record().filter(|name| self.mutates() && name.routing.changes_records())
     }
 
     /// Adapts a fence to a use outside a move.
-    pub(crate) fn adapt_fence(&mut self, usage: FenceUse) {
+    pub(crate) fn adapt_fence(&mut self, usage: FencePurpose) {
         if let Some(adapted) = self.as_resource().and_then(|step| step.fence_for(usage)) {
             *self = adapted.into();
         }

@@ -5,10 +5,10 @@
 
 use super::Action;
 
-pub use crate::model::role::Role;
+pub use crate::model::role::StepRole;
 
 /// The names that manifests use for groups of steps, with their rank. In every plan, a lower rank comes first.
-pub const KINDS: &[(&str, u8)] = &[
+pub const STEP_KINDS: &[(&str, u8)] = &[
     ("look", 0),
     ("fence", 1),
     ("promotion", 2),
@@ -16,12 +16,12 @@ pub const KINDS: &[(&str, u8)] = &[
     ("data", 1),
     ("traffic", 3),
     ("verify", 4),
-    ("notice", 5),
+    ("notification", 5),
 ];
 
 /// The system that carries out an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum System {
+pub enum TargetSystem {
     /// The coordinators themselves, by a commit.
     Mesh,
     /// The resolvers of a region.
@@ -38,33 +38,33 @@ pub enum System {
 }
 
 impl Action {
-    pub fn role(&self) -> Role {
+    pub fn role(&self) -> StepRole {
         match self {
-            Self::HookFence { .. } => Role::Fence,
-            Self::Grant => Role::Grant,
-            Self::HookUnfence { .. } => Role::Admit,
-            Self::HttpVerify { .. } => Role::Verify,
-            Self::ClientsLeave { .. } | Self::ResolversAnswer { .. } => Role::Clients,
-            Self::SnsNotify { .. } | Self::Notify { .. } => Role::Notify,
-            Self::RunProgram { program } if program.run.is_empty() => Role::CustomCheck,
-            Self::RunProgram { .. } => Role::Custom,
-            Self::Wait { .. } | Self::Approve { .. } | Self::OtherRun { .. } | Self::Rehearse => Role::Pause,
+            Self::HookFence { .. } => StepRole::Fence,
+            Self::Grant => StepRole::Grant,
+            Self::HookUnfence { .. } => StepRole::Unfence,
+            Self::HttpVerify { .. } => StepRole::Verify,
+            Self::AwaitClientDrain { .. } | Self::AwaitDnsPropagation { .. } => StepRole::Drain,
+            Self::SnsNotify { .. } | Self::Notify { .. } => StepRole::Notify,
+            Self::RunProgram { program } if program.run.is_empty() => StepRole::CustomCheck,
+            Self::RunProgram { .. } => StepRole::Custom,
+            Self::Wait { .. } | Self::Approve { .. } | Self::ChildRun { .. } | Self::Preflight => StepRole::Pause,
             Self::Resource(step) => step.role(),
         }
     }
 
-    pub const fn system(&self) -> System {
+    pub const fn system(&self) -> TargetSystem {
         match self {
-            Self::Grant | Self::Wait { .. } | Self::Approve { .. } | Self::OtherRun { .. } | Self::Rehearse => {
-                System::Mesh
+            Self::Grant | Self::Wait { .. } | Self::Approve { .. } | Self::ChildRun { .. } | Self::Preflight => {
+                TargetSystem::Mesh
             }
-            Self::ResolversAnswer { .. } => System::Dns,
-            Self::ClientsLeave { .. } => System::Cloudwatch,
-            Self::HookFence { .. } | Self::HookUnfence { .. } => System::Hook,
-            Self::HttpVerify { .. } | Self::Notify { .. } => System::Http,
-            Self::SnsNotify { .. } => System::Sns,
-            Self::RunProgram { .. } => System::Program,
-            Self::Resource(_) => System::Resource,
+            Self::AwaitDnsPropagation { .. } => TargetSystem::Dns,
+            Self::AwaitClientDrain { .. } => TargetSystem::Cloudwatch,
+            Self::HookFence { .. } | Self::HookUnfence { .. } => TargetSystem::Hook,
+            Self::HttpVerify { .. } | Self::Notify { .. } => TargetSystem::Http,
+            Self::SnsNotify { .. } => TargetSystem::Sns,
+            Self::RunProgram { .. } => TargetSystem::Program,
+            Self::Resource(_) => TargetSystem::Resource,
         }
     }
 
@@ -74,12 +74,12 @@ impl Action {
     }
 
     /// Whether it enables writes in a region.
-    pub fn lets_write(&self) -> bool {
-        self.role().lets_write()
+    pub fn enables_writes(&self) -> bool {
+        self.role().enables_writes()
     }
 
     /// Whether it makes a region's database writable.
     pub fn is_promotion(&self) -> bool {
-        matches!(self.role(), Role::Promote)
+        matches!(self.role(), StepRole::Promote)
     }
 }

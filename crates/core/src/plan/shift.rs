@@ -10,7 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::problems::RECORD_SETS_MAX;
-use crate::manifest::{Manifest, RecordKind, RecordSet, Routing, StandbyServes, TrafficRecord, WriterMode};
+use crate::manifest::{Manifest, RecordKind, RecordSet, RoutingPolicy, StandbyServes, TrafficRecord, WriterMode};
 use crate::model::ids::RegionId;
 use crate::plan::Action;
 
@@ -54,12 +54,12 @@ impl Shares {
     }
 
     /// Like [`Shares::new`], but an empty map means no shift.
-    pub fn read(weights: BTreeMap<String, u32>) -> Result<Self, SharesError> {
+    pub fn from_weights(weights: BTreeMap<String, u32>) -> Result<Self, SharesError> {
         if weights.is_empty() { Ok(Self::default()) } else { Self::new(weights) }
     }
 
     /// All clients go to one destination.
-    pub fn whole(destination: &str) -> Self {
+    pub fn all_to(destination: &str) -> Self {
         Self(BTreeMap::from([(destination.to_owned(), 100)]))
     }
 
@@ -83,33 +83,33 @@ impl Shares {
     }
 
     /// The one that gets everything, if there is one.
-    pub fn sole(&self) -> Option<&str> {
+    pub fn sole_destination(&self) -> Option<&str> {
         let mut names = self.0.keys();
         names.next().filter(|_| self.0.len() == 1).map(String::as_str)
     }
 
     /// Does `destination` get a larger part here than in `before`?
     pub(crate) fn gains(&self, destination: &str, before: &Self) -> bool {
-        let weight = |of: &Self| u64::from(of.0.get(destination).copied().unwrap_or_default());
+        let weight = |shares: &Self| u64::from(shares.0.get(destination).copied().unwrap_or_default());
         weight(self) * u64::from(before.total()) > weight(before) * u64::from(self.total())
     }
 
     /// `90 %`, or with one decimal if it is not a whole number.
     pub fn percent(&self, destination: &str) -> String {
-        self.in_hundredths(self.0.get(destination).copied().unwrap_or_default())
+        self.format_percent(self.0.get(destination).copied().unwrap_or_default())
     }
 
     /// What all destinations in one region get together.
     pub fn percent_in(&self, manifest: &Manifest, region: &RegionId) -> String {
-        self.in_hundredths(self.weight_in(manifest, region))
+        self.format_percent(self.weight_in(manifest, region))
     }
 
     pub(crate) fn weight_in(&self, manifest: &Manifest, region: &RegionId) -> u32 {
-        let there = self.0.iter().filter(|(name, _)| manifest.region_of(name) == Some(region));
-        there.map(|(_, weight)| weight).sum()
+        let in_region = self.0.iter().filter(|(name, _)| manifest.region_of(name) == Some(region));
+        in_region.map(|(_, weight)| weight).sum()
     }
 
-    fn in_hundredths(&self, weight: u32) -> String {
+    fn format_percent(&self, weight: u32) -> String {
         match (weight * 1000).checked_div(self.total()).unwrap_or_default() {
             tenths if tenths % 10 == 0 => format!("{} %", tenths / 10),
             tenths => format!("{}.{} %", tenths / 10, tenths % 10),
@@ -141,18 +141,18 @@ impl Manifest {
 /// May these be the shares of a service that is active in `active`? Says why not, and what to do.
 pub fn check(manifest: &Manifest, active: &RegionId, shares: &Shares) -> Result<(), String> {
     let id = &manifest.service;
-    let is_shared = *shares != Shares::whole(active.as_str());
+    let is_shared = *shares != Shares::all_to(active.as_str());
     for record in manifest.shared_names().filter(|_| is_shared) {
-        if let Some(reason) = record.steer.provider().refuses_weights(id, record) {
+        if let Some(reason) = record.routing.provider().weights_unsupported_reason(id, record) {
             return Err(reason);
         }
     }
     for destination in shares.0.keys() {
         let Some(region) = manifest.region_of(destination) else {
-            let known: Vec<&str> = manifest.destinations().into_iter().collect();
+            let destinations: Vec<&str> = manifest.destinations().into_iter().collect();
             return Err(format!(
                 "{id} has no region and no variant {destination}: its traffic can go to {}",
-                known.join(", ")
+                destinations.join(", ")
             ));
         };
         let reads_only = manifest.writer == WriterMode::Single && region != active;
@@ -180,7 +180,7 @@ fn fence_of_all_requests<'m>(manifest: &'m Manifest, region: &RegionId) -> Optio
 }
 
 /// One record set of the mixture, with its exact part.
-struct Part {
+struct WeightedSet {
     set: RecordSet,
     part: u128,
 }
@@ -188,11 +188,11 @@ struct Part {
 /// All record sets of the name with these shares. One destination alone has exactly what the manifest says for it, without
 /// weights.
 pub fn answers(manifest: &Manifest, record: &TrafficRecord, shares: &Shares) -> Result<Vec<RecordSet>, String> {
-    let mut of: Vec<(&str, u32, &[RecordSet])> = Vec::new();
+    let mut destinations: Vec<(&str, u32, &[RecordSet])> = Vec::new();
     for (name, weight) in &shares.0 {
-        of.push((name, *weight, own_answers(manifest, record, name)?));
+        destinations.push((name, *weight, destination_answers(manifest, record, name)?));
     }
-    match of.as_slice() {
+    match destinations.as_slice() {
         [] => return Err(format!("{} would have no answer", record.record)),
         // A name that a variant does not concern.
         [(_, _, first), rest @ ..] if rest.iter().all(|(_, _, sets)| sets == first) => return Ok(first.to_vec()),
@@ -200,8 +200,8 @@ pub fn answers(manifest: &Manifest, record: &TrafficRecord, shares: &Shares) -> 
     }
     let kinds = |sets: &[RecordSet]| sets.iter().map(|set| set.kind).collect::<BTreeSet<RecordKind>>();
     let mut all = Vec::new();
-    for kind in of.iter().flat_map(|(_, _, sets)| kinds(sets)).collect::<BTreeSet<_>>() {
-        if let Some((name, _, _)) = of.iter().find(|(_, _, sets)| !kinds(sets).contains(&kind)) {
+    for kind in destinations.iter().flat_map(|(_, _, sets)| kinds(sets)).collect::<BTreeSet<_>>() {
+        if let Some((name, _, _)) = destinations.iter().find(|(_, _, sets)| !kinds(sets).contains(&kind)) {
             return Err(format!(
                 "{} has {} records for some destinations and none for {name}: clients that ask for this type would \
                  never be sent there. Give each destination the same types",
@@ -209,7 +209,7 @@ pub fn answers(manifest: &Manifest, record: &TrafficRecord, shares: &Shares) -> 
                 kind.as_str()
             ));
         }
-        all.extend(mixture(&record.record, kind, &of)?);
+        all.extend(merge_record_sets(&record.record, kind, &destinations)?);
     }
     if all.len() > RECORD_SETS_MAX {
         return Err(format!(
@@ -221,46 +221,52 @@ pub fn answers(manifest: &Manifest, record: &TrafficRecord, shares: &Shares) -> 
     Ok(all)
 }
 
-pub(crate) fn own_answers<'m>(
+pub(crate) fn destination_answers<'m>(
     manifest: &'m Manifest,
     record: &'m TrafficRecord,
     name: &str,
 ) -> Result<&'m [RecordSet], String> {
     let variant = record.variants.get(name).map(|variant| &variant.answers);
-    let of_region = || record.active.get(manifest.region_of(name)?);
-    let sets = variant.or_else(of_region).map(Vec::as_slice);
+    let region_sets = || record.active.get(manifest.region_of(name)?);
+    let sets = variant.or_else(region_sets).map(Vec::as_slice);
     sets.ok_or_else(|| format!("{} has no record sets for {name}", record.record))
 }
 
-fn mixture(record: &str, kind: RecordKind, of: &[(&str, u32, &[RecordSet])]) -> Result<Vec<RecordSet>, String> {
+fn merge_record_sets(
+    record: &str,
+    kind: RecordKind,
+    destinations: &[(&str, u32, &[RecordSet])],
+) -> Result<Vec<RecordSet>, String> {
     let weight_of = |set: &RecordSet| match set.routing {
-        Routing::Simple => Ok(1u128),
-        Routing::Weighted(weight) => Ok(u128::from(weight)),
-        Routing::FailoverPrimary | Routing::FailoverSecondary => Err(format!(
+        RoutingPolicy::Simple => Ok(1u128),
+        RoutingPolicy::Weighted(weight) => Ok(u128::from(weight)),
+        RoutingPolicy::FailoverPrimary | RoutingPolicy::FailoverSecondary => Err(format!(
             "{record} has failover records, and Route 53 allows one routing policy for a name and type: use simple or weighted \
              records to shift traffic"
         )),
     };
     let mut totals = Vec::new();
-    for (_, _, sets) in of {
+    for (_, _, sets) in destinations {
         totals.push(sets.iter().filter(|set| set.kind == kind).map(weight_of).sum::<Result<u128, String>>()?);
     }
     // At most eight destinations with sixteen weights of 255: below 2^96.
     let common: u128 = totals.iter().product();
-    let mut parts: Vec<Part> = Vec::new();
-    for ((name, share, sets), total) in of.iter().zip(&totals) {
+    let mut parts: Vec<WeightedSet> = Vec::new();
+    for ((name, share, sets), total) in destinations.iter().zip(&totals) {
         for set in sets.iter().filter(|set| set.kind == kind) {
             let part = u128::from(*share) * weight_of(set)? * common.checked_div(*total).unwrap_or_default();
-            let same =
-                |known: &&mut Part| known.set.data == set.data && known.set.health_check_id == set.health_check_id;
+            let same = |existing: &&mut WeightedSet| {
+                existing.set.data == set.data && existing.set.health_check_id == set.health_check_id
+            };
             match parts.iter_mut().find(same) {
-                Some(known) => known.part += part,
+                Some(existing) => existing.part += part,
                 None => {
-                    let taken = |id: &str| parts.iter().any(|known| known.set.set_identifier.as_deref() == Some(id));
+                    let taken =
+                        |id: &str| parts.iter().any(|existing| existing.set.set_identifier.as_deref() == Some(id));
                     let own = set.set_identifier.clone().filter(|id| !taken(id));
                     let id = own.or_else(|| Some((*name).to_owned()).filter(|id| !taken(id)));
                     let id = id.unwrap_or_else(|| format!("{name}-{}", parts.len()));
-                    parts.push(Part { set: RecordSet { set_identifier: Some(id), ..set.clone() }, part });
+                    parts.push(WeightedSet { set: RecordSet { set_identifier: Some(id), ..set.clone() }, part });
                 }
             }
         }
@@ -270,7 +276,7 @@ fn mixture(record: &str, kind: RecordKind, of: &[(&str, u32, &[RecordSet])]) -> 
 }
 
 /// Hundredths where that is exact, else the smallest whole numbers, else the nearest that Route 53 takes.
-fn weighted(parts: Vec<Part>) -> Vec<RecordSet> {
+fn weighted(parts: Vec<WeightedSet>) -> Vec<RecordSet> {
     let total: u128 = parts.iter().map(|part| part.part).sum();
     let highest = parts.iter().map(|part| part.part).max().unwrap_or(1).max(1);
     let divisor = parts.iter().fold(0, |divisor, part| common_divisor(divisor, part.part)).max(1);
@@ -281,9 +287,9 @@ fn weighted(parts: Vec<Part>) -> Vec<RecordSet> {
         () if highest / divisor <= max => part / divisor,
         () => ((part * max + highest / 2) / highest).max(1),
     };
-    let set = |part: Part| {
+    let set = |part: WeightedSet| {
         let weight = u8::try_from(weight(part.part)).unwrap_or(u8::MAX);
-        RecordSet { routing: Routing::Weighted(weight), ..part.set }
+        RecordSet { routing: RoutingPolicy::Weighted(weight), ..part.set }
     };
     parts.into_iter().map(set).collect()
 }

@@ -12,17 +12,17 @@ use crate::model::ids::RunId;
 use crate::model::time::Timestamp;
 
 /// The longest delay of a scheduled switchover. Later, people may have come to work, or clients may be back.
-pub const LATE_MAX: Duration = Duration::from_secs(15 * 60);
+pub const START_DELAY_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The id of the step that switches over to the plan's target.
 pub const MOVE: &str = "move";
 /// The id of the step that makes the plan's target a standby.
-pub const PROTECT_TARGET: &str = "protect-target";
+pub const REPROTECT_TARGET: &str = "protect-target";
 /// The ids of the steps that only drills have.
-pub const REHEARSE: &str = "rehearse";
-pub const PROTECT_SOURCE: &str = "protect-source";
-pub const STAY: &str = "stay";
-pub const RETURN: &str = "return";
+pub const PREFLIGHT: &str = "rehearse";
+pub const REPROTECT_SOURCE: &str = "protect-source";
+pub const SOAK: &str = "stay";
+pub const FAILBACK: &str = "return";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "type")]
@@ -33,7 +33,7 @@ pub enum Workflow {
     },
     /// A switchover and back, or a rehearsal. Neither starts after `until`.
     Drill {
-        kind: drills::Kind,
+        kind: drills::DrillKind,
         until: Timestamp,
     },
     ScheduledSwitchover {

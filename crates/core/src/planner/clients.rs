@@ -3,67 +3,69 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Builder, PlanError, RETRY, step_id, unfit};
+use super::{Builder, PlanError, RETRY, invalid, step_id};
 use crate::kinds::dns;
 use crate::manifest::steps::CustomStep;
-use crate::manifest::{Manifest, Predicate, RecordData, RecordSet, Routing, StandbyServes, TrafficRecord, WriterMode};
+use crate::manifest::{
+    Manifest, Predicate, RecordData, RecordSet, RoutingPolicy, StandbyServes, TrafficRecord, WriterMode,
+};
 use crate::model::aws::elb;
 use crate::model::ids::{RegionId, StepId};
 use crate::plan::Action;
 use crate::plan::clients::{drops_packets, forecast, longest_ttl, ttl};
 
 /// Resolvers that keep an answer for longer are not waited for.
-const FORGOTTEN_MAX: Duration = Duration::from_secs(300);
+const TTL_WAIT_MAX: Duration = Duration::from_secs(300);
 
 impl Builder<'_> {
     /// Nothing waits for these steps: the service has moved.
-    pub(super) fn watch_clients(&mut self, after: &BTreeSet<StepId>) -> Result<(), PlanError> {
-        let Some(moved) = self.manifest.clients.moved else { return Ok(()) };
-        let percent = moved.percent;
+    pub(super) fn await_client_drain(&mut self, after: &BTreeSet<StepId>) -> Result<(), PlanError> {
+        let Some(drain) = self.manifest.clients.drain else { return Ok(()) };
+        let percent = drain.percent;
         let (from, to) = (self.from.clone(), self.to.clone());
         for record in &self.manifest.traffic {
             let balancers = balancers(record, self);
             if balancers.is_empty() {
                 continue;
             }
-            let action = Action::ClientsLeave { from: from.clone(), balancers, percent };
+            let action = Action::AwaitClientDrain { from: from.clone(), balancers, percent };
             let title = format!("see {percent} % of the requests to {} leave {from}", record.record);
             let id = step_id(action.name(), &record.name)?;
-            self.push(id, title, to.clone(), action, after.clone(), moved.within, RETRY, None);
+            self.push(id, title, to.clone(), action, after.clone(), drain.timeout, RETRY, None);
         }
         for writer in self.writers()? {
             if let Some(watch) = writer.watch_clients(percent) {
-                self.place(writer.name(), watch, &to, after.clone(), moved.within)?;
+                self.add_step(writer.name(), watch, &to, after.clone(), drain.timeout)?;
             }
         }
         // The old region may be dead: only a switchover asks there.
         for region in self.manifest.regions.keys().filter(|region| **region != from) {
-            self.ask_resolvers(region, after.clone())?;
+            self.check_resolvers(region, after.clone())?;
         }
         Ok(())
     }
 
     /// Asks the resolvers of the old region, as [`Self::watch_clients`] does in the others.
-    pub(super) fn ask_old_resolvers(&mut self) -> Result<(), PlanError> {
-        let asked = self.steps.iter().find(|step| matches!(step.action, Action::ResolversAnswer { .. }));
-        let Some(after) = asked.map(|step| step.after.clone()) else { return Ok(()) };
-        self.ask_resolvers(self.from, after)
+    pub(super) fn check_source_resolvers(&mut self) -> Result<(), PlanError> {
+        let resolver_step = self.steps.iter().find(|step| matches!(step.action, Action::AwaitDnsPropagation { .. }));
+        let Some(after) = resolver_step.map(|step| step.after.clone()) else { return Ok(()) };
+        self.check_resolvers(self.from, after)
     }
 
-    fn ask_resolvers(&mut self, region: &RegionId, after: BTreeSet<StepId>) -> Result<(), PlanError> {
+    fn check_resolvers(&mut self, region: &RegionId, after: BTreeSet<StepId>) -> Result<(), PlanError> {
         let mut names: BTreeMap<String, Vec<RecordSet>> = BTreeMap::new();
         // A public and a private zone can have the same name. A resolver shows one of them.
         for record in &self.manifest.traffic {
             names
                 .entry(record.record.clone())
                 .or_default()
-                .extend(answered(dns::answers(record, self.to).map_err(unfit)?));
+                .extend(served_sets(dns::answers(record, self.to).map_err(invalid)?));
         }
-        let Some(moved) = self.manifest.clients.moved.filter(|_| !names.is_empty()) else { return Ok(()) };
-        let action = Action::ResolversAnswer { names };
+        let Some(drain) = self.manifest.clients.drain.filter(|_| !names.is_empty()) else { return Ok(()) };
+        let action = Action::AwaitDnsPropagation { names };
         let title = format!("see the resolvers of {region} lead to {}", self.to);
         let id = step_id(action.name(), region.as_str())?;
-        self.push(id, title, region.clone(), action, after, moved.within, RETRY, None);
+        self.push(id, title, region.clone(), action, after, drain.timeout, RETRY, None);
         Ok(())
     }
 
@@ -72,82 +74,95 @@ impl Builder<'_> {
     /// If the fence drops packets, a client hangs for minutes, so the names move first and the fence waits for their
     /// TTL. If the fence refuses connections, the names move alongside it: clients retry at once, and none reaches the
     /// replica earlier than necessary.
-    pub(super) fn writer_names_first(
+    pub(super) fn move_writer_names_early(
         &mut self,
-        near: &BTreeSet<StepId>,
+        caught_up: &BTreeSet<StepId>,
     ) -> Result<(BTreeSet<StepId>, BTreeSet<StepId>), PlanError> {
-        let named = self.move_writer_names(near)?;
-        let mut before_fence = near.clone();
-        if !named.is_empty() && drops_packets(self.manifest) && is_order_free(self.manifest) {
-            let names = self.manifest.traffic.iter().filter(|record| record.follows_writer);
-            let lasting = longest_ttl(names).min(FORGOTTEN_MAX);
-            let title = format!("wait {} s, until resolvers have forgotten the old writer", lasting.as_secs());
-            let id = StepId::new("writer-name-settles").map_err(unfit)?;
-            let action = Action::Wait { lasting, gates: Vec::new() };
-            before_fence.insert(self.push(id, title, self.to.clone(), action, named.clone(), lasting, RETRY, None));
+        let dns_steps = self.move_writer_names(caught_up)?;
+        let mut before_fence = caught_up.clone();
+        if !dns_steps.is_empty() && drops_packets(self.manifest) && has_no_order_constraints(self.manifest) {
+            let names = self.manifest.traffic.iter().filter(|record| record.tracks_writer);
+            let duration = longest_ttl(names).min(TTL_WAIT_MAX);
+            let title = format!("wait {} s, until resolvers have forgotten the old writer", duration.as_secs());
+            let id = StepId::new("writer-name-settles").map_err(invalid)?;
+            let action = Action::Wait { duration, gates: Vec::new() };
+            before_fence.insert(self.push(
+                id,
+                title,
+                self.to.clone(),
+                action,
+                dns_steps.clone(),
+                duration,
+                RETRY,
+                None,
+            ));
         }
-        Ok((named, before_fence))
+        Ok((dns_steps, before_fence))
     }
 
     /// If the new region can serve while the old one still writes, moves the names first and waits for resolvers to
     /// forget the old answers. Few clients then connect to a database that was just closed. `None` if the names must
     /// follow the promotion.
-    pub(super) fn names_first(&mut self, ready: &BTreeSet<StepId>) -> Result<Option<BTreeSet<StepId>>, PlanError> {
-        if !may_go_first(self.manifest) {
+    pub(super) fn move_traffic_early(
+        &mut self,
+        ready: &BTreeSet<StepId>,
+    ) -> Result<Option<BTreeSet<StepId>>, PlanError> {
+        if !may_move_traffic_early(self.manifest) {
             return Ok(None);
         }
         let mut moved = self.move_traffic(ready)?;
-        let lasting = forgotten_after(self.manifest);
-        if !lasting.is_zero() {
-            let title = format!("wait {} s, until resolvers have forgotten {}", lasting.as_secs(), self.from);
+        let duration = ttl_wait(self.manifest);
+        if !duration.is_zero() {
+            let title = format!("wait {} s, until resolvers have forgotten {}", duration.as_secs(), self.from);
             let (id, action) =
-                (StepId::new("names-settle").map_err(unfit)?, Action::Wait { lasting, gates: Vec::new() });
-            moved.insert(self.push(id, title, self.to.clone(), action, moved.clone(), lasting, RETRY, None));
+                (StepId::new("names-settle").map_err(invalid)?, Action::Wait { duration, gates: Vec::new() });
+            moved.insert(self.push(id, title, self.to.clone(), action, moved.clone(), duration, RETRY, None));
         }
         Ok(Some(moved))
     }
 }
 
 /// How long a plan waits for resolvers to forget the old answers of the service's names.
-pub(super) fn forgotten_after(manifest: &Manifest) -> Duration {
-    ttl(manifest).min(FORGOTTEN_MAX)
+pub(super) fn ttl_wait(manifest: &Manifest) -> Duration {
+    ttl(manifest).min(TTL_WAIT_MAX)
 }
 
 /// The sets that are answered while all are healthy. The others may lead to the old region.
-fn answered(sets: Vec<RecordSet>) -> Vec<RecordSet> {
-    let is_spare = |set: &RecordSet| matches!(set.routing, Routing::Weighted(0) | Routing::FailoverSecondary);
+fn served_sets(sets: Vec<RecordSet>) -> Vec<RecordSet> {
+    let is_spare =
+        |set: &RecordSet| matches!(set.routing, RoutingPolicy::Weighted(0) | RoutingPolicy::FailoverSecondary);
     sets.into_iter().filter(|set| !is_spare(set)).collect()
 }
 
 /// The old region's load balancers to which the name points while that region is active.
 fn balancers(record: &TrafficRecord, builder: &Builder<'_>) -> BTreeSet<String> {
     let sets = record.active.get(builder.from).into_iter().flatten();
-    let named = sets.flat_map(|set| match &set.data {
+    let hosts = sets.flat_map(|set| match &set.data {
         RecordData::Alias { dns_name, .. } => vec![dns_name.clone()],
         RecordData::Values { values, .. } => values.clone(),
     });
-    named.filter(|name| elb::region_of(name) == Some(builder.from.as_str())).collect()
+    hosts.filter(|name| elb::region_of(name) == Some(builder.from.as_str())).collect()
 }
 
 /// Names may move before the fence only if the application in the new region reaches the old writer.
-fn may_go_first(manifest: &Manifest) -> bool {
+fn may_move_traffic_early(manifest: &Manifest) -> bool {
     manifest.writer == WriterMode::Single
         && manifest.standby_serves == StandbyServes::Everything
         && manifest.shared_names().next().is_some()
-        && manifest.traffic.iter().all(|name| name.steer.provider().may_move_first())
-        && is_order_free(manifest)
+        && manifest.traffic.iter().all(|name| name.routing.provider().may_move_first())
+        && has_no_order_constraints(manifest)
 }
 
 /// User-defined commands, copies and safety rules may expect that no name moves before the fence.
-fn is_order_free(manifest: &Manifest) -> bool {
+fn has_no_order_constraints(manifest: &Manifest) -> bool {
     let is_order = |rule: &crate::manifest::SafetyRule| matches!(rule.rule, Predicate::After { .. });
-    manifest.steps.iter().all(CustomStep::drains) && !manifest.copies_data() && !manifest.safety.iter().any(is_order)
+    manifest.steps.iter().all(CustomStep::is_drain) && !manifest.copies_data() && !manifest.safety.iter().any(is_order)
 }
 
 /// Warnings about how the fence affects the clients that the manifest names.
 pub(super) fn warnings(manifest: &Manifest) -> Vec<String> {
     let slow: Vec<&str> =
-        forecast(manifest).into_iter().filter(|one| !one.planned.is_soon()).map(|one| one.client).collect();
+        forecast(manifest).into_iter().filter(|entry| !entry.planned.is_fast()).map(|entry| entry.client).collect();
     if slow.is_empty() {
         return Vec::new();
     }
@@ -169,18 +184,18 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::Duration;
 
-    use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-    use crate::manifest::clients::{Clients, Moved};
+    use crate::fixtures::{EAST, WEST, cluster, region, service, shop};
+    use crate::manifest::clients::{Clients, DrainPolicy};
     use crate::manifest::{Manifest, RecordData, StandbyServes};
     use crate::model::ids::StepId;
-    use crate::plan::{Action, Plan, Role, Step};
+    use crate::plan::{Action, Plan, Step, StepRole};
     use crate::planner::validation::check;
-    use crate::planner::{Evidence, plan_failover, plan_switchover};
+    use crate::planner::{LossEvidence, plan_failover, plan_switchover};
     use crate::state::Service;
 
-    fn of(manifest: Manifest) -> Service {
+    fn service_with(manifest: Manifest) -> Service {
         assert_eq!(check(&manifest), Vec::new());
-        Service { manifest, ..fleet().services[&service("maip")].clone() }
+        Service { manifest, ..cluster().services[&service("shop")].clone() }
     }
 
     fn after(plan: &Plan, id: &str) -> BTreeSet<String> {
@@ -188,13 +203,13 @@ mod tests {
         step.after.iter().map(ToString::to_string).collect()
     }
 
-    fn watched() -> Manifest {
-        let moved = Some(Moved { percent: 99, within: Duration::from_secs(600) });
-        let mut manifest = Manifest { clients: Clients { kinds: vec!["jvm".to_owned()], moved }, ..maip() };
-        for (place, sets) in manifest.traffic.iter_mut().flat_map(|record| &mut record.active) {
+    fn with_clients() -> Manifest {
+        let drain = Some(DrainPolicy { percent: 99, timeout: Duration::from_secs(600) });
+        let mut manifest = Manifest { clients: Clients { kinds: vec!["jvm".to_owned()], drain }, ..shop() };
+        for (region_id, sets) in manifest.traffic.iter_mut().flat_map(|record| &mut record.active) {
             for set in sets {
                 let RecordData::Alias { dns_name, .. } = &mut set.data else { continue };
-                *dns_name = format!("maip-1.{place}.elb.amazonaws.com");
+                *dns_name = format!("shop-1.{region_id}.elb.amazonaws.com");
             }
         }
         manifest
@@ -202,49 +217,61 @@ mod tests {
 
     #[test]
     fn clients_are_watched_after_the_names_have_moved_and_nothing_waits_for_that() {
-        let plan = plan_failover(&of(watched()), &region(WEST), &Evidence::default()).expect("a plan");
+        let plan =
+            plan_failover(&service_with(with_clients()), &region(WEST), &LossEvidence::default()).expect("a plan");
         assert_eq!(after(&plan, "clients-leave-api"), BTreeSet::from(["route53-replace-api".to_owned()]));
         let watch = plan.step(&StepId::new("clients-leave-api").expect("a name")).expect("it is there");
-        assert!(matches!(&watch.action, Action::ClientsLeave { from, balancers, percent: 99 }
-            if *from == region(EAST) && balancers.contains("maip-1.us-east-1.elb.amazonaws.com")));
-        assert!(plan.steps.iter().all(|step| !step.after.contains(&watch.id)), "a notice or a check waits for clients");
+        assert!(matches!(&watch.action, Action::AwaitClientDrain { from, balancers, percent: 99 }
+            if *from == region(EAST) && balancers.contains("shop-1.us-east-1.elb.amazonaws.com")));
+        assert!(
+            plan.steps.iter().all(|step| !step.after.contains(&watch.id)),
+            "a notification or a check waits for clients"
+        );
         assert!(plan.warnings.iter().any(|text| text.contains("jvm")), "{:?}", plan.warnings);
     }
 
     #[test]
     fn a_manifest_without_clients_has_the_plan_that_it_had() {
-        let plan = plan_failover(&of(maip()), &region(WEST), &Evidence::default()).expect("a plan");
-        assert!(plan.steps.iter().all(|step| step.action.role() != Role::Clients));
+        let plan = plan_failover(&service_with(shop()), &region(WEST), &LossEvidence::default()).expect("a plan");
+        assert!(plan.steps.iter().all(|step| step.action.role() != StepRole::Drain));
     }
 
     #[test]
-    fn the_resolvers_of_each_region_are_asked_but_those_of_a_region_that_may_be_dead() {
-        let asked = |plan: Plan| -> Vec<String> {
+    fn resolvers_are_checked_in_every_region_except_one_that_may_be_down() {
+        let checked_regions = |plan: Plan| -> Vec<String> {
             let steps = plan.steps.iter().filter(|step| step.action.name() == "resolvers");
             let region_of = |step: &Step| {
-                assert!(plan.follows_move(step) && after(&plan, step.id.as_str()).contains("route53-replace-api"));
-                let Action::ResolversAnswer { names } = &step.action else { panic!("{:?}", step.action) };
-                let record = &watched().traffic[0];
+                assert!(plan.is_post_move(step) && after(&plan, step.id.as_str()).contains("route53-replace-api"));
+                let Action::AwaitDnsPropagation { names } = &step.action else { panic!("{:?}", step.action) };
+                let record = &with_clients().traffic[0];
                 assert_eq!(names[&record.record], record.active[&region(WEST)]);
                 step.region.to_string()
             };
             steps.map(region_of).collect()
         };
-        assert_eq!(asked(plan_failover(&of(watched()), &region(WEST), &Evidence::default()).expect("a plan")), [WEST]);
-        assert_eq!(asked(plan_switchover(&of(watched()), &region(WEST)).expect("a plan")), [WEST, EAST]);
+        assert_eq!(
+            checked_regions(
+                plan_failover(&service_with(with_clients()), &region(WEST), &LossEvidence::default()).expect("a plan")
+            ),
+            [WEST]
+        );
+        assert_eq!(
+            checked_regions(plan_switchover(&service_with(with_clients()), &region(WEST)).expect("a plan")),
+            [WEST, EAST]
+        );
     }
 
     #[test]
     fn names_move_before_the_fence_only_where_the_new_region_can_serve_without_its_writer() {
-        let everything = Manifest { standby_serves: StandbyServes::Everything, ..maip() };
-        let plan = plan_switchover(&of(everything.clone()), &region(WEST)).expect("a plan");
+        let everything = Manifest { standby_serves: StandbyServes::Everything, ..shop() };
+        let plan = plan_switchover(&service_with(everything.clone()), &region(WEST)).expect("a plan");
         assert!(after(&plan, "rds-fence-database").contains("names-settle"));
         assert!(after(&plan, "rds-fence-database").contains("second-rds-await-lag-database"), "the lag may have grown");
         assert!(after(&plan, "second-rds-await-lag-database").contains("names-settle"));
         assert_eq!(after(&plan, "names-settle"), BTreeSet::from(["route53-replace-api".to_owned()]));
         assert!(after(&plan, "http-verify-api").contains("rds-promote-database"));
-        let forced = plan_failover(&of(everything), &region(WEST), &Evidence::default()).expect("a plan");
-        for plan in [forced, plan_switchover(&of(maip()), &region(WEST)).expect("a plan")] {
+        let forced = plan_failover(&service_with(everything), &region(WEST), &LossEvidence::default()).expect("a plan");
+        for plan in [forced, plan_switchover(&service_with(shop()), &region(WEST)).expect("a plan")] {
             assert!(after(&plan, "route53-replace-api").contains("rds-promote-database"));
         }
     }

@@ -3,26 +3,26 @@
 use std::collections::BTreeSet;
 
 use super::{Builder, PlanError};
-use crate::kinds::Draft;
+use crate::kinds::StepDraft;
 use crate::model::ids::StepId;
 use crate::plan::Action;
 
 impl Builder<'_> {
-    pub(super) fn close_by_hook(&mut self, hook: &str, fit: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
-        let (action, undo) = both(hook);
-        let draft = Draft { title: format!("close {} by the hook {hook}", self.from), action, undo: Some(undo) };
-        self.place(hook, draft, self.from, fit.clone(), self.manifest.policy.fence_timeout)
+    pub(super) fn fence_by_hook(&mut self, hook: &str, after: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
+        let (action, undo) = hook_actions(hook);
+        let draft = StepDraft { title: format!("close {} by the hook {hook}", self.from), action, undo: Some(undo) };
+        self.add_step(hook, draft, self.from, after.clone(), self.manifest.policy.fence_timeout)
     }
 
     /// Opens the target by a hook. An earlier failover may have closed it, or it was closed from the start.
-    pub(super) fn open_by_hook(&mut self, hook: &str, after: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
-        let (undo, action) = both(hook);
-        let draft = Draft { title: format!("open {} by the hook {hook}", self.to), action, undo: Some(undo) };
-        self.place(hook, draft, self.to, after.clone(), self.manifest.policy.promote_timeout)
+    pub(super) fn unfence_by_hook(&mut self, hook: &str, after: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
+        let (undo, action) = hook_actions(hook);
+        let draft = StepDraft { title: format!("open {} by the hook {hook}", self.to), action, undo: Some(undo) };
+        self.add_step(hook, draft, self.to, after.clone(), self.manifest.policy.promote_timeout)
     }
 }
 
-fn both(hook: &str) -> (Action, Action) {
+fn hook_actions(hook: &str) -> (Action, Action) {
     (Action::HookFence { hook: hook.to_owned() }, Action::HookUnfence { hook: hook.to_owned() })
 }
 
@@ -30,23 +30,23 @@ fn both(hook: &str) -> (Action, Action) {
 mod tests {
     use std::collections::BTreeSet;
 
-    use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
+    use crate::fixtures::{EAST, WEST, cluster, region, service, shop};
     use crate::manifest::{Fence, Fencing, Manifest};
     use crate::model::ids::StepId;
     use crate::plan::{Plan, Reversibility, Step};
     use crate::planner::validation::check;
-    use crate::planner::{Evidence, plan_failover};
+    use crate::planner::{LossEvidence, plan_failover};
     use crate::state::Service;
 
     fn manifest(hook: &str) -> Manifest {
         let fences = vec![Fence::Hook { name: hook.to_owned() }];
-        Manifest { fence: Fencing { fences, ..Fencing::default() }, ..maip() }
+        Manifest { fence: Fencing { fences, ..Fencing::default() }, ..shop() }
     }
 
     fn plan() -> Plan {
-        let before = fleet().services[&service("maip")].clone();
+        let before = cluster().services[&service("shop")].clone();
         let service = Service { manifest: manifest("writers"), ..before };
-        plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan")
+        plan_failover(&service, &region(WEST), &LossEvidence::default()).expect("a plan")
     }
 
     fn step<'p>(plan: &'p Plan, id: &str) -> &'p Step {
@@ -58,15 +58,18 @@ mod tests {
     }
 
     #[test]
-    fn the_old_region_is_closed_before_the_grant_and_the_new_one_opened_after_the_promotion() {
+    fn the_source_is_fenced_before_the_grant_and_the_target_unfenced_after_the_promotion() {
         let plan = plan();
-        let (fence, open) = (step(&plan, "hook-fence-writers"), step(&plan, "hook-unfence-writers"));
-        assert_eq!((&fence.region, &open.region), (&region(EAST), &region(WEST)));
+        let (fence, unfence) = (step(&plan, "hook-fence-writers"), step(&plan, "hook-unfence-writers"));
+        assert_eq!((&fence.region, &unfence.region), (&region(EAST), &region(WEST)));
         assert!(names(&step(&plan, "grant").after).contains(&"hook-fence-writers"));
-        assert_eq!(names(&open.after), ["grant", "rds-promote-database"]);
-        assert!(step(&plan, "route53-replace-api").after.contains(&open.id), "traffic waits for it");
-        assert!(open.action.lets_write() && !fence.action.lets_write());
-        assert_eq!((fence.reversibility, open.reversibility), (Reversibility::Reversible, Reversibility::Reversible));
+        assert_eq!(names(&unfence.after), ["grant", "rds-promote-database"]);
+        assert!(step(&plan, "route53-replace-api").after.contains(&unfence.id), "traffic waits for it");
+        assert!(unfence.action.enables_writes() && !fence.action.enables_writes());
+        assert_eq!(
+            (fence.reversibility, unfence.reversibility),
+            (Reversibility::Reversible, Reversibility::Reversible)
+        );
     }
 
     #[test]

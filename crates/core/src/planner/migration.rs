@@ -5,19 +5,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::copies::{copy, copy_again};
-use super::custom::{Ends, in_words, of_mesh, procedure_step};
-use super::{PlanError, finish, moving, plan_switchover, unfit};
+use super::copies::{copy, periodic_copy};
+use super::custom::{PlanRegions, coordinator_step, format_duration, procedure_step};
+use super::{PlanError, finish, invalid, move_builder, plan_switchover};
 use crate::manifest::migration::Migration;
-use crate::manifest::steps::{ProcedureStep, Question};
+use crate::manifest::steps::{ApprovalPrompt, ProcedureStep};
 use crate::manifest::{Manifest, RecordData, promotes};
 use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Action, MIGRATION, Plan, PlanKind, PredictedLoss, Reversibility, STEPS_MAX, Step};
-use crate::policy::migration::{BUILD, CLEAN_UP, CUTOVER, FINISH, MOVE};
+use crate::policy::migration::{BUILD, CLEANUP, CUTOVER, FINISH, MOVE};
 use crate::state::Service;
 
 /// Removing a region needs two people.
-const PEOPLE_TO_FINISH: u32 = 2;
+const FINISH_APPROVALS: u32 = 2;
 /// Clients may take this long to follow a cutover.
 const TTL_MAX_SECONDS: u32 = 60;
 const PREPARE: &str = "prepare";
@@ -27,10 +27,10 @@ pub fn plan_migration(service: &Service, to: &RegionId) -> Result<Plan, PlanErro
     if manifest.migration.is_none() {
         return Err(PlanError::NoMigration { service: manifest.service.clone() });
     }
-    moving(service, to)?;
+    move_builder(service, to)?;
     if manifest.primary() != Some(from) {
         let reason = format!("{from} is not the primary region: write `{from}: primary` in the manifest, and apply it");
-        return Err(PlanError::Unfit { reason });
+        return Err(PlanError::Invalid { reason });
     }
     // A switchover that cannot be planned now would also fail in two weeks.
     plan_switchover(service, to)?;
@@ -41,7 +41,7 @@ pub fn plan_migration(service: &Service, to: &RegionId) -> Result<Plan, PlanErro
 }
 
 /// Why the migration to some region cannot be planned. This is checked when the manifest is applied, not weeks later.
-pub fn unplannable(manifest: &Manifest) -> Option<String> {
+pub fn migration_error(manifest: &Manifest) -> Option<String> {
     let from = manifest.primary()?;
     let others = manifest.regions.keys().filter(|region| *region != from);
     others.into_iter().find_map(|to| match migration_steps(manifest, from, to) {
@@ -50,7 +50,7 @@ pub fn unplannable(manifest: &Manifest) -> Option<String> {
             steps.len()
         )),
         Ok(_) => None,
-        Err(PlanError::Unfit { reason }) => Some(reason),
+        Err(PlanError::Invalid { reason }) => Some(reason),
         Err(error) => Some(error.to_string()),
     })
 }
@@ -58,26 +58,26 @@ pub fn unplannable(manifest: &Manifest) -> Option<String> {
 /// None if the manifest has no migration.
 pub(super) fn migration_steps(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Result<Vec<Step>, PlanError> {
     let Some(migration) = &manifest.migration else { return Ok(Vec::new()) };
-    let ends = Ends { source: from, target: Some(to) };
-    let mut phases = Phases { ends, saved: BTreeMap::new(), steps: Vec::new() };
-    let prepared = phases.side_by_side(PREPARE, &migration.prepare)?;
+    let regions = PlanRegions { source: from, target: Some(to) };
+    let mut phases = Phases { regions, saved: BTreeMap::new(), steps: Vec::new() };
+    let prepared = phases.add_parallel(PREPARE, &migration.prepare)?;
     let settled = if manifest.traffic.is_empty() {
         prepared.clone()
     } else {
-        phases.lower_ttl(&prepared, from, migration.ttl_ahead)?
+        phases.lower_ttl(&prepared, from, migration.ttl_lead_time)?
     };
-    let built = phases.in_order(BUILD, &migration.build, prepared)?;
+    let built = phases.add_sequential(BUILD, &migration.build, prepared)?;
     let copied = phases.copy(manifest, (from, to), built)?;
-    let mut ready = phases.in_order("test", &migration.test, copied)?;
+    let mut ready = phases.add_sequential("test", &migration.test, copied)?;
     ready.extend(settled);
     let moved = phases.cut_over(manifest, migration, ready, from, to)?;
     let ended = phases.watch(manifest, migration, &moved, from, to)?;
-    phases.in_order(CLEAN_UP, &migration.clean_up, ended)?;
+    phases.add_sequential(CLEANUP, &migration.cleanup, ended)?;
     Ok(phases.steps)
 }
 
 struct Phases<'a> {
-    ends: Ends<'a>,
+    regions: PlanRegions<'a>,
     saved: BTreeMap<String, StepId>,
     steps: Vec<Step>,
 }
@@ -89,23 +89,23 @@ impl Phases<'_> {
         id
     }
 
-    fn own(&mut self, phase: &str, given: &ProcedureStep, after: BTreeSet<StepId>) -> Result<StepId, PlanError> {
-        let mut step = procedure_step(&format!("{phase}.{}", given.name), given, self.ends, &self.saved, after)?;
+    fn add_custom(&mut self, phase: &str, spec: &ProcedureStep, after: BTreeSet<StepId>) -> Result<StepId, PlanError> {
+        let mut step = procedure_step(&format!("{phase}.{}", spec.name), spec, self.regions, &self.saved, after)?;
         // Gates check the region of their step. From the start of the build, that is the new region.
         let has_gates = matches!(&step.action, Action::Wait { gates, .. } if !gates.is_empty());
-        if let Some(target) = self.ends.target.filter(|_| has_gates && phase != PREPARE) {
+        if let Some(target) = self.regions.target.filter(|_| has_gates && phase != PREPARE) {
             step.region = target.clone();
         }
         Ok(self.push(step))
     }
 
     /// No step of the list can use what another one saves.
-    fn side_by_side(&mut self, phase: &str, given: &[ProcedureStep]) -> Result<BTreeSet<StepId>, PlanError> {
+    fn add_parallel(&mut self, phase: &str, specs: &[ProcedureStep]) -> Result<BTreeSet<StepId>, PlanError> {
         let mut saved = Vec::new();
         let mut done = BTreeSet::new();
-        for one in given {
-            let id = self.own(phase, one, BTreeSet::new())?;
-            saved.extend(one.task().and_then(|task| task.save.clone()).map(|name| (name, id.clone())));
+        for spec in specs {
+            let id = self.add_custom(phase, spec, BTreeSet::new())?;
+            saved.extend(spec.task().and_then(|task| task.save.clone()).map(|name| (name, id.clone())));
             done.insert(id);
         }
         self.saved.extend(saved);
@@ -113,15 +113,15 @@ impl Phases<'_> {
     }
 
     /// The steps that the next phase waits for.
-    fn in_order(
+    fn add_sequential(
         &mut self,
         phase: &str,
-        given: &[ProcedureStep],
+        specs: &[ProcedureStep],
         mut after: BTreeSet<StepId>,
     ) -> Result<BTreeSet<StepId>, PlanError> {
-        for one in given {
-            let id = self.own(phase, one, after)?;
-            if let Some(name) = one.task().and_then(|task| task.save.clone()) {
+        for spec in specs {
+            let id = self.add_custom(phase, spec, after)?;
+            if let Some(name) = spec.task().and_then(|task| task.save.clone()) {
                 self.saved.insert(name, id.clone());
             }
             after = BTreeSet::from([id]);
@@ -132,16 +132,16 @@ impl Phases<'_> {
     fn copy(
         &mut self,
         manifest: &Manifest,
-        ends: (&RegionId, &RegionId),
+        regions: (&RegionId, &RegionId),
         after: BTreeSet<StepId>,
     ) -> Result<BTreeSet<StepId>, PlanError> {
         let mut done = BTreeSet::new();
-        let cutover = StepId::new(CUTOVER).map_err(unfit)?;
-        for of in manifest.copied() {
-            let step = copy(&format!("copy.{}", of.name), of, manifest, ends, of.timeout, after.clone())?;
+        let cutover = StepId::new(CUTOVER).map_err(invalid)?;
+        for data in manifest.data_copies() {
+            let step = copy(&format!("copy.{}", data.name), data, manifest, regions, data.timeout, after.clone())?;
             let copied = BTreeSet::from([self.push(step)]);
-            let name = format!("copy.again-{}", of.name);
-            self.push(copy_again(&name, of, manifest, ends, copied.clone(), &cutover)?);
+            let name = format!("copy.again-{}", data.name);
+            self.push(periodic_copy(&name, data, manifest, regions, copied.clone(), &cutover)?);
             done.extend(copied);
         }
         Ok(if done.is_empty() { after } else { done })
@@ -152,14 +152,14 @@ impl Phases<'_> {
         &mut self,
         after: &BTreeSet<StepId>,
         from: &RegionId,
-        ahead: Duration,
+        lead_time: Duration,
     ) -> Result<BTreeSet<StepId>, PlanError> {
         let title = "give the names the TTLs of the manifest".to_owned();
-        let action = Action::other_run(PlanKind::TrafficRepair, from);
-        let set = self.push(of_mesh("ttl.records", title, from, action, Duration::ZERO, after.clone())?);
-        let title = format!("wait {}, until resolvers have forgotten the old TTLs", in_words(ahead));
-        let action = Action::Wait { lasting: ahead, gates: Vec::new() };
-        let wait = of_mesh("ttl.wait", title, from, action, ahead, BTreeSet::from([set]))?;
+        let action = Action::child_run(PlanKind::TrafficRepair, from);
+        let set = self.push(coordinator_step("ttl.records", title, from, action, Duration::ZERO, after.clone())?);
+        let title = format!("wait {}, until resolvers have forgotten the old TTLs", format_duration(lead_time));
+        let action = Action::Wait { duration: lead_time, gates: Vec::new() };
+        let wait = coordinator_step("ttl.wait", title, from, action, lead_time, BTreeSet::from([set]))?;
         Ok(BTreeSet::from([self.push(wait)]))
     }
 
@@ -172,13 +172,14 @@ impl Phases<'_> {
         to: &RegionId,
     ) -> Result<BTreeSet<StepId>, PlanError> {
         let text = format!("{to} is ready: move {} there now", manifest.service);
-        let question = Question { by: migration.decided_by.clone(), ..Question::new(text) };
-        let title = format!("ask {} whether to move now", question.whom());
-        let go = of_mesh(CUTOVER, title, from, Action::Approve { question }, Duration::ZERO, ready)?;
-        let go = self.push(go);
+        let prompt = ApprovalPrompt { by: migration.approvers.clone(), ..ApprovalPrompt::new(text) };
+        let title = format!("ask {} whether to move now", prompt.describe_approvers());
+        let approval =
+            coordinator_step(CUTOVER, title, from, Action::Approve { question: prompt }, Duration::ZERO, ready)?;
+        let approval = self.push(approval);
         let title = format!("switch over from {from} to {to}, in a run of its own");
-        let move_to = |region: &RegionId| Action::other_run(PlanKind::Switchover, region);
-        let step = of_mesh(MOVE, title, to, move_to(to), Duration::ZERO, BTreeSet::from([go]))?;
+        let move_to = |region: &RegionId| Action::child_run(PlanKind::Switchover, region);
+        let step = coordinator_step(MOVE, title, to, move_to(to), Duration::ZERO, BTreeSet::from([approval]))?;
         let step = Step { reversibility: Reversibility::Reversible, undo: Some(move_to(from)), ..step };
         Ok(BTreeSet::from([self.push(step)]))
     }
@@ -192,40 +193,43 @@ impl Phases<'_> {
         from: &RegionId,
         to: &RegionId,
     ) -> Result<BTreeSet<StepId>, PlanError> {
-        let mut over = BTreeSet::new();
+        let mut prerequisites = BTreeSet::new();
         if promotes(manifest) {
             let title = format!("make the databases of {from} replicas again, in a run of its own");
-            let action = Action::other_run(PlanKind::Protect, from);
-            let step = of_mesh("watch.way-back", title, from, action.clone(), Duration::ZERO, moved.clone())?;
+            let action = Action::child_run(PlanKind::Reprotect, from);
+            let step = coordinator_step("watch.way-back", title, from, action.clone(), Duration::ZERO, moved.clone())?;
             // A rollback needs this step first, whether or not it was done by then.
             let step = Step { reversibility: Reversibility::Reversible, undo: Some(action), ..step };
-            over.insert(self.push(step));
+            prerequisites.insert(self.push(step));
         }
         let passes = match migration.gates.is_empty() {
             true => String::new(),
             false => format!(", in which {} must pass", migration.gates.join(", ")),
         };
-        let title = format!("watch {to} for {}{passes}", in_words(migration.watch));
-        let action = Action::Wait { lasting: migration.watch, gates: migration.gates.clone() };
-        let watched = of_mesh("watch.checks", title, to, action, migration.watch, moved.clone())?;
-        over.insert(self.push(watched));
-        let title = format!("keep {from} as it is for {}", in_words(migration.keep_old));
-        let action = Action::Wait { lasting: migration.keep_old, gates: Vec::new() };
-        let kept = of_mesh("finish.keep-old", title, from, action, migration.keep_old, moved.clone())?;
-        over.insert(self.push(kept));
-        let finish = StepId::new(FINISH).map_err(unfit)?;
-        let mut brought = BTreeSet::new();
-        for of in migration.data.iter().filter(|of| of.back.is_some()) {
-            let name = format!("watch.back-{}", of.name);
-            brought.insert(self.push(copy_again(&name, of, manifest, (to, from), moved.clone(), &finish)?));
+        let title = format!("watch {to} for {}{passes}", format_duration(migration.watch));
+        let action = Action::Wait { duration: migration.watch, gates: migration.gates.clone() };
+        let watched = coordinator_step("watch.checks", title, to, action, migration.watch, moved.clone())?;
+        prerequisites.insert(self.push(watched));
+        let title = format!("keep {from} as it is for {}", format_duration(migration.retain_source));
+        let action = Action::Wait { duration: migration.retain_source, gates: Vec::new() };
+        let kept =
+            coordinator_step("finish.retain-source", title, from, action, migration.retain_source, moved.clone())?;
+        prerequisites.insert(self.push(kept));
+        let finish = StepId::new(FINISH).map_err(invalid)?;
+        let mut final_steps = BTreeSet::new();
+        for data in migration.data.iter().filter(|data| data.reverse_copy.is_some()) {
+            let name = format!("watch.back-{}", data.name);
+            final_steps.insert(self.push(periodic_copy(&name, data, manifest, (to, from), moved.clone(), &finish)?));
         }
         let text = format!("{from} is no longer needed. After this, {} cannot go back", manifest.service);
-        let question = Question { by: migration.decided_by.clone(), people: PEOPLE_TO_FINISH, ..Question::new(text) };
-        let title = format!("ask {} whether {from} can be removed", question.whom());
-        let ended = of_mesh(FINISH, title, to, Action::Approve { question }, Duration::ZERO, over)?;
+        let prompt =
+            ApprovalPrompt { by: migration.approvers.clone(), people: FINISH_APPROVALS, ..ApprovalPrompt::new(text) };
+        let title = format!("ask {} whether {from} can be removed", prompt.describe_approvers());
+        let ended =
+            coordinator_step(FINISH, title, to, Action::Approve { question: prompt }, Duration::ZERO, prerequisites)?;
         // Nothing is removed while a copy is running.
-        brought.insert(self.push(Step { reversibility: Reversibility::OneWay, ..ended }));
-        Ok(brought)
+        final_steps.insert(self.push(Step { reversibility: Reversibility::OneWay, ..ended }));
+        Ok(final_steps)
     }
 }
 

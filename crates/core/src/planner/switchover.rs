@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::writers::Moved;
-use super::{Builder, PlanError, RETRY, finish, moving, step_id, warnings};
+use super::writers::PromotionSteps;
+use super::{Builder, PlanError, RETRY, finish, move_builder, step_id, warnings};
 use crate::model::ids::{RegionId, ServiceId, StepId};
-use crate::plan::clients::{stay_connected, ttl};
-use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Role, Step};
-use crate::policy::progress::fence::closes_old_region;
+use crate::plan::clients::{persistent_connection_warnings, ttl};
+use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Step, StepRole};
+use crate::policy::progress::fence::fences_source;
 use crate::state::Service;
-use crate::state::health::Verdict;
+use crate::state::health::HealthStatus;
 
 /// The old writer is closed only when its replica is at most this far behind.
 pub const LAG_MAX: Duration = Duration::from_millis(999);
@@ -20,47 +20,47 @@ pub const LAG_MAX: Duration = Duration::from_millis(999);
 const TTL_MAX: Duration = Duration::from_secs(60);
 
 pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanError> {
-    let service = &*service.published();
-    let mut builder = moving(service, to)?;
-    let looks = builder.look()?;
-    let mut ready = builder.make_room(&looks)?;
-    let near = builder.await_near(&ready, "")?;
-    let named = builder.names_first(&near)?;
+    let service = &*service.with_effective_ttls();
+    let mut builder = move_builder(service, to)?;
+    let preflight = builder.preflight()?;
+    let mut ready = builder.prepare_target(&preflight)?;
+    let caught_up = builder.await_low_lag(&ready, "")?;
+    let dns_steps = builder.move_traffic_early(&caught_up)?;
     // The lag is checked again: minutes have passed, and the new region is under load.
-    let near = match &named {
-        Some(named) => builder.await_near(named, "second-")?,
-        None => near,
+    let caught_up = match &dns_steps {
+        Some(dns_steps) => builder.await_low_lag(dns_steps, "second-")?,
+        None => caught_up,
     };
-    let near = builder.copy_data(&near)?;
-    let (writer_names, near) = builder.writer_names_first(&near)?;
+    let caught_up = builder.copy_data(&caught_up)?;
+    let (writer_names, caught_up) = builder.move_writer_names_early(&caught_up)?;
     ready.extend(writer_names);
-    let Moved { writable, rest } = builder.move_writer(&near)?;
-    builder.copy_the_rest()?;
+    let PromotionSteps { writable, followups } = builder.move_writer(&caught_up)?;
+    builder.add_final_copy()?;
     ready.extend(writable);
-    ready.extend(builder.open_everywhere(&ready)?);
-    match named {
-        Some(named) => {
-            ready.extend(named);
-            builder.see_served(&ready, rest)?;
+    ready.extend(builder.move_single_region_resources(&ready)?);
+    match dns_steps {
+        Some(dns_steps) => {
+            ready.extend(dns_steps);
+            builder.verify_and_notify(&ready, followups)?;
         }
-        None => builder.serve(&ready, rest)?,
+        None => builder.route_and_verify(&ready, followups)?,
     }
-    builder.ask_old_resolvers()?;
+    builder.check_source_resolvers()?;
     let from = &service.active;
     let mut warnings = warnings(&service.manifest, from, to, !service.manifest.traffic.is_empty());
-    warnings.extend(super::shift::overridden(service));
-    warnings.extend(stay_connected(&service.manifest, from));
-    warnings.extend(super::protect::lost_writes(service, to));
-    let kept = ttl(&service.manifest);
-    if kept > TTL_MAX {
+    warnings.extend(super::shift::override_warning(service));
+    warnings.extend(persistent_connection_warnings(&service.manifest, from));
+    warnings.extend(super::reprotect::lost_writes_warnings(service, to));
+    let longest_ttl = ttl(&service.manifest);
+    if longest_ttl > TTL_MAX {
         warnings.push(format!(
             "resolvers may keep the old answers for {} s. To lower the TTLs before the move, set \
              `policy.ttl-before-move` and schedule the switchover a day ahead (`--at`)",
-            kept.as_secs()
+            longest_ttl.as_secs()
         ));
     }
     let mut plan = finish(service, PlanKind::Switchover, to, builder.steps, Vec::new(), PredictedLoss::Nothing)?;
-    if let Some(within) = reopens_within(&plan) {
+    if let Some(within) = rollback_timeout(&plan) {
         warnings.push(format!(
             "nobody can write from the fence of {from} until the promotion in {to}. If that takes more than {} s, or a \
              step before the promotion fails, the mesh opens {from} again",
@@ -73,20 +73,20 @@ pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanErr
 
 /// How long after the first step that closes the old region it is opened again, if nothing was promoted. None: the plan
 /// closes nothing.
-pub fn reopens_within(plan: &Plan) -> Option<Duration> {
-    let closing = || plan.steps.iter().filter(|step| closes_old_region(plan, step));
+pub fn rollback_timeout(plan: &Plan) -> Option<Duration> {
+    let fence_steps = || plan.steps.iter().filter(|step| fences_source(plan, step));
     let longest = |is_fence: bool| {
-        let of = closing().filter(|step| (step.region == plan.from) == is_fence);
-        of.map(|step| step.timeout).max().unwrap_or_default()
+        let steps = fence_steps().filter(|step| (step.region == plan.from) == is_fence);
+        steps.map(|step| step.timeout).max().unwrap_or_default()
     };
-    closing().next().map(|_| longest(true) + longest(false) + copying(plan))
+    fence_steps().next().map(|_| longest(true) + longest(false) + final_copy_timeout(plan))
 }
 
 /// The longest command that the grant waits for, such as the last copy of unreplicated data.
-fn copying(plan: &Plan) -> Duration {
+fn final_copy_timeout(plan: &Plan) -> Duration {
     let grant = plan.steps.iter().find(|step| step.action == Action::Grant);
     let waits = |step: &&Step| grant.is_some_and(|grant| grant.after.contains(&step.id));
-    let commands = plan.steps.iter().filter(waits).filter(|step| step.action.role() == Role::Custom);
+    let commands = plan.steps.iter().filter(waits).filter(|step| step.action.role() == StepRole::Custom);
     commands.map(|step| step.timeout).max().unwrap_or_default()
 }
 
@@ -97,14 +97,14 @@ pub fn advice(
     service: &ServiceId,
     from: &RegionId,
     to: &RegionId,
-    seen: Option<Verdict>,
+    health: Option<HealthStatus>,
 ) -> Result<Option<String>, String> {
-    match (kind, seen) {
-        (PlanKind::Failover, Some(Verdict::Healthy)) => Ok(Some(format!(
+    match (kind, health) {
+        (PlanKind::Failover, Some(HealthStatus::Healthy)) => Ok(Some(format!(
             "{from} is healthy: `meshctl switchover {service} --to {to}` moves the service without loss, and leaves it \
              in {from} if something fails"
         ))),
-        (PlanKind::Switchover, Some(Verdict::Down)) => Err(format!(
+        (PlanKind::Switchover, Some(HealthStatus::Down)) => Err(format!(
             "{from} is down, and a switchover needs its last writes: `meshctl failover {service} --to {to}` moves the service \
              without it"
         )),
@@ -114,7 +114,7 @@ pub fn advice(
             | PlanKind::TrafficRepair
             | PlanKind::Shift
             | PlanKind::Rejoin
-            | PlanKind::Protect
+            | PlanKind::Reprotect
             | PlanKind::Fence
             | PlanKind::Procedure,
             _,
@@ -124,17 +124,17 @@ pub fn advice(
 
 impl Builder<'_> {
     /// Writers are not stopped for a replica that is hours behind. `nth` distinguishes a second check from the first.
-    fn await_near(&mut self, after: &BTreeSet<StepId>, nth: &str) -> Result<BTreeSet<StepId>, PlanError> {
+    fn await_low_lag(&mut self, after: &BTreeSet<StepId>, prefix: &str) -> Result<BTreeSet<StepId>, PlanError> {
         let timeout = self.manifest.policy.catch_up_timeout;
-        let mut near = after.clone();
+        let mut caught_up = after.clone();
         for writer in self.writers()? {
             let (replica, action) = writer.await_lag(LAG_MAX);
-            let id = step_id(&format!("{nth}{}", action.name()), writer.name())?;
+            let id = step_id(&format!("{prefix}{}", action.name()), writer.name())?;
             let title = format!("wait until {replica} is less than a second behind");
-            near.insert(self.push(id, title, self.to.clone(), action.into(), after.clone(), timeout, RETRY, None));
+            caught_up.insert(self.push(id, title, self.to.clone(), action.into(), after.clone(), timeout, RETRY, None));
         }
-        near.extend(self.await_declared(after, nth)?);
-        Ok(near)
+        caught_up.extend(self.await_resource_lag(after, prefix)?);
+        Ok(caught_up)
     }
 }
 

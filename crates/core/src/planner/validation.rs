@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::kinds::ResourceKind;
-use crate::manifest::clients::{Clients, Moved};
+use crate::manifest::clients::{Clients, DrainPolicy};
 use crate::manifest::problems::{check_regions, is_host};
-use crate::manifest::{Channel, Manifest, Notice, Outlet, RegionRole, Resource, Verification, WriterMode};
+use crate::manifest::{Channel, Manifest, Notification, Receiver, RegionRole, Resource, Verification, WriterMode};
 use crate::model::ids::RegionId;
 use crate::plan::clients::CLIENTS;
 
@@ -24,54 +24,54 @@ mod rollouts;
 
 /// All problems, in the order of the manifest; none if it may be applied.
 pub fn check(manifest: &Manifest) -> Vec<Problem> {
-    let mut found = Problems::default();
-    check_service(manifest, &mut found);
-    automatic::check_drills(manifest, &mut found);
+    let mut problems = Problems::default();
+    check_service(manifest, &mut problems);
+    automatic::check_drills(manifest, &mut problems);
     for (i, check) in manifest.checks.iter().enumerate() {
-        probe::check_check(manifest, check, &format!("checks[{i}]"), &mut found);
+        probe::check_health_check(manifest, check, &format!("checks[{i}]"), &mut problems);
     }
     for (i, resource) in manifest.resources.iter().enumerate() {
-        check_resource(manifest, resource, &format!("resources[{i}]"), &mut found);
+        check_resource(manifest, resource, &format!("resources[{i}]"), &mut problems);
     }
     for (i, record) in manifest.traffic.iter().enumerate() {
-        record.check(&manifest.context(), &format!("traffic[{i}]"), &mut found);
+        record.check(&manifest.context(), &format!("traffic[{i}]"), &mut problems);
     }
     for (i, spec) in manifest.rollouts.iter().enumerate() {
-        rollouts::check_rollout(manifest, spec, &format!("rollouts[{i}]"), &mut found);
+        rollouts::check_rollout(manifest, spec, &format!("rollouts[{i}]"), &mut problems);
     }
     for (i, verification) in manifest.verify.iter().enumerate() {
-        check_verification(verification, &format!("verify[{i}]"), &mut found);
+        check_verification(verification, &format!("verify[{i}]"), &mut problems);
     }
-    for (i, notice) in manifest.notices.iter().enumerate() {
-        check_notice(manifest, notice, &format!("notices[{i}]"), &mut found);
+    for (i, notification) in manifest.notifications.iter().enumerate() {
+        check_notification(manifest, notification, &format!("notifications[{i}]"), &mut problems);
     }
-    check_policy(manifest, &mut found);
-    check_clients(manifest, &mut found);
-    fence::check_fence(manifest, &mut found);
-    automatic::check_automatic(manifest, &mut found);
-    automatic::check_safety(manifest, &mut found);
-    custom::check_custom(manifest, &mut found);
-    migration::check_migration(manifest, &mut found);
-    infrastructure::check_infrastructure(manifest, &mut found);
-    found.0
+    check_policy(manifest, &mut problems);
+    check_clients(manifest, &mut problems);
+    fence::check_fence(manifest, &mut problems);
+    automatic::check_automatic(manifest, &mut problems);
+    automatic::check_safety(manifest, &mut problems);
+    custom::check_custom(manifest, &mut problems);
+    migration::check_migration(manifest, &mut problems);
+    infrastructure::check_infrastructure(manifest, &mut problems);
+    problems.0
 }
 
-fn check_service(manifest: &Manifest, found: &mut Problems) {
-    found.unless(
+fn check_service(manifest: &Manifest, problems: &mut Problems) {
+    problems.require(
         manifest.service.as_str().len() <= SERVICE_NAME_MAX,
         "service",
         format!("the name has more than {SERVICE_NAME_MAX} characters"),
         "choose a shorter one: runs are named after it",
     );
-    found.unless(manifest.description.len() <= TEXT_MAX, "description", "too long", "at most 1024 bytes");
+    problems.require(manifest.description.len() <= TEXT_MAX, "description", "too long", "at most 1024 bytes");
     let primaries = manifest.regions.values().filter(|role| **role == RegionRole::Primary).count();
-    found.unless(
+    problems.require(
         primaries == 1,
         "regions",
         format!("{primaries} regions are primary"),
         "exactly one region is `primary`, the one that serves now",
     );
-    found.unless(
+    problems.require(
         (2..=REGIONS_MAX).contains(&manifest.regions.len()),
         "regions",
         format!("{} regions", manifest.regions.len()),
@@ -80,64 +80,64 @@ fn check_service(manifest: &Manifest, found: &mut Problems) {
     for (region, standby) in &manifest.standbys {
         let path = format!("standbys.{region}");
         let is_known = |region: &RegionId| manifest.regions.contains_key(region);
-        found.unless(is_known(region), &path, "the service has no such region", "name it under `regions`, too");
+        problems.require(is_known(region), &path, "the service has no such region", "name it under `regions`, too");
         for other in standby.shares_fate_with.iter().filter(|other| *other == region || !is_known(other)) {
-            found.add(
+            problems.add(
                 format!("{path}.shares-fate-with"),
                 format!("{other} is not another region of the service"),
                 "name regions of `regions` that may be lost together with this one",
             );
         }
     }
-    found.unless(
+    problems.require(
         !manifest.depends_on.contains(&manifest.service),
         "depends-on",
         "the service depends on itself",
         "name the services that must have moved before it",
     );
-    found.unless(
+    problems.require(
         manifest.depends_on.len() <= ITEMS_MAX,
         "depends-on",
         "too many",
         format!("at most {ITEMS_MAX} services"),
     );
-    found.unless(!manifest.objectives.rto.is_zero(), "objectives.rto", "zero", "say how long an outage may last");
-    found.unless(
-        manifest.objectives.protected_again != Some(Duration::ZERO),
-        "objectives.protected-again",
+    problems.require(!manifest.objectives.rto.is_zero(), "objectives.rto", "zero", "say how long an outage may last");
+    problems.require(
+        manifest.objectives.max_time_without_standby != Some(Duration::ZERO),
+        "objectives.max-time-without-standby",
         "zero",
         "leave it out, or give a time like `4h`",
     );
     let databases = manifest.promoted().count();
     match manifest.writer {
-        WriterMode::Single => found.unless(
+        WriterMode::Single => problems.require(
             databases > 0 || manifest.fence.is_leased(),
             "writer",
             "a single-writer service needs a database or a fence: without them there is nothing to promote or to open",
             "name its `rds`, `aurora` or `postgresql` under resources, or its `fence`, or say `writer: multi`",
         ),
-        WriterMode::Multi => found.unless(
+        WriterMode::Multi => problems.require(
             databases == 0,
             "writer",
             "the resources have one primary and its replicas, but `writer` says that all regions write",
             "say `writer: single`",
         ),
     }
-    check_names(manifest, found);
+    check_names(manifest, problems);
 }
 
-fn check_names(manifest: &Manifest, found: &mut Problems) {
+fn check_names(manifest: &Manifest, problems: &mut Problems) {
     let lists: [(&str, Vec<&str>); 7] = [
         ("checks", manifest.checks.iter().map(|item| item.name.as_str()).collect()),
         ("resources", manifest.resources.iter().map(|item| item.name.as_str()).collect()),
         ("traffic", manifest.traffic.iter().map(|item| item.name.as_str()).collect()),
         ("verify", manifest.verify.iter().map(|item| item.name.as_str()).collect()),
-        ("notices", manifest.notices.iter().map(|item| item.name.as_str()).collect()),
+        ("notifications", manifest.notifications.iter().map(|item| item.name.as_str()).collect()),
         ("rollouts", manifest.rollouts.iter().map(|item| item.name.as_str()).collect()),
         ("steps", manifest.steps.iter().map(|item| item.name.as_str()).collect()),
     ];
     for (i, resource) in manifest.resources.iter().enumerate() {
-        found.unless(
+        problems.require(
             manifest.checks.iter().all(|check| check.name != resource.name),
             &format!("resources[{i}].name"),
             format!("{:?} is also the name of a check", resource.name),
@@ -145,7 +145,7 @@ fn check_names(manifest: &Manifest, found: &mut Problems) {
         );
     }
     for (list, names) in lists {
-        found.unless(
+        problems.require(
             names.len() <= ITEMS_MAX,
             list,
             format!("{} entries", names.len()),
@@ -155,9 +155,14 @@ fn check_names(manifest: &Manifest, found: &mut Problems) {
         for (i, name) in names.into_iter().enumerate() {
             let path = format!("{list}[{i}].name");
             // Steps are named after them.
-            let short = name.len() <= 32 && crate::model::ids::StepId::new(name).is_ok();
-            found.unless(short, &path, format!("{name:?} is not a valid name"), "1 to 32 of a-z, 0-9, '-', '.', '_'");
-            found.unless(
+            let is_valid = name.len() <= 32 && crate::model::ids::StepId::new(name).is_ok();
+            problems.require(
+                is_valid,
+                &path,
+                format!("{name:?} is not a valid name"),
+                "1 to 32 of a-z, 0-9, '-', '.', '_'",
+            );
+            problems.require(
                 seen.insert(name),
                 &path,
                 format!("{name:?} is listed twice in {list}"),
@@ -167,15 +172,15 @@ fn check_names(manifest: &Manifest, found: &mut Problems) {
     }
 }
 
-fn check_resource(manifest: &Manifest, resource: &Resource, path: &str, found: &mut Problems) {
-    resource.kind.check(&manifest.context(), &format!("{path}.{}", resource.kind.key()), found);
+fn check_resource(manifest: &Manifest, resource: &Resource, path: &str, problems: &mut Problems) {
+    resource.kind.check(&manifest.context(), &format!("{path}.{}", resource.kind.key()), problems);
 }
 
-fn check_verification(verification: &Verification, path: &str, found: &mut Problems) {
-    check_url(&verification.url.replace("{region}", "r"), &format!("{path}.url"), found);
-    check_status(verification.expect_status, &format!("{path}.expect-status"), found);
-    check_body(verification.body_contains.as_deref(), &format!("{path}.body-contains"), found);
-    found.unless(
+fn check_verification(verification: &Verification, path: &str, problems: &mut Problems) {
+    check_url(&verification.url.replace("{region}", "r"), &format!("{path}.url"), problems);
+    check_status(verification.expect_status, &format!("{path}.expect-status"), problems);
+    check_body(verification.body_contains.as_deref(), &format!("{path}.body-contains"), problems);
+    problems.require(
         (1..=20).contains(&verification.consecutive),
         &format!("{path}.consecutive"),
         "out of range",
@@ -183,29 +188,39 @@ fn check_verification(verification: &Verification, path: &str, found: &mut Probl
     );
 }
 
-fn check_notice(manifest: &Manifest, notice: &Notice, path: &str, found: &mut Problems) {
-    if let Some(every) = notice.repeat {
+fn check_notification(manifest: &Manifest, notification: &Notification, path: &str, problems: &mut Problems) {
+    if let Some(every) = notification.repeat {
         let at = format!("{path}.repeat");
-        let good = every >= REPEAT_MIN && every <= REPEAT_MAX;
-        found.unless(good, &at, "out of range", "1m to 24h");
-        let escalates = notice.outlet().is_some_and(Outlet::knows_keys);
+        let is_valid = every >= REPEAT_MIN && every <= REPEAT_MAX;
+        problems.require(is_valid, &at, "out of range", "1m to 24h");
+        let escalates = notification.receiver().is_some_and(Receiver::supports_dedup_key);
         let hint = "remove it: PagerDuty and Opsgenie remind people by their own escalation policy";
-        found.unless(!escalates, &at, "this channel is not repeated", hint);
+        problems.require(!escalates, &at, "this channel is not repeated", hint);
     }
-    match &notice.channel {
-        Channel::Sns(topics) => check_topics(manifest, topics, &format!("{path}.sns"), found),
-        Channel::Outlet(Outlet::Webhook { secret, .. }) => {
-            check_secret(secret, &format!("{path}.webhook.secret-file"), found);
+    match &notification.channel {
+        Channel::Sns(topics) => check_topics(manifest, topics, &format!("{path}.sns"), problems),
+        Channel::Receiver(Receiver::Webhook { secret, .. }) => {
+            check_secret(secret, &format!("{path}.webhook.secret-file"), problems);
         }
-        Channel::Outlet(Outlet::Email { from, to, server }) => {
+        Channel::Receiver(Receiver::Email { from, to, server }) => {
             let at = format!("{path}.email");
-            check_secret(server, &format!("{at}.server-file"), found);
-            found.unless(is_address(from), &format!("{at}.from"), format!("{from:?} is not an address"), ADDRESS_HINT);
-            let some = !to.is_empty() && to.len() <= ITEMS_MAX;
-            found.unless(some, &format!("{at}.to"), format!("{} addresses", to.len()), format!("1 to {ITEMS_MAX}"));
+            check_secret(server, &format!("{at}.server-file"), problems);
+            problems.require(
+                is_address(from),
+                &format!("{at}.from"),
+                format!("{from:?} is not an address"),
+                ADDRESS_HINT,
+            );
+            let has_recipients = !to.is_empty() && to.len() <= ITEMS_MAX;
+            problems.require(
+                has_recipients,
+                &format!("{at}.to"),
+                format!("{} addresses", to.len()),
+                format!("1 to {ITEMS_MAX}"),
+            );
             for (i, address) in to.iter().enumerate() {
                 let at = format!("{at}.to[{i}]");
-                found.unless(is_address(address), &at, format!("{address:?} is not an address"), ADDRESS_HINT);
+                problems.require(is_address(address), &at, format!("{address:?} is not an address"), ADDRESS_HINT);
             }
         }
     }
@@ -224,24 +239,28 @@ fn is_address(text: &str) -> bool {
 }
 
 /// A secret must never appear here. A URL in this field was pasted by mistake.
-fn check_secret(file: &str, path: &str, found: &mut Problems) {
-    let good = !file.is_empty() && file.len() <= 128 && !file.starts_with('.') && !file.contains(['/', '\0', ':']);
+fn check_secret(file: &str, path: &str, problems: &mut Problems) {
+    let is_valid = !file.is_empty() && file.len() <= 128 && !file.starts_with('.') && !file.contains(['/', '\0', ':']);
     // It is not quoted: it may be the secret itself.
     let hint = "the name of a file in the agents' `credentials_dir`, which holds the URL or the key";
-    found.unless(good, path, "is not a file name", hint);
+    problems.require(is_valid, path, "is not a file name", hint);
 }
 
-fn check_topics(manifest: &Manifest, topics: &BTreeMap<RegionId, String>, at: &str, found: &mut Problems) {
-    check_regions(&manifest.context(), topics.keys(), at, found);
+fn check_topics(manifest: &Manifest, topics: &BTreeMap<RegionId, String>, at: &str, problems: &mut Problems) {
+    check_regions(&manifest.context(), topics.keys(), at, problems);
     for region in manifest.regions.keys().filter(|region| !topics.contains_key(region)) {
-        found.add(at, format!("no topic in {region}"), "a notice is sent from the target region, so each needs one");
+        problems.add(
+            at,
+            format!("no topic in {region}"),
+            "a notification is sent from the target region, so each needs one",
+        );
     }
     for (region, arn) in topics {
         let parts: Vec<&str> = arn.split(':').collect();
-        let good = matches!(parts.as_slice(), ["arn", partition, "sns", place, account, name]
-            if partition.starts_with("aws") && *place == region.as_str() && !account.is_empty() && !name.is_empty());
-        found.unless(
-            good && arn.len() <= 256,
+        let is_valid = matches!(parts.as_slice(), ["arn", partition, "sns", arn_region, account, name]
+            if partition.starts_with("aws") && *arn_region == region.as_str() && !account.is_empty() && !name.is_empty());
+        problems.require(
+            is_valid && arn.len() <= 256,
             &format!("{at}.{region}"),
             format!("{arn:?} is not a topic in {region}"),
             format!("arn:aws:sns:{region}:ACCOUNT:NAME"),
@@ -249,7 +268,7 @@ fn check_topics(manifest: &Manifest, topics: &BTreeMap<RegionId, String>, at: &s
     }
 }
 
-fn check_policy(manifest: &Manifest, found: &mut Problems) {
+fn check_policy(manifest: &Manifest, problems: &mut Problems) {
     let policy = &manifest.policy;
     for (key, value) in [
         ("fence-timeout", policy.fence_timeout),
@@ -259,48 +278,58 @@ fn check_policy(manifest: &Manifest, found: &mut Problems) {
         ("gate-timeout", policy.gate_timeout),
         ("traffic-timeout", policy.traffic_timeout),
         ("verify-timeout", policy.verify_timeout),
-        ("notice-timeout", policy.notice_timeout),
+        ("notification-timeout", policy.notification_timeout),
     ] {
-        let good = value >= Duration::from_secs(1) && value <= Duration::from_secs(6 * 3600);
-        found.unless(good, &format!("policy.{key}"), "out of range", "1s to 6h");
+        let is_valid = value >= Duration::from_secs(1) && value <= Duration::from_secs(6 * 3600);
+        problems.require(is_valid, &format!("policy.{key}"), "out of range", "1s to 6h");
     }
-    let whole = |ttl: Duration| ttl.subsec_nanos() == 0 && (1..=300).contains(&ttl.as_secs());
-    found.unless(policy.ttl_before_move.is_none_or(whole), "policy.ttl-before-move", "out of range", "1s to 5m");
+    let is_valid_ttl = |ttl: Duration| ttl.subsec_nanos() == 0 && (1..=300).contains(&ttl.as_secs());
+    problems.require(
+        policy.ttl_before_move.is_none_or(is_valid_ttl),
+        "policy.ttl-before-move",
+        "out of range",
+        "1s to 5m",
+    );
 }
 
-fn check_clients(manifest: &Manifest, found: &mut Problems) {
-    let Clients { kinds, moved } = &manifest.clients;
-    let different: BTreeSet<&String> = kinds.iter().collect();
-    found.unless(different.len() == kinds.len(), "clients", "a kind is listed twice", "name each once");
+fn check_clients(manifest: &Manifest, problems: &mut Problems) {
+    let Clients { kinds, drain } = &manifest.clients;
+    let distinct: BTreeSet<&String> = kinds.iter().collect();
+    problems.require(distinct.len() == kinds.len(), "clients", "a kind is listed twice", "name each once");
     for (i, kind) in kinds.iter().enumerate() {
-        found.unless(
+        problems.require(
             CLIENTS.iter().any(|client| client.name == kind),
             &format!("clients[{i}]"),
             format!("{kind:?} is not one of the measured kinds of client"),
             "docs/clients.md lists them; leave others out",
         );
     }
-    let Some(Moved { percent, within }) = moved else { return };
-    found.unless((1..=100).contains(percent), "policy.moved", "out of range", "1% to 100%");
-    let good = (Duration::from_secs(60)..=Duration::from_secs(3600)).contains(within);
-    found.unless(good, "policy.moved-timeout", "out of range", "1m to 1h");
+    let Some(DrainPolicy { percent, timeout }) = drain else { return };
+    problems.require((1..=100).contains(percent), "policy.moved", "out of range", "1% to 100%");
+    let is_valid = (Duration::from_secs(60)..=Duration::from_secs(3600)).contains(timeout);
+    problems.require(is_valid, "policy.drain-timeout", "out of range", "1m to 1h");
 }
 
-fn check_url(url: &str, path: &str, found: &mut Problems) {
+fn check_url(url: &str, path: &str, problems: &mut Problems) {
     let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-    let good = rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with(['/', ':', '?']))
+    let is_valid = rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with(['/', ':', '?']))
         && url.len() <= TEXT_MAX
         && !url.contains(char::is_whitespace)
         && !url.contains('@');
-    found.unless(good, path, format!("{url:?} is not a URL"), "http:// or https://, a host, no user name, no spaces");
+    problems.require(
+        is_valid,
+        path,
+        format!("{url:?} is not a URL"),
+        "http:// or https://, a host, no user name, no spaces",
+    );
 }
 
-fn check_status(status: u16, path: &str, found: &mut Problems) {
-    found.unless((100..=599).contains(&status), path, format!("{status} is not an HTTP status"), "100 to 599");
+fn check_status(status: u16, path: &str, problems: &mut Problems) {
+    problems.require((100..=599).contains(&status), path, format!("{status} is not an HTTP status"), "100 to 599");
 }
 
-fn check_body(body: Option<&str>, path: &str, found: &mut Problems) {
-    found.unless(
+fn check_body(body: Option<&str>, path: &str, problems: &mut Problems) {
+    problems.require(
         body.is_none_or(|text| !text.is_empty() && text.len() <= TEXT_MAX),
         path,
         "empty or too long",

@@ -3,67 +3,68 @@
 use std::collections::BTreeSet;
 
 use super::{Builder, PlanError, RETRY, step_id};
-use crate::kinds::Draft;
-use crate::kinds::writer::{Rebuild, Writer};
+use crate::kinds::StepDraft;
+use crate::kinds::writer::{RebuildStep, Writer};
 use crate::manifest::WriterMode;
 use crate::model::ids::StepId;
-use crate::plan::Retry;
+use crate::plan::RetryPolicy;
 
 impl<'m> Builder<'m> {
     /// Nothing is fenced for a target that could not take over.
-    pub(super) fn look_at_writers(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
-        let mut looks = BTreeSet::new();
+    pub(super) fn preflight_writers(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
+        let mut preflight = BTreeSet::new();
         for writer in self.writers()? {
-            let (look, timeout) = (writer.look(self.target_is_new), self.manifest.policy.fence_timeout);
-            looks.insert(self.place(writer.name(), look, self.to, BTreeSet::new(), timeout)?);
+            let (draft, timeout) = (writer.preflight(self.target_is_new), self.manifest.policy.fence_timeout);
+            preflight.insert(self.add_step(writer.name(), draft, self.to, BTreeSet::new(), timeout)?);
         }
-        Ok(looks)
+        Ok(preflight)
     }
 
     /// Returns the steps after which the old region writes no more and the new one has all of its writes.
-    pub(super) fn close_writers(&mut self, looks: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
+    pub(super) fn fence_writers(&mut self, preflight: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
         let policy = &self.manifest.policy;
-        let mut closed = BTreeSet::new();
+        let mut fenced = BTreeSet::new();
         for writer in self.writers()? {
-            let mut after = looks.clone();
+            let mut after = preflight.clone();
             for fence in writer.fence() {
-                after = BTreeSet::from([self.place(writer.name(), fence, self.from, after, policy.fence_timeout)?]);
+                after =
+                    BTreeSet::from([self.add_step(writer.name(), fence, self.from, after, policy.fence_timeout)?]);
             }
-            closed.insert(self.place(writer.name(), writer.catch_up(), self.to, after, policy.catch_up_timeout)?);
+            fenced.insert(self.add_step(writer.name(), writer.catch_up(), self.to, after, policy.catch_up_timeout)?);
         }
-        Ok(closed)
+        Ok(fenced)
     }
 
-    pub(super) fn promote_writers(&mut self, grant: &StepId) -> Result<Moved, PlanError> {
+    pub(super) fn promote_writers(&mut self, grant: &StepId) -> Result<PromotionSteps, PlanError> {
         let timeout = self.manifest.policy.promote_timeout;
-        let mut moved = Moved::default();
+        let mut steps = PromotionSteps::default();
         for writer in self.writers()? {
             let promoted =
-                self.place(writer.name(), writer.promote(), self.to, BTreeSet::from([grant.clone()]), timeout)?;
-            if let Some(rest) = writer.after_promotion() {
-                moved.rest.insert(self.place(
+                self.add_step(writer.name(), writer.promote(), self.to, BTreeSet::from([grant.clone()]), timeout)?;
+            if let Some(followups) = writer.after_promotion() {
+                steps.followups.insert(self.add_step(
                     writer.name(),
-                    rest,
+                    followups,
                     self.to,
                     BTreeSet::from([promoted.clone()]),
                     timeout,
                 )?);
             }
-            moved.writable.insert(promoted);
+            steps.writable.insert(promoted);
         }
-        Ok(moved)
+        Ok(steps)
     }
 
     pub(super) fn rebuild(
         &mut self,
         writer: &dyn Writer,
-        steps: impl IntoIterator<Item = Rebuild>,
+        steps: impl IntoIterator<Item = RebuildStep>,
     ) -> Result<(), PlanError> {
-        for Rebuild { draft: Draft { title, action, undo }, at_source, after, timeout, attempts_max } in steps {
+        for RebuildStep { draft: StepDraft { title, action, undo }, at_source, after, timeout, attempts_max } in steps {
             let id = step_id(action.name(), writer.name())?;
             let region = if at_source { self.from } else { self.to };
             let after = after.into_iter().map(|name| step_id(name, writer.name())).collect::<Result<_, _>>()?;
-            let retry = Retry { attempts_max: attempts_max.unwrap_or(RETRY.attempts_max), ..RETRY };
+            let retry = RetryPolicy { attempts_max: attempts_max.unwrap_or(RETRY.attempts_max), ..RETRY };
             self.push(id, title, region.clone(), action.into(), after, timeout, retry, undo.map(Into::into));
         }
         Ok(())
@@ -76,18 +77,18 @@ impl<'m> Builder<'m> {
         }
         self.manifest
             .writers(self.from, self.to)
-            .map(|found| found.map_err(|reason| PlanError::Unfit { reason }))
+            .map(|result| result.map_err(|reason| PlanError::Invalid { reason }))
             .collect()
     }
 }
 
 /// The last steps of moving the writer.
 #[derive(Default)]
-pub(super) struct Moved {
+pub(super) struct PromotionSteps {
     /// After these the new region accepts writes.
     pub(super) writable: BTreeSet<StepId>,
-    /// Only the last notice waits for these.
-    pub(super) rest: BTreeSet<StepId>,
+    /// Only the last notification waits for these.
+    pub(super) followups: BTreeSet<StepId>,
 }
 
 #[cfg(test)]

@@ -8,21 +8,21 @@
 use crate::model::ids::{RegionId, StepId};
 use crate::model::time::Timestamp;
 use crate::plan::{Direction, Step};
-use crate::state::run::{Run, WorkState};
-use crate::state::{Fleet, Service};
+use crate::state::run::{ExecutionState, Run};
+use crate::state::{ClusterState, Service};
 
 mod data;
 mod effect;
 pub mod health;
 pub(crate) mod writer;
 
-pub use effect::{Effect, effects};
-pub use health::Health;
+pub use effect::{StepEffect, effects};
+pub use health::GuardHealth;
 pub use writer::READ_VALID_FOR;
 
 /// Ordered by severity: a step gets the most severe decision about any of its effects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Decision {
+pub enum GuardDecision {
     Allow,
     /// These steps must read their databases again first.
     Recheck(Vec<StepId>),
@@ -31,7 +31,7 @@ pub enum Decision {
         reason: String,
     },
     /// Agents must report the DNS names first.
-    Unread {
+    AwaitDnsCheck {
         reason: String,
     },
     /// A region that the effect relies on fails its health checks, or has no results. That may change within seconds.
@@ -49,12 +49,16 @@ pub enum Decision {
     },
 }
 
-impl Decision {
+impl GuardDecision {
     /// Whether only a person can let the step continue.
     pub const fn is_final(&self) -> bool {
         match self {
             Self::OnlyCopy { .. } | Self::Deny { .. } => true,
-            Self::Allow | Self::Recheck(_) | Self::Wait { .. } | Self::Unread { .. } | Self::Unhealthy { .. } => false,
+            Self::Allow
+            | Self::Recheck(_)
+            | Self::Wait { .. }
+            | Self::AwaitDnsCheck { .. }
+            | Self::Unhealthy { .. } => false,
         }
     }
 
@@ -64,7 +68,7 @@ impl Decision {
             Self::Allow => None,
             Self::Recheck(_) => Some("the other region's databases must be read again first"),
             Self::Wait { reason }
-            | Self::Unread { reason }
+            | Self::AwaitDnsCheck { reason }
             | Self::Unhealthy { reason }
             | Self::OnlyCopy { reason, .. }
             | Self::Deny { reason } => Some(reason),
@@ -76,79 +80,83 @@ impl Decision {
 ///
 /// `health` is what only the leader knows. It is `None` when a replica checks the leader's proposal again.
 pub fn check(
-    fleet: &Fleet,
+    cluster: &ClusterState,
     run: &Run,
     step: &Step,
     direction: Direction,
     now: Timestamp,
-    health: Option<&Health>,
-) -> Decision {
-    let Some(service) = fleet.services.get(&run.plan.service) else {
-        return Decision::Deny { reason: format!("the mesh has no service {}", run.plan.service) };
+    health: Option<&GuardHealth>,
+) -> GuardDecision {
+    let Some(service) = cluster.services.get(&run.plan.service) else {
+        return GuardDecision::Deny { reason: format!("the mesh has no service {}", run.plan.service) };
     };
-    let observed = |require: &dyn Fn(&Health) -> Decision| health.map_or(Decision::Allow, require);
-    let healthy = |region: &RegionId| observed(&|health| health.require(service, region));
+    let observed = |require: &dyn Fn(&GuardHealth) -> GuardDecision| health.map_or(GuardDecision::Allow, require);
+    let healthy = |region: &RegionId| observed(&|health| health.require_healthy(service, region));
     let no_writer_in = |region: &RegionId| observed(&|health| health.require_no_writer(service, |it| it == region));
-    let opens = |region: &RegionId| {
-        let read = writer::only_writer(service, run, direction, region, now);
+    let check_unfence = |region: &RegionId| {
+        let read = writer::require_single_writer(service, run, direction, region, now);
         // An agent may see the target open although the run has no step that reads it, or two people have skipped that.
         let is_other = |other: &RegionId| match *other == run.plan.to {
-            true => direction == Direction::Undo && read == Decision::Allow,
+            true => direction == Direction::Undo && read == GuardDecision::Allow,
             false => *other != run.plan.from,
         };
         observed(&|health| health.require_no_writer(service, is_other)).max(read)
     };
-    let decide = |effect: &Effect| match effect {
-        Effect::Modifies(region) => data::not_active(fleet, service, run, region),
-        Effect::Overwrites(region) => data::not_active(fleet, service, run, region)
-            .max(data::without_own_writes(fleet, service, region))
+    let decide = |effect: &StepEffect| match effect {
+        StepEffect::Modifies(region) => data::require_inactive(cluster, service, run, region),
+        StepEffect::Overwrites(region) => data::require_inactive(cluster, service, run, region)
+            .max(data::require_no_lost_writes(cluster, service, region))
             .max(no_writer_in(region)),
-        Effect::Removes(region) => data::removable(fleet, service, run, region)
+        StepEffect::Removes(region) => data::require_removable(cluster, service, run, region)
             .max(healthy(&service.active))
             .max(no_writer_in(region))
-            .max(observed(&|health| health.require_names(service, run))),
-        Effect::OpensForWrites(region) => opens(region).max(undisturbed(fleet, service, run, region)),
-        Effect::TransfersWriter(region) => {
+            .max(observed(&|health| health.require_dns_in_sync(service, run))),
+        StepEffect::EnablesWrites(region) => {
+            check_unfence(region).max(check_no_conflicting_step(cluster, service, run, region))
+        }
+        StepEffect::TransfersWriter(region) => {
             let is_third = |other: &RegionId| other != region && *other != run.plan.from;
             observed(&|health| health.require_no_writer(service, is_third))
-                .max(undisturbed(fleet, service, run, region))
+                .max(check_no_conflicting_step(cluster, service, run, region))
         }
-        Effect::MovesClients(region) => undisturbed(fleet, service, run, region),
-        Effect::SendsClients(region) => healthy(region).max(undisturbed(fleet, service, run, region)),
-        Effect::KeepsClients(region) => observed(&|health| health.require_no_gain(service, region)),
-        Effect::DivertsClients { to, .. } if was_fenced_on_return(fleet, service, to) => Decision::Allow,
-        Effect::DivertsClients { from, to } => observed(&|health| health.require_no_worse(service, from, to)),
+        StepEffect::MovesClients(region) => check_no_conflicting_step(cluster, service, run, region),
+        StepEffect::SendsClients(region) => {
+            healthy(region).max(check_no_conflicting_step(cluster, service, run, region))
+        }
+        StepEffect::KeepsClients(region) => observed(&|health| health.require_no_gain(service, region)),
+        StepEffect::DivertsClients { to, .. } if has_deferred_fence(cluster, service, to) => GuardDecision::Allow,
+        StepEffect::DivertsClients { from, to } => observed(&|health| health.require_no_worse(service, from, to)),
     };
-    effects(service, run, step, direction).iter().map(decide).max().unwrap_or(Decision::Allow)
+    effects(service, run, step, direction).iter().map(decide).max().unwrap_or(GuardDecision::Allow)
 }
 
 /// The decision about the question of a migration that lets its clean-up begin.
-pub(crate) fn check_finish(service: &Service, run: &Run) -> Decision {
-    data::in_target(service, run)
+pub(crate) fn check_finish(service: &Service, run: &Run) -> GuardDecision {
+    data::require_active_in_target(service, run)
 }
 
 /// Such a region may fail its checks until the abort that is in progress has reopened it.
-fn was_fenced_on_return(fleet: &Fleet, service: &Service, region: &RegionId) -> bool {
-    let closing = service.closing.get(region).and_then(|closing| fleet.runs.get(&closing.run));
-    closing.is_some_and(|run| {
+fn has_deferred_fence(cluster: &ClusterState, service: &Service, region: &RegionId) -> bool {
+    let fence_run = service.fence_runs.get(region).and_then(|fence_run| cluster.runs.get(&fence_run.run));
+    fence_run.is_some_and(|run| {
         let mut fences = run.steps.values().filter(|step| step.undo.is_some());
-        fences.any(|step| step.forward.state == WorkState::Done)
+        fences.any(|step| step.forward.state == ExecutionState::Done)
     })
 }
 
 /// No region starts to serve while a command of the service's procedure still changes it. The leader withdraws that
 /// command, since [`check`] no longer allows it.
-fn undisturbed(fleet: &Fleet, service: &Service, run: &Run, region: &RegionId) -> Decision {
-    let other = service.procedure.as_ref().filter(|id| **id != run.id).and_then(|id| fleet.runs.get(id));
-    let Some(other) = other else { return Decision::Allow };
-    let disturbs = |(step, direction): &(&Step, Direction)| {
-        effects(service, other, step, *direction).iter().any(|effect| effect.destroys() == Some(region))
-            && check(fleet, other, step, *direction, fleet.now, None).is_final()
+fn check_no_conflicting_step(cluster: &ClusterState, service: &Service, run: &Run, region: &RegionId) -> GuardDecision {
+    let other = service.procedure.as_ref().filter(|id| **id != run.id).and_then(|id| cluster.runs.get(id));
+    let Some(other) = other else { return GuardDecision::Allow };
+    let conflicts = |(step, direction): &(&Step, Direction)| {
+        effects(service, other, step, *direction).iter().any(|effect| effect.endangered_region() == Some(region))
+            && check(cluster, other, step, *direction, cluster.now, None).is_final()
     };
-    match other.open_intents().map(|(step, direction, _)| (step, direction)).find(disturbs) {
+    match other.open_intents().map(|(step, direction, _)| (step, direction)).find(conflicts) {
         Some((step, _)) => {
-            Decision::Wait { reason: format!("step {} of {} still changes {region}", step.id, other.id) }
+            GuardDecision::Wait { reason: format!("step {} of {} still changes {region}", step.id, other.id) }
         }
-        None => Decision::Allow,
+        None => GuardDecision::Allow,
     }
 }

@@ -9,56 +9,56 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::{Channel, Manifest, Notice};
+use crate::manifest::{Channel, Manifest, Notification};
 use crate::model::ids::{AgentId, Generation, IntentSeq, RegionId, ServiceId, StepId, Token};
 use crate::model::time::Timestamp;
 use crate::plan::job::Job;
-use crate::plan::{Action, Alert, Direction, Retry};
-use crate::state::alert::{self, Episode, Kind, Telling};
+use crate::plan::{Action, AlertPayload, Direction, RetryPolicy};
+use crate::state::alert::{self, Alert, AlertKind, DeliveryState};
 
 mod events;
 pub mod intake;
 
-pub use events::Events;
+pub use events::AwsEvents;
 
 /// Longest `communicationId`, and longest word of the other facts.
 pub const ID_LEN_MAX: usize = 256;
-pub const WORD_LEN_MAX: usize = 256;
+pub const FIELD_LEN_MAX: usize = 256;
 /// Longest description that is kept.
 pub const TEXT_LEN_MAX: usize = 2_000;
-/// The first line of a notice that another agent may have sent, too.
+/// The first line of a notification that another agent may have sent, too.
 pub const REPEAT_WARNING: &str = "You may get this twice: the mesh could not check whether another agent has already \
                         notified you.";
-/// The most channels in [`SentBy::missed`].
+/// The most channels in [`DirectDelivery::missed`].
 pub const MISSED_MAX: usize = 64;
 /// How long an event is remembered. SQS keeps a message for four days by default, so none is redelivered after this.
-pub const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
+pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The most events that are remembered; others wait in the queues. Events that people were notified of are dropped
 /// early to make room.
 pub const EVENTS_MAX: usize = 2_000;
 /// After this time, the second region has also reported the event, or it receives no events.
-const HEARD_TWICE_WITHIN: Duration = Duration::from_secs(3600);
+const SECOND_REPORT_WITHIN: Duration = Duration::from_secs(3600);
 /// The most services whose channels carry one event. More do not fit in its record.
-pub const CARRIERS_MAX: usize = 200;
+pub const NOTIFYING_SERVICES_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwsEvent {
     /// When the event was first reported to the mesh.
     pub at: Timestamp,
     /// The regions whose agents reported it.
-    pub heard_in: BTreeSet<RegionId>,
-    pub facts: AwsFacts,
+    pub received_in: BTreeSet<RegionId>,
+    pub details: AwsEventDetails,
     /// An agent notified people itself, while there was no quorum.
-    pub sent_by: Option<SentBy>,
+    pub sent_by: Option<DirectDelivery>,
     /// Keyed by the service whose channels carry the event.
-    pub notes: BTreeMap<ServiceId, Episode>,
+    pub alerts: BTreeMap<ServiceId, Alert>,
 }
 
 /// What the table and the mesh record of an agent that notified people itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SentBy {
+pub struct DirectDelivery {
     pub agent: String,
-    /// The channels that did not confirm the notice. The mesh sends to those when it has a quorum again.
+    /// The channels that did not confirm the notification. The mesh sends to those when it has a quorum again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missed: Vec<MissedChannel>,
     /// More than [`MISSED_MAX`] channels did not confirm it, so the mesh sends to all.
@@ -72,8 +72,8 @@ pub struct MissedChannel {
     pub step: StepId,
 }
 
-impl SentBy {
-    /// Every channel confirmed the notice.
+impl DirectDelivery {
+    /// Every channel confirmed the notification.
     pub fn complete(agent: &str) -> Self {
         Self { agent: agent.to_owned(), ..Self::default() }
     }
@@ -83,9 +83,9 @@ impl SentBy {
     }
 }
 
-/// Who may send one notice of a new event. It is committed with the event, so that the notice needs no commit of its own.
+/// Who may send one notification of a new event. It is committed with the event, so that the notification needs no commit of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ask {
+pub struct NotificationAssignment {
     pub service: ServiceId,
     pub step: StepId,
     pub topic: String,
@@ -94,7 +94,7 @@ pub struct Ask {
 
 /// The event as AWS describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AwsFacts {
+pub struct AwsEventDetails {
     /// The affected region; `global` for some services.
     pub region: String,
     /// Like `RDS`.
@@ -108,22 +108,22 @@ pub struct AwsFacts {
     pub text: String,
     /// AWS reports one event several times, each time under another `communicationId` and with this ARN.
     pub arn: String,
-    /// Another agent may have notified people already. Every notice then says so.
+    /// Another agent may have notified people already. Every notification then says so.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub possible_repeat: bool,
 }
 
-impl AwsFacts {
+impl AwsEventDetails {
     pub fn subject(&self) -> String {
         let Self { region, service, category, status, .. } = self;
-        let what = match category.as_str() {
+        let label = match category.as_str() {
             "issue" => "issue",
             "investigation" => "investigation",
             "scheduledChange" => "scheduled change",
             _ => "notification",
         };
         let status = if status.is_empty() { String::new() } else { format!(" ({status})") };
-        format!("AWS Health: {service} {what} in {region}{status}")
+        format!("AWS Health: {service} {label} in {region}{status}")
     }
 
     pub fn message(&self) -> String {
@@ -132,95 +132,106 @@ impl AwsFacts {
     }
 
     /// These facts, marked as a possible repeat.
-    pub fn repeated(&self) -> Self {
+    pub fn marked_as_repeat(&self) -> Self {
         Self { possible_repeat: true, ..self.clone() }
     }
 
     /// Does it concern a region that the service uses?
-    pub fn concerns(&self, manifest: &Manifest) -> bool {
+    pub fn affects(&self, manifest: &Manifest) -> bool {
         manifest.regions.keys().any(|region| region.as_str() == self.region)
     }
 }
 
 impl AwsEvent {
     /// Whether a further report of the event contains anything new.
-    pub fn is_news(&self, region: &RegionId, sent_by: Option<&SentBy>) -> bool {
-        !self.heard_in.contains(region) || (self.sent_by.is_none() && sent_by.is_some())
+    pub fn is_new_report(&self, region: &RegionId, sent_by: Option<&DirectDelivery>) -> bool {
+        !self.received_in.contains(region) || (self.sent_by.is_none() && sent_by.is_some())
     }
 
     /// The first report did not know that an agent had notified people. What that agent delivered is not sent any more, unless
     /// another agent is sending it already.
-    pub(crate) fn record_sent_by(&mut self, sent_by: &SentBy) {
+    pub(crate) fn record_sent_by(&mut self, sent_by: &DirectDelivery) {
         self.sent_by = Some(sent_by.clone());
-        for (service, episode) in &mut self.notes {
-            let waits = |telling: &Telling| matches!(telling, Telling::Due | Telling::Refused { .. });
-            episode.told.retain(|step, telling| !waits(telling) || sent_by.has_missed(service, step));
+        for (service, alert) in &mut self.alerts {
+            let is_pending =
+                |delivery: &DeliveryState| matches!(delivery, DeliveryState::Due | DeliveryState::Refused { .. });
+            alert.deliveries.retain(|step, delivery| !is_pending(delivery) || sent_by.has_missed(service, step));
         }
     }
 
     /// Is nothing left to send?
     fn is_settled(&self) -> bool {
-        self.notes.values().flat_map(|episode| episode.told.values()).all(alert::is_settled)
+        self.alerts.values().flat_map(|alert| alert.deliveries.values()).all(alert::is_settled)
     }
 
     /// Whether the event may be dropped: people were notified, and it will not arrive again as a new one.
-    fn may_leave(&self, now: Timestamp) -> bool {
+    fn is_evictable(&self, now: Timestamp) -> bool {
         let age = now.since(self.at);
-        age >= KEPT || ((self.heard_in.len() > 1 || age >= HEARD_TWICE_WITHIN) && self.is_settled())
+        age >= RETENTION || ((self.received_in.len() > 1 || age >= SECOND_REPORT_WITHIN) && self.is_settled())
     }
 }
 
-/// The notices that an agent sends itself when there is no quorum: one to each channel, with SNS in its own region.
+/// The notifications that an agent sends itself when there is no quorum: one to each channel, with SNS in its own region.
 /// `repeated`: another agent may be sending them, too.
-pub fn alone<'m>(
+pub fn direct_jobs<'m>(
     manifests: impl Iterator<Item = &'m Manifest>,
     region: &RegionId,
-    (id, facts): (&str, &AwsFacts),
+    (id, details): (&str, &AwsEventDetails),
     repeated: bool,
 ) -> Vec<Job> {
-    let facts = if repeated { facts.repeated() } else { facts.clone() };
-    let channels = alert::channels(manifests, Kind::Health).into_iter();
-    channels.filter_map(|(manifest, notice)| job(manifest, notice, region, id, &facts)).collect()
+    let details = if repeated { details.marked_as_repeat() } else { details.clone() };
+    let channels = alert::channels(manifests, AlertKind::AwsHealth).into_iter();
+    channels.filter_map(|(manifest, notification)| job(manifest, notification, region, id, &details)).collect()
 }
 
 /// `accepted`: the jobs of [`alone`] that were confirmed.
-pub fn sent_by<'m>(agent: &str, manifests: impl Iterator<Item = &'m Manifest>, accepted: &[Job]) -> SentBy {
-    let channels = alert::channels(manifests, Kind::Health).into_iter();
-    let channels = channels.filter_map(|(manifest, notice)| Some((&manifest.service, notice.step()?)));
+pub fn direct_delivery<'m>(
+    agent: &str,
+    manifests: impl Iterator<Item = &'m Manifest>,
+    accepted: &[Job],
+) -> DirectDelivery {
+    let channels = alert::channels(manifests, AlertKind::AwsHealth).into_iter();
+    let channels = channels.filter_map(|(manifest, notification)| Some((&manifest.service, notification.step()?)));
     let missed =
         channels.filter(|(service, step)| !accepted.iter().any(|job| job.service == **service && job.step == *step));
     let missed: Vec<_> = missed.map(|(service, step)| MissedChannel { service: service.clone(), step }).collect();
     match missed.len() > MISSED_MAX {
-        true => SentBy { missed_all: true, ..SentBy::complete(agent) },
-        false => SentBy { missed, ..SentBy::complete(agent) },
+        true => DirectDelivery { missed_all: true, ..DirectDelivery::complete(agent) },
+        false => DirectDelivery { missed, ..DirectDelivery::complete(agent) },
     }
 }
 
-fn job(manifest: &Manifest, notice: &Notice, region: &RegionId, id: &str, facts: &AwsFacts) -> Option<Job> {
-    let (service, subject, message) = (manifest.service.clone(), facts.subject(), facts.message());
-    let action = match &notice.channel {
+fn job(
+    manifest: &Manifest,
+    notification: &Notification,
+    region: &RegionId,
+    id: &str,
+    details: &AwsEventDetails,
+) -> Option<Job> {
+    let (service, subject, message) = (manifest.service.clone(), details.subject(), details.message());
+    let action = match &notification.channel {
         Channel::Sns(topics) => Action::SnsNotify {
             topic_arn: topics.get(region)?.clone(),
             subject,
             message,
-            possible_repeat: facts.possible_repeat,
+            possible_repeat: details.possible_repeat,
         },
-        Channel::Outlet(outlet) => Action::Notify {
-            outlet: outlet.clone(),
-            alert: Alert {
+        Channel::Receiver(receiver) => Action::Notify {
+            receiver: receiver.clone(),
+            alert: AlertPayload {
                 service: service.clone(),
                 subject,
                 message,
                 key: alert_key(id),
-                closes: false,
+                resolves: false,
                 pages: false,
             },
         },
     };
-    let step = notice.step()?;
+    let step = notification.step()?;
     Some(Job {
-        run: alert::run_name(&service)?,
-        key: format!("{service}/{}/{step}/{id}", Kind::Health.name()),
+        run: alert::notification_run_id(&service)?,
+        key: format!("{service}/{}/{step}/{id}", AlertKind::AwsHealth.name()),
         service,
         step,
         direction: Direction::Forward,
@@ -229,7 +240,11 @@ fn job(manifest: &Manifest, notice: &Notice, region: &RegionId, id: &str, facts:
         action,
         time_left: Duration::from_secs(30),
         // Lasts a minute and a half, since the message is redelivered after two minutes.
-        retry: Retry { attempts_max: 11, backoff_min: Duration::from_secs(1), backoff_max: Duration::from_secs(10) },
+        retry: RetryPolicy {
+            attempts_max: 11,
+            backoff_min: Duration::from_secs(1),
+            backoff_max: Duration::from_secs(10),
+        },
         maybe_sent_since: None,
         mesh_time: None,
         retried_by_person: false,

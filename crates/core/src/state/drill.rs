@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::AutomaticMode;
-use crate::manifest::drills::Kind;
+use crate::manifest::drills::DrillKind;
 use crate::model::ids::{RegionId, RunId};
-use crate::model::text::quoted;
+use crate::model::text::excerpt;
 use crate::model::time::Timestamp;
 use crate::state::Service;
 use crate::state::run::{BY_MESH, Run};
@@ -19,59 +19,59 @@ pub const DRILLS_KEPT: usize = 10;
 pub struct Drill {
     /// The run of the workflow.
     pub run: RunId,
-    pub kind: Kind,
-    pub home: RegionId,
-    pub away: RegionId,
+    pub kind: DrillKind,
+    pub source: RegionId,
+    pub target: RegionId,
     /// The SPIFFE id of the person who started the drill, or `mesh`. Its runs are started in that name.
     pub by: String,
     pub started_at: Timestamp,
     /// It does not leave `home` after this.
     pub until: Timestamp,
-    pub stage: Stage,
+    pub stage: DrillStage,
     /// Oldest first.
     pub runs: Vec<RunId>,
     /// `None` while the drill is in progress.
-    pub ended: Option<Ended>,
+    pub ended: Option<DrillEnd>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Stage {
+pub enum DrillStage {
     /// The only stage of a rehearsal.
-    Look,
+    Preflight,
     /// The service moves to the other region.
-    Out,
+    Switchover,
     /// The databases of `home` follow the other region.
-    FollowAway,
+    ReprotectSource,
     /// The service stays in the other region until its clients have moved, and its checks have passed under their load.
-    Stay,
+    Soak,
     /// The service moves back.
-    Home,
+    Failback,
     /// The databases of the other region follow `home` again, as before the drill.
-    FollowHome,
+    ReprotectTarget,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ended {
+pub struct DrillEnd {
     pub at: Timestamp,
-    pub result: Outcome,
+    pub result: DrillOutcome,
     /// Which step failed and why, or who ended it. If it passed: the steps that were not checked, if any.
     pub reason: String,
     /// The service was left in the other region, and has not moved since. A run that is still in progress when the
     /// drill ends sets it again at its own end.
-    pub left_away: bool,
+    pub failback_pending: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Outcome {
+pub enum DrillOutcome {
     Passed,
     Failed,
     /// A person or another run ended it: it proves nothing.
     EndedEarly,
 }
 
-impl Outcome {
+impl DrillOutcome {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Passed => "passed",
@@ -82,8 +82,8 @@ impl Outcome {
 }
 
 impl Drill {
-    pub fn passed(&self) -> Option<Timestamp> {
-        self.ended.as_ref().filter(|ended| ended.result == Outcome::Passed).map(|ended| ended.at)
+    pub fn passed_at(&self) -> Option<Timestamp> {
+        self.ended.as_ref().filter(|ended| ended.result == DrillOutcome::Passed).map(|ended| ended.at)
     }
 }
 
@@ -93,26 +93,26 @@ impl Service {
         self.drills.last().filter(|drill| drill.ended.is_none())
     }
 
-    /// Updates [`Ended::left_away`] when a run starts or ends after the last drill.
-    pub(crate) fn update_left_away(&mut self, run: &Run) {
-        let Some(Drill { away, runs, ended: Some(ended), .. }) = self.drills.last_mut() else { return };
+    /// Updates [`DrillEnd::failback_pending`] when a run starts or ends after the last drill.
+    pub(crate) fn update_failback_pending(&mut self, run: &Run) {
+        let Some(Drill { target, runs, ended: Some(ended), .. }) = self.drills.last_mut() else { return };
         if runs.last() == Some(&run.id) {
-            ended.left_away = self.active == *away;
+            ended.failback_pending = self.active == *target;
         } else if run.plan.kind.moves() {
-            ended.left_away = false;
+            ended.failback_pending = false;
         }
     }
 
     /// The newest drill that proves as much as the manifest wants, however it ended.
-    pub(crate) fn last_wanted_drill(&self) -> Option<&Drill> {
-        let least = self.manifest.drills.as_ref().map_or(Kind::Rehearse, |policy| policy.kind);
-        self.drills.iter().rev().find(|drill| drill.kind >= least)
+    pub(crate) fn last_required_drill(&self) -> Option<&Drill> {
+        let min_kind = self.manifest.drills.as_ref().map_or(DrillKind::Preflight, |policy| policy.kind);
+        self.drills.iter().rev().find(|drill| drill.kind >= min_kind)
     }
 
     /// When a drill of the kind that the manifest wants last passed.
-    pub fn drilled_at(&self) -> Option<Timestamp> {
-        let least = self.manifest.drills.as_ref().map_or(Kind::Rehearse, |policy| policy.kind);
-        self.drills.iter().filter(|drill| drill.kind >= least).filter_map(Drill::passed).max()
+    pub fn drill_passed_at(&self) -> Option<Timestamp> {
+        let min_kind = self.manifest.drills.as_ref().map_or(DrillKind::Preflight, |policy| policy.kind);
+        self.drills.iter().filter(|drill| drill.kind >= min_kind).filter_map(Drill::passed_at).max()
     }
 
     /// The effective failover mode. `full` needs an approval if a drill is required and none has passed recently.
@@ -124,21 +124,23 @@ impl Service {
     /// The period within which a drill is required, if none has passed in it.
     pub fn lacks_drill(&self, now: Timestamp) -> Option<Duration> {
         let within = self.manifest.drills.as_ref()?.required_within?;
-        let is_recent = self.drilled_at().is_some_and(|at| now.since(at) <= within);
+        let is_recent = self.drill_passed_at().is_some_and(|at| now.since(at) <= within);
         (!is_recent).then_some(within)
     }
 }
 
 /// Which step failed, or who gave the run up. The result follows from facts: versions may word a reason differently.
-pub(crate) fn why_not_done(run: &Run) -> (Outcome, String) {
-    let failed = run.failed_step().map(|(step, reason)| format!("{step}: {}", quoted(reason)));
+pub(crate) fn failure_outcome(run: &Run) -> (DrillOutcome, String) {
+    let failed = run.failed_step().map(|(step, reason)| format!("{step}: {}", excerpt(reason)));
     let id = &run.id;
-    match (failed, &run.unwind) {
-        (Some(failed), _) => (Outcome::Failed, format!("run {id}, {failed}")),
-        (None, Some(unwind)) if unwind.by == BY_MESH => {
-            (Outcome::Failed, format!("run {id}: {}", quoted(&unwind.reason)))
+    match (failed, &run.rollback) {
+        (Some(failed), _) => (DrillOutcome::Failed, format!("run {id}, {failed}")),
+        (None, Some(rollback)) if rollback.by == BY_MESH => {
+            (DrillOutcome::Failed, format!("run {id}: {}", excerpt(&rollback.reason)))
         }
-        (None, Some(unwind)) => (Outcome::EndedEarly, format!("run {id} was aborted: {}", quoted(&unwind.reason))),
-        (None, None) => (Outcome::Failed, format!("run {id} is {}", run.state.name())),
+        (None, Some(rollback)) => {
+            (DrillOutcome::EndedEarly, format!("run {id} was aborted: {}", excerpt(&rollback.reason)))
+        }
+        (None, None) => (DrillOutcome::Failed, format!("run {id} is {}", run.state.name())),
     }
 }

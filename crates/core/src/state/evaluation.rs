@@ -1,4 +1,4 @@
-//! The mesh's assessment of a service, rule by rule. [`crate::controller::evaluation`] makes judgements; a run keeps the record of its
+//! The mesh's assessment of a service, rule by rule. [`crate::controller::evaluation`] makes evaluations; a run keeps the record of its
 //! own.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,43 +8,43 @@ use serde::{Deserialize, Serialize};
 use crate::manifest::AutomaticMode;
 use crate::model::ids::{RegionId, ServiceId};
 use crate::model::time::Timestamp;
-use crate::state::health::RegionVerdict;
+use crate::state::health::RegionHealth;
 
 pub mod record;
 
 /// The mesh's current assessment of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Judgement {
+pub struct FailoverEvaluation {
     pub service: ServiceId,
     pub at: Timestamp,
-    pub regions: BTreeMap<RegionId, RegionVerdict>,
-    pub readings: Readings,
+    pub regions: BTreeMap<RegionId, RegionHealth>,
+    pub readings: DriftReadings,
     /// In the order of evaluation.
     pub rules: Vec<RuleResult>,
     pub conclusion: Conclusion,
-    /// When the judgement could change without new evidence.
-    pub next_look: Option<Timestamp>,
+    /// When the evaluation could change without new evidence.
+    pub next_evaluation_at: Option<Timestamp>,
 }
 
 /// What agents have read of fences and names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Readings {
+pub struct DriftReadings {
     /// The resource that is fenced, although no run moves the service. Health checks can miss that.
     pub fenced: Option<String>,
     /// The other regions in which a database or a hook admits writes.
     pub writers: BTreeSet<RegionId>,
     /// Known only while the service has a run, and until that changes a name.
-    pub names: Names,
+    pub dns: DnsSyncState,
 }
 
 /// What agents have read of the DNS names that people can edit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Names {
+pub enum DnsSyncState {
     /// Some name has no current reading.
     #[default]
     Unknown,
     /// All had the committed answers, at this time or later.
-    AsCommitted(Timestamp),
+    InSync(Timestamp),
     /// How a name differs.
     Drifted(String),
 }
@@ -61,8 +61,8 @@ pub struct RuleResult {
 #[serde(rename_all = "kebab-case")]
 pub enum RuleState {
     /// The rule holds and blocks nothing.
-    Held,
-    Blocks,
+    Passed,
+    Blocking,
     /// The rule could not be evaluated, and blocks until it can.
     Missing,
     NotApplicable,
@@ -72,7 +72,7 @@ pub enum RuleState {
 #[serde(rename_all = "kebab-case", tag = "conclusion")]
 pub enum Conclusion {
     /// There is nothing to do, and why.
-    Nothing {
+    NoAction {
         text: String,
     },
     /// The mesh would act, but `text` describes what blocks it.
@@ -84,7 +84,7 @@ pub enum Conclusion {
         to: RegionId,
         text: String,
     },
-    Act {
+    Failover {
         to: RegionId,
         mode: AutomaticMode,
     },

@@ -3,25 +3,25 @@
 use crate::model::ids::ServiceId;
 use crate::model::time::Timestamp;
 use crate::plan::Direction;
-use crate::state::run::{Cause, Run};
-use crate::state::{Fleet, Freeze};
+use crate::state::run::{Run, RunCause};
+use crate::state::{ClusterState, Freeze};
 
-impl Fleet {
+impl ClusterState {
     /// The longest-lasting freeze that applies to the service at `now`.
-    pub fn frozen(&self, service: &ServiceId, now: Timestamp) -> Option<&Freeze> {
+    pub fn active_freeze(&self, service: &ServiceId, now: Timestamp) -> Option<&Freeze> {
         self.freezes(service).filter(|freeze| freeze.until > now).max_by_key(|freeze| freeze.until)
     }
 
     /// The end of the last freeze that applies or applied to the run.
-    pub fn thawed_at(&self, run: &Run) -> Option<Timestamp> {
+    pub fn freeze_end(&self, run: &Run) -> Option<Timestamp> {
         self.freezes_of(run).map(|freeze| freeze.until).max()
     }
 
     /// The freezes that apply to the run. A run that was requested despite a freeze is halted only by later ones.
     fn freezes_of(&self, run: &Run) -> impl Iterator<Item = &Freeze> {
-        let despite = matches!(run.cause, Cause::DespiteFreeze { .. });
+        let overrides_freeze = matches!(run.cause, RunCause::OverrideFreeze { .. });
         let started = run.started_at;
-        self.freezes(&run.plan.service).filter(move |freeze| !despite || freeze.at > started)
+        self.freezes(&run.plan.service).filter(move |freeze| !overrides_freeze || freeze.at > started)
     }
 
     fn freezes(&self, service: &ServiceId) -> impl Iterator<Item = &Freeze> {
@@ -32,22 +32,22 @@ impl Fleet {
     /// Why no mutating call of the run may be sent now: it is paused, or its service is frozen (invariant HumanWins).
     ///
     /// What closes a region that may still accept writes is never halted (invariant FenceOnReturn).
-    pub fn halted(&self, run: &Run, now: Timestamp) -> Option<String> {
-        if run.is_endless(Direction::Forward) && run.unwind.is_none() {
+    pub fn halt_reason(&self, run: &Run, now: Timestamp) -> Option<String> {
+        if run.retries_forever(Direction::Forward) && run.rollback.is_none() {
             return None;
         }
         if let Some(pause) = &run.paused {
             return Some(format!("run {} is paused by {}", run.id, pause.by));
         }
         let service = &run.plan.service;
-        if let Some(newer) = self.services.get(service).and_then(|service| service.newer.as_ref()) {
+        if let Some(newer) = self.services.get(service).and_then(|service| service.newer_generation.as_ref()) {
             return Some(format!(
                 "agent {} has seen generation {} of {service}, but this mesh knows only {}: name the region that \
                  writes now with `meshctl service enable {service} --writer REGION`",
-                newer.agent, newer.generation, newer.known
+                newer.agent, newer.generation, newer.local_generation
             ));
         }
         let freezes = self.freezes_of(run).filter(|freeze| freeze.until > now);
-        Some(self.in_words(&run.plan.service, freezes.max_by_key(|freeze| freeze.until)?))
+        Some(self.describe_freeze(&run.plan.service, freezes.max_by_key(|freeze| freeze.until)?))
     }
 }

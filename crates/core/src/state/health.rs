@@ -7,7 +7,7 @@ use crate::model::time::Timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum HealthStatus {
     Healthy,
     Suspect,
     Down,
@@ -15,7 +15,7 @@ pub enum Verdict {
     Unknown,
 }
 
-impl Verdict {
+impl HealthStatus {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -29,8 +29,8 @@ impl Verdict {
 /// The symptoms of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Pattern {
-    Well,
+pub enum FailurePattern {
+    Healthy,
     /// It fails for those outside.
     Outage,
     /// It fails for its own region alone.
@@ -40,35 +40,35 @@ pub enum Pattern {
     /// It fails for some outside and passes for others: a link between regions.
     Asymmetric,
     /// Some of its checks fail and others pass, or its requests fail and its probes pass.
-    Grey,
+    GrayFailure,
     /// It flaps: it has to fail for longer than usual before it counts as down.
     Flapping,
     /// No outside observer has a result.
-    Blind,
+    NoData,
     /// Most regions of the service look dead, which suggests a fault of the observers. No region counts as down.
     MostRegionsDown,
 }
 
-impl Pattern {
+impl FailurePattern {
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Well => "well",
+            Self::Healthy => "well",
             Self::Outage => "outage",
             Self::LocalOnly => "local-only",
             Self::OutsideOnly => "outside-only",
             Self::Asymmetric => "asymmetric",
-            Self::Grey => "grey",
+            Self::GrayFailure => "grey",
             Self::Flapping => "flapping",
-            Self::Blind => "blind",
+            Self::NoData => "blind",
             Self::MostRegionsDown => "most-regions-down",
         }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RegionVerdict {
-    pub verdict: Verdict,
-    pub pattern: Pattern,
+pub struct RegionHealth {
+    pub health: HealthStatus,
+    pub pattern: FailurePattern,
     /// For a failure: when the needed number of observers (or all, if fewer) had begun to see it.
     pub since: Option<Timestamp>,
     /// The quorum of the deciding check.
@@ -76,9 +76,9 @@ pub struct RegionVerdict {
     /// How many more observers must see the region fail for the whole period before it is down. `None` if it does not
     /// fail, or is down. Only the leader uses this, to schedule its next check.
     #[serde(skip)]
-    pub short: Option<usize>,
-    /// At most [`VIEWS_MAX`], those that fail first.
-    pub views: Vec<View>,
+    pub observers_missing: Option<usize>,
+    /// At most [`OBSERVER_REPORTS_MAX`], those that fail first.
+    pub reports: Vec<ObserverReport>,
     /// What is still missing for `down`, as text. Empty if the region is down, or if nothing fails.
     pub missing: Vec<String>,
 }
@@ -98,36 +98,36 @@ pub struct Quorum {
 
 /// What one observer sees of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct View {
+pub struct ObserverReport {
     pub observer: AgentId,
     /// The observer's region.
     pub region: RegionId,
     pub subject: String,
-    pub sees: Sees,
+    pub result: ObservedResult,
     /// Does it have a vote on whether the region is down?
-    pub counts: bool,
+    pub has_vote: bool,
     /// Why it counts or not.
-    pub because: String,
+    pub reason: String,
 }
 
 /// The wire has only the text of `because`, so a replay recovers two facts from its first words.
-impl View {
-    pub(crate) const DOUBTS: &str = "the observer doubts itself";
+impl ObserverReport {
+    pub(crate) const DEGRADED: &str = "the observer doubts itself";
     pub(crate) const RECOVERING: &str = "fresh; its last answer was a pass";
 
-    pub fn doubts_itself(&self) -> bool {
-        self.because.starts_with(Self::DOUBTS)
+    pub fn is_degraded(&self) -> bool {
+        self.reason.starts_with(Self::DEGRADED)
     }
 
     /// Whether the check counts as failing although its last answer was a pass.
     pub fn is_recovering(&self) -> bool {
-        self.because.starts_with(Self::RECOVERING)
+        self.reason.starts_with(Self::RECOVERING)
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "sees")]
-pub enum Sees {
+pub enum ObservedResult {
     Passing,
     Failing { since: Timestamp, reason: String },
     Unknown { reason: String },

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::RegionId;
 use crate::plan::Action;
-use crate::state::health::Verdict;
+use crate::state::health::HealthStatus;
 
 /// The subject of a "not protected" alert after a run has made a standby, until a check has a result.
 pub const RECHECK: &str = "recheck";
@@ -14,9 +14,9 @@ pub const RECHECK: &str = "recheck";
 /// The kind of obstacle, which decides the recommended command. The variants are in reporting order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Cause {
+pub enum NotReadyCause {
     /// The region lost its write authority without proof, and has not been closed since.
-    Unclosed,
+    Unfenced,
     /// There is no replica of the database, or it does not replicate.
     Replica,
     /// The replica is further behind than the loss objective allows.
@@ -24,36 +24,36 @@ pub enum Cause {
     /// Nodes, pods, tasks or brokers.
     Capacity,
     /// The DNS records cannot be changed.
-    Names,
+    Dns,
     /// The manifest has no way to move the service there.
     Manifest,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
-    pub cause: Cause,
+pub struct ReadinessBlocker {
+    pub cause: NotReadyCause,
     /// What is wrong, and often what to do.
     pub text: String,
 }
 
 /// Could this region take over?
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fitness {
-    Fit,
-    Unfit(Obstacle),
+pub enum StandbyReadiness {
+    Ready,
+    NotReady(ReadinessBlocker),
     Unknown(String),
 }
 
-impl Cause {
-    pub const ALL: [Self; 6] = [Self::Unclosed, Self::Replica, Self::Lag, Self::Capacity, Self::Names, Self::Manifest];
+impl NotReadyCause {
+    pub const ALL: [Self; 6] = [Self::Unfenced, Self::Replica, Self::Lag, Self::Capacity, Self::Dns, Self::Manifest];
 
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Unclosed => "unclosed",
+            Self::Unfenced => "unfenced",
             Self::Replica => "replica",
             Self::Lag => "lag",
             Self::Capacity => "capacity",
-            Self::Names => "names",
+            Self::Dns => "names",
             Self::Manifest => "manifest",
         }
     }
@@ -63,11 +63,11 @@ impl Cause {
     }
 
     /// The cause to report when this check fails.
-    pub(crate) fn of_look(action: &Action) -> Self {
-        if action.looks_at_replica() {
+    pub(crate) fn from_preflight(action: &Action) -> Self {
+        if action.is_replica_preflight() {
             Self::Replica
-        } else if action.looks_at_name() {
-            Self::Names
+        } else if action.is_dns_preflight() {
+            Self::Dns
         } else {
             // The planner's other checks concern nodes, pods, tasks and brokers.
             Self::Capacity
@@ -77,23 +77,24 @@ impl Cause {
 
 /// One round of checks of the regions that a service could move to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Looks {
+pub struct ReadinessChecks {
     /// The manifest version and the active region at the time of the checks.
     pub version: u64,
     pub active: RegionId,
-    pub regions: BTreeMap<RegionId, Fitness>,
+    pub regions: BTreeMap<RegionId, StandbyReadiness>,
 }
 
-impl Fitness {
+impl StandbyReadiness {
     /// A lost region cannot be checked, so the observers' verdict counts there. A standby whose checks pass may be down
     /// only because it is idle.
     #[must_use]
-    pub fn with_verdict(self, region: &RegionId, verdict: Option<Verdict>) -> Self {
+    pub fn with_health(self, region: &RegionId, health: Option<HealthStatus>) -> Self {
         match self {
-            Self::Unknown(text) if verdict == Some(Verdict::Down) => {
-                Self::Unfit(Obstacle { cause: Cause::Capacity, text: format!("{region} is DOWN: {text}") })
-            }
-            Self::Fit | Self::Unfit(_) | Self::Unknown(_) => self,
+            Self::Unknown(text) if health == Some(HealthStatus::Down) => Self::NotReady(ReadinessBlocker {
+                cause: NotReadyCause::Capacity,
+                text: format!("{region} is DOWN: {text}"),
+            }),
+            Self::Ready | Self::NotReady(_) | Self::Unknown(_) => self,
         }
     }
 }

@@ -25,7 +25,7 @@ pub struct Rollout {
     pub before: Shares,
     /// The stage that is wanted or reached, from 0.
     pub stage: u32,
-    pub phase: Phase,
+    pub phase: RolloutPhase,
     /// When the phase began.
     pub since: Timestamp,
     /// For how long the gates have passed in this stage.
@@ -34,14 +34,14 @@ pub struct Rollout {
     /// While the rollout is paused, traffic is not changed, not even rolled back.
     pub paused: Option<Pause>,
     /// A shift was aborted or cannot be planned, and the rollout waits for a retry.
-    pub held: bool,
+    pub blocked: bool,
     /// Why the next stage does not begin though nobody paused it; or why the rollout ended.
     pub note: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Phase {
+pub enum RolloutPhase {
     /// Traffic is being shifted to the stage's share.
     Shifting,
     /// The share is reached, and every gate passed its last check.
@@ -58,7 +58,7 @@ pub enum Phase {
     Ended,
 }
 
-impl Phase {
+impl RolloutPhase {
     pub const fn has_ended(self) -> bool {
         match self {
             Self::Done | Self::RolledBack | Self::Ended => true,
@@ -82,7 +82,7 @@ impl Phase {
 
 impl Service {
     /// The rollout that has not ended, with its description.
-    pub fn rolling(&self) -> Option<(&Rollout, &RolloutSpec)> {
+    pub fn active_rollout(&self) -> Option<(&Rollout, &RolloutSpec)> {
         let rollout = self.rollout.as_ref().filter(|rollout| !rollout.phase.has_ended())?;
         Some((rollout, self.manifest.rollout(&rollout.name)?))
     }
@@ -92,11 +92,11 @@ impl Rollout {
     /// The command that starts, continues or follows the rollback. A second abort would give the rollback up.
     pub(crate) fn rollback_command(&self, reason: &str) -> String {
         let run = &self.run;
-        if self.phase != Phase::RollingBack {
+        if self.phase != RolloutPhase::RollingBack {
             format!("meshctl run abort {run} --reason \"{reason}\"")
         } else if self.paused.is_some() {
             format!("meshctl run resume {run}")
-        } else if self.held {
+        } else if self.blocked {
             format!("meshctl run retry {run}")
         } else {
             format!("meshctl run watch {run}")
@@ -104,12 +104,12 @@ impl Rollout {
     }
 
     /// The shares that the rollout is moving to, or has reached.
-    pub fn wanted(&self, spec: &RolloutSpec) -> Option<Shares> {
-        if matches!(self.phase, Phase::RollingBack | Phase::RolledBack) {
+    pub fn desired_shares(&self, spec: &RolloutSpec) -> Option<Shares> {
+        if matches!(self.phase, RolloutPhase::RollingBack | RolloutPhase::RolledBack) {
             return Some(self.before.clone());
         }
         let stage = spec.steps.get(usize::try_from(self.stage).ok()?)?;
-        Some(share_of(&self.before, &spec.to, stage.percent))
+        Some(stage_shares(&self.before, &spec.to, stage.percent))
     }
 
     /// The soak time of the current stage.
@@ -118,33 +118,34 @@ impl Rollout {
     }
 
     /// How much of the soak time is left.
-    pub fn soak_left(&self, spec: &RolloutSpec, now: Timestamp) -> Option<Duration> {
+    pub fn soak_remaining(&self, spec: &RolloutSpec, now: Timestamp) -> Option<Duration> {
         let required = self.soak_time(spec)?;
-        matches!(self.phase, Phase::Soaking | Phase::Unknown).then(|| self.soak.left(required, now))
+        matches!(self.phase, RolloutPhase::Soaking | RolloutPhase::Unknown).then(|| self.soak.remaining(required, now))
     }
 }
 
 /// Gives `percent` to `to`, and the rest to the destination that had the traffic before.
-pub(crate) fn share_of(before: &Shares, to: &str, percent: u32) -> Shares {
+pub(crate) fn stage_shares(before: &Shares, to: &str, percent: u32) -> Shares {
     match before.weights().keys().find(|name| *name != to) {
         Some(rest) => Shares::split(to, percent, rest),
-        None => Shares::whole(to),
+        None => Shares::all_to(to),
     }
 }
 
 impl Service {
     /// Whether a rollback ends `run`. It does not wait for the shift that it reverses.
-    pub(crate) fn rolls_back_over(&self, run: &Run) -> bool {
+    pub(crate) fn rollback_preempts(&self, run: &Run) -> bool {
         self.is_rolling_back() && run.plan.kind == PlanKind::Shift
     }
 
     /// A move ends a rollout when it starts. If the move is rolled back, the rollout's weights return without its checks.
     pub(crate) fn stranded_rollout_warning(&self, run: &Run) -> Option<String> {
-        let rollout = self.rollout.as_ref().filter(|it| it.phase == Phase::Ended && it.since == run.started_at)?;
-        let (id, shares) = (&self.manifest.service, self.shares_now());
+        let rollout =
+            self.rollout.as_ref().filter(|it| it.phase == RolloutPhase::Ended && it.since == run.started_at)?;
+        let (id, shares) = (&self.manifest.service, self.current_shares());
         let weights: Vec<String> =
             rollout.before.weights().iter().map(|(name, weight)| format!("{name}={weight}")).collect();
-        (run.unwind.is_some() && shares != rollout.before).then(|| {
+        (run.rollback.is_some() && shares != rollout.before).then(|| {
             format!(
                 "The run ended rollout {}: traffic stays at {shares}, and no check rolls it back. To restore it, run \
                  `meshctl traffic shift {id} {}`.",
@@ -155,6 +156,6 @@ impl Service {
     }
 
     pub(crate) fn is_rolling_back(&self) -> bool {
-        self.rolling().is_some_and(|(rollout, _)| rollout.phase == Phase::RollingBack)
+        self.active_rollout().is_some_and(|(rollout, _)| rollout.phase == RolloutPhase::RollingBack)
     }
 }

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::manifest::AutomaticMode;
 use crate::model::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, ServiceId, StepId};
-use crate::model::text::words;
+use crate::model::text::format_duration;
 use crate::model::time::Timestamp;
-use crate::plan::{Action, Direction, Plan, PlanKind, PredictedLoss, Reversibility, Role, Step};
+use crate::plan::{Action, Direction, Plan, PlanKind, PredictedLoss, Reversibility, Step, StepRole};
 use crate::state::evaluation::Conclusion;
-use crate::state::evaluation::record::JudgementRecord;
+use crate::state::evaluation::record::EvaluationRecord;
 use crate::state::soak::{GateReport, SoakTimer};
 
 /// Most intents one direction of one step may use, whatever its retry says: a bound on the log.
@@ -35,7 +35,7 @@ pub struct Run {
     pub started_at: Timestamp,
     pub state: RunState,
     pub paused: Option<Pause>,
-    pub unwind: Option<Unwind>,
+    pub rollback: Option<Rollback>,
     pub approvals: Vec<Approval>,
     pub steps: BTreeMap<StepId, StepRun>,
     pub timeline: Vec<TimelineEntry>,
@@ -44,13 +44,13 @@ pub struct Run {
     pub events_omitted: u64,
     pub ended_at: Option<Timestamp>,
     /// Why it began.
-    pub cause: Cause,
+    pub cause: RunCause,
     /// The currently expected loss: the plan's, or more.
     pub loss: PredictedLoss,
     /// What was lost, once the promotion has shown it.
-    pub measured: Option<MeasuredLoss>,
+    pub measured_loss: Option<MeasuredLoss>,
     /// In mode `fence`, no one-way step is opened until this is set.
-    pub released: Option<Release>,
+    pub promotion_approval: Option<PromotionApproval>,
     /// Safety rules that two people set aside for exactly this plan, by name.
     pub overrides: BTreeSet<String>,
     /// The run's earlier targets, and why each could not take over.
@@ -59,14 +59,14 @@ pub struct Run {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "cause")]
-pub enum Cause {
+pub enum RunCause {
     /// A person asked for it.
     #[default]
-    Asked,
+    Manual,
     /// A person requested the run despite a freeze of its service, for this reason. A later freeze halts the run.
-    DespiteFreeze { reason: String },
-    /// The mesh started the run automatically, based on this judgement.
-    Automatic { judgement: Box<JudgementRecord> },
+    OverrideFreeze { reason: String },
+    /// The mesh started the run automatically, based on this evaluation.
+    Automatic { evaluation: Box<EvaluationRecord> },
 }
 
 /// How many accepted writes the target lacks.
@@ -74,7 +74,7 @@ pub enum Cause {
 #[serde(rename_all = "kebab-case", tag = "kind")]
 pub enum MeasuredLoss {
     Nothing {
-        because: String,
+        basis: String,
     },
     /// The writes of a period of length `lost`.
     Time {
@@ -88,11 +88,11 @@ pub enum MeasuredLoss {
     },
     /// The old primary is unreachable. It is only known that the target has all writes up to `through`.
     After {
-        through: Timestamp,
+        replicated_through: Timestamp,
         /// When the outage was first seen.
         outage: Option<Timestamp>,
         /// The old region accepted no writes after this time. `None` if there is no proof.
-        closed: Option<Timestamp>,
+        fenced_at: Option<Timestamp>,
         /// Bytes of the old primary's log that were seen there before the outage and are missing at the target.
         bytes_at_least: Option<u64>,
         source: String,
@@ -104,7 +104,7 @@ pub enum MeasuredLoss {
 
 /// The approval that lets a run in mode `fence` continue with steps that cannot be undone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Release {
+pub struct PromotionApproval {
     pub keys: Vec<KeyId>,
     pub at: Timestamp,
 }
@@ -114,11 +114,11 @@ pub struct Release {
 pub enum RunState {
     Running,
     /// Undoing what is reversible, in reverse order, at a generation of its own.
-    Unwinding,
+    RollingBack,
     /// Stopped until a person decides: `retry`, `approve` or `abort`. The run keeps its claim on the service.
-    Held {
+    Blocked {
         reason: String,
-        need: Need,
+        need: RequiredAction,
     },
     Done,
     Compensated,
@@ -130,9 +130,9 @@ pub enum RunState {
 /// The decision that a held run waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "kind")]
-pub enum Need {
+pub enum RequiredAction {
     /// Two enrolled keys accept that `region` is not proven closed and that its last writes may be lost.
-    Consent { region: RegionId },
+    LossApproval { region: RegionId },
     /// A person reviews `step`, then retries or aborts.
     Decision { step: StepId },
     /// `people` enrolled keys must approve before the run continues with `step`, which cannot be undone.
@@ -148,7 +148,7 @@ pub struct Pause {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unwind {
+pub struct Rollback {
     pub generation: Generation,
     pub by: String,
     pub reason: String,
@@ -169,15 +169,15 @@ pub struct Approval {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepRun {
-    pub forward: Work,
+    pub forward: StepExecution,
     /// Set once the run unwinds, if the step has something to undo.
-    pub undo: Option<Work>,
+    pub undo: Option<StepExecution>,
 }
 
 /// The execution of a step in one direction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Work {
-    pub state: WorkState,
+pub struct StepExecution {
+    pub state: ExecutionState,
     /// When its timeout began. A retry, a resume and a repeated read set it again.
     pub started_at: Option<Timestamp>,
     pub ended_at: Option<Timestamp>,
@@ -217,7 +217,7 @@ pub enum StallKind {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "state")]
-pub enum WorkState {
+pub enum ExecutionState {
     #[default]
     Waiting,
     /// An intent is open: an agent may be carrying it out.
@@ -246,7 +246,7 @@ pub struct Intent {
     pub generation: Generation,
     pub agent: AgentId,
     pub opened_at: Timestamp,
-    pub closed_at: Option<Timestamp>,
+    pub finished_at: Option<Timestamp>,
     pub outcome: Option<Outcome>,
 }
 
@@ -284,15 +284,15 @@ pub struct TimelineEntry {
     pub text: String,
 }
 
-impl Cause {
+impl RunCause {
     /// The automatic mode that started the run. `None` if a person requested the run.
     pub fn mode(&self) -> Option<AutomaticMode> {
         match self {
-            Self::Asked | Self::DespiteFreeze { .. } => None,
-            Self::Automatic { judgement } => match &judgement.conclusion {
-                Conclusion::Act { mode, .. } => Some(*mode),
+            Self::Manual | Self::OverrideFreeze { .. } => None,
+            Self::Automatic { evaluation } => match &evaluation.conclusion {
+                Conclusion::Failover { mode, .. } => Some(*mode),
                 // These conclusions never start a run. Assume the stricter of the modes that act.
-                Conclusion::Nothing { .. } | Conclusion::Blocked { .. } | Conclusion::Notify { .. } => {
+                Conclusion::NoAction { .. } | Conclusion::Blocked { .. } | Conclusion::Notify { .. } => {
                     Some(AutomaticMode::Fence)
                 }
             },
@@ -305,15 +305,15 @@ impl RunState {
     pub const fn is_terminal(&self) -> bool {
         match self {
             Self::Done | Self::Compensated | Self::Refused { .. } => true,
-            Self::Running | Self::Unwinding | Self::Held { .. } => false,
+            Self::Running | Self::RollingBack | Self::Blocked { .. } => false,
         }
     }
 
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Running => "running",
-            Self::Unwinding => "unwinding",
-            Self::Held { .. } => "held",
+            Self::RollingBack => "unwinding",
+            Self::Blocked { .. } => "held",
             Self::Done => "done",
             Self::Compensated => "compensated",
             Self::Refused { .. } => "refused",
@@ -321,7 +321,7 @@ impl RunState {
     }
 }
 
-impl WorkState {
+impl ExecutionState {
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
@@ -342,7 +342,7 @@ impl WorkState {
     }
 }
 
-impl Work {
+impl StepExecution {
     pub fn open_intent(&self) -> Option<&Intent> {
         self.intents.last().filter(|intent| intent.outcome.is_none())
     }
@@ -354,7 +354,8 @@ impl Work {
 
     /// Whether the provider does not answer the agent that has the open intent.
     pub fn is_unanswered(&self) -> bool {
-        self.state == WorkState::Open && self.stall.as_ref().is_some_and(|stall| stall.kind == StallKind::Unanswered)
+        self.state == ExecutionState::Open
+            && self.stall.as_ref().is_some_and(|stall| stall.kind == StallKind::Unanswered)
     }
 
     /// When a mutating call for this work may first have been sent, if an intent ended unknown.
@@ -367,12 +368,14 @@ impl Work {
 
     /// For a program: when the last attempt with an unknown outcome ended. Attempts that ended before a person's retry
     /// do not count, since that person has checked them.
-    pub fn in_doubt_since(&self) -> Option<Timestamp> {
+    pub fn outcome_unknown_since(&self) -> Option<Timestamp> {
         let unknown = |intent: &&Intent| {
             intent.outcome.as_ref().is_some_and(|outcome| outcome.result == OutcomeResult::Unknown)
-                && self.retried_at.is_none_or(|retried| intent.closed_at.is_none_or(|closed| closed > retried))
+                && self
+                    .retried_at
+                    .is_none_or(|retried| intent.finished_at.is_none_or(|finished_at| finished_at > retried))
         };
-        self.intents.iter().rev().find(unknown).map(|intent| intent.closed_at.unwrap_or(intent.opened_at))
+        self.intents.iter().rev().find(unknown).map(|intent| intent.finished_at.unwrap_or(intent.opened_at))
     }
 
     /// Whether an intent was permanently refused. That failed the step, so only a person's retry can have resumed it.
@@ -383,7 +386,7 @@ impl Work {
 }
 
 impl Run {
-    pub fn new(id: RunId, plan: &Plan, plan_hash: Hash32, by: &str, cause: &Cause, at: Timestamp) -> Self {
+    pub fn new(id: RunId, plan: &Plan, plan_hash: Hash32, by: &str, cause: &RunCause, at: Timestamp) -> Self {
         Self {
             id,
             plan: plan.clone(),
@@ -392,7 +395,7 @@ impl Run {
             started_at: at,
             state: RunState::Running,
             paused: None,
-            unwind: None,
+            rollback: None,
             approvals: Vec::new(),
             steps: plan.steps.iter().map(|step| (step.id.clone(), StepRun::default())).collect(),
             timeline: Vec::new(),
@@ -400,8 +403,8 @@ impl Run {
             ended_at: None,
             cause: cause.clone(),
             loss: plan.loss.clone(),
-            measured: None,
-            released: None,
+            measured_loss: None,
+            promotion_approval: None,
             overrides: BTreeSet::new(),
             former_targets: BTreeMap::new(),
         }
@@ -411,7 +414,7 @@ impl Run {
         Some((self.plan.step(id)?, self.steps.get(id)?))
     }
 
-    pub fn work(&self, id: &StepId, direction: Direction) -> Option<&Work> {
+    pub fn work(&self, id: &StepId, direction: Direction) -> Option<&StepExecution> {
         let step = self.steps.get(id)?;
         match direction {
             Direction::Forward => Some(&step.forward),
@@ -431,29 +434,29 @@ impl Run {
     /// Whether the run has moved the service and only waits for clients to follow. Such a run no longer blocks
     /// anything.
     pub fn has_moved(&self) -> bool {
-        let is_clients = |step: &&Step| self.plan.follows_move(step);
-        let is_over = |step: &Step| {
+        let is_post_move = |step: &&Step| self.plan.is_post_move(step);
+        let is_finished = |step: &Step| {
             self.steps.get(&step.id).is_some_and(|work| {
-                matches!(work.forward.state, WorkState::Done | WorkState::Skipped { .. })
+                matches!(work.forward.state, ExecutionState::Done | ExecutionState::Skipped { .. })
                     && work.forward.open_intent().is_none()
             })
         };
         self.plan.kind.moves()
             && self.state == RunState::Running
-            && self.plan.steps.iter().any(|step| is_clients(&step))
-            && self.plan.steps.iter().filter(|step| !is_clients(step)).all(is_over)
+            && self.plan.steps.iter().any(|step| is_post_move(&step))
+            && self.plan.steps.iter().filter(|step| !is_post_move(step)).all(is_finished)
     }
 
     /// Whether the run is a procedure that only waits for an approval. Its repeating steps continue meanwhile.
-    pub fn only_asks(&self) -> bool {
-        let asks = matches!(self.state, RunState::Held { need: Need::Approval { .. }, .. });
-        asks && self.plan.kind == PlanKind::Procedure && self.unwind.is_none()
+    pub fn only_awaits_approval(&self) -> bool {
+        let awaits_approval = matches!(self.state, RunState::Blocked { need: RequiredAction::Approval { .. }, .. });
+        awaits_approval && self.plan.kind == PlanKind::Procedure && self.rollback.is_none()
     }
 
     /// The runs that the steps of this procedure wait for now.
     pub fn children(&self) -> impl Iterator<Item = &RunId> {
         let works = self.steps.keys().filter_map(|step| self.work(step, self.direction()));
-        works.filter(|work| work.state == WorkState::Open).filter_map(|work| work.runs.last())
+        works.filter(|work| work.state == ExecutionState::Open).filter_map(|work| work.runs.last())
     }
 
     /// The runs of this procedure's forward steps so far, in the order of its plan.
@@ -464,27 +467,27 @@ impl Run {
     /// The first step that has failed in the forward direction, with the reason.
     pub fn failed_step(&self) -> Option<(&StepId, &str)> {
         self.plan.steps.iter().find_map(|step| {
-            let WorkState::Failed { reason } = &self.steps.get(&step.id)?.forward.state else { return None };
+            let ExecutionState::Failed { reason } = &self.steps.get(&step.id)?.forward.state else { return None };
             Some((&step.id, reason.as_str()))
         })
     }
 
     /// Must a person approve before this step is opened?
-    pub fn awaits_release(&self, step: &Step) -> bool {
-        let notice = step.action.role() == Role::Notify;
+    pub fn awaits_promotion_approval(&self, step: &Step) -> bool {
+        let is_notification = step.action.role() == StepRole::Notify;
         self.cause.mode() == Some(AutomaticMode::Fence)
-            && self.released.is_none()
+            && self.promotion_approval.is_none()
             && step.reversibility == Reversibility::OneWay
-            && !notice
+            && !is_notification
     }
 
     pub const fn direction(&self) -> Direction {
-        if self.unwind.is_some() { Direction::Undo } else { Direction::Forward }
+        if self.rollback.is_some() { Direction::Undo } else { Direction::Forward }
     }
 
     /// Generation that the run's newest mutations carry.
     pub fn generation(&self) -> Generation {
-        self.unwind.as_ref().map_or(self.plan.generation, |unwind| unwind.generation)
+        self.rollback.as_ref().map_or(self.plan.generation, |rollback| rollback.generation)
     }
 
     /// The open intents, with the step and direction they belong to.
@@ -492,8 +495,10 @@ impl Run {
         self.plan.steps.iter().flat_map(|step| {
             let run = self.steps.get(&step.id);
             let forward = run.and_then(|r| r.forward.open_intent()).map(|i| (step, Direction::Forward, i));
-            let undo =
-                run.and_then(|r| r.undo.as_ref()).and_then(Work::open_intent).map(|i| (step, Direction::Undo, i));
+            let undo = run
+                .and_then(|r| r.undo.as_ref())
+                .and_then(StepExecution::open_intent)
+                .map(|i| (step, Direction::Undo, i));
             forward.into_iter().chain(undo)
         })
     }
@@ -516,11 +521,11 @@ impl Step {
 
     /// The bound on all attempts in this direction.
     pub fn timeout_in(&self, direction: Direction) -> Duration {
-        let reopens = direction == Direction::Undo && self.undo.as_ref().is_some_and(Action::lets_write);
+        let unfences = direction == Direction::Undo && self.undo.as_ref().is_some_and(Action::enables_writes);
         match self.is_recheck(direction) {
             true => self.timeout.min(RECHECK_TIMEOUT),
             // The read that it waits for must fail first: two people can skip only that.
-            false if reopens => self.timeout.max(RECHECK_TIMEOUT.saturating_mul(2)),
+            false if unfences => self.timeout.max(RECHECK_TIMEOUT.saturating_mul(2)),
             false => self.timeout,
         }
     }
@@ -536,29 +541,34 @@ pub fn effect_key(run: &RunId, step: &StepId, direction: Direction) -> String {
 
 impl MeasuredLoss {
     /// The loss as text for people.
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
-            Self::Nothing { because } => format!("nothing: {because}"),
-            Self::Time { lost, source } => format!("the writes of {} (by {source})", words(*lost)),
+            Self::Nothing { basis } => format!("nothing: {basis}"),
+            Self::Time { lost, source } => format!("the writes of {} (by {source})", format_duration(*lost)),
             Self::Bytes { lost, source } => format!("{lost} bytes of the old primary's log (by {source})"),
-            Self::After { through, outage, closed, bytes_at_least, source } => {
+            Self::After { replicated_through, outage, fenced_at, bytes_at_least, source } => {
                 let before = outage.map_or_else(
-                    || format!("up to {through}"),
-                    |outage| format!("up to {} before the outage was first seen", words(outage.since(*through))),
+                    || format!("up to {replicated_through}"),
+                    |outage| {
+                        format!(
+                            "up to {} before the outage was first seen",
+                            format_duration(outage.since(*replicated_through))
+                        )
+                    },
                 );
-                let closed = closed.map_or_else(
+                let fenced_at = fenced_at.map_or_else(
                     || "no proof of when the old region stopped accepting writes".to_owned(),
-                    |closed| {
+                    |fenced_at| {
                         format!(
                             "the old region was certainly closed {} after that moment",
-                            words(closed.since(*through))
+                            format_duration(fenced_at.since(*replicated_through))
                         )
                     },
                 );
                 let bytes = bytes_at_least.map(|bytes| format!("; at least {bytes} bytes of it were seen"));
                 format!(
                     "not measurable exactly: the target has everything {before} ({source}), and lacks what was \
-                     accepted later; {closed}{}",
+                     accepted later; {fenced_at}{}",
                     bytes.unwrap_or_default()
                 )
             }
@@ -569,7 +579,7 @@ impl MeasuredLoss {
 
 impl Run {
     /// Whether steps in this direction are retried without limit, until the provider shows the result.
-    pub fn is_endless(&self, direction: Direction) -> bool {
+    pub fn retries_forever(&self, direction: Direction) -> bool {
         self.plan.kind == PlanKind::Fence && direction == Direction::Forward
     }
 }

@@ -11,7 +11,7 @@ use crate::plan::PlanKind;
 use crate::state::Service;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Scheduled {
+pub struct ScheduledMove {
     /// The run of the workflow.
     pub run: RunId,
     pub to: RegionId,
@@ -24,7 +24,7 @@ pub struct Scheduled {
 
 /// How long resolvers may cache the answers for a service's names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Ttls {
+pub struct TtlState {
     /// At most `policy.ttl-before-move`, whatever the records of the manifest say.
     pub short: bool,
     /// No run has written the names since that changed.
@@ -48,28 +48,28 @@ impl Service {
     }
 
     /// The service with the TTLs that its names are published with now.
-    pub fn published(&self) -> Cow<'_, Self> {
-        let Some(most) = self.manifest.policy.ttl_before_move.filter(|_| self.ttls.short) else {
+    pub fn with_effective_ttls(&self) -> Cow<'_, Self> {
+        let Some(max_ttl) = self.manifest.policy.ttl_before_move.filter(|_| self.ttls.short) else {
             return Cow::Borrowed(self);
         };
         let mut service = self.clone();
-        let names = service.manifest.traffic.iter_mut().filter(|record| record.steer.changes_records());
+        let names = service.manifest.traffic.iter_mut().filter(|record| record.routing.changes_records());
         let sets = names.flat_map(|record| {
             record.active.values_mut().chain(record.variants.values_mut().map(|variant| &mut variant.answers)).flatten()
         });
         for set in sets {
             if let RecordData::Values { ttl_seconds, .. } = &mut set.data {
-                *ttl_seconds = (*ttl_seconds).min(u32::try_from(most.as_secs()).unwrap_or(u32::MAX));
+                *ttl_seconds = (*ttl_seconds).min(u32::try_from(max_ttl.as_secs()).unwrap_or(u32::MAX));
             }
         }
         Cow::Owned(service)
     }
 
     /// A run of this kind writes the names, as they are to be published.
-    pub(crate) fn sees_names_written(&mut self, kind: PlanKind) {
+    pub(crate) fn record_dns_written(&mut self, kind: PlanKind) {
         self.ttls.unwritten &= match kind {
             PlanKind::Failover | PlanKind::Switchover | PlanKind::TrafficRepair | PlanKind::Shift => false,
-            PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Protect | PlanKind::Fence | PlanKind::Procedure => {
+            PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Reprotect | PlanKind::Fence | PlanKind::Procedure => {
                 true
             }
         };

@@ -47,13 +47,13 @@ impl SoakTimer {
         *self == Self::default()
     }
 
-    pub fn left(&self, required: Duration, now: Timestamp) -> Duration {
+    pub fn remaining(&self, required: Duration, now: Timestamp) -> Duration {
         required.saturating_sub(self.passed).saturating_sub(self.since_checkpoint(now))
     }
 
     /// Whether the required time has passed, for a leader that has evaluated the checks from `observed_since` on.
     pub fn is_complete(&self, required: Duration, observed_since: Timestamp, now: Timestamp) -> bool {
-        self.since.is_some_and(|since| since >= observed_since) && self.left(required, now).is_zero()
+        self.since.is_some_and(|since| since >= observed_since) && self.remaining(required, now).is_zero()
     }
 
     /// The result that such a leader has to commit, if `current` changes the timer or a checkpoint is due.

@@ -5,52 +5,52 @@ use std::time::Duration;
 use crate::apply::{CALL_LIFETIME, writers};
 use crate::auth;
 use crate::controller::engine;
-use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, region, service, start, view};
+use crate::fixtures::{EAST, HASH, WEST, agent, at, cluster, region, service, start, view};
 use crate::kinds::dns::DnsStep;
 use crate::kinds::rds::RdsStep;
 use crate::model::ids::{Generation, KeyId, RunId};
 use crate::model::time::Timestamp;
 use crate::plan::{Action, Direction, ResourceStep, Step};
-use crate::state::run::{Approval, Need, Outcome, OutcomeResult, Run, RunState, WorkState};
-use crate::state::{AuthorityState, Command, Fleet, RefusalCode, Reply};
+use crate::state::run::{Approval, ExecutionState, Outcome, OutcomeResult, RequiredAction, Run, RunState};
+use crate::state::{AuthorityState, ClusterState, Command, RefusalCode, Reply};
 
-mod again;
 mod approvals;
 mod automatic;
 mod aws_events;
 mod aws_storm;
+mod canonical_state;
 mod channels;
 mod clients;
 mod content;
 mod continuity;
-mod despite;
+mod deferred_fence;
+mod dns_preflight;
 mod drift;
 mod drills;
+mod freeze_override;
 mod history;
 mod identities;
 mod journals;
 mod leases;
 mod lost_writes;
 mod migrations;
-mod names;
-mod notices;
+mod notifications;
 mod outages;
 mod plans;
+mod preemption;
 mod probes;
 mod procedures;
+mod random_walk;
 mod removal;
 mod replicas;
-mod returns;
+mod reprotect;
 mod rollouts;
 mod schedule;
 mod second_writer;
 mod shifts;
 mod switchover;
 mod targets;
-mod walk;
-mod wording;
 mod workflows;
-mod yields;
 
 pub fn outcome(result: OutcomeResult) -> Outcome {
     Outcome {
@@ -65,46 +65,46 @@ pub fn outcome(result: OutcomeResult) -> Outcome {
 
 /// The outcome of a job that works. A fence that is read again needs no call.
 fn done(job: &crate::plan::job::Job) -> Outcome {
-    let is_closed = job.action.role() == crate::plan::Role::Fence && job.evidence.contains_key(&job.step);
-    Outcome { calls: u32::from(!is_closed), ..outcome(OutcomeResult::Done) }
+    let is_fenced = job.action.role() == crate::plan::StepRole::Fence && job.evidence.contains_key(&job.step);
+    Outcome { calls: u32::from(!is_fenced), ..outcome(OutcomeResult::Done) }
 }
 
 fn run_id() -> RunId {
-    RunId::new("maip-g1").expect("a valid name")
+    RunId::new("shop-g1").expect("a valid name")
 }
 
-fn run(fleet: &Fleet) -> &Run {
-    &fleet.runs[&run_id()]
+fn run(cluster: &ClusterState) -> &Run {
+    &cluster.runs[&run_id()]
 }
 
-fn accepted(fleet: &mut Fleet, now: Timestamp, command: &Command) -> Reply {
-    let reply = fleet.apply(now, command).reply;
+fn assert_accepted(cluster: &mut ClusterState, now: Timestamp, command: &Command) -> Reply {
+    let reply = cluster.apply(now, command).reply;
     assert!(!matches!(reply, Reply::Refused(_)), "{command:?} was refused: {reply:?}");
     reply
 }
 
-fn refused(fleet: &mut Fleet, now: Timestamp, command: &Command) -> RefusalCode {
-    let before = fleet.clone();
-    let Reply::Refused(refusal) = fleet.apply(now, command).reply else { panic!("{command:?} was accepted") };
-    fleet.now = before.now;
-    assert_eq!(*fleet, before, "a refused command changes nothing but the time");
+fn assert_refused(cluster: &mut ClusterState, now: Timestamp, command: &Command) -> RefusalCode {
+    let before = cluster.clone();
+    let Reply::Refused(refusal) = cluster.apply(now, command).reply else { panic!("{command:?} was accepted") };
+    cluster.now = before.now;
+    assert_eq!(*cluster, before, "a refused command changes nothing but the time");
     refusal.code
 }
 
 /// Lets leader and agents work, one second a round, until nothing is left to do; `answer` plays the agents.
-fn play(
-    fleet: &mut Fleet,
+fn run_until_idle(
+    cluster: &mut ClusterState,
     from: u64,
-    without: &[&str],
-    answer: &mut dyn FnMut(&Fleet, &engine::View, &crate::plan::job::Job) -> Option<Outcome>,
+    absent_regions: &[&str],
+    respond: &mut dyn FnMut(&ClusterState, &engine::LeaderView, &crate::plan::job::Job) -> Option<Outcome>,
 ) -> u64 {
     for second in from..from + 4000 {
-        let view = view(fleet, at(second), without);
-        let commands = engine::next(fleet, &view);
+        let view = view(cluster, at(second), absent_regions);
+        let commands = engine::next(cluster, &view);
         for command in &commands {
-            fleet.apply(at(second), command);
+            cluster.apply(at(second), command);
         }
-        let open: Vec<_> = fleet
+        let open: Vec<_> = cluster
             .runs
             .values()
             .flat_map(|run| {
@@ -118,25 +118,25 @@ fn play(
             if !view.agents.contains_key(&agent) {
                 continue;
             }
-            let job = engine::job(fleet, &run, &step, direction, at(second)).expect("an open intent has a job");
-            if let Some(outcome) = answer(fleet, &view, &job) {
+            let job = engine::job(cluster, &run, &step, direction, at(second)).expect("an open intent has a job");
+            if let Some(outcome) = respond(cluster, &view, &job) {
                 answered = true;
-                accepted(fleet, at(second), &Command::CloseIntent { run, step, direction, seq, outcome });
+                assert_accepted(cluster, at(second), &Command::FinishIntent { run, step, direction, seq, outcome });
             }
         }
-        if commands.is_empty() && !answered && engine::next_wakeup(fleet, &view).is_none() {
-            wording::check(fleet);
+        if commands.is_empty() && !answered && engine::next_wakeup(cluster, &view).is_none() {
+            canonical_state::check(cluster);
             return second;
         }
     }
     panic!("it never came to rest")
 }
 
-fn all_done(_: &Fleet, _: &engine::View, _: &crate::plan::job::Job) -> Option<Outcome> {
+fn all_done(_: &ClusterState, _: &engine::LeaderView, _: &crate::plan::job::Job) -> Option<Outcome> {
     Some(outcome(OutcomeResult::Done))
 }
 
-fn enroll(fleet: &mut Fleet) {
+fn enroll(cluster: &mut ClusterState) {
     for (i, (key, owner)) in [("k1", "ann"), ("k2", "bob"), ("k3", "ann")].into_iter().enumerate() {
         let key = KeyId::new(key).expect("a valid name");
         let public_key = vec![u8::try_from(i).expect("small"); 32];
@@ -148,7 +148,11 @@ fn enroll(fleet: &mut Fleet) {
             vec![approval("k1", &subject, 9_999), approval("k2", &subject, 9_999)]
         };
         let by = "admin".to_owned();
-        accepted(fleet, at(0), &Command::EnrollKey { key, owner: owner.to_owned(), public_key, approvals, by });
+        assert_accepted(
+            cluster,
+            at(0),
+            &Command::EnrollKey { key, owner: owner.to_owned(), public_key, approvals, by },
+        );
     }
 }
 
@@ -168,16 +172,16 @@ fn approve(key: &str) -> Command {
 }
 
 #[test]
-fn a_failover_fences_promotes_moves_traffic_verifies_and_tells_in_this_order() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
+fn a_failover_fences_promotes_moves_traffic_verifies_and_notifies_in_this_order() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
     let mut order = Vec::new();
-    play(&mut fleet, 2, &[], &mut |_, _, job| {
+    run_until_idle(&mut cluster, 2, &[], &mut |_, _, job| {
         order.push(job.action.name());
         Some(outcome(OutcomeResult::Done))
     });
-    let place = |name: &str| order.iter().position(|seen| *seen == name).expect("every step was carried out");
+    let position = |name: &str| order.iter().position(|action| *action == name).expect("every step was carried out");
     let chain = [
         "rds-check-replica",
         "rds-fence",
@@ -188,39 +192,39 @@ fn a_failover_fences_promotes_moves_traffic_verifies_and_tells_in_this_order() {
         "http-verify",
         "sns-notify",
     ];
-    assert!(chain.windows(2).all(|pair| place(pair[0]) < place(pair[1])), "wrong order: {order:?}");
-    assert_eq!(run(&fleet).state, RunState::Done);
-    let service = &fleet.services[&service("maip")];
+    assert!(chain.windows(2).all(|pair| position(pair[0]) < position(pair[1])), "wrong order: {order:?}");
+    assert_eq!(run(&cluster).state, RunState::Done);
+    let service = &cluster.services[&service("shop")];
     assert_eq!((service.active.as_str(), &service.current_run), (WEST, &None));
     assert_eq!(writers(&service.authority), vec![&region(WEST)]);
-    assert!(matches!(service.authority[&region(EAST)].state, AuthorityState::Closed { .. }));
+    assert!(matches!(service.authority[&region(EAST)].state, AuthorityState::Fenced { .. }));
 }
 
 #[test]
 fn the_same_command_twice_is_the_same_run() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    let reply = accepted(&mut fleet, at(2), &begin);
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    let reply = assert_accepted(&mut cluster, at(2), &start_command);
     assert_eq!(reply, Reply::RunStarted { run: run_id(), existing: true });
-    assert_eq!(fleet.runs.len(), 1);
+    assert_eq!(cluster.runs.len(), 1);
 }
 
 #[test]
 fn a_plan_made_before_something_changed_is_refused() {
-    let mut fleet = fleet();
-    let stale = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &stale);
-    play(&mut fleet, 2, &[], &mut all_done);
-    let code = refused(&mut fleet, at(900), &stale);
+    let mut cluster = cluster();
+    let stale = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &stale);
+    run_until_idle(&mut cluster, 2, &[], &mut all_done);
+    let code = assert_refused(&mut cluster, at(900), &stale);
     assert_eq!(code, RefusalCode::Precondition, "the target is active already");
-    let back = start(&fleet, EAST);
-    let Command::StartRun { mut plan, plan_hash, by, cause, loss, safety, approvals, .. } = back else {
+    let failback = start(&cluster, EAST);
+    let Command::StartRun { mut plan, plan_hash, by, cause, loss, safety, approvals, .. } = failback else {
         panic!("a start")
     };
     plan.generation = Generation(9);
-    let code = refused(
-        &mut fleet,
+    let code = assert_refused(
+        &mut cluster,
         at(901),
         &Command::StartRun { plan, plan_hash, by, cause, loss, safety, approvals, parent: None },
     );
@@ -229,65 +233,65 @@ fn a_plan_made_before_something_changed_is_refused() {
 
 #[test]
 fn a_region_that_cannot_be_fenced_waits_for_two_different_people() {
-    let mut fleet = fleet();
-    enroll(&mut fleet);
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    let now = play(&mut fleet, 2, &[EAST], &mut all_done);
+    let mut cluster = cluster();
+    enroll(&mut cluster);
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    let now = run_until_idle(&mut cluster, 2, &[EAST], &mut all_done);
     assert!(
-        matches!(&run(&fleet).state, RunState::Held { need: Need::Consent { region }, .. } if region.as_str() == EAST)
+        matches!(&run(&cluster).state, RunState::Blocked { need: RequiredAction::LossApproval { region }, .. } if region.as_str() == EAST)
     );
-    accepted(&mut fleet, at(now + 1), &approve("k1"));
-    accepted(&mut fleet, at(now + 1), &approve("k3"));
-    play(&mut fleet, now + 2, &[EAST], &mut all_done);
-    assert!(matches!(run(&fleet).state, RunState::Held { .. }), "two keys of one person are one person");
-    assert_eq!(writers(&fleet.services[&service("maip")].authority), vec![&region(EAST)]);
-    accepted(&mut fleet, at(now + 3), &approve("k2"));
-    play(&mut fleet, now + 4, &[EAST], &mut all_done);
-    assert_eq!(run(&fleet).state, RunState::Done);
-    let authority = &fleet.services[&service("maip")].authority[&region(EAST)];
-    assert!(matches!(&authority.state, AuthorityState::ClosedByConsent { keys, .. } if keys.len() == 2));
+    assert_accepted(&mut cluster, at(now + 1), &approve("k1"));
+    assert_accepted(&mut cluster, at(now + 1), &approve("k3"));
+    run_until_idle(&mut cluster, now + 2, &[EAST], &mut all_done);
+    assert!(matches!(run(&cluster).state, RunState::Blocked { .. }), "two keys of one person are one person");
+    assert_eq!(writers(&cluster.services[&service("shop")].authority), vec![&region(EAST)]);
+    assert_accepted(&mut cluster, at(now + 3), &approve("k2"));
+    run_until_idle(&mut cluster, now + 4, &[EAST], &mut all_done);
+    assert_eq!(run(&cluster).state, RunState::Done);
+    let authority = &cluster.services[&service("shop")].authority[&region(EAST)];
+    assert!(matches!(&authority.state, AuthorityState::AssumedFenced { keys, .. } if keys.len() == 2));
 }
 
 #[test]
 fn an_approval_that_has_expired_or_is_for_another_plan_does_not_count() {
-    let mut fleet = fleet();
-    enroll(&mut fleet);
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
+    let mut cluster = cluster();
+    enroll(&mut cluster);
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
     let subject = auth::loss_subject(&run_id(), &HASH, &crate::plan::PredictedLoss::Unknown);
     let late = Command::Approve { run: run_id(), approval: approval("k1", &subject, 5), by: "x".to_owned() };
-    assert_eq!(refused(&mut fleet, at(6), &late), RefusalCode::NeedsApproval);
+    assert_eq!(assert_refused(&mut cluster, at(6), &late), RefusalCode::NeedsApproval);
     let other =
         auth::loss_subject(&run_id(), &crate::model::ids::Hash32([1; 32]), &crate::plan::PredictedLoss::Unknown);
     let wrong = Command::Approve { run: run_id(), approval: approval("k1", &other, 99), by: "x".to_owned() };
-    assert_eq!(refused(&mut fleet, at(6), &wrong), RefusalCode::Invalid);
+    assert_eq!(assert_refused(&mut cluster, at(6), &wrong), RefusalCode::Invalid);
     let unknown = Command::Approve { run: run_id(), approval: approval("k9", &subject, 99), by: "x".to_owned() };
-    assert_eq!(refused(&mut fleet, at(6), &unknown), RefusalCode::NeedsApproval);
+    assert_eq!(assert_refused(&mut cluster, at(6), &unknown), RefusalCode::NeedsApproval);
 }
 
 #[test]
-fn an_abort_before_the_promotion_gives_the_old_region_back_at_a_higher_generation() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    play(&mut fleet, 2, &[], &mut |_, _, job| match job.action {
+fn an_abort_before_the_promotion_restores_the_old_region_at_a_higher_generation() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    run_until_idle(&mut cluster, 2, &[], &mut |_, _, job| match job.action {
         Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })) => {
             Some(outcome(OutcomeResult::Refused { retry: false }))
         }
         _ => Some(outcome(OutcomeResult::Done)),
     });
-    assert!(matches!(run(&fleet).state, RunState::Held { .. }));
+    assert!(matches!(run(&cluster).state, RunState::Blocked { .. }));
     let by = "operator".to_owned();
-    accepted(&mut fleet, at(600), &Command::Abort { run: run_id(), by, reason: "lag".to_owned() });
+    assert_accepted(&mut cluster, at(600), &Command::Abort { run: run_id(), by, reason: "lag".to_owned() });
     let mut undone = Vec::new();
-    play(&mut fleet, 601, &[], &mut |_, _, job| {
+    run_until_idle(&mut cluster, 601, &[], &mut |_, _, job| {
         undone.push((job.action.name(), job.token.generation));
         Some(outcome(OutcomeResult::Done))
     });
     assert_eq!(undone, vec![("rds-check-replica", Generation(2)), ("rds-unfence", Generation(2))]);
-    assert_eq!(run(&fleet).state, RunState::Compensated);
-    let service = &fleet.services[&service("maip")];
+    assert_eq!(run(&cluster).state, RunState::Compensated);
+    let service = &cluster.services[&service("shop")];
     assert_eq!((service.active.as_str(), service.generation), (EAST, Generation(2)));
     assert_eq!(writers(&service.authority), vec![&region(EAST)]);
 }
@@ -295,16 +299,16 @@ fn an_abort_before_the_promotion_gives_the_old_region_back_at_a_higher_generatio
 #[test]
 fn an_abort_after_the_promotion_may_have_been_sent_is_refused() {
     for result in [OutcomeResult::Unknown, OutcomeResult::Done] {
-        let mut fleet = fleet();
-        let begin = start(&fleet, WEST);
-        accepted(&mut fleet, at(1), &begin);
+        let mut cluster = cluster();
+        let start_command = start(&cluster, WEST);
+        assert_accepted(&mut cluster, at(1), &start_command);
         let mut promotions = 0;
-        play(&mut fleet, 2, &[], &mut |_, _, job| match job.action {
+        run_until_idle(&mut cluster, 2, &[], &mut |_, _, job| match job.action {
             Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })) if promotions == 0 => {
                 promotions += 1;
                 Some(outcome(result))
             }
-            // What follows the promotion is refused for good, so that the run is held there.
+            // What follows the promotion is refused permanently, so that the run is held there.
             Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. }))
             | Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. }))
             | Action::Resource(ResourceStep::Rds(RdsStep::SetBackupRetention { .. })) => {
@@ -313,19 +317,19 @@ fn an_abort_after_the_promotion_may_have_been_sent_is_refused() {
             _ => Some(outcome(OutcomeResult::Done)),
         });
         assert_eq!(promotions, 1);
-        assert!(matches!(run(&fleet).state, RunState::Held { .. }));
+        assert!(matches!(run(&cluster).state, RunState::Blocked { .. }));
         let abort = Command::Abort { run: run_id(), by: "operator".to_owned(), reason: "fear".to_owned() };
-        assert_eq!(refused(&mut fleet, at(9_000), &abort), RefusalCode::Precondition, "after {result:?}");
+        assert_eq!(assert_refused(&mut cluster, at(9_000), &abort), RefusalCode::Precondition, "after {result:?}");
     }
 }
 
 #[test]
-fn a_lost_executor_is_followed_by_the_other_agent_of_its_region_who_is_told_to_look_first() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
+fn a_lost_executor_is_replaced_by_another_agent_of_its_region_that_observes_first() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
     let mut promoters = Vec::new();
-    play(&mut fleet, 2, &[], &mut |_, view, job| {
+    run_until_idle(&mut cluster, 2, &[], &mut |_, view, job| {
         let Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })) = job.action else {
             return Some(outcome(OutcomeResult::Done));
         };
@@ -333,125 +337,125 @@ fn a_lost_executor_is_followed_by_the_other_agent_of_its_region_who_is_told_to_l
         let first = job.maybe_sent_since.is_none();
         Some(outcome(if first { OutcomeResult::Unknown } else { OutcomeResult::Done }))
     });
-    assert_eq!(run(&fleet).state, RunState::Done);
+    assert_eq!(run(&cluster).state, RunState::Done);
     assert!(promoters[0].1.is_none() && promoters[1].1.is_some());
     assert_eq!(promoters[0].2, promoters[1].2, "all attempts share the idempotency key");
-    let step = run(&fleet)
+    let step = run(&cluster)
         .plan
         .steps
         .iter()
         .find(|step| matches!(step.action, Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. }))));
-    let intents = &run(&fleet).steps[&step.expect("a promotion").id].forward.intents;
+    let intents = &run(&cluster).steps[&step.expect("a promotion").id].forward.intents;
     assert_ne!(intents[0].agent, intents[1].agent);
 }
 
 #[test]
-fn an_agent_that_falls_silent_leaves_an_unknown_outcome() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    for command in engine::next(&fleet, &view(&fleet, at(2), &[])) {
-        accepted(&mut fleet, at(2), &command);
+fn an_agent_that_becomes_unreachable_leaves_an_unknown_outcome() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    for command in engine::next(&cluster, &view(&cluster, at(2), &[])) {
+        assert_accepted(&mut cluster, at(2), &command);
     }
-    assert!(run(&fleet).open_intents().count() > 0);
-    assert!(engine::next(&fleet, &view(&fleet, at(3), &[WEST])).is_empty(), "not before the silence has lasted");
-    for command in engine::next(&fleet, &view(&fleet, at(8), &[WEST])) {
-        accepted(&mut fleet, at(8), &command);
+    assert!(run(&cluster).open_intents().count() > 0);
+    assert!(engine::next(&cluster, &view(&cluster, at(3), &[WEST])).is_empty(), "not before the silence has lasted");
+    for command in engine::next(&cluster, &view(&cluster, at(8), &[WEST])) {
+        assert_accepted(&mut cluster, at(8), &command);
     }
-    let (_, step) = run(&fleet).step(&run(&fleet).plan.steps[0].id).expect("the first step");
+    let (_, step) = run(&cluster).step(&run(&cluster).plan.steps[0].id).expect("the first step");
     assert_eq!(step.forward.intents[0].outcome.as_ref().map(|o| o.result), Some(OutcomeResult::Unknown));
 }
 
 #[test]
-fn what_a_leader_heard_in_an_earlier_term_of_its_own_makes_no_agent_silent() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(101), &begin);
-    for command in engine::next(&fleet, &view(&fleet, at(102), &[])) {
-        accepted(&mut fleet, at(102), &command);
+fn last_seen_times_from_an_earlier_term_time_out_no_agent() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(101), &start_command);
+    for command in engine::next(&cluster, &view(&cluster, at(102), &[])) {
+        assert_accepted(&mut cluster, at(102), &command);
     }
     // It led until 10, and again from 103 on. The agents are on their way from the leader in between.
-    let again = |now| {
-        let mut view = view(&fleet, at(now), &[]);
-        view.agents.values_mut().for_each(|agent| agent.last_heard = at(10));
-        view.led_since = at(103);
-        engine::next(&fleet, &view)
+    let commands_at = |now| {
+        let mut view = view(&cluster, at(now), &[]);
+        view.agents.values_mut().for_each(|agent| agent.last_seen = at(10));
+        view.leader_since = at(103);
+        engine::next(&cluster, &view)
     };
-    assert_eq!(again(104), Vec::new(), "another leader may have let them call a moment ago");
-    assert_eq!(again(108), Vec::new());
-    let closed = again(109);
-    assert_eq!(closed.len(), run(&fleet).open_intents().count(), "they have run out since");
-    assert!(closed.iter().all(|command| matches!(command, Command::CloseIntent { .. })));
+    assert_eq!(commands_at(104), Vec::new(), "another leader may have let them call a moment ago");
+    assert_eq!(commands_at(108), Vec::new());
+    let finished = commands_at(109);
+    assert_eq!(finished.len(), run(&cluster).open_intents().count(), "they have run out since");
+    assert!(finished.iter().all(|command| matches!(command, Command::FinishIntent { .. })));
 }
 
 #[test]
-fn the_agents_own_word_replaces_the_unknown_that_a_leader_assumed() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    for command in engine::next(&fleet, &view(&fleet, at(2), &[])) {
-        accepted(&mut fleet, at(2), &command);
+fn the_agents_report_replaces_the_unknown_that_a_leader_assumed() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    for command in engine::next(&cluster, &view(&cluster, at(2), &[])) {
+        assert_accepted(&mut cluster, at(2), &command);
     }
     let (step, seq) = {
-        let (step, _, intent) = run(&fleet).open_intents().next().expect("an open intent");
+        let (step, _, intent) = run(&cluster).open_intents().next().expect("an open intent");
         (step.id.clone(), intent.seq)
     };
-    let close = |result| Command::CloseIntent {
+    let finish_command = |result| Command::FinishIntent {
         run: run_id(),
         step: step.clone(),
         direction: Direction::Forward,
         seq,
         outcome: outcome(result),
     };
-    accepted(&mut fleet, at(3), &close(OutcomeResult::Unknown));
-    accepted(&mut fleet, at(4), &close(OutcomeResult::Done));
-    assert_eq!(run(&fleet).steps[&step].forward.state, WorkState::Done);
-    accepted(&mut fleet, at(5), &close(OutcomeResult::Refused { retry: false }));
-    assert_eq!(run(&fleet).steps[&step].forward.state, WorkState::Done, "a repeated report changes nothing");
+    assert_accepted(&mut cluster, at(3), &finish_command(OutcomeResult::Unknown));
+    assert_accepted(&mut cluster, at(4), &finish_command(OutcomeResult::Done));
+    assert_eq!(run(&cluster).steps[&step].forward.state, ExecutionState::Done);
+    assert_accepted(&mut cluster, at(5), &finish_command(OutcomeResult::Refused { retry: false }));
+    assert_eq!(run(&cluster).steps[&step].forward.state, ExecutionState::Done, "a repeated report changes nothing");
 }
 
 #[test]
 fn a_paused_run_opens_no_intent() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    accepted(&mut fleet, at(2), &Command::Pause { run: run_id(), by: "ann".to_owned() });
-    assert!(engine::next(&fleet, &view(&fleet, at(3), &[])).is_empty());
-    let step = run(&fleet).plan.steps[0].id.clone();
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    assert_accepted(&mut cluster, at(2), &Command::Pause { run: run_id(), by: "ann".to_owned() });
+    assert!(engine::next(&cluster, &view(&cluster, at(3), &[])).is_empty());
+    let step = run(&cluster).plan.steps[0].id.clone();
     let open = Command::OpenIntent { run: run_id(), step, direction: Direction::Forward, agent: agent("west-a") };
-    assert_eq!(refused(&mut fleet, at(3), &open), RefusalCode::Precondition);
-    accepted(&mut fleet, at(4), &Command::Resume { run: run_id(), by: "ann".to_owned() });
-    accepted(&mut fleet, at(5), &open);
+    assert_eq!(assert_refused(&mut cluster, at(3), &open), RefusalCode::Precondition);
+    assert_accepted(&mut cluster, at(4), &Command::Resume { run: run_id(), by: "ann".to_owned() });
+    assert_accepted(&mut cluster, at(5), &open);
 }
 
 #[test]
-fn an_intent_for_a_step_whose_turn_it_is_not_is_refused() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    let promote = run(&fleet)
+fn an_intent_for_a_step_that_is_not_due_is_refused() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    let promote = run(&cluster)
         .plan
         .steps
         .iter()
         .find(|s| matches!(s.action, Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. }))));
     let step = promote.expect("a promotion").id.clone();
     let open = Command::OpenIntent { run: run_id(), step, direction: Direction::Forward, agent: agent("west-a") };
-    assert_eq!(refused(&mut fleet, at(2), &open), RefusalCode::Precondition);
+    assert_eq!(assert_refused(&mut cluster, at(2), &open), RefusalCode::Precondition);
     let grant = Command::Grant { run: run_id(), step: "grant".parse().expect("a name") };
-    assert_eq!(refused(&mut fleet, at(2), &grant), RefusalCode::Precondition);
-    let first = run(&fleet).plan.steps[0].id.clone();
+    assert_eq!(assert_refused(&mut cluster, at(2), &grant), RefusalCode::Precondition);
+    let first = run(&cluster).plan.steps[0].id.clone();
     let foreign =
         Command::OpenIntent { run: run_id(), step: first, direction: Direction::Forward, agent: agent("east-a") };
-    assert_eq!(refused(&mut fleet, at(2), &foreign), RefusalCode::Invalid, "an agent of another region");
+    assert_eq!(assert_refused(&mut cluster, at(2), &foreign), RefusalCode::Invalid, "an agent of another region");
 }
 
 #[test]
-fn an_undo_waits_until_a_doubtful_call_of_the_older_generation_can_no_longer_arrive() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
+fn an_undo_waits_until_an_outstanding_call_of_the_older_generation_can_no_longer_arrive() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
     // The fence is unknown, then its agents are gone.
-    let now = play(&mut fleet, 2, &[], &mut |_, _, job| match (&job.action, job.maybe_sent_since) {
+    let now = run_until_idle(&mut cluster, 2, &[], &mut |_, _, job| match (&job.action, job.maybe_sent_since) {
         (Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { .. })), None) => {
             Some(outcome(OutcomeResult::Unknown))
         }
@@ -461,22 +465,22 @@ fn an_undo_waits_until_a_doubtful_call_of_the_older_generation_can_no_longer_arr
         _ => Some(outcome(OutcomeResult::Done)),
     });
     let by = "operator".to_owned();
-    accepted(&mut fleet, at(now + 1), &Command::Abort { run: run_id(), by, reason: "no".to_owned() });
+    assert_accepted(&mut cluster, at(now + 1), &Command::Abort { run: run_id(), by, reason: "no".to_owned() });
     let mut undone_at = None;
-    play(&mut fleet, now + 2, &[], &mut |_, view, _| {
+    run_until_idle(&mut cluster, now + 2, &[], &mut |_, view, _| {
         undone_at.get_or_insert(view.now);
         Some(outcome(OutcomeResult::Done))
     });
-    let unknown_at = run(&fleet).steps.values().find_map(|s| s.forward.intents.first()?.closed_at);
+    let unknown_at = run(&cluster).steps.values().find_map(|s| s.forward.intents.first()?.finished_at);
     let waited = undone_at.expect("it was undone").since(unknown_at.expect("the fence was closed as unknown"));
     assert!(waited >= CALL_LIFETIME, "undone after {waited:?}");
-    assert_eq!(run(&fleet).state, RunState::Compensated);
+    assert_eq!(run(&cluster).state, RunState::Compensated);
 }
 
 #[test]
 fn with_two_keys_enrolled_a_third_and_a_change_of_membership_need_both() {
-    let mut fleet = fleet();
-    enroll(&mut fleet);
+    let mut cluster = cluster();
+    enroll(&mut cluster);
     let key = KeyId::new("k4").expect("a valid name");
     let enroll = Command::EnrollKey {
         key,
@@ -485,30 +489,31 @@ fn with_two_keys_enrolled_a_third_and_a_change_of_membership_need_both() {
         approvals: Vec::new(),
         by: "admin".to_owned(),
     };
-    assert_eq!(refused(&mut fleet, at(1), &enroll), RefusalCode::NeedsApproval);
+    assert_eq!(assert_refused(&mut cluster, at(1), &enroll), RefusalCode::NeedsApproval);
     let subject = auth::membership_subject("remove 3");
-    let change = |keys: &[&str]| Command::NoteMembership {
+    let change = |keys: &[&str]| Command::RecordMembership {
         text: "remove 3".to_owned(),
         approvals: keys.iter().map(|key| approval(key, &subject, 99)).collect(),
         by: "admin".to_owned(),
     };
-    assert_eq!(refused(&mut fleet, at(1), &change(&["k1"])), RefusalCode::NeedsApproval);
-    assert_eq!(refused(&mut fleet, at(1), &change(&["k1", "k3"])), RefusalCode::NeedsApproval, "one owner");
-    accepted(&mut fleet, at(1), &change(&["k1", "k2"]));
+    assert_eq!(assert_refused(&mut cluster, at(1), &change(&["k1"])), RefusalCode::NeedsApproval);
+    assert_eq!(assert_refused(&mut cluster, at(1), &change(&["k1", "k3"])), RefusalCode::NeedsApproval, "one owner");
+    assert_accepted(&mut cluster, at(1), &change(&["k1", "k2"]));
 }
 
 #[test]
 fn time_never_runs_backwards() {
-    let mut fleet = fleet();
-    fleet.apply(at(100), &Command::NameMesh { mesh: "other".to_owned() });
-    fleet.apply(at(50), &Command::NameMesh { mesh: "other".to_owned() });
-    assert_eq!(fleet.now, at(100));
+    let mut cluster = cluster();
+    cluster.apply(at(100), &Command::NameMesh { mesh: "other".to_owned() });
+    cluster.apply(at(50), &Command::NameMesh { mesh: "other".to_owned() });
+    assert_eq!(cluster.now, at(100));
 }
 
 #[test]
 fn a_grant_needs_the_proof_whatever_order_the_plan_has() {
-    let mut fleet = fleet();
-    let Command::StartRun { mut plan, plan_hash, by, cause, loss, safety, approvals, .. } = start(&fleet, WEST) else {
+    let mut cluster = cluster();
+    let Command::StartRun { mut plan, plan_hash, by, cause, loss, safety, approvals, .. } = start(&cluster, WEST)
+    else {
         panic!("a start")
     };
     for step in &mut plan.steps {
@@ -516,83 +521,91 @@ fn a_grant_needs_the_proof_whatever_order_the_plan_has() {
             step.after.clear();
         }
     }
-    accepted(
-        &mut fleet,
+    assert_accepted(
+        &mut cluster,
         at(1),
         &Command::StartRun { plan, plan_hash, by, cause, loss, safety, approvals, parent: None },
     );
     let grant = Command::Grant { run: run_id(), step: "grant".parse().expect("a name") };
-    assert_eq!(refused(&mut fleet, at(2), &grant), RefusalCode::Precondition);
-    assert_eq!(writers(&fleet.services[&service("maip")].authority), vec![&region(EAST)]);
+    assert_eq!(assert_refused(&mut cluster, at(2), &grant), RefusalCode::Precondition);
+    assert_eq!(writers(&cluster.services[&service("shop")].authority), vec![&region(EAST)]);
 }
 
 /// The looks at the target are begun, and end well.
-fn look(fleet: &mut Fleet, second: u64) {
-    for command in engine::next(fleet, &view(fleet, at(second), &[])) {
-        accepted(fleet, at(second), &command);
+fn pass_preflight(cluster: &mut ClusterState, second: u64) {
+    for command in engine::next(cluster, &view(cluster, at(second), &[])) {
+        assert_accepted(cluster, at(second), &command);
     }
-    let looks: Vec<_> =
-        run(fleet).open_intents().map(|(step, direction, intent)| (step.id.clone(), direction, intent.seq)).collect();
-    assert!(!looks.is_empty());
-    for (step, direction, seq) in looks {
+    let preflights: Vec<_> =
+        run(cluster).open_intents().map(|(step, direction, intent)| (step.id.clone(), direction, intent.seq)).collect();
+    assert!(!preflights.is_empty());
+    for (step, direction, seq) in preflights {
         let outcome = outcome(OutcomeResult::Done);
-        accepted(fleet, at(second + 1), &Command::CloseIntent { run: run_id(), step, direction, seq, outcome });
+        assert_accepted(
+            cluster,
+            at(second + 1),
+            &Command::FinishIntent { run: run_id(), step, direction, seq, outcome },
+        );
     }
 }
 
-fn fence(fleet: &Fleet) -> Step {
-    run(fleet).plan.steps.iter().find(|step| step.action.mutates()).expect("the fence comes first").clone()
+fn fence(cluster: &ClusterState) -> Step {
+    run(cluster).plan.steps.iter().find(|step| step.action.mutates()).expect("the fence comes first").clone()
 }
 
 #[test]
 fn no_mutation_is_begun_on_a_resource_where_an_older_call_may_still_arrive() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    let resource = "rds/us-east-1/maip-prod-postgres".to_owned();
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    let resource = "rds/us-east-1/shop-prod-postgres".to_owned();
     let call = crate::state::OpenCall { resource, generation: Generation(0), until: at(100) };
-    fleet.services.get_mut(&service("maip")).expect("there").open_calls.push(call);
-    look(&mut fleet, 2);
+    cluster.services.get_mut(&service("shop")).expect("there").open_calls.push(call);
+    pass_preflight(&mut cluster, 2);
     let open = |step, agent_name| Command::OpenIntent {
         run: run_id(),
         step,
         direction: Direction::Forward,
         agent: agent(agent_name),
     };
-    let fence = fence(&fleet).id;
-    assert!(engine::next(&fleet, &view(&fleet, at(99), &[])).is_empty(), "the leader waits it out");
-    assert_eq!(refused(&mut fleet, at(99), &open(fence.clone(), "east-a")), RefusalCode::Precondition);
-    accepted(&mut fleet, at(100), &open(fence, "east-a"));
+    let fence = fence(&cluster).id;
+    assert!(engine::next(&cluster, &view(&cluster, at(99), &[])).is_empty(), "the leader waits it out");
+    assert_eq!(assert_refused(&mut cluster, at(99), &open(fence.clone(), "east-a")), RefusalCode::Precondition);
+    assert_accepted(&mut cluster, at(100), &open(fence, "east-a"));
 }
 
 #[test]
-fn a_step_that_waited_for_an_older_call_has_its_whole_time() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    let resource = "rds/us-east-1/maip-prod-postgres".to_owned();
+fn a_step_that_waited_for_an_older_call_has_its_full_timeout() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    let resource = "rds/us-east-1/shop-prod-postgres".to_owned();
     let call = crate::state::OpenCall { resource, generation: Generation(0), until: at(1000) };
-    fleet.services.get_mut(&service("maip")).expect("there").open_calls.push(call);
-    look(&mut fleet, 2);
+    cluster.services.get_mut(&service("shop")).expect("there").open_calls.push(call);
+    pass_preflight(&mut cluster, 2);
     // A person's word begins a new window, for the step that waits too.
-    accepted(&mut fleet, at(50), &Command::Pause { run: run_id(), by: "ann".to_owned() });
-    accepted(&mut fleet, at(60), &Command::Resume { run: run_id(), by: "ann".to_owned() });
-    for command in engine::next(&fleet, &view(&fleet, at(1000), &[])) {
-        accepted(&mut fleet, at(1000), &command);
+    assert_accepted(&mut cluster, at(50), &Command::Pause { run: run_id(), by: "ann".to_owned() });
+    assert_accepted(&mut cluster, at(60), &Command::Resume { run: run_id(), by: "ann".to_owned() });
+    for command in engine::next(&cluster, &view(&cluster, at(1000), &[])) {
+        assert_accepted(&mut cluster, at(1000), &command);
     }
-    let fence = fence(&fleet);
-    let job = engine::job(&fleet, &run_id(), &fence.id, Direction::Forward, at(1000)).expect("it is open");
+    let fence = fence(&cluster);
+    let job = engine::job(&cluster, &run_id(), &fence.id, Direction::Forward, at(1000)).expect("it is open");
     assert_eq!(job.time_left, fence.timeout);
 }
 
 #[test]
-fn an_abort_does_not_wait_for_a_look_that_is_still_out() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    let now = play_until_looking(&mut fleet);
-    accepted(&mut fleet, at(now), &Command::Abort { run: run_id(), by: "ann".to_owned(), reason: "lag".to_owned() });
-    let commands = engine::next(&fleet, &view(&fleet, at(now), &[]));
+fn an_abort_does_not_wait_for_a_check_in_flight() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    let now = run_until_catch_up(&mut cluster);
+    assert_accepted(
+        &mut cluster,
+        at(now),
+        &Command::Abort { run: run_id(), by: "ann".to_owned(), reason: "lag".to_owned() },
+    );
+    let commands = engine::next(&cluster, &view(&cluster, at(now), &[]));
     assert!(
         matches!(commands.as_slice(), [Command::Recheck { direction: Direction::Undo, .. }]),
         "the undo begins at once: {commands:?}"
@@ -600,19 +613,23 @@ fn an_abort_does_not_wait_for_a_look_that_is_still_out() {
 }
 
 /// Plays until the gate that waits for the replica has its intent out.
-fn play_until_looking(fleet: &mut Fleet) -> u64 {
+fn run_until_catch_up(cluster: &mut ClusterState) -> u64 {
     for second in 2..100 {
-        for command in engine::next(fleet, &view(fleet, at(second), &[])) {
-            accepted(fleet, at(second), &command);
+        for command in engine::next(cluster, &view(cluster, at(second), &[])) {
+            assert_accepted(cluster, at(second), &command);
         }
         let open: Vec<_> =
-            run(fleet).open_intents().map(|(s, d, i)| (s.id.clone(), d, i.seq, s.action.clone())).collect();
+            run(cluster).open_intents().map(|(s, d, i)| (s.id.clone(), d, i.seq, s.action.clone())).collect();
         for (step, direction, seq, action) in open {
             if matches!(action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. }))) {
                 return second;
             }
             let outcome = outcome(OutcomeResult::Done);
-            accepted(fleet, at(second), &Command::CloseIntent { run: run_id(), step, direction, seq, outcome });
+            assert_accepted(
+                cluster,
+                at(second),
+                &Command::FinishIntent { run: run_id(), step, direction, seq, outcome },
+            );
         }
     }
     panic!("the gate was never reached")

@@ -7,30 +7,30 @@ use aws_sdk_apigatewayv2::Client;
 use aws_sdk_apigatewayv2::types::RouteSettings;
 use futures::TryFutureExt;
 use mesh_core::plan::job::CallResult;
-use mesh_providers::aws::error::{Codes, ReadError};
+use mesh_providers::aws::error::{ErrorCodes, ReadError};
 use mesh_providers::aws::reply::{call_result, required};
 use serde::{Deserialize, Serialize};
 
 /// Another change of the same API is under way.
-pub(crate) const CODES: Codes = Codes { not_now: &["ConflictException"], ..Codes::NONE };
+pub(crate) const CODES: ErrorCodes = ErrorCodes { transient: &["ConflictException"], ..ErrorCodes::NONE };
 
 #[derive(Clone, Debug)]
-pub(crate) struct ApiGateway(Client);
+pub(crate) struct ApiGatewayClient(Client);
 
 /// A stage as GetApi and GetStage describe it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Stage {
     /// `HTTP` or `WEBSOCKET`.
     pub protocol: String,
-    pub default: Limits,
+    pub default: ThrottleLimits,
     /// The limits of the routes that have their own settings, by route key.
-    pub routes: BTreeMap<String, Limits>,
+    pub routes: BTreeMap<String, ThrottleLimits>,
     pub variables: BTreeMap<String, String>,
 }
 
 /// Throttling limits. If a limit is not set, the account's limit applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Limits {
+pub(crate) struct ThrottleLimits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -43,13 +43,13 @@ pub(crate) struct Limits {
 /// One UpdateStage. Routes and variables that it does not name stay as they are; a variable with an empty value is taken
 /// away.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Change {
-    pub default: Limits,
-    pub routes: BTreeMap<String, Limits>,
+pub(crate) struct StageUpdate {
+    pub default: ThrottleLimits,
+    pub routes: BTreeMap<String, ThrottleLimits>,
     pub variable: Option<(String, String)>,
 }
 
-impl ApiGateway {
+impl ApiGatewayClient {
     pub(crate) fn new(config: &SdkConfig) -> Self {
         Self(Client::new(config))
     }
@@ -58,19 +58,19 @@ impl ApiGateway {
         let get_api = self.0.get_api().api_id(api).send();
         let get_stage = self.0.get_stage().api_id(api).stage_name(stage).send();
         let (api, stage) = tokio::try_join!(
-            get_api.map_err(|error| ReadError::of(&CODES, "apigatewayv2:GetApi", &error)),
-            get_stage.map_err(|error| ReadError::of(&CODES, "apigatewayv2:GetStage", &error)),
+            get_api.map_err(|error| ReadError::from_sdk(&CODES, "apigatewayv2:GetApi", &error)),
+            get_stage.map_err(|error| ReadError::from_sdk(&CODES, "apigatewayv2:GetStage", &error)),
         )?;
         let routes = stage.route_settings.into_iter().flatten();
         Ok(Stage {
             protocol: required(api.protocol_type, "apigatewayv2:GetApi", "ProtocolType")?.to_string(),
-            default: stage.default_route_settings.map(Limits::from).unwrap_or_default(),
+            default: stage.default_route_settings.map(ThrottleLimits::from).unwrap_or_default(),
             routes: routes.map(|(key, settings)| (key, settings.into())).collect(),
             variables: stage.stage_variables.into_iter().flatten().collect(),
         })
     }
 
-    pub(crate) async fn update(&self, api: &str, stage: &str, change: &Change) -> CallResult {
+    pub(crate) async fn update(&self, api: &str, stage: &str, change: &StageUpdate) -> CallResult {
         let mut call = self.0.update_stage().api_id(api).stage_name(stage);
         call = call.default_route_settings(change.default.into());
         for (key, limits) in &change.routes {
@@ -83,7 +83,7 @@ impl ApiGateway {
     }
 }
 
-impl From<RouteSettings> for Limits {
+impl From<RouteSettings> for ThrottleLimits {
     fn from(settings: RouteSettings) -> Self {
         Self {
             rate: settings.throttling_rate_limit,
@@ -93,8 +93,8 @@ impl From<RouteSettings> for Limits {
     }
 }
 
-impl From<Limits> for RouteSettings {
-    fn from(limits: Limits) -> Self {
+impl From<ThrottleLimits> for RouteSettings {
+    fn from(limits: ThrottleLimits) -> Self {
         Self::builder()
             .set_throttling_rate_limit(limits.rate)
             .set_throttling_burst_limit(limits.burst)

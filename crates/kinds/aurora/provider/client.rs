@@ -5,7 +5,7 @@ use mesh_core::model::resource_id::ResourceId;
 use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::{ReadError, call_failure};
 
-use crate::rds::provider::client::{CODES, Rds, accepted};
+use crate::rds::provider::client::{CODES, RdsClient, accepted};
 
 /// Maximum number of pages of 100 global clusters or snapshots. No account seen so far fills one page.
 const PAGES_MAX: usize = 8;
@@ -15,16 +15,16 @@ pub(crate) struct GlobalCluster {
     pub name: String,
     pub status: String,
     pub engine_version: String,
-    pub members: Vec<Member>,
+    pub members: Vec<GlobalClusterMember>,
     /// The operation in progress: `switching-over` or `failing-over`.
-    pub moving: Option<String>,
+    pub failover_status: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
+pub(crate) struct GlobalClusterMember {
     pub arn: String,
     pub id: ResourceId,
-    pub writes: bool,
+    pub is_writer: bool,
     /// `connected`, `pending-resync`.
     pub synchronization: Option<String>,
 }
@@ -37,56 +37,59 @@ pub(crate) struct DbCluster {
     pub instances: usize,
 }
 
-impl Rds {
+impl RdsClient {
     pub(crate) async fn global_cluster(&self, name: &str) -> Result<GlobalCluster, ReadError> {
         let operation = "rds:DescribeGlobalClusters";
-        let sent = self.0.describe_global_clusters().global_cluster_identifier(name).send().await;
-        let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
-        let mut found = output.global_clusters().iter().filter_map(plain);
-        let found = found.find(|found| found.name.eq_ignore_ascii_case(name));
-        found.ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no global cluster {name}")))
+        let result = self.0.describe_global_clusters().global_cluster_identifier(name).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+        let mut cluster = output.global_clusters().iter().filter_map(convert_global_cluster);
+        let cluster = cluster.find(|cluster| cluster.name.eq_ignore_ascii_case(name));
+        cluster.ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no global cluster {name}")))
     }
 
     /// Lists the global clusters. The flag is `false` if the list is incomplete.
     pub(crate) async fn global_clusters(&self) -> Result<(Vec<GlobalCluster>, bool), ReadError> {
-        let (mut found, mut marker) = (Vec::new(), None);
+        let (mut clusters, mut marker) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
-            let sent = self.0.describe_global_clusters().set_marker(marker).send().await;
-            let output = sent.map_err(|error| ReadError::of(&CODES, "rds:DescribeGlobalClusters", &error))?;
-            found.extend(output.global_clusters().iter().filter_map(plain));
+            let result = self.0.describe_global_clusters().set_marker(marker).send().await;
+            let output = result.map_err(|error| ReadError::from_sdk(&CODES, "rds:DescribeGlobalClusters", &error))?;
+            clusters.extend(output.global_clusters().iter().filter_map(convert_global_cluster));
             marker = output.marker().filter(|marker| !marker.is_empty()).map(str::to_owned);
             if marker.is_none() {
-                return Ok((found, true));
+                return Ok((clusters, true));
             }
         }
-        Ok((found, false))
+        Ok((clusters, false))
     }
 
     pub(crate) async fn db_cluster(&self, name: &str) -> Result<DbCluster, ReadError> {
         let operation = "rds:DescribeDBClusters";
-        let sent = self.0.describe_db_clusters().db_cluster_identifier(name).send().await;
-        let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
-        let found = output.db_clusters().first();
-        let found = found.ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no DB cluster {name}")))?;
+        let result = self.0.describe_db_clusters().db_cluster_identifier(name).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+        let cluster = output.db_clusters().first();
+        let cluster =
+            cluster.ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no DB cluster {name}")))?;
         Ok(DbCluster {
-            status: found.status().unwrap_or_default().to_owned(),
-            engine_version: found.engine_version().unwrap_or_default().to_owned(),
-            instances: found.db_cluster_members().len(),
+            status: cluster.status().unwrap_or_default().to_owned(),
+            engine_version: cluster.engine_version().unwrap_or_default().to_owned(),
+            instances: cluster.db_cluster_members().len(),
         })
     }
 
     /// Names of the snapshots that AWS made of a DB cluster automatically.
     pub(crate) async fn system_snapshots(&self, cluster: &str) -> Result<Vec<String>, ReadError> {
-        let (mut found, mut marker) = (Vec::new(), None);
+        let (mut snapshots, mut marker) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
-            let asked = self.0.describe_db_cluster_snapshots().db_cluster_identifier(cluster);
-            let sent = asked.snapshot_type("automated").set_marker(marker).send().await;
-            let output = sent.map_err(|error| ReadError::of(&CODES, "rds:DescribeDBClusterSnapshots", &error))?;
-            let names = output.db_cluster_snapshots().iter().filter_map(|one| one.db_cluster_snapshot_identifier());
-            found.extend(names.map(str::to_owned));
+            let request = self.0.describe_db_cluster_snapshots().db_cluster_identifier(cluster);
+            let result = request.snapshot_type("automated").set_marker(marker).send().await;
+            let output =
+                result.map_err(|error| ReadError::from_sdk(&CODES, "rds:DescribeDBClusterSnapshots", &error))?;
+            let names =
+                output.db_cluster_snapshots().iter().filter_map(|snapshot| snapshot.db_cluster_snapshot_identifier());
+            snapshots.extend(names.map(str::to_owned));
             marker = output.marker().filter(|marker| !marker.is_empty()).map(str::to_owned);
             if marker.is_none() {
-                return Ok(found);
+                return Ok(snapshots);
             }
         }
         Err(ReadError::Unreadable(format!("{cluster} has more snapshots than {PAGES_MAX} pages hold")))
@@ -112,22 +115,25 @@ impl Rds {
 }
 
 /// Returns `None` for a cluster without a name, which no manifest can refer to.
-fn plain(found: &aws_sdk_rds::types::GlobalCluster) -> Option<GlobalCluster> {
-    let text = |given: Option<&str>| given.unwrap_or_default().to_owned();
+fn convert_global_cluster(cluster: &aws_sdk_rds::types::GlobalCluster) -> Option<GlobalCluster> {
+    let text = |value: Option<&str>| value.unwrap_or_default().to_owned();
     let member = |member: &aws_sdk_rds::types::GlobalClusterMember| {
         let arn = member.db_cluster_arn()?;
-        Some(Member {
+        Some(GlobalClusterMember {
             arn: arn.to_owned(),
-            id: ResourceId::of_arn(arn)?,
-            writes: member.is_writer().unwrap_or_default(),
+            id: ResourceId::from_arn(arn)?,
+            is_writer: member.is_writer().unwrap_or_default(),
             synchronization: member.synchronization_status().map(|status| status.as_str().to_owned()),
         })
     };
     Some(GlobalCluster {
-        name: found.global_cluster_identifier()?.to_owned(),
-        status: text(found.status()),
-        engine_version: text(found.engine_version()),
-        members: found.global_cluster_members().iter().filter_map(member).collect(),
-        moving: found.failover_state().and_then(|state| state.status()).map(|status| status.as_str().to_owned()),
+        name: cluster.global_cluster_identifier()?.to_owned(),
+        status: text(cluster.status()),
+        engine_version: text(cluster.engine_version()),
+        members: cluster.global_cluster_members().iter().filter_map(member).collect(),
+        failover_status: cluster
+            .failover_state()
+            .and_then(|state| state.status())
+            .map(|status| status.as_str().to_owned()),
     })
 }

@@ -2,27 +2,27 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
+use mesh_core::manifest::{RecordData, RecordKind, RecordSet, RoutingPolicy};
 use mesh_core::model::ids::Token;
-use mesh_provider_api::records::{normal_set, token_name};
+use mesh_provider_api::records::{normalize_set, token_name};
 
 use super::TOKEN_TTL_S;
-use super::zone::{Change, Item, TxtSet};
+use super::zone::{ChangeItem, RecordChange, TxtSet};
 
 /// The record sets to delete and to create. Unchanged sets are left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Difference<'a> {
+pub(crate) struct RecordDiff<'a> {
     pub surplus: Vec<&'a RecordSet>,
     pub missing: Vec<&'a RecordSet>,
 }
 
-impl<'a> Difference<'a> {
-    pub(crate) fn between(observed: &'a [RecordSet], wanted: &'a [RecordSet]) -> Self {
-        let normal = |sets: &[RecordSet]| sets.iter().map(normal_set).collect::<BTreeSet<_>>();
-        let (there, asked) = (normal(observed), normal(wanted));
+impl<'a> RecordDiff<'a> {
+    pub(crate) fn between(observed: &'a [RecordSet], desired: &'a [RecordSet]) -> Self {
+        let normalize = |sets: &[RecordSet]| sets.iter().map(normalize_set).collect::<BTreeSet<_>>();
+        let (observed_sets, desired_sets) = (normalize(observed), normalize(desired));
         Self {
-            surplus: observed.iter().filter(|set| !asked.contains(&normal_set(set))).collect(),
-            missing: wanted.iter().filter(|set| !there.contains(&normal_set(set))).collect(),
+            surplus: observed.iter().filter(|set| !desired_sets.contains(&normalize_set(set))).collect(),
+            missing: desired.iter().filter(|set| !observed_sets.contains(&normalize_set(set))).collect(),
         }
     }
 
@@ -37,34 +37,36 @@ pub(crate) fn replace<'a>(
     record: &str,
     token: Token,
     observed_token: Option<&TxtSet>,
-    difference: &Difference<'a>,
-) -> Vec<Change<'a>> {
+    difference: &RecordDiff<'a>,
+) -> Vec<RecordChange<'a>> {
     let name = || record.to_owned();
-    let observed = |token: &TxtSet| Item::Token { ttl_seconds: token.ttl_seconds, values: token.values.clone() };
-    let gone = observed_token.map(|token| Change::Delete { name: token_name(record), item: observed(token) });
-    let mut changes: Vec<Change<'_>> = gone.into_iter().collect();
+    let observed = |token: &TxtSet| ChangeItem::Token { ttl_seconds: token.ttl_seconds, values: token.values.clone() };
+    let deletion = observed_token.map(|token| RecordChange::Delete { name: token_name(record), item: observed(token) });
+    let mut changes: Vec<RecordChange<'_>> = deletion.into_iter().collect();
     changes.extend(create_token(record, token));
-    changes.extend(difference.surplus.iter().map(|set| Change::Delete { name: name(), item: Item::Set(set) }));
-    changes.extend(difference.missing.iter().map(|set| Change::Create { name: name(), item: Item::Set(set) }));
+    changes
+        .extend(difference.surplus.iter().map(|set| RecordChange::Delete { name: name(), item: ChangeItem::Set(set) }));
+    changes
+        .extend(difference.missing.iter().map(|set| RecordChange::Create { name: name(), item: ChangeItem::Set(set) }));
     changes
 }
 
-pub(crate) fn create_token<'a>(record: &str, token: Token) -> Vec<Change<'a>> {
-    let item = Item::Token { ttl_seconds: TOKEN_TTL_S, values: vec![format!("\"{token}\"")] };
-    vec![Change::Create { name: token_name(record), item }]
+pub(crate) fn create_token<'a>(record: &str, token: Token) -> Vec<RecordChange<'a>> {
+    let item = ChangeItem::Token { ttl_seconds: TOKEN_TTL_S, values: vec![format!("\"{token}\"")] };
+    vec![RecordChange::Create { name: token_name(record), item }]
 }
 
 /// Refuses sets that would answer nothing (invariant NeverEmpty).
-pub(crate) fn refuse_empty(wanted: &[RecordSet]) -> Result<(), String> {
-    if wanted.is_empty() {
+pub(crate) fn ensure_not_empty(desired: &[RecordSet]) -> Result<(), String> {
+    if desired.is_empty() {
         return Err("the name would be left without any record set".to_owned());
     }
-    if wanted.iter().any(|set| matches!(&set.data, RecordData::Values { values, .. } if values.is_empty())) {
+    if desired.iter().any(|set| matches!(&set.data, RecordData::Values { values, .. } if values.is_empty())) {
         return Err("a record set would have no value".to_owned());
     }
     for kind in [RecordKind::A, RecordKind::Aaaa, RecordKind::Cname] {
-        let mut sets = wanted.iter().filter(|set| set.kind == kind).peekable();
-        if sets.peek().is_some() && sets.all(|set| set.routing == Routing::Weighted(0)) {
+        let mut sets = desired.iter().filter(|set| set.kind == kind).peekable();
+        if sets.peek().is_some() && sets.all(|set| set.routing == RoutingPolicy::Weighted(0)) {
             return Err(format!("every {} record set would have the weight 0", kind.as_str()));
         }
     }

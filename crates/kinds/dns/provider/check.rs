@@ -7,28 +7,28 @@ use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 use mesh_core::model::aws::elb;
 use mesh_core::model::ids::Token;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::Observation;
-use mesh_provider_api::records::{is_same_name, normal_name, token_name};
+use mesh_core::plan::job::ResourceObservation;
+use mesh_provider_api::records::{is_same_name, normalize_name, token_name};
 use serde::{Deserialize, Serialize};
 
-use super::batch::refuse_empty;
-use super::decide::the_token;
-use super::remark::Remark;
+use super::batch::ensure_not_empty;
+use super::decide::parse_token;
 use super::targets::load_balancer;
-use super::zone::{Listing, Missing, Target, ZoneSeen};
+use super::zone::{LoadBalancerLookup, MissingReferences, RecordListing, ZoneInfo};
+use super::zone_issue::ZoneIssue;
 
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct NameState {
     pub zone_id: String,
-    pub zone: ZoneSeen,
-    pub listing: Listing,
-    pub missing: Missing,
-    pub other_zones: Vec<Remark>,
+    pub zone: ZoneInfo,
+    pub listing: RecordListing,
+    pub missing: MissingReferences,
+    pub other_zones: Vec<ZoneIssue>,
 }
 
 /// The part of the check's read-back that the step that changes the records uses.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Looked {
+pub(super) struct PreflightOutput {
     zone: String,
     /// A person has accepted that the name has no token; the change creates one.
     pub without_token: bool,
@@ -36,56 +36,62 @@ pub(super) struct Looked {
     others: BTreeSet<String>,
     /// Load balancers whose existence could not be checked.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    not_looked_up: BTreeSet<String>,
+    unverified_load_balancers: BTreeSet<String>,
     /// See [`mesh_core::plan::job::WARNINGS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<Problem>,
 }
 
 /// Each record that keeps pointing to the old region, with a remedy.
-pub(crate) fn beside_the_address(listing: &Listing) -> impl Iterator<Item = (String, &'static str)> {
+pub(crate) fn service_binding_warnings(listing: &RecordListing) -> impl Iterator<Item = (String, &'static str)> {
     listing.bindings.iter().map(|(kind, name)| {
         let text = format!(
-            "has an {kind} record, too, at {name}: clients follow its target and address hints, and a failover leaves it as it is"
+            "has an {kind} record, too, at {name}: clients follow its target and address hints, and a failover leaves it is"
         );
         (text, "take `ipv4hint` and `ipv6hint` out of it and let the name itself be its target: then the A record decides")
     })
 }
 
 /// `retried` means that a person saw this step refused and retried it.
-pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Seen, retried: bool) -> Observation {
-    let Seen { zone_id, zone, listing, missing, other_zones } = seen;
-    if let Some(note) = locked(zone) {
-        return Observation::Pending { note: note.to_string() };
+pub(crate) fn observe(
+    own_token: Token,
+    record: &str,
+    desired: &[RecordSet],
+    state: &NameState,
+    retried: bool,
+) -> ResourceObservation {
+    let NameState { zone_id, zone, listing, missing, other_zones } = state;
+    if let Some(note) = lock_problem(zone) {
+        return ResourceObservation::Pending { note: note.to_string() };
     }
-    let mut reasons = refusals(record, wanted, zone, listing, missing);
+    let mut reasons = refusals(record, desired, zone, listing, missing);
     let mut warnings: Vec<Problem> =
-        beside_the_address(listing).map(|(text, remedy)| Problem::new(format!("{record} {text}"), remedy)).collect();
-    for remark in other_zones {
-        let (text, remedy) = remark.words(zone_id);
-        match remark {
-            Remark::AnsweredFrom { has_token: false, .. } => {
-                reasons.push(Problem::new(format!("{record} {text}"), remedy))
+        service_binding_warnings(listing).map(|(text, hint)| Problem::new(format!("{record} {text}"), hint)).collect();
+    for issue in other_zones {
+        let (text, hint) = issue.describe(zone_id);
+        match issue {
+            ZoneIssue::AnsweredFrom { has_token: false, .. } => {
+                reasons.push(Problem::new(format!("{record} {text}"), hint))
             }
             // A step does not see the manifest. A token there says that another entry under `traffic` may move the name.
-            Remark::AnsweredFrom { has_token: true, .. } => {
+            ZoneIssue::AnsweredFrom { has_token: true, .. } => {
                 warnings.push(Problem::new(
                     format!("{record} {text}"),
-                    format!("unless another entry under `traffic` has that zone, {remedy}"),
+                    format!("unless another entry under `traffic` has that zone, {hint}"),
                 ));
             }
-            Remark::AlsoIn { has_token: true, .. } => {}
-            Remark::AlsoIn { has_token: false, .. }
-            | Remark::Undecided { .. }
-            | Remark::NotShown
-            | Remark::Cut(_)
-            | Remark::Unread(_) => warnings.push(Problem::new(format!("{record} {text}"), remedy)),
+            ZoneIssue::AlsoIn { has_token: true, .. } => {}
+            ZoneIssue::AlsoIn { has_token: false, .. }
+            | ZoneIssue::Ambiguous { .. }
+            | ZoneIssue::NotVisible
+            | ZoneIssue::Truncated(_)
+            | ZoneIssue::Unreadable(_) => warnings.push(Problem::new(format!("{record} {text}"), hint)),
         }
     }
     let mut without_token = false;
-    match the_token(record, &listing.tokens) {
-        Ok(Some((_, token))) if token.generation > ours.generation => {
-            return Observation::Superseded { found: format!("token {token} at {record}") };
+    match parse_token(record, &listing.tokens) {
+        Ok(Some((_, token))) if token.generation > own_token.generation => {
+            return ResourceObservation::Superseded { current: format!("token {token} at {record}") };
         }
         Ok(Some(_)) => {}
         Ok(None) if retried => without_token = true,
@@ -96,19 +102,20 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
         Err(reason) => reasons.push(reason),
     }
     if !reasons.is_empty() {
-        return Observation::blocked(reasons.iter().map(Problem::to_string).collect::<Vec<_>>().join("; "));
+        return ResourceObservation::blocked(reasons.iter().map(Problem::to_string).collect::<Vec<_>>().join("; "));
     }
-    let not_looked_up = missing.unknown().map(|(name, _)| name.to_owned()).collect();
-    warnings.extend(unknown_protection(record, missing));
-    let others = listing.others.clone();
-    let looked = Looked { zone: zone.name.clone(), without_token, others, not_looked_up, warnings };
-    match serde_json::to_string(&looked) {
-        Ok(read_back) => Observation::Satisfied { read_back },
-        Err(error) => Observation::blocked(format!("the result of the check cannot be encoded: {error}")),
+    let unverified_load_balancers = missing.failed_lookups().map(|(name, _)| name.to_owned()).collect();
+    warnings.extend(unknown_record_protection(record, missing));
+    let others = listing.other_types.clone();
+    let preflight_output =
+        PreflightOutput { zone: zone.name.clone(), without_token, others, unverified_load_balancers, warnings };
+    match serde_json::to_string(&preflight_output) {
+        Ok(read_back) => ResourceObservation::Satisfied { read_back },
+        Err(error) => ResourceObservation::blocked(format!("the result of the check cannot be encoded: {error}")),
     }
 }
 
-pub(super) fn unknown_protection(record: &str, missing: &Missing) -> Option<Problem> {
+pub(super) fn unknown_record_protection(record: &str, missing: &MissingReferences) -> Option<Problem> {
     missing.protected.is_none().then(|| {
         Problem::new(
             format!("it is not known whether Route 53 protects {record} from changes"),
@@ -118,7 +125,7 @@ pub(super) fn unknown_protection(record: &str, missing: &Missing) -> Option<Prob
     })
 }
 
-fn locked(zone: &ZoneSeen) -> Option<Problem> {
+fn lock_problem(zone: &ZoneInfo) -> Option<Problem> {
     zone.is_locked.then(|| {
         Problem::new(
             format!("zone {} takes no changes while Route 53 switches its accelerated recovery on or off", zone.name),
@@ -131,43 +138,43 @@ fn locked(zone: &ZoneSeen) -> Option<Problem> {
 /// preflight check, which `doctor` reports, too.
 pub(super) fn refusals(
     record: &str,
-    wanted: &[RecordSet],
-    zone: &ZoneSeen,
-    listing: &Listing,
-    missing: &Missing,
+    desired: &[RecordSet],
+    zone: &ZoneInfo,
+    listing: &RecordListing,
+    missing: &MissingReferences,
 ) -> Vec<Problem> {
-    let mut reasons: Vec<Problem> = locked(zone).into_iter().collect();
+    let mut reasons: Vec<Problem> = lock_problem(zone).into_iter().collect();
     if let Some(owner) = &zone.owner {
         reasons.push(format!("zone {} was made by {owner}, and Route 53 lets nobody else change it", zone.name).into());
     }
     if !is_within(record, &zone.name) {
         reasons.push(Problem::new(format!("{record} does not lie in zone {}", zone.name), "correct `zone-id`"));
     }
-    if !listing.foreign.is_empty() {
+    if !listing.unsupported.is_empty() {
         reasons.push(Problem::new(
-            format!("{record} has record sets that no manifest can restore ({})", listing.foreign.join(", ")),
+            format!("{record} has record sets that no manifest can restore ({})", listing.unsupported.join(", ")),
             "remove or convert them",
         ));
     }
-    reasons.extend(refuse_empty(wanted).err().map(Problem::from));
-    if wanted.iter().any(|set| set.kind == RecordKind::Cname) {
+    reasons.extend(ensure_not_empty(desired).err().map(Problem::from));
+    if desired.iter().any(|set| set.kind == RecordKind::Cname) {
         if is_same_name(record, &zone.name) {
             reasons.push(Problem::new(
                 format!("{record} is the zone's own name, which can have no CNAME"),
                 "use an alias, or addresses",
             ));
         }
-        if !listing.others.is_empty() {
-            let others = listing.others.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        if !listing.other_types.is_empty() {
+            let others = listing.other_types.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
             reasons.push(Problem::new(
                 format!("{record} has {others} records, beside which there can be no CNAME"),
                 "use an alias, or addresses",
             ));
         }
     }
-    reasons.extend(wanted.iter().filter_map(|set| refused_set(set, missing)));
-    reasons.extend(wanted.iter().filter_map(in_wrong_zone));
-    let kinds: BTreeSet<&str> = listing.sets.iter().chain(wanted).map(|set| set.kind.as_str()).collect();
+    reasons.extend(desired.iter().filter_map(|set| set_problem(set, missing)));
+    reasons.extend(desired.iter().filter_map(alias_zone_problem));
+    let kinds: BTreeSet<&str> = listing.sets.iter().chain(desired).map(|set| set.kind.as_str()).collect();
     let is_changed = |(name, kind): &&(String, String)| match is_same_name(name, record) {
         true => kinds.contains(kind.as_str()),
         false => is_same_name(name, &token_name(record)) && kind == "TXT",
@@ -181,7 +188,7 @@ pub(super) fn refusals(
     reasons
 }
 
-fn refused_set(set: &RecordSet, missing: &Missing) -> Option<Problem> {
+fn set_problem(set: &RecordSet, missing: &MissingReferences) -> Option<Problem> {
     if set.lacks_health_check() {
         return Some(Problem::new(
             "the primary failover set is no alias and has no health check",
@@ -191,11 +198,13 @@ fn refused_set(set: &RecordSet, missing: &Missing) -> Option<Problem> {
     if let Some(check) = set.health_check_id.as_ref().filter(|check| missing.health_checks.contains(*check)) {
         return Some(Problem::new(format!("there is no health check {check}"), "correct `health-check-id`"));
     }
-    if let Some(name) = load_balancer(set).filter(|name| missing.load_balancers.get(name) == Some(&Target::Gone)) {
+    if let Some(name) =
+        load_balancer(set).filter(|name| missing.load_balancers.get(name) == Some(&LoadBalancerLookup::NotFound))
+    {
         return Some(Problem::new(format!("there is no load balancer {name}"), "create it, or correct the name"));
     }
     let RecordData::Alias { dns_name, .. } = &set.data else { return None };
-    if missing.alias_targets.contains(&normal_name(dns_name)) {
+    if missing.alias_targets.contains(&normalize_name(dns_name)) {
         return Some(
             format!("the alias points at {dns_name}, which has no {} record in its zone", set.kind.as_str()).into(),
         );
@@ -203,33 +212,34 @@ fn refused_set(set: &RecordSet, missing: &Missing) -> Option<Problem> {
     None
 }
 
-fn in_wrong_zone(set: &RecordSet) -> Option<Problem> {
+fn alias_zone_problem(set: &RecordSet) -> Option<Problem> {
     let RecordData::Alias { zone_id, dns_name, .. } = &set.data else { return None };
-    let theirs = elb::zone_of(dns_name).filter(|zone| zone != zone_id)?;
-    let of = elb::region_of_zone(zone_id).map(|of| format!(", which is that of {of}")).unwrap_or_default();
+    let expected_zone = elb::zone_of(dns_name).filter(|zone| zone != zone_id)?;
+    let zone_region =
+        elb::region_of_zone(zone_id).map(|zone_region| format!(", which is that of {zone_region}")).unwrap_or_default();
     let alias = elb::region_of(dns_name).map(|region| format!(" of {region}")).unwrap_or_default();
     Some(Problem::new(
-        format!("the alias names zone {zone_id}{of}, and {dns_name} is in zone {theirs}"),
-        format!("write `zone-id: {theirs}` for the alias{alias}"),
+        format!("the alias names zone {zone_id}{zone_region}, and {dns_name} is in zone {expected_zone}"),
+        format!("write `zone-id: {expected_zone}` for the alias{alias}"),
     ))
 }
 
 pub(crate) fn is_within(record: &str, zone: &str) -> bool {
-    let (record, zone) = (normal_name(record), normal_name(zone));
-    record == zone || record.strip_suffix(&zone).is_some_and(|front| front.ends_with('.'))
+    let (record, zone) = (normalize_name(record), normalize_name(zone));
+    record == zone || record.strip_suffix(&zone).is_some_and(|prefix| prefix.ends_with('.'))
 }
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::manifest::Routing;
+    use mesh_core::manifest::RoutingPolicy;
 
     use super::*;
 
-    fn zone() -> ZoneSeen {
-        ZoneSeen { name: "example.com".to_owned(), ..ZoneSeen::default() }
+    fn zone() -> ZoneInfo {
+        ZoneInfo { name: "example.com".to_owned(), ..ZoneInfo::default() }
     }
 
-    fn set(kind: RecordKind, routing: Routing, value: &str) -> RecordSet {
+    fn set(kind: RecordKind, routing: RoutingPolicy, value: &str) -> RecordSet {
         RecordSet {
             kind,
             set_identifier: None,
@@ -245,50 +255,57 @@ mod tests {
             dns_name: dns_name.to_owned(),
             evaluate_target_health: true,
         };
-        RecordSet { data, ..set(RecordKind::A, Routing::Simple, "") }
+        RecordSet { data, ..set(RecordKind::A, RoutingPolicy::Simple, "") }
     }
 
     #[track_caller]
-    fn refused(record: &str, wanted: RecordSet, zone: &ZoneSeen, listing: &Listing, words: &str) {
-        let missing = Missing {
+    fn assert_refused(record: &str, desired: RecordSet, zone: &ZoneInfo, listing: &RecordListing, fragment: &str) {
+        let missing = MissingReferences {
             health_checks: ["gone".to_owned()].into(),
             alias_targets: ["old.example.com".to_owned()].into(),
             load_balancers: [
-                ("gone-1.us-west-2.elb.amazonaws.com".to_owned(), Target::Gone),
-                ("shop-1.us-west-2.elb.amazonaws.com".to_owned(), Target::Unknown("no resolver answered".to_owned())),
+                ("gone-1.us-west-2.elb.amazonaws.com".to_owned(), LoadBalancerLookup::NotFound),
+                (
+                    "shop-1.us-west-2.elb.amazonaws.com".to_owned(),
+                    LoadBalancerLookup::Unknown("no resolver answered".to_owned()),
+                ),
             ]
             .into(),
             protected: Some([("api.example.com".to_owned(), "AAAA".to_owned())].into()),
         };
-        let reasons = refusals(record, &[wanted], zone, listing, &missing);
-        assert!(reasons.iter().any(|reason| reason.to_string().contains(words)), "{words:?} is not among {reasons:?}");
+        let reasons = refusals(record, &[desired], zone, listing, &missing);
+        assert!(
+            reasons.iter().any(|reason| reason.to_string().contains(fragment)),
+            "{fragment:?} is not among {reasons:?}"
+        );
     }
 
     #[test]
-    fn whatever_route_53_refuses_a_batch_for_is_known_before() {
-        let (plain, cname) = (Listing::default(), || set(RecordKind::Cname, Routing::Simple, "east.example.net"));
-        let others = Listing { others: ["TXT".to_owned()].into(), ..Listing::default() };
-        refused("example.com", cname(), &zone(), &plain, "can have no CNAME");
-        refused("api.example.com", cname(), &zone(), &others, "beside which there can be no CNAME");
-        refused("api.example.net", cname(), &zone(), &plain, "does not lie in zone");
-        refused("api.notexample.com", cname(), &zone(), &plain, "does not lie in zone");
-        let primary = set(RecordKind::A, Routing::FailoverPrimary, "192.0.2.1");
-        refused("api.example.com", primary.clone(), &zone(), &plain, "no health check");
+    fn the_preflight_check_finds_every_reason_for_route_53_to_refuse_a_batch() {
+        let (plain, cname) =
+            (RecordListing::default(), || set(RecordKind::Cname, RoutingPolicy::Simple, "east.example.net"));
+        let others = RecordListing { other_types: ["TXT".to_owned()].into(), ..RecordListing::default() };
+        assert_refused("example.com", cname(), &zone(), &plain, "can have no CNAME");
+        assert_refused("api.example.com", cname(), &zone(), &others, "beside which there can be no CNAME");
+        assert_refused("api.example.net", cname(), &zone(), &plain, "does not lie in zone");
+        assert_refused("api.notexample.com", cname(), &zone(), &plain, "does not lie in zone");
+        let primary = set(RecordKind::A, RoutingPolicy::FailoverPrimary, "192.0.2.1");
+        assert_refused("api.example.com", primary.clone(), &zone(), &plain, "no health check");
         let checked = RecordSet { health_check_id: Some("gone".to_owned()), ..primary };
-        refused("api.example.com", checked, &zone(), &plain, "there is no health check gone");
-        refused("api.example.com", alias("Z0", "old.example.com."), &zone(), &plain, "has no A record");
+        assert_refused("api.example.com", checked, &zone(), &plain, "there is no health check gone");
+        assert_refused("api.example.com", alias("Z0", "old.example.com."), &zone(), &plain, "has no A record");
         let gone = alias("Z1H1FL5HABSF5", "gone-1.us-west-2.elb.amazonaws.com.");
-        refused("api.example.com", gone, &zone(), &plain, "there is no load balancer gone-1");
-        let elsewhere = alias("Z35SXDOTRQ7X7K", "shop-1.us-west-2.elb.amazonaws.com");
-        refused("api.example.com", elsewhere, &zone(), &plain, "write `zone-id: Z1H1FL5HABSF5`");
-        let protected = set(RecordKind::Aaaa, Routing::Simple, "2001:db8::1");
-        refused("api.example.com", protected, &zone(), &plain, "are protected");
-        let managed = ZoneSeen { owner: Some("servicediscovery.amazonaws.com".to_owned()), ..zone() };
-        refused("api.example.com", alias("Z0", "x.example.com"), &managed, &plain, "lets nobody else change it");
-        let locked = ZoneSeen { is_locked: true, ..zone() };
-        refused(
+        assert_refused("api.example.com", gone, &zone(), &plain, "there is no load balancer gone-1");
+        let wrong_zone = alias("Z35SXDOTRQ7X7K", "shop-1.us-west-2.elb.amazonaws.com");
+        assert_refused("api.example.com", wrong_zone, &zone(), &plain, "write `zone-id: Z1H1FL5HABSF5`");
+        let protected = set(RecordKind::Aaaa, RoutingPolicy::Simple, "2001:db8::1");
+        assert_refused("api.example.com", protected, &zone(), &plain, "are protected");
+        let managed = ZoneInfo { owner: Some("servicediscovery.amazonaws.com".to_owned()), ..zone() };
+        assert_refused("api.example.com", alias("Z0", "x.example.com"), &managed, &plain, "lets nobody else change it");
+        let locked = ZoneInfo { is_locked: true, ..zone() };
+        assert_refused(
             "api.example.com",
-            set(RecordKind::A, Routing::Simple, "192.0.2.1"),
+            set(RecordKind::A, RoutingPolicy::Simple, "192.0.2.1"),
             &locked,
             &plain,
             "takes no changes",
@@ -296,23 +313,28 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_that_is_locked_for_a_while_is_waited_for_before_anything_is_closed() {
-        let seen = Seen { zone: ZoneSeen { is_locked: true, ..zone() }, ..Seen::default() };
-        let wanted = [set(RecordKind::A, Routing::Simple, "192.0.2.1")];
-        let Observation::Pending { note } = observe(Token::default(), "api.example.com", &wanted, &seen, false) else {
+    fn a_temporarily_locked_zone_is_awaited_before_anything_is_fenced() {
+        let state = NameState { zone: ZoneInfo { is_locked: true, ..zone() }, ..NameState::default() };
+        let desired = [set(RecordKind::A, RoutingPolicy::Simple, "192.0.2.1")];
+        let ResourceObservation::Pending { note } =
+            observe(Token::default(), "api.example.com", &desired, &state, false)
+        else {
             panic!("it is over soon")
         };
         assert!(note.contains("accelerated recovery"), "{note}");
     }
 
     #[test]
-    fn what_route_53_takes_is_not_refused() {
-        let wanted = [alias("Z1H1FL5HABSF5", "shop-1.us-west-2.elb.amazonaws.com")];
-        let others = Listing { others: ["TXT".to_owned()].into(), ..Listing::default() };
+    fn a_change_that_route_53_accepts_is_not_refused() {
+        let desired = [alias("Z1H1FL5HABSF5", "shop-1.us-west-2.elb.amazonaws.com")];
+        let others = RecordListing { other_types: ["TXT".to_owned()].into(), ..RecordListing::default() };
         let name = "shop-1.us-west-2.elb.amazonaws.com".to_owned();
-        let unknown = Missing { load_balancers: [(name, Target::Unknown(String::new()))].into(), ..Missing::default() };
-        for missing in [Missing::default(), unknown] {
-            assert_eq!(refusals("*.example.com", &wanted, &zone(), &others, &missing), Vec::<Problem>::new());
+        let unknown = MissingReferences {
+            load_balancers: [(name, LoadBalancerLookup::Unknown(String::new()))].into(),
+            ..MissingReferences::default()
+        };
+        for missing in [MissingReferences::default(), unknown] {
+            assert_eq!(refusals("*.example.com", &desired, &zone(), &others, &missing), Vec::<Problem>::new());
         }
     }
 }

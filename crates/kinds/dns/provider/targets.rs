@@ -7,23 +7,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::join_all;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 use mesh_core::model::aws::elb;
-use mesh_provider_api::records::normal_name;
+use mesh_provider_api::records::normalize_name;
 use mesh_providers::dns::Resolver;
 
-use super::zone::Target;
+use super::zone::LoadBalancerLookup;
 
 /// The load balancers of `sets` that are not known to exist.
-pub(crate) async fn doubtful(resolver: &Resolver, sets: &[RecordSet]) -> BTreeMap<String, Target> {
+pub(crate) async fn unconfirmed_load_balancers(
+    resolver: &Resolver,
+    sets: &[RecordSet],
+) -> BTreeMap<String, LoadBalancerLookup> {
     let names: BTreeSet<String> = sets.iter().filter_map(load_balancer).collect();
-    let asked = join_all(names.into_iter().map(|name| async move {
-        let found = match resolver.exists(&name).await {
+    let lookups = join_all(names.into_iter().map(|name| async move {
+        let status = match resolver.exists(&name).await {
             Ok(true) => None,
-            Ok(false) => Some(Target::Gone),
-            Err(trouble) => Some(Target::Unknown(trouble.into())),
+            Ok(false) => Some(LoadBalancerLookup::NotFound),
+            Err(error) => Some(LoadBalancerLookup::Unknown(error.into())),
         };
-        (name, found)
+        (name, status)
     }));
-    asked.await.into_iter().filter_map(|(name, found)| Some((name, found?))).collect()
+    lookups.await.into_iter().filter_map(|(name, status)| Some((name, status?))).collect()
 }
 
 /// The name of the load balancer that a set leads to, if it is one.
@@ -32,5 +35,5 @@ pub(super) fn load_balancer(set: &RecordSet) -> Option<String> {
         RecordData::Alias { dns_name, .. } => dns_name,
         RecordData::Values { values, .. } => values.first().filter(|_| set.kind == RecordKind::Cname)?,
     };
-    elb::region_of(name).map(|_| normal_name(name))
+    elb::region_of(name).map(|_| normalize_name(name))
 }

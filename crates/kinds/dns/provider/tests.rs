@@ -1,13 +1,13 @@
 //! Rules of the batch and of what a listing means.
 
-use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
+use mesh_core::manifest::{RecordData, RecordKind, RecordSet, RoutingPolicy};
 use mesh_core::model::ids::Token;
-use mesh_core::plan::job::Observation;
+use mesh_core::plan::job::ResourceObservation;
 
-use super::Before;
-use super::batch::{Difference, refuse_empty, replace};
+use super::ObservedRecords;
+use super::batch::{RecordDiff, ensure_not_empty, replace};
 use super::decide::{self, Decision};
-use super::zone::{Change, Item, Listing, TxtSet};
+use super::zone::{ChangeItem, RecordChange, RecordListing, TxtSet};
 
 const RECORD: &str = "api.example.com";
 
@@ -23,7 +23,7 @@ fn alias(name: &str) -> RecordSet {
     RecordSet {
         kind: RecordKind::A,
         set_identifier: None,
-        routing: Routing::Simple,
+        routing: RoutingPolicy::Simple,
         health_check_id: None,
         data: RecordData::Alias {
             zone_id: "Z35SXDOTRQ7X7K".to_owned(),
@@ -37,28 +37,28 @@ fn weighted(id: &str, weight: u8) -> RecordSet {
     RecordSet {
         kind: RecordKind::A,
         set_identifier: Some(id.to_owned()),
-        routing: Routing::Weighted(weight),
+        routing: RoutingPolicy::Weighted(weight),
         health_check_id: None,
         data: RecordData::Values { ttl_seconds: 60, values: vec!["10.0.0.1".to_owned()] },
     }
 }
 
-fn listing(tokens: &[&str], sets: Vec<RecordSet>) -> Listing {
-    Listing { tokens: tokens.iter().map(|text| txt(text)).collect(), sets, ..Listing::default() }
+fn listing(tokens: &[&str], sets: Vec<RecordSet>) -> RecordListing {
+    RecordListing { tokens: tokens.iter().map(|text| txt(text)).collect(), sets, ..RecordListing::default() }
 }
 
 fn kind(decision: &Decision) -> &'static str {
     match decision {
-        Decision::OnceInSync { .. } => "once-in-sync",
-        Decision::Now(Observation::Ready { .. }) => "ready",
-        Decision::Now(Observation::Blocked { .. }) => "blocked",
-        Decision::Now(Observation::Superseded { .. }) => "superseded",
-        Decision::Now(_) => "other",
+        Decision::AwaitSync { .. } => "once-in-sync",
+        Decision::Immediate(ResourceObservation::Ready { .. }) => "ready",
+        Decision::Immediate(ResourceObservation::Blocked { .. }) => "blocked",
+        Decision::Immediate(ResourceObservation::Superseded { .. }) => "superseded",
+        Decision::Immediate(_) => "other",
     }
 }
 
 #[test]
-fn a_listing_means_what_its_token_says() {
+fn the_token_of_a_listing_determines_the_decision() {
     let (old, new) = (alias("use1.elb.amazonaws.com."), alias("usw2.elb.amazonaws.com"));
     let same = alias("USW2.elb.amazonaws.com.");
     for (tokens, sets, expected) in [
@@ -82,36 +82,36 @@ fn a_listing_means_what_its_token_says() {
 }
 
 #[test]
-fn a_missing_token_is_created_by_the_move_itself_once_a_person_says_so() {
+fn a_missing_token_is_created_by_the_move_after_an_operator_retries() {
     let (old, new) = (alias("a."), alias("b."));
-    let told = |tokens: &[&str], sets| {
+    let retried = |tokens: &[&str], sets| {
         decide::replace(token("7.12"), RECORD, std::slice::from_ref(&new), &listing(tokens, sets), true)
     };
-    assert_eq!(kind(&told(&["junk"], vec![old.clone()])), "blocked", "what is there is not overwritten");
-    assert_eq!(kind(&told(&["8.1"], vec![old.clone()])), "superseded");
-    assert_eq!(kind(&told(&["7.11"], vec![old.clone()])), "blocked");
-    let Decision::Now(Observation::Ready { before }) = told(&[], vec![old.clone()]) else {
+    assert_eq!(kind(&retried(&["junk"], vec![old.clone()])), "blocked", "what is there is not overwritten");
+    assert_eq!(kind(&retried(&["8.1"], vec![old.clone()])), "superseded");
+    assert_eq!(kind(&retried(&["7.11"], vec![old.clone()])), "blocked");
+    let Decision::Immediate(ResourceObservation::Ready { before }) = retried(&[], vec![old.clone()]) else {
         panic!("it can be moved");
     };
-    let before: Before = serde_json::from_str(&before).expect("the call reads it");
+    let before: ObservedRecords = serde_json::from_str(&before).expect("the call reads it");
     assert_eq!(before.token, None);
-    let difference = Difference::between(&before.sets, std::slice::from_ref(&new));
-    let token_set = Item::Token { ttl_seconds: 60, values: vec!["\"7.12\"".to_owned()] };
+    let difference = RecordDiff::between(&before.sets, std::slice::from_ref(&new));
+    let token_set = ChangeItem::Token { ttl_seconds: 60, values: vec!["\"7.12\"".to_owned()] };
     assert_eq!(
         replace(RECORD, token("7.12"), None, &difference),
         vec![
-            Change::Create { name: "_mesh.api.example.com".to_owned(), item: token_set },
-            Change::Delete { name: RECORD.to_owned(), item: Item::Set(&old) },
-            Change::Create { name: RECORD.to_owned(), item: Item::Set(&new) },
+            RecordChange::Create { name: "_mesh.api.example.com".to_owned(), item: token_set },
+            RecordChange::Delete { name: RECORD.to_owned(), item: ChangeItem::Set(&old) },
+            RecordChange::Create { name: RECORD.to_owned(), item: ChangeItem::Set(&new) },
         ]
     );
 }
 
 #[test]
 fn record_sets_that_could_not_be_restored_stop_the_move() {
-    let mut found = listing(&["6.1"], vec![alias("a.")]);
-    found.foreign.push("A use1: latency routing".to_owned());
-    assert_eq!(kind(&decide::replace(token("7.1"), RECORD, &[alias("b.")], &found, false)), "blocked");
+    let mut current = listing(&["6.1"], vec![alias("a.")]);
+    current.unsupported.push("A use1: latency routing".to_owned());
+    assert_eq!(kind(&decide::replace(token("7.1"), RECORD, &[alias("b.")], &current, false)), "blocked");
 }
 
 #[test]
@@ -128,39 +128,40 @@ fn a_token_is_created_only_for_a_name_that_has_records() {
 
 #[test]
 fn a_batch_deletes_exactly_what_was_observed_and_leaves_out_what_stays() {
-    let stays = weighted("stays", 10);
-    let observed = vec![stays.clone(), weighted("goes", 90), weighted("changes", 5)];
-    let wanted = vec![weighted("changes", 80), stays, weighted("comes", 10)];
-    let found = listing(&["6.40"], observed);
-    let Decision::Now(Observation::Ready { before }) = decide::replace(token("7.12"), RECORD, &wanted, &found, false)
+    let unchanged = weighted("stays", 10);
+    let observed = vec![unchanged.clone(), weighted("goes", 90), weighted("changes", 5)];
+    let desired = vec![weighted("changes", 80), unchanged, weighted("comes", 10)];
+    let current = listing(&["6.40"], observed);
+    let Decision::Immediate(ResourceObservation::Ready { before }) =
+        decide::replace(token("7.12"), RECORD, &desired, &current, false)
     else {
         panic!("it can be moved");
     };
-    let before: Before = serde_json::from_str(&before).expect("the call reads it");
+    let before: ObservedRecords = serde_json::from_str(&before).expect("the call reads it");
     let observed_token = before.token.expect("the token was observed");
-    let difference = Difference::between(&before.sets, &wanted);
+    let difference = RecordDiff::between(&before.sets, &desired);
     let token_name = || "_mesh.api.example.com".to_owned();
-    let item = |text: &str| Item::Token { ttl_seconds: 60, values: vec![text.to_owned()] };
-    let (goes, changed, changes, comes) =
+    let item = |text: &str| ChangeItem::Token { ttl_seconds: 60, values: vec![text.to_owned()] };
+    let (removed, changed, changes, added) =
         (weighted("goes", 90), weighted("changes", 5), weighted("changes", 80), weighted("comes", 10));
     assert_eq!(
         replace(RECORD, token("7.12"), Some(&observed_token), &difference),
         vec![
-            Change::Delete { name: token_name(), item: item("\"6.40\"") },
-            Change::Create { name: token_name(), item: item("\"7.12\"") },
-            Change::Delete { name: RECORD.to_owned(), item: Item::Set(&goes) },
-            Change::Delete { name: RECORD.to_owned(), item: Item::Set(&changed) },
-            Change::Create { name: RECORD.to_owned(), item: Item::Set(&changes) },
-            Change::Create { name: RECORD.to_owned(), item: Item::Set(&comes) },
+            RecordChange::Delete { name: token_name(), item: item("\"6.40\"") },
+            RecordChange::Create { name: token_name(), item: item("\"7.12\"") },
+            RecordChange::Delete { name: RECORD.to_owned(), item: ChangeItem::Set(&removed) },
+            RecordChange::Delete { name: RECORD.to_owned(), item: ChangeItem::Set(&changed) },
+            RecordChange::Create { name: RECORD.to_owned(), item: ChangeItem::Set(&changes) },
+            RecordChange::Create { name: RECORD.to_owned(), item: ChangeItem::Set(&added) },
         ]
     );
 }
 
 #[test]
-fn nothing_that_would_answer_nobody_is_published() {
+fn an_empty_answer_is_never_published() {
     let empty = RecordSet { data: RecordData::Values { ttl_seconds: 60, values: Vec::new() }, ..alias("a.") };
     let aaaa = RecordSet { kind: RecordKind::Aaaa, ..weighted("six", 0) };
-    for (wanted, accepted) in [
+    for (desired, accepted) in [
         (vec![], false),
         (vec![empty], false),
         (vec![weighted("a", 0), weighted("b", 0)], false),
@@ -168,8 +169,8 @@ fn nothing_that_would_answer_nobody_is_published() {
         (vec![weighted("a", 0), weighted("b", 1)], true),
         (vec![alias("a.")], true),
     ] {
-        assert_eq!(refuse_empty(&wanted).is_ok(), accepted, "{wanted:?}");
+        assert_eq!(ensure_not_empty(&desired).is_ok(), accepted, "{desired:?}");
         let observed = listing(&["6.1"], vec![alias("z.")]);
-        assert_eq!(kind(&decide::replace(token("7.1"), RECORD, &wanted, &observed, false)) == "ready", accepted);
+        assert_eq!(kind(&decide::replace(token("7.1"), RECORD, &desired, &observed, false)) == "ready", accepted);
     }
 }

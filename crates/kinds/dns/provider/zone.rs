@@ -8,17 +8,17 @@ use mesh_core::model::ids::Token;
 use serde::{Deserialize, Serialize};
 
 /// Records by which browsers find a service without its A record (RFC 9460).
-pub(crate) const BY_SERVICE: [&str; 2] = ["HTTPS", "SVCB"];
+pub(crate) const SERVICE_BINDING_TYPES: [&str; 2] = ["HTTPS", "SVCB"];
 
 /// What a zone holds for one name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Listing {
+pub(crate) struct RecordListing {
     pub tokens: Vec<TxtSet>,
     pub sets: Vec<RecordSet>,
     /// Record sets of the name that a manifest cannot express, in words.
-    pub foreign: Vec<String>,
+    pub unsupported: Vec<String>,
     /// Types of the name's other records. They direct no clients, or direct them by other means (HTTPS, SVCB).
-    pub others: BTreeSet<String>,
+    pub other_types: BTreeSet<String>,
     /// Type and name of the HTTPS and SVCB records for the name that may have a target or an address of their own.
     pub bindings: BTreeSet<(String, String)>,
 }
@@ -42,7 +42,7 @@ impl TxtSet {
 
 /// The properties of a hosted zone that decide whether its records can be changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ZoneSeen {
+pub(crate) struct ZoneInfo {
     pub name: String,
     pub is_private: bool,
     /// The zone's name servers, without the final dot. Empty for a private zone.
@@ -57,41 +57,41 @@ pub(crate) struct ZoneSeen {
 
 /// Things that a set refers to, but that do not exist in the zone or the account.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Missing {
+pub(crate) struct MissingReferences {
     pub health_checks: BTreeSet<String>,
     /// Names in the same zone that an alias points at.
     pub alias_targets: BTreeSet<String>,
     /// Load balancers that are gone or could not be looked up, by DNS name.
-    pub load_balancers: BTreeMap<String, Target>,
+    pub load_balancers: BTreeMap<String, LoadBalancerLookup>,
     /// Name and type of the protected records among the name's and its token's; `None`: not known.
     pub protected: Option<BTreeSet<(String, String)>>,
 }
 
-impl Missing {
+impl MissingReferences {
     /// Load balancers that could not be looked up, each with the reason.
-    pub(crate) fn unknown(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn failed_lookups(&self) -> impl Iterator<Item = (&str, &str)> {
         self.load_balancers.iter().filter_map(|(name, target)| match target {
-            Target::Unknown(why) => Some((name.as_str(), why.as_str())),
-            Target::Gone => None,
+            LoadBalancerLookup::Unknown(reason) => Some((name.as_str(), reason.as_str())),
+            LoadBalancerLookup::NotFound => None,
         })
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Target {
-    Gone,
+pub(crate) enum LoadBalancerLookup {
+    NotFound,
     /// No resolver gave an answer; holds the reason.
     Unknown(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change<'a> {
-    Delete { name: String, item: Item<'a> },
-    Create { name: String, item: Item<'a> },
+pub(crate) enum RecordChange<'a> {
+    Delete { name: String, item: ChangeItem<'a> },
+    Create { name: String, item: ChangeItem<'a> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Item<'a> {
+pub(crate) enum ChangeItem<'a> {
     Token { ttl_seconds: u32, values: Vec<String> },
     Set(&'a RecordSet),
 }

@@ -1,46 +1,48 @@
 //! A DNS server other than Route 53 answers plain records: it knows no alias, weight, failover role or health check.
 
-use crate::Context;
-use crate::dns::{RecordData, RecordKind, RecordSet, Routing, TrafficRecord};
+use crate::ServiceContext;
+use crate::dns::{RecordData, RecordKind, RecordSet, RoutingPolicy, TrafficRecord};
 use crate::problems::{Problems, is_host};
 
-pub fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, found: &mut Problems) {
+pub fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: &str, problems: &mut Problems) {
     let zone = record.zone_id.as_str();
     let is_zone = is_host(zone);
-    found.unless(
+    problems.require(
         is_zone,
         &format!("{path}.zone-id"),
         format!("{zone:?} is not the name of a zone"),
         "with `steer: rfc2136` and `mesh-dns`, write the name of the zone: lower case, without the final dot",
     );
     let is_apex = record.record == zone;
-    let is_within = is_apex || record.record.strip_suffix(zone).is_some_and(|front| front.ends_with('.'));
-    found.unless(
+    let is_within = is_apex || record.record.strip_suffix(zone).is_some_and(|prefix| prefix.ends_with('.'));
+    problems.require(
         !is_zone || is_within,
         &format!("{path}.record"),
         format!("{} does not lie in zone {zone}", record.record),
         "correct `zone-id` or `record`",
     );
-    found.unless(
-        record.variants.is_empty() || record.steer.provider().refuses_weights(context.service, record).is_none(),
+    problems.require(
+        record.variants.is_empty()
+            || record.routing.provider().weights_unsupported_reason(context.service, record).is_none(),
         &format!("{path}.variants"),
         "variants of a name that does not support weights",
         "traffic can be shifted with `steer: route53-records` and `mesh-dns`",
     );
     let active = record.active.iter().map(|(region, sets)| (format!("{path}.active.{region}"), sets));
-    let variants = record.variants.iter().map(|(name, of)| (format!("{path}.variants.{name}.answers"), &of.answers));
-    for (at, sets) in active.chain(variants) {
+    let variants =
+        record.variants.iter().map(|(name, variant)| (format!("{path}.variants.{name}.answers"), &variant.answers));
+    for (field_path, sets) in active.chain(variants) {
         for (i, set) in sets.iter().enumerate() {
-            let at = format!("{at}[{i}]");
-            found.unless(
+            let field_path = format!("{field_path}[{i}]");
+            problems.require(
                 is_plain(set),
-                &at,
+                &field_path,
                 "an alias, weight, failover role or health check, which only Route 53 knows",
                 "write `type`, `ttl` and `values` alone",
             );
-            found.unless(
+            problems.require(
                 !is_apex || set.kind != RecordKind::Cname,
-                &at,
+                &field_path,
                 format!("a CNAME for {zone}, the zone's own name, which can have none"),
                 "write its addresses (A, AAAA)",
             );
@@ -49,5 +51,7 @@ pub fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, found: &
 }
 
 fn is_plain(set: &RecordSet) -> bool {
-    set.routing == Routing::Simple && set.health_check_id.is_none() && matches!(set.data, RecordData::Values { .. })
+    set.routing == RoutingPolicy::Simple
+        && set.health_check_id.is_none()
+        && matches!(set.data, RecordData::Values { .. })
 }

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficRecord {
     pub name: String,
-    /// Route 53 hosted zone id, without `/hostedzone/`; with [`Steer::Rfc2136`] and
-    /// [`Steer::MeshDns`], the zone's name.
+    /// Route 53 hosted zone id, without `/hostedzone/`; with [`Routing::Rfc2136`] and
+    /// [`Routing::MeshDns`], the zone's name.
     pub zone_id: String,
     /// Fully qualified name, without the final dot, lower case.
     pub record: String,
@@ -19,12 +19,12 @@ pub struct TrafficRecord {
     pub active: BTreeMap<RegionId, Vec<RecordSet>>,
     /// Other ways to serve in a region, to which traffic can be shifted: Lambda beside ECS. By name.
     pub variants: BTreeMap<String, Variant>,
-    pub steer: Steer,
-    /// `host:port` at which Route 53's health checkers reach the agents of each region, with [`Steer::Route53Health`]. None
+    pub routing: Routing,
+    /// `host:port` at which Route 53's health checkers reach the agents of each region, with [`Routing::Route53Health`]. None
     /// for a region whose record sets name a health check of the operator's own.
     pub health_endpoints: BTreeMap<RegionId, String>,
     /// Its answer is the writer's own address: it moves with the promotion, and no share of it goes anywhere else.
-    pub follows_writer: bool,
+    pub tracks_writer: bool,
 }
 
 /// A second implementation of the service in one of its regions.
@@ -38,7 +38,7 @@ pub struct Variant {
 /// What moves a name from one region to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum Steer {
+pub enum Routing {
     /// Its record sets are changed. That needs the control plane of Route 53, which is in us-east-1.
     #[default]
     Route53Records,
@@ -55,7 +55,7 @@ pub enum Steer {
 pub struct RecordSet {
     pub kind: RecordKind,
     pub set_identifier: Option<String>,
-    pub routing: Routing,
+    pub routing: RoutingPolicy,
     pub health_check_id: Option<String>,
     pub data: RecordData,
 }
@@ -64,7 +64,7 @@ impl RecordSet {
     /// Route 53 refuses a primary failover set that is no alias and has no health check.
     pub fn lacks_health_check(&self) -> bool {
         let is_alias = matches!(self.data, RecordData::Alias { .. });
-        self.routing == Routing::FailoverPrimary && !is_alias && self.health_check_id.is_none()
+        self.routing == RoutingPolicy::FailoverPrimary && !is_alias && self.health_check_id.is_none()
     }
 }
 
@@ -90,7 +90,7 @@ impl RecordKind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Routing {
+pub enum RoutingPolicy {
     Simple,
     /// 0 to 255; the share is weight / sum of weights.
     Weighted(u8),

@@ -5,11 +5,11 @@ use std::fmt;
 use std::time::Duration;
 
 use mesh_model::ids::{RegionId, StepId};
-use mesh_model::role::Role;
+use mesh_model::role::StepRole;
 use serde::{Deserialize, Serialize};
 
 use super::RecordStep;
-use crate::dns::{RecordData, RecordSet, Routing, Steer};
+use crate::dns::{RecordData, RecordSet, Routing, RoutingPolicy};
 use crate::{StepProperties, StepSpec};
 
 /// What one step does to one name.
@@ -24,16 +24,16 @@ pub enum DnsStep {
     Route53CreateToken { zone_id: String, record: String },
     /// Calls CreateHealthCheck for `url`, which the agents of `about` answer, and waits until Route 53 sees their
     /// current answer. `passes`: traffic goes to that region.
-    Route53HealthCheck { about: RegionId, url: String, passes: bool },
-    /// Replaces all record sets of a name by failover sets, and creates its fencing token if there is none. `checked_by`: the
+    Route53HealthCheck { region: RegionId, url: String, passes: bool },
+    /// Replaces all record sets of a name by failover sets, and creates its fencing token if there is none. `health_check_steps`: the
     /// step that created the health check of each set, by set identifier.
-    Route53SetUp { zone_id: String, record: String, sets: Vec<RecordSet>, checked_by: BTreeMap<String, StepId> },
+    Route53SetUp { zone_id: String, record: String, sets: Vec<RecordSet>, health_check_steps: BTreeMap<String, StepId> },
     /// Checks that the agents' answers can move a name: the target's agents answer health checks, the zone's name
     /// servers answer, and the failover sets exist (if Route 53's control plane is reachable).
-    SteerCheck { zone_id: String, record: String, sets: Vec<RecordSet> },
+    HealthRoutingCheck { zone_id: String, record: String, sets: Vec<RecordSet> },
     /// Its committed intent changes what the agents answer to Route 53's health checks. Waits until the zone's name servers
     /// answer `sets`. Calls no control plane.
-    SteerMove { zone_id: String, record: String, sets: Vec<RecordSet> },
+    HealthRoutingSwitch { zone_id: String, record: String, sets: Vec<RecordSet> },
     /// Checks that the zone's server accepts updates with this agent's key, and would accept these records for the
     /// name.
     DnsCheck { zone: String, record: String, sets: Vec<RecordSet> },
@@ -56,8 +56,8 @@ impl StepSpec for DnsStep {
             Self::Route53CreateToken { .. } => "route53-create-token",
             Self::Route53HealthCheck { .. } => "route53-health-check",
             Self::Route53SetUp { .. } => "route53-set-up",
-            Self::SteerCheck { .. } => "steer-check",
-            Self::SteerMove { .. } => "steer-move",
+            Self::HealthRoutingCheck { .. } => "steer-check",
+            Self::HealthRoutingSwitch { .. } => "steer-move",
             Self::DnsCheck { .. } => "dns-check",
             Self::DnsReplace { .. } => "dns-replace",
             Self::DnsCreateToken { .. } => "dns-create-token",
@@ -72,8 +72,8 @@ impl StepSpec for DnsStep {
             | Self::Route53Replace { zone_id, record, .. }
             | Self::Route53CreateToken { zone_id, record }
             | Self::Route53SetUp { zone_id, record, .. }
-            | Self::SteerCheck { zone_id, record, .. }
-            | Self::SteerMove { zone_id, record, .. } => {
+            | Self::HealthRoutingCheck { zone_id, record, .. }
+            | Self::HealthRoutingSwitch { zone_id, record, .. } => {
                 format!("route53/{zone_id}/{record}")
             }
             Self::DnsCheck { zone, record, .. }
@@ -86,10 +86,10 @@ impl StepSpec for DnsStep {
     }
 
     fn details(&self, _: fn(Duration) -> String) -> String {
-        let listed = |sets: &[RecordSet]| sets.iter().map(RecordSet::to_string).collect::<Vec<_>>().join("; ");
+        let format_sets = |sets: &[RecordSet]| sets.iter().map(RecordSet::to_string).collect::<Vec<_>>().join("; ");
         match self {
             Self::Route53Replace { zone_id, record, sets } => {
-                format!("{record} in zone {zone_id} becomes {}", listed(sets))
+                format!("{record} in zone {zone_id} becomes {}", format_sets(sets))
             }
             Self::Route53Check { zone_id, record, .. } => {
                 format!(
@@ -97,11 +97,11 @@ impl StepSpec for DnsStep {
                 )
             }
             Self::Route53CreateToken { zone_id, record } => format!("create TXT _mesh.{record} in zone {zone_id}"),
-            Self::Route53HealthCheck { about, url, .. } => {
-                format!("create a health check that asks the agents of {about} at {url}, unless there is one")
+            Self::Route53HealthCheck { region, url, .. } => {
+                format!("create a health check that asks the agents of {region} at {url}, unless there is one")
             }
             Self::Route53SetUp { zone_id, record, sets, .. } => {
-                format!("{record} in zone {zone_id} becomes {}, each with its region's health check", listed(sets))
+                format!("{record} in zone {zone_id} becomes {}, each with its region's health check", format_sets(sets))
             }
             Self::DnsCheck { zone, record, .. } => {
                 format!("check that the server of zone {zone} would accept the change of {record}; changes nothing")
@@ -110,13 +110,13 @@ impl StepSpec for DnsStep {
                 format!("check that the name servers of {zone} answer {record}; changes nothing")
             }
             Self::DnsReplace { zone, record, sets } | Self::MeshDnsAnswer { zone, record, sets } => {
-                format!("{record} in zone {zone} becomes {}", listed(sets))
+                format!("{record} in zone {zone} becomes {}", format_sets(sets))
             }
             Self::DnsCreateToken { zone, record } => format!("create TXT _mesh.{record} in zone {zone}"),
-            Self::SteerCheck { record, .. } => {
+            Self::HealthRoutingCheck { record, .. } => {
                 format!("check that this region's agents answer the health checks of {record}; changes nothing")
             }
-            Self::SteerMove { record, .. } => {
+            Self::HealthRoutingSwitch { record, .. } => {
                 format!(
                     "agents answer the health checks of {record} for this region, until its name servers answer this region; no \
                  call to an AWS control plane"
@@ -129,7 +129,7 @@ impl StepSpec for DnsStep {
         match self {
             Self::Route53Check { .. }
             | Self::Route53HealthCheck { .. }
-            | Self::SteerCheck { .. }
+            | Self::HealthRoutingCheck { .. }
             | Self::DnsCheck { .. }
             | Self::MeshDnsCheck { .. } => "none",
             Self::Route53Replace { .. } | Self::DnsReplace { .. } => {
@@ -137,7 +137,7 @@ impl StepSpec for DnsStep {
             }
             Self::Route53CreateToken { .. } => "the zone exists and the name has records",
             Self::Route53SetUp { .. } => "its health checks exist and see what the agents answer",
-            Self::SteerMove { .. } => "the failover sets of `meshctl traffic init` are there",
+            Self::HealthRoutingSwitch { .. } => "the failover sets of `meshctl traffic init` are there",
             Self::DnsCreateToken { .. } => "the name has records in the zone",
             Self::MeshDnsAnswer { .. } => "agents answer the zone",
         }
@@ -151,58 +151,62 @@ impl StepSpec for DnsStep {
             }
             Self::Route53CreateToken { .. } => "the change is INSYNC and the token is there",
             Self::Route53HealthCheck { .. } => "Route 53's health checkers see what the agents answer",
-            Self::SteerCheck { .. } => "the agent's own endpoint, the zone's name servers, and the record sets",
+            Self::HealthRoutingCheck { .. } => "the agent's own endpoint, the zone's name servers, and the record sets",
             Self::DnsCheck { .. } => "the token, and an update that changes nothing",
             Self::DnsReplace { .. } => "the zone's server answers these records and the token",
             Self::DnsCreateToken { .. } => "the zone's server answers the token",
-            Self::SteerMove { .. } | Self::MeshDnsCheck { .. } | Self::MeshDnsAnswer { .. } => {
+            Self::HealthRoutingSwitch { .. } | Self::MeshDnsCheck { .. } | Self::MeshDnsAnswer { .. } => {
                 "the answers of the zone's name servers"
             }
         }
     }
 
-    fn role(&self) -> Role {
+    fn role(&self) -> StepRole {
         match self {
-            Self::Route53Check { .. } | Self::SteerCheck { .. } | Self::DnsCheck { .. } | Self::MeshDnsCheck { .. } => {
-                Role::Look
-            }
+            Self::Route53Check { .. }
+            | Self::HealthRoutingCheck { .. }
+            | Self::DnsCheck { .. }
+            | Self::MeshDnsCheck { .. } => StepRole::Preflight,
             Self::Route53Replace { .. }
             | Self::Route53CreateToken { .. }
             | Self::Route53HealthCheck { .. }
             | Self::Route53SetUp { .. }
-            | Self::SteerMove { .. }
+            | Self::HealthRoutingSwitch { .. }
             | Self::DnsReplace { .. }
             | Self::DnsCreateToken { .. }
-            | Self::MeshDnsAnswer { .. } => Role::Traffic,
+            | Self::MeshDnsAnswer { .. } => StepRole::Traffic,
         }
     }
 
     /// Each change of records carries the fencing token in its batch, no record uses a late health check, and a move by
     /// health checks makes no call.
     fn properties(&self) -> StepProperties {
-        StepProperties { provider_checked: self.role() == Role::Traffic, any_region: true, ..StepProperties::DEFAULT }
+        StepProperties {
+            provider_checked: self.role() == StepRole::Traffic,
+            any_region: true,
+            ..StepProperties::DEFAULT
+        }
     }
 
     fn record(&self) -> Option<RecordStep<'_>> {
-        let (steer, zone, record, sets) = match self {
+        let (routing, zone, record, sets) = match self {
             Self::Route53Check { zone_id, record, sets } | Self::Route53Replace { zone_id, record, sets } => {
-                (Steer::Route53Records, zone_id, record, sets)
+                (Routing::Route53Records, zone_id, record, sets)
             }
-            Self::SteerCheck { zone_id, record, sets } | Self::SteerMove { zone_id, record, sets } => {
-                (Steer::Route53Health, zone_id, record, sets)
-            }
+            Self::HealthRoutingCheck { zone_id, record, sets }
+            | Self::HealthRoutingSwitch { zone_id, record, sets } => (Routing::Route53Health, zone_id, record, sets),
             Self::DnsCheck { zone, record, sets } | Self::DnsReplace { zone, record, sets } => {
-                (Steer::Rfc2136, zone, record, sets)
+                (Routing::Rfc2136, zone, record, sets)
             }
             Self::MeshDnsCheck { zone, record, sets } | Self::MeshDnsAnswer { zone, record, sets } => {
-                (Steer::MeshDns, zone, record, sets)
+                (Routing::MeshDns, zone, record, sets)
             }
             Self::Route53CreateToken { .. }
             | Self::Route53HealthCheck { .. }
             | Self::Route53SetUp { .. }
             | Self::DnsCreateToken { .. } => return None,
         };
-        Some(RecordStep { steer, zone, record, sets })
+        Some(RecordStep { routing, zone, record, sets })
     }
 }
 
@@ -210,10 +214,10 @@ impl fmt::Display for RecordSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.kind.as_str())?;
         match self.routing {
-            Routing::Simple => {}
-            Routing::Weighted(weight) => write!(f, " weight {weight}")?,
-            Routing::FailoverPrimary => f.write_str(" failover primary")?,
-            Routing::FailoverSecondary => f.write_str(" failover secondary")?,
+            RoutingPolicy::Simple => {}
+            RoutingPolicy::Weighted(weight) => write!(f, " weight {weight}")?,
+            RoutingPolicy::FailoverPrimary => f.write_str(" failover primary")?,
+            RoutingPolicy::FailoverSecondary => f.write_str(" failover secondary")?,
         }
         match &self.data {
             RecordData::Values { ttl_seconds, values } => write!(f, " {} (TTL {ttl_seconds} s)", values.join(", ")),

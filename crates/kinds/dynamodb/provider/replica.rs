@@ -2,34 +2,47 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::model::aws::states::{State, of_dynamodb_replica, of_dynamodb_table};
+use mesh_core::model::aws::states::{Availability, of_dynamodb_replica, of_dynamodb_table};
 use mesh_core::model::ids::RegionId;
-use mesh_core::plan::job::Observation;
+use mesh_core::plan::job::ResourceObservation;
 use serde_json::json;
 
 use super::client::Table;
 
-pub(super) fn observe(found: &Table, table: &str, here: &RegionId, from: &RegionId) -> Observation {
-    let blocked = |reason: String| Observation::blocked(reason);
-    let status = &found.status;
+pub(super) fn observe(
+    description: &Table,
+    table: &str,
+    local_region: &RegionId,
+    from: &RegionId,
+) -> ResourceObservation {
+    let blocked = |reason: String| ResourceObservation::blocked(reason);
+    let status = &description.status;
     match of_dynamodb_table(status) {
-        Some(State::Serving) => {}
-        Some(State::Passing) => return Observation::Pending { note: format!("table {table} here is {status}") },
-        Some(State::Stuck) | None => return blocked(format!("table {table} here is {status}, and does not serve")),
-    }
-    if let Some(status) = found.replicas.get(here.as_str()) {
-        match of_dynamodb_replica(status) {
-            Some(State::Serving) => {}
-            Some(State::Passing) => {
-                return Observation::Pending { note: format!("the replica of {table} here is {status}") };
-            }
-            Some(State::Stuck) | None => return blocked(format!("the replica of {table} here is {status}")),
+        Some(Availability::Serving) => {}
+        Some(Availability::Transient) => {
+            return ResourceObservation::Pending { note: format!("table {table} here is {status}") };
+        }
+        Some(Availability::Stuck) | None => {
+            return blocked(format!("table {table} here is {status}, and does not serve"));
         }
     }
-    match found.replicas.get(from.as_str()).map(String::as_str) {
+    if let Some(status) = description.replicas.get(local_region.as_str()) {
+        match of_dynamodb_replica(status) {
+            Some(Availability::Serving) => {}
+            Some(Availability::Transient) => {
+                return ResourceObservation::Pending { note: format!("the replica of {table} here is {status}") };
+            }
+            Some(Availability::Stuck) | None => return blocked(format!("the replica of {table} here is {status}")),
+        }
+    }
+    match description.replicas.get(from.as_str()).map(String::as_str) {
         None => {
-            let others: Vec<_> =
-                found.replicas.keys().map(String::as_str).filter(|region| *region != here.as_str()).collect();
+            let others: Vec<_> = description
+                .replicas
+                .keys()
+                .map(String::as_str)
+                .filter(|region| *region != local_region.as_str())
+                .collect();
             let others = if others.is_empty() { "no other region".to_owned() } else { others.join(", ") };
             return blocked(format!(
                 "table {table} here is not a replica of the one in {from}, it replicates with {others}: what was written there \
@@ -37,13 +50,13 @@ pub(super) fn observe(found: &Table, table: &str, here: &RegionId, from: &Region
             ));
         }
         Some(status) => match of_dynamodb_replica(status) {
-            Some(State::Serving) | None => {}
-            Some(State::Passing) => {
-                return Observation::Pending { note: format!("the replica of {table} in {from} is {status}") };
+            Some(Availability::Serving) | None => {}
+            Some(Availability::Transient) => {
+                return ResourceObservation::Pending { note: format!("the replica of {table} in {from} is {status}") };
             }
             // A lost region is the reason for the failover, so it does not block it.
-            Some(State::Stuck) if status == "REGION_DISABLED" => {}
-            Some(State::Stuck) => {
+            Some(Availability::Stuck) if status == "REGION_DISABLED" => {}
+            Some(Availability::Stuck) => {
                 return blocked(format!(
                     "the replica of {table} in {from} is {status}: it has stopped replicating, and what was written there \
                      since is not here"
@@ -52,7 +65,9 @@ pub(super) fn observe(found: &Table, table: &str, here: &RegionId, from: &Region
         },
     }
     let mut replicas: BTreeMap<&str, &str> =
-        found.replicas.iter().map(|(region, status)| (region.as_str(), status.as_str())).collect();
-    replicas.entry(here.as_str()).or_insert(found.status.as_str());
-    Observation::Satisfied { read_back: json!({ "status": found.status, "replicas": replicas }).to_string() }
+        description.replicas.iter().map(|(region, status)| (region.as_str(), status.as_str())).collect();
+    replicas.entry(local_region.as_str()).or_insert(description.status.as_str());
+    ResourceObservation::Satisfied {
+        read_back: json!({ "status": description.status, "replicas": replicas }).to_string(),
+    }
 }

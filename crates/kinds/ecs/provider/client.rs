@@ -4,16 +4,16 @@ use aws_config::SdkConfig;
 use aws_sdk_ecs::Client;
 use aws_sdk_ecs::types::{self, SchedulingStrategy};
 use mesh_core::plan::job::CallResult;
-use mesh_providers::aws::error::{Codes, ReadError};
+use mesh_providers::aws::error::{ErrorCodes, ReadError};
 use mesh_providers::aws::reply::{call_result, count, required, signed};
 
-pub(crate) const CODES: Codes =
-    Codes { not_found: &["ClusterNotFoundException", "ServiceNotFoundException"], ..Codes::NONE };
+pub(crate) const CODES: ErrorCodes =
+    ErrorCodes { not_found: &["ClusterNotFoundException", "ServiceNotFoundException"], ..ErrorCodes::NONE };
 
 pub(super) const DESCRIBE: &str = "ecs:DescribeServices";
 
 #[derive(Clone, Debug)]
-pub(crate) struct Ecs(Client);
+pub(crate) struct EcsClient(Client);
 
 /// What DescribeServices shows of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,14 +24,14 @@ pub(crate) struct Service {
     pub pending: u32,
     /// A daemon service runs one task per instance and has no count to set.
     pub daemon: bool,
-    pub deployments: Vec<Deployment>,
+    pub deployments: Vec<ServiceDeployment>,
     /// The service's newest event.
     pub newest_event: Option<String>,
     pub task_definition: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Deployment {
+pub(crate) struct ServiceDeployment {
     /// `PRIMARY`, `ACTIVE`, `INACTIVE`.
     pub status: String,
     /// `COMPLETED`, `IN_PROGRESS`, `FAILED`; `None` if ECS itself does not do the rollout.
@@ -40,38 +40,38 @@ pub(crate) struct Deployment {
     pub failed_tasks: u32,
 }
 
-impl Ecs {
+impl EcsClient {
     pub(crate) fn new(config: &SdkConfig) -> Self {
         Self(Client::new(config))
     }
 
     pub(crate) async fn service(&self, cluster: &str, service: &str) -> Result<Service, ReadError> {
-        let sent = self.0.describe_services().cluster(cluster).services(service).send().await;
-        let output = sent.map_err(|error| ReadError::of(&CODES, DESCRIBE, &error))?;
-        let named = |found: &&types::Service| [found.service_name(), found.service_arn()].contains(&Some(service));
-        let Some(found) = output.services().iter().find(named) else {
+        let result = self.0.describe_services().cluster(cluster).services(service).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&CODES, DESCRIBE, &error))?;
+        let matches_name = |raw: &&types::Service| [raw.service_name(), raw.service_arn()].contains(&Some(service));
+        let Some(raw) = output.services().iter().find(matches_name) else {
             let reason = output.failures().iter().find_map(|failure| failure.reason()).unwrap_or("MISSING");
             let text = format!("{DESCRIBE}: there is no service {service} in {cluster} ({reason})");
             return Err(ReadError::NotFound(text));
         };
         Ok(Service {
-            status: required(found.status(), DESCRIBE, "status")?.to_owned(),
-            desired: count(found.desired_count(), DESCRIBE, "desiredCount")?,
-            running: count(found.running_count(), DESCRIBE, "runningCount")?,
-            pending: count(found.pending_count(), DESCRIBE, "pendingCount")?,
-            daemon: found.scheduling_strategy() == Some(&SchedulingStrategy::Daemon),
-            deployments: found.deployments().iter().map(deployment).collect::<Result<_, _>>()?,
-            newest_event: found.events().first().and_then(|event| event.message.clone()),
+            status: required(raw.status(), DESCRIBE, "status")?.to_owned(),
+            desired: count(raw.desired_count(), DESCRIBE, "desiredCount")?,
+            running: count(raw.running_count(), DESCRIBE, "runningCount")?,
+            pending: count(raw.pending_count(), DESCRIBE, "pendingCount")?,
+            daemon: raw.scheduling_strategy() == Some(&SchedulingStrategy::Daemon),
+            deployments: raw.deployments().iter().map(deployment).collect::<Result<_, _>>()?,
+            newest_event: raw.events().first().and_then(|event| event.message.clone()),
             // A service with an external deployment controller has none.
-            task_definition: found.task_definition().unwrap_or_default().to_owned(),
+            task_definition: raw.task_definition().unwrap_or_default().to_owned(),
         })
     }
 
     /// The images of a task definition.
     pub(crate) async fn images(&self, task_definition: &str) -> Result<Vec<String>, ReadError> {
         let operation = "ecs:DescribeTaskDefinition";
-        let sent = self.0.describe_task_definition().task_definition(task_definition).send().await;
-        let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
+        let result = self.0.describe_task_definition().task_definition(task_definition).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
         let containers = required(output.task_definition(), operation, "taskDefinition")?.container_definitions();
         Ok(containers.iter().filter_map(|container| container.image.clone()).collect())
     }
@@ -82,11 +82,11 @@ impl Ecs {
     }
 }
 
-fn deployment(found: &types::Deployment) -> Result<Deployment, ReadError> {
-    Ok(Deployment {
-        status: required(found.status(), DESCRIBE, "status of a deployment")?.to_owned(),
-        rollout: found.rollout_state().map(ToString::to_string),
-        rollout_reason: found.rollout_state_reason.clone(),
-        failed_tasks: count(found.failed_tasks(), DESCRIBE, "failedTasks")?,
+fn deployment(raw: &types::Deployment) -> Result<ServiceDeployment, ReadError> {
+    Ok(ServiceDeployment {
+        status: required(raw.status(), DESCRIBE, "status of a deployment")?.to_owned(),
+        rollout: raw.rollout_state().map(ToString::to_string),
+        rollout_reason: raw.rollout_state_reason.clone(),
+        failed_tasks: count(raw.failed_tasks(), DESCRIBE, "failedTasks")?,
     })
 }

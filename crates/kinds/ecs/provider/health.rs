@@ -1,19 +1,19 @@
 //! The health of a service, for checks of kind `aws-status`.
 
-use mesh_providers::trouble::Trouble;
+use mesh_providers::probe_error::ProbeError;
 
 use super::client::Service;
 
 /// A rolling deployment may stop half of the tasks; the probe fails if fewer than half run. A standby may have a
 /// desired count of zero.
-pub(super) fn judge(service: &Service) -> Result<(), Trouble> {
+pub(super) fn evaluate(service: &Service) -> Result<(), ProbeError> {
     if service.status != "ACTIVE" {
-        return Err(Trouble::Target(format!("the service is {}", service.status)));
+        return Err(ProbeError::Target(format!("the service is {}", service.status)));
     }
     if service.running.saturating_mul(2) < service.desired {
-        let said = service.newest_event.as_deref().unwrap_or("it does not say why");
+        let event = service.newest_event.as_deref().unwrap_or("it does not say why");
         let Service { running, desired, .. } = service;
-        return Err(Trouble::Target(format!("{running} of {desired} tasks run; {said}")));
+        return Err(ProbeError::Target(format!("{running} of {desired} tasks run; {event}")));
     }
     Ok(())
 }
@@ -35,9 +35,9 @@ mod tests {
             task_definition: String::new(),
         };
         for (running, desired, passes) in [(4, 4, true), (2, 4, true), (1, 4, false), (0, 1, false), (0, 0, true)] {
-            assert_eq!(judge(&service(running, desired)).is_ok(), passes, "{running} of {desired}");
+            assert_eq!(evaluate(&service(running, desired)).is_ok(), passes, "{running} of {desired}");
         }
         let inactive = Service { status: "DRAINING".to_owned(), ..service(4, 4) };
-        assert!(judge(&inactive).is_err());
+        assert!(evaluate(&inactive).is_err());
     }
 }

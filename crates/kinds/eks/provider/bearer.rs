@@ -18,51 +18,58 @@ use tokio::sync::Mutex;
 /// Names the cluster, so that a token for one cluster is not valid for another.
 const CLUSTER_HEADER: &str = "x-k8s-aws-id";
 const PREFIX: &str = "k8s-aws-v1.";
-const VALID_FOR: Duration = Duration::from_secs(60);
+const TOKEN_LIFETIME: Duration = Duration::from_secs(60);
 /// Credentials are asked for again this long after the last time, and this long before they end.
-const CREDENTIALS_KEPT: Duration = Duration::from_secs(300);
+const CREDENTIALS_CACHE_TTL: Duration = Duration::from_secs(300);
 
 #[derive(Clone)]
-pub(crate) struct Bearer {
+pub(crate) struct TokenSigner {
     region: RegionId,
     provider: Option<SharedCredentialsProvider>,
-    kept: Arc<Mutex<Option<(SystemTime, Credentials)>>>,
+    cache: Arc<Mutex<Option<(SystemTime, Credentials)>>>,
 }
 
-impl Bearer {
+impl TokenSigner {
     pub(crate) fn new(config: &SdkConfig, region: &RegionId) -> Self {
-        Self { region: region.clone(), provider: config.credentials_provider(), kept: Arc::default() }
+        Self { region: region.clone(), provider: config.credentials_provider(), cache: Arc::default() }
     }
 
     /// Good for one minute, on this cluster.
     pub(crate) async fn token(&self, cluster: &str, now: SystemTime) -> Result<String, ReadError> {
         let credentials = self.credentials(now).await?;
-        presigned(&credentials, &self.region, cluster, now)
+        presigned_url(&credentials, &self.region, cluster, now)
             .map(|url| format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(url)))
             .map_err(|reason| ReadError::Unreadable(format!("the token for {cluster} could not be made: {reason}")))
     }
 
     async fn credentials(&self, now: SystemTime) -> Result<Credentials, ReadError> {
-        let mut kept = self.kept.lock().await;
-        if let Some((since, credentials)) = kept.as_ref()
-            && now.duration_since(*since).is_ok_and(|age| age < CREDENTIALS_KEPT)
-            && credentials.expiry().is_none_or(|end| end > now + CREDENTIALS_KEPT)
+        let mut cache = self.cache.lock().await;
+        if let Some((fetched_at, credentials)) = cache.as_ref()
+            && now.duration_since(*fetched_at).is_ok_and(|age| age < CREDENTIALS_CACHE_TTL)
+            && credentials.expiry().is_none_or(|end| end > now + CREDENTIALS_CACHE_TTL)
         {
             return Ok(credentials.clone());
         }
         let unreadable = |reason: String| ReadError::Unreadable(format!("AWS credentials: {reason}"));
         let provider = self.provider.as_ref().ok_or_else(|| unreadable("no provider is configured".to_owned()))?;
-        let credentials =
-            provider.provide_credentials().await.map_err(|error| unreadable(mesh_providers::trouble::chain(&error)))?;
-        *kept = Some((now, credentials.clone()));
+        let credentials = provider
+            .provide_credentials()
+            .await
+            .map_err(|error| unreadable(mesh_providers::probe_error::chain(&error)))?;
+        *cache = Some((now, credentials.clone()));
         Ok(credentials)
     }
 }
 
-fn presigned(credentials: &Credentials, region: &RegionId, cluster: &str, now: SystemTime) -> Result<String, String> {
+fn presigned_url(
+    credentials: &Credentials,
+    region: &RegionId,
+    cluster: &str,
+    now: SystemTime,
+) -> Result<String, String> {
     let mut settings = SigningSettings::default();
     settings.signature_location = SignatureLocation::QueryParams;
-    settings.expires_in = Some(VALID_FOR);
+    settings.expires_in = Some(TOKEN_LIFETIME);
     let identity = credentials.clone().into();
     let params = v4::SigningParams::builder()
         .identity(&identity)
@@ -95,11 +102,11 @@ mod tests {
         let credentials = Credentials::new("AKIDTEST", "secret", session.map(str::to_owned), None, "test");
         let region = RegionId::new("us-west-2").expect("a region");
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
-        presigned(&credentials, &region, "maip-prod-dr-eks-cluster", now).expect("it can be signed")
+        presigned_url(&credentials, &region, "shop-prod-dr-eks-cluster", now).expect("it can be signed")
     }
 
     #[test]
-    fn the_token_is_a_minute_of_get_caller_identity_for_one_cluster() {
+    fn the_token_is_a_get_caller_identity_url_valid_for_one_minute_and_one_cluster() {
         let url = token_url(None);
         assert!(url.starts_with("https://sts.us-west-2.amazonaws.com/?Action=GetCallerIdentity&"), "{url}");
         for part in [
@@ -115,14 +122,14 @@ mod tests {
     }
 
     #[test]
-    fn a_sessions_token_goes_with_it() {
+    fn the_session_token_is_included() {
         assert!(token_url(Some("session")).contains("X-Amz-Security-Token=session"));
     }
 
     #[test]
     fn each_partition_has_its_own_sts() {
-        let of = |region: &str| host(&RegionId::new(region).expect("a region"));
-        assert_eq!(of("cn-north-1"), "sts.cn-north-1.amazonaws.com.cn");
-        assert_eq!(of("eusc-de-east-1"), "sts.eusc-de-east-1.amazonaws.eu");
+        let host_in = |region: &str| host(&RegionId::new(region).expect("a region"));
+        assert_eq!(host_in("cn-north-1"), "sts.cn-north-1.amazonaws.com.cn");
+        assert_eq!(host_in("eusc-de-east-1"), "sts.eusc-de-east-1.amazonaws.eu");
     }
 }

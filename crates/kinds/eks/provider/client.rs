@@ -4,20 +4,20 @@ use aws_config::SdkConfig;
 use aws_sdk_eks::Client;
 use aws_sdk_eks::types::{self, NodegroupScalingConfig};
 use mesh_core::plan::job::CallResult;
-use mesh_providers::aws::error::{Codes, ReadError, call_failure};
+use mesh_providers::aws::error::{ErrorCodes, ReadError, call_failure};
 use mesh_providers::aws::reply::{count, required, signed};
 use serde::{Deserialize, Serialize};
 
 /// `ResourceInUseException`: another change of the node group is under way.
-pub(crate) const CODES: Codes = Codes { not_now: &["ResourceInUseException"], ..Codes::NONE };
+pub(crate) const CODES: ErrorCodes = ErrorCodes { transient: &["ResourceInUseException"], ..ErrorCodes::NONE };
 
 const DESCRIBE_CLUSTER: &str = "eks:DescribeCluster";
 
 #[derive(Clone, Debug)]
-pub(crate) struct Eks(Client);
+pub(crate) struct EksClient(Client);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Sizes {
+pub(crate) struct ScalingConfig {
     pub min: u32,
     pub max: u32,
     pub desired: u32,
@@ -27,12 +27,12 @@ pub(crate) struct Sizes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeGroup {
     pub status: String,
-    pub sizes: Sizes,
-    pub issues: Vec<Issue>,
+    pub sizes: ScalingConfig,
+    pub issues: Vec<HealthIssue>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Issue {
+pub(crate) struct HealthIssue {
     pub code: String,
     pub message: String,
 }
@@ -42,35 +42,35 @@ pub(crate) struct Issue {
 pub(crate) struct Endpoint {
     pub url: String,
     /// PEM in base64, as DescribeCluster has it.
-    pub authority: String,
+    pub certificate_authority: String,
 }
 
 /// The status of an accepted change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Update {
-    Passing(String),
+pub(crate) enum UpdateStatus {
+    InProgress(String),
     Successful,
     Failed(String),
 }
 
-impl Eks {
+impl EksClient {
     pub(crate) fn new(config: &SdkConfig) -> Self {
         Self(Client::new(config))
     }
 
     pub(crate) async fn node_group(&self, cluster: &str, name: &str) -> Result<NodeGroup, ReadError> {
         let operation = "eks:DescribeNodegroup";
-        let sent = self.0.describe_nodegroup().cluster_name(cluster).nodegroup_name(name).send().await;
-        let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
+        let result = self.0.describe_nodegroup().cluster_name(cluster).nodegroup_name(name).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
         let group = required(output.nodegroup(), operation, "nodegroup")?;
         let sizes = required(group.scaling_config(), operation, "scalingConfig")?;
-        let issue = |issue: &types::Issue| Issue {
+        let issue = |issue: &types::Issue| HealthIssue {
             code: issue.code().map(ToString::to_string).unwrap_or_default(),
             message: issue.message().unwrap_or_default().to_owned(),
         };
         Ok(NodeGroup {
             status: required(group.status(), operation, "status")?.to_string(),
-            sizes: Sizes {
+            sizes: ScalingConfig {
                 min: count(sizes.min_size(), operation, "minSize")?,
                 max: count(sizes.max_size(), operation, "maxSize")?,
                 desired: count(sizes.desired_size(), operation, "desiredSize")?,
@@ -80,7 +80,7 @@ impl Eks {
     }
 
     /// `token` makes the call idempotent: EKS applies the same call with the same token only once.
-    pub(crate) async fn scale(&self, cluster: &str, name: &str, sizes: Sizes, token: &str) -> CallResult {
+    pub(crate) async fn scale(&self, cluster: &str, name: &str, sizes: ScalingConfig, token: &str) -> CallResult {
         let sizes = NodegroupScalingConfig::builder()
             .min_size(signed(sizes.min))
             .max_size(signed(sizes.max))
@@ -96,28 +96,28 @@ impl Eks {
         }
     }
 
-    pub(crate) async fn update(&self, cluster: &str, name: &str, id: &str) -> Result<Update, ReadError> {
+    pub(crate) async fn update(&self, cluster: &str, name: &str, id: &str) -> Result<UpdateStatus, ReadError> {
         let operation = "eks:DescribeUpdate";
-        let sent = self.0.describe_update().name(cluster).nodegroup_name(name).update_id(id).send().await;
-        let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
+        let result = self.0.describe_update().name(cluster).nodegroup_name(name).update_id(id).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
         let update = required(output.update(), operation, "update")?;
         let errors = update.errors().iter().map(|error| {
             let code = error.error_code().map_or("error", |code| code.as_str());
             format!("{code}: {}", error.error_message().unwrap_or_default())
         });
         Ok(match update.status().map(|status| status.as_str()) {
-            Some("Successful") => Update::Successful,
+            Some("Successful") => UpdateStatus::Successful,
             Some(status @ ("Failed" | "Cancelled")) => {
-                Update::Failed(format!("{status}: {}", errors.collect::<Vec<_>>().join("; ")))
+                UpdateStatus::Failed(format!("{status}: {}", errors.collect::<Vec<_>>().join("; ")))
             }
-            Some(status) => Update::Passing(status.to_owned()),
-            None => Update::Passing("without a status".to_owned()),
+            Some(status) => UpdateStatus::InProgress(status.to_owned()),
+            None => UpdateStatus::InProgress("without a status".to_owned()),
         })
     }
 
     async fn cluster(&self, cluster: &str) -> Result<types::Cluster, ReadError> {
-        let sent = self.0.describe_cluster().name(cluster).send().await;
-        let output = sent.map_err(|error| ReadError::of(&CODES, DESCRIBE_CLUSTER, &error))?;
+        let result = self.0.describe_cluster().name(cluster).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&CODES, DESCRIBE_CLUSTER, &error))?;
         required(output.cluster, DESCRIBE_CLUSTER, "cluster")
     }
 
@@ -126,11 +126,18 @@ impl Eks {
     }
 
     pub(crate) async fn endpoint(&self, cluster: &str) -> Result<Endpoint, ReadError> {
-        let found = self.cluster(cluster).await?;
-        let authority = found.certificate_authority.and_then(|authority| authority.data);
-        found.endpoint.zip(authority).map(|(url, authority)| Endpoint { url, authority }).ok_or_else(|| {
-            let status = found.status.as_ref().map_or("not known", |status| status.as_str());
-            ReadError::Unreadable(format!("{DESCRIBE_CLUSTER}: {cluster} has no endpoint yet, its status is {status}"))
-        })
+        let description = self.cluster(cluster).await?;
+        let certificate_authority =
+            description.certificate_authority.and_then(|certificate_authority| certificate_authority.data);
+        description
+            .endpoint
+            .zip(certificate_authority)
+            .map(|(url, certificate_authority)| Endpoint { url, certificate_authority })
+            .ok_or_else(|| {
+                let status = description.status.as_ref().map_or("not known", |status| status.as_str());
+                ReadError::Unreadable(format!(
+                    "{DESCRIBE_CLUSTER}: {cluster} has no endpoint yet, its status is {status}"
+                ))
+            })
     }
 }

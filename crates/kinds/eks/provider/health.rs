@@ -1,22 +1,22 @@
 //! The health of a node group, for checks of kind `aws-status`.
 
-use mesh_providers::trouble::Trouble;
+use mesh_providers::probe_error::ProbeError;
 
-use super::client::{Issue, NodeGroup};
-use super::is_lasting;
+use super::client::{HealthIssue, NodeGroup};
+use super::is_persistent;
 
 /// A transient issue is not an outage, because the existing nodes keep running.
-pub(super) fn judge(group: &NodeGroup) -> Result<(), Trouble> {
-    let issues = |wanted: &dyn Fn(&Issue) -> bool| {
-        let found = group.issues.iter().filter(|issue| wanted(issue));
-        found.map(|issue| format!("{}: {}", issue.code, issue.message)).collect::<Vec<_>>().join("; ")
+pub(super) fn evaluate(group: &NodeGroup) -> Result<(), ProbeError> {
+    let issues = |filter: &dyn Fn(&HealthIssue) -> bool| {
+        let matching = group.issues.iter().filter(|issue| filter(issue));
+        matching.map(|issue| format!("{}: {}", issue.code, issue.message)).collect::<Vec<_>>().join("; ")
     };
     if !["ACTIVE", "DEGRADED", "UPDATING"].contains(&group.status.as_str()) {
-        return Err(Trouble::Target(format!("the node group is {}; {}", group.status, issues(&|_| true))));
+        return Err(ProbeError::Target(format!("the node group is {}; {}", group.status, issues(&|_| true))));
     }
-    let lasting = issues(&is_lasting);
-    if !lasting.is_empty() {
-        return Err(Trouble::Target(format!("the node group has issues: {lasting}")));
+    let persistent = issues(&is_persistent);
+    if !persistent.is_empty() {
+        return Err(ProbeError::Target(format!("the node group has issues: {persistent}")));
     }
     Ok(())
 }
@@ -24,18 +24,21 @@ pub(super) fn judge(group: &NodeGroup) -> Result<(), Trouble> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::eks::provider::client::Sizes;
+    use crate::eks::provider::client::ScalingConfig;
 
     #[test]
-    fn a_node_group_is_unwell_for_an_issue_that_lasts_and_not_for_one_that_passes() {
+    fn only_a_persistent_issue_makes_a_node_group_unhealthy() {
         let group = |status: &str, code: Option<&str>| NodeGroup {
             status: status.to_owned(),
-            sizes: Sizes { min: 1, max: 2, desired: 1 },
-            issues: code.map(|code| Issue { code: code.to_owned(), message: String::new() }).into_iter().collect(),
+            sizes: ScalingConfig { min: 1, max: 2, desired: 1 },
+            issues: code
+                .map(|code| HealthIssue { code: code.to_owned(), message: String::new() })
+                .into_iter()
+                .collect(),
         };
-        assert!(judge(&group("ACTIVE", None)).is_ok() && judge(&group("UPDATING", None)).is_ok());
-        assert!(judge(&group("DEGRADED", Some("AsgInstanceLaunchFailures"))).is_ok());
-        assert!(judge(&group("DEGRADED", Some("IamNodeRoleNotFound"))).is_err());
-        assert!(judge(&group("CREATE_FAILED", None)).is_err());
+        assert!(evaluate(&group("ACTIVE", None)).is_ok() && evaluate(&group("UPDATING", None)).is_ok());
+        assert!(evaluate(&group("DEGRADED", Some("AsgInstanceLaunchFailures"))).is_ok());
+        assert!(evaluate(&group("DEGRADED", Some("IamNodeRoleNotFound"))).is_err());
+        assert!(evaluate(&group("CREATE_FAILED", None)).is_err());
     }
 }

@@ -6,13 +6,13 @@ use futures::StreamExt;
 use mesh_core::kinds::eks::EksCluster;
 use mesh_core::model::ids::ServiceId;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_providers::aws::error::ReadError;
 use serde::{Deserialize, Serialize};
 
-use objects::{Autoscaler, Deployment, Wanted};
+use objects::{Autoscaler, Deployment, ScalePatch};
 
-pub(crate) use api::Api;
+pub(crate) use api::KubernetesClient;
 
 mod api;
 mod check;
@@ -29,17 +29,17 @@ mod tests;
 /// Deployments of one namespace that one step handles: its read-back must stay a small document.
 const DEPLOYMENTS_MAX: usize = 128;
 /// Patches under way at once, so that a namespace of many is done within one call's deadline.
-const PATCHES_AT_ONCE: usize = 8;
+const PATCH_CONCURRENCY: usize = 8;
 
 /// The deployments of one namespace.
 pub(super) struct Workloads<'a> {
-    pub api: &'a Api,
-    pub own: &'a EksCluster,
+    pub api: &'a KubernetesClient,
+    pub spec: &'a EksCluster,
 }
 
 /// The result of a check, which other steps read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Recorded {
+pub(crate) struct DeploymentBaseline {
     deployments: BTreeMap<String, u32>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     paused: BTreeSet<String>,
@@ -53,159 +53,176 @@ pub(crate) struct Recorded {
 
 /// What a call will patch: written by an observation, carried by the journal, read by the call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Before {
-    deployments: BTreeMap<String, Change>,
+struct CallParams {
+    deployments: BTreeMap<String, ReplicaChange>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Change {
+struct ReplicaChange {
     replicas: u32,
     to: u32,
     resource_version: String,
 }
 
 impl Workloads<'_> {
-    pub(super) async fn check(&self, job: &Job) -> Result<Observation, ReadError> {
-        let EksCluster { cluster, namespace, .. } = self.own;
-        let (found, autoscalers, quotas, idle_sets, rollouts) = tokio::join!(
+    pub(super) async fn check(&self, job: &Job) -> Result<ResourceObservation, ReadError> {
+        let EksCluster { cluster, namespace, .. } = self.spec;
+        let (current, autoscalers, quotas, idle_sets, rollouts) = tokio::join!(
             self.api.deployments(cluster, namespace),
             self.api.autoscalers(cluster, namespace),
             self.api.quotas(cluster, namespace),
-            self.api.idle_sets(cluster, namespace),
+            self.api.idle_stateful_sets(cluster, namespace),
             self.api.rollouts(cluster, namespace)
         );
-        let limits = check::Limits {
-            autoscalers: allowed(autoscalers)?,
-            quotas: allowed(quotas)?,
+        let limits = check::NamespaceConstraints {
+            autoscalers: none_if_denied(autoscalers)?,
+            quotas: none_if_denied(quotas)?,
             // These cannot prevent pods from starting, so a failure to read them is at most a warning.
             idle_sets: idle_sets.ok(),
             rollouts: rollouts.ok(),
         };
-        let found = found?;
-        Ok(bounded(&found).unwrap_or_else(|| check::observe(&self.floor(), &found, &limits, &job.region)))
+        let current = current?;
+        Ok(check_count(&current)
+            .unwrap_or_else(|| check::observe(&self.min_replicas(), &current, &limits, &job.region)))
     }
 
-    pub(super) async fn scale(&self, job: &Job, looked: &Recorded) -> Result<Observation, ReadError> {
-        let EksCluster { cluster, namespace, deployments, .. } = self.own;
-        let (found, autoscalers) = self.deployments().await?;
-        let meant = |name: &str| deployments.is_empty() || deployments.contains_key(name);
-        if let Some(blocked) = bounded(&found).or_else(|| moved_by_another(&found, &job.service, meant)) {
+    pub(super) async fn scale(
+        &self,
+        job: &Job,
+        baseline: &DeploymentBaseline,
+    ) -> Result<ResourceObservation, ReadError> {
+        let EksCluster { cluster, namespace, deployments, .. } = self.spec;
+        let (current, autoscalers) = self.deployments().await?;
+        let is_selected = |name: &str| deployments.is_empty() || deployments.contains_key(name);
+        if let Some(blocked) = check_count(&current).or_else(|| check_ownership(&current, &job.service, is_selected)) {
             return Ok(blocked);
         }
-        match scale::observe(job.token, &self.floor(), &found, &autoscalers, &looked.not_ready) {
-            scale::Seen::Clear(observation) => Ok(observation),
-            scale::Seen::Unready(unready) => {
+        match scale::observe(job.token, &self.min_replicas(), &current, &autoscalers, &looked.not_ready) {
+            scale::ScaleProgress::Decided(observation) => Ok(observation),
+            scale::ScaleProgress::Unready(unready) => {
                 let pods = self.api.waiting_pods(cluster, namespace).await;
-                Ok(Observation::Pending { note: scale::why(&unready, &pods) })
+                Ok(ResourceObservation::Pending { note: scale::pending_reason(&unready, &pods) })
             }
         }
     }
 
-    pub(super) async fn restore(&self, job: &Job, looked: &Recorded) -> Result<Observation, ReadError> {
-        let (found, autoscalers) = self.deployments().await?;
-        let meant = |name: &str| looked.deployments.contains_key(name);
-        Ok(moved_by_another(&found, &job.service, meant)
-            .unwrap_or_else(|| restore::observe(job, looked, &found, &autoscalers)))
+    pub(super) async fn restore(
+        &self,
+        job: &Job,
+        baseline: &DeploymentBaseline,
+    ) -> Result<ResourceObservation, ReadError> {
+        let (current, autoscalers) = self.deployments().await?;
+        let is_selected = |name: &str| looked.deployments.contains_key(name);
+        Ok(check_ownership(&current, &job.service, is_selected)
+            .unwrap_or_else(|| restore::observe(job, looked, &current, &autoscalers)))
     }
 
-    fn floor(&self) -> scale::Floor<'_> {
-        scale::Floor { namespace: &self.own.namespace, replicas: self.own.replicas, named: &self.own.deployments }
+    fn min_replicas(&self) -> scale::MinReplicas<'_> {
+        scale::MinReplicas {
+            namespace: &self.spec.namespace,
+            replicas: self.spec.replicas,
+            per_deployment: &self.spec.deployments,
+        }
     }
 
     /// Lists deployments and autoscalers. If the role may not list autoscalers, their list is empty; a temporary read
     /// failure is an error.
     async fn deployments(&self) -> Result<(Vec<Deployment>, Vec<Autoscaler>), ReadError> {
-        let EksCluster { cluster, namespace, .. } = self.own;
-        let (found, autoscalers) =
+        let EksCluster { cluster, namespace, .. } = self.spec;
+        let (current, autoscalers) =
             tokio::join!(self.api.deployments(cluster, namespace), self.api.autoscalers(cluster, namespace));
         let autoscalers = match autoscalers {
             Err(ReadError::Denied { .. } | ReadError::NotFound(_)) => Vec::new(),
             read => read?,
         };
-        Ok((found?, autoscalers))
+        Ok((current?, autoscalers))
     }
 
     pub(super) async fn call(&self, job: &Job, before: &str) -> CallResult {
-        let EksCluster { cluster, namespace, .. } = self.own;
-        let before: Before = match serde_json::from_str(before) {
+        let EksCluster { cluster, namespace, .. } = self.spec;
+        let before: CallParams = match serde_json::from_str(before) {
             Ok(before) => before,
             Err(error) => return CallResult::Rejected { reason: format!("what was there before: {error}") },
         };
-        let patch = async |deployment: &String, change: &Change| {
-            let wanted = Wanted {
+        let patch = async |deployment: &String, change: &ReplicaChange| {
+            let desired = ScalePatch {
                 deployment,
                 resource_version: &change.resource_version,
                 replicas: change.to,
                 token: job.token.to_string(),
                 run: job.run.as_str(),
             };
-            self.api.set_replicas(cluster, namespace, &wanted).await
+            self.api.set_replicas(cluster, namespace, &desired).await
         };
         let patches: Vec<_> = before.deployments.iter().map(|(name, change)| patch(name, change)).collect();
-        let results = futures::stream::iter(patches).buffered(PATCHES_AT_ONCE).collect::<Vec<_>>().await;
+        let results = futures::stream::iter(patches).buffered(PATCH_CONCURRENCY).collect::<Vec<_>>().await;
         combine::combine(results)
     }
 }
 
 /// `None`: the role may not list them, which says nothing about whether there are any.
-fn allowed<T>(read: Result<Vec<T>, ReadError>) -> Result<Option<Vec<T>>, ReadError> {
+fn none_if_denied<T>(read: Result<Vec<T>, ReadError>) -> Result<Option<Vec<T>>, ReadError> {
     match read {
-        Ok(found) => Ok(Some(found)),
+        Ok(current) => Ok(Some(current)),
         Err(ReadError::Denied { .. } | ReadError::NotFound(_)) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-fn bounded(found: &[Deployment]) -> Option<Observation> {
-    (found.len() > DEPLOYMENTS_MAX).then(|| {
-        Observation::blocked(format!(
+fn check_count(current: &[Deployment]) -> Option<ResourceObservation> {
+    (current.len() > DEPLOYMENTS_MAX).then(|| {
+        ResourceObservation::blocked(format!(
             "the namespace has {} deployments; at most {DEPLOYMENTS_MAX} are handled",
-            found.len()
+            current.len()
         ))
     })
 }
 
 /// Blocks the step if another service last scaled a deployment. Tokens of two services cannot be compared, so a
 /// deployment belongs to only one.
-fn moved_by_another(found: &[Deployment], service: &ServiceId, meant: impl Fn(&str) -> bool) -> Option<Observation> {
-    let other = found.iter().filter(|one| meant(&one.name)).find_map(|one| {
-        let run = one.run.as_deref()?;
-        let whose = run.rsplit_once("-g").map_or(run, |(service, _)| service);
-        (whose != service.as_str()).then_some((one, whose))
+fn check_ownership(
+    current: &[Deployment],
+    service: &ServiceId,
+    is_selected: impl Fn(&str) -> bool,
+) -> Option<ResourceObservation> {
+    let other = current.iter().filter(|deployment| is_selected(&deployment.name)).find_map(|deployment| {
+        let run = deployment.run.as_deref()?;
+        let owner = run.rsplit_once("-g").map_or(run, |(service, _)| service);
+        (owner != service.as_str()).then_some((deployment, owner))
     });
-    other.map(|(one, whose)| Observation::blocked(format!(
-            "deployment {} was last scaled for service {whose}: name each service's own under `deployments`, or, if {whose} \
+    other.map(|(deployment, owner)| ResourceObservation::blocked(format!(
+            "deployment {} was last scaled for service {owner}: name each service's own under `deployments`, or, if {owner} \
              has nothing to do with it any more, remove the annotation {}",
-            one.name,
-            objects::RUN
+            deployment.name,
+            objects::RUN_ANNOTATION
         )))
 }
 
 /// Compares a deployment's token with `ours`. Returns an observation if the token is newer or invalid.
-fn fenced(found: &Deployment, ours: mesh_core::model::ids::Token) -> Option<Observation> {
-    let there = found.token.as_ref()?;
-    match there.parse::<mesh_core::model::ids::Token>() {
-        Ok(token) if token > ours => Some(Observation::Superseded {
-            found: format!("deployment {} carries token {token}, ours is {ours}", found.name),
+fn check_token(current: &Deployment, own_token: mesh_core::model::ids::Token) -> Option<ResourceObservation> {
+    let annotation = current.token.as_ref()?;
+    match annotation.parse::<mesh_core::model::ids::Token>() {
+        Ok(token) if token > own_token => Some(ResourceObservation::Superseded {
+            current: format!("deployment {} carries token {token}, ours is {own_token}", current.name),
         }),
         Ok(_) => None,
-        Err(_) => Some(Observation::blocked(format!(
-            "the annotation {} of deployment {} is {there:?}, which is no token: find out who wrote it, then remove \
+        Err(_) => Some(ResourceObservation::blocked(format!(
+            "the annotation {} of deployment {} is {annotation:?}, which is no token: find out who wrote it, then remove \
              it",
-            objects::TOKEN,
-            found.name
+            objects::TOKEN_ANNOTATION,
+            current.name
         ))),
     }
 }
 
-fn ready(changes: BTreeMap<String, Change>) -> Observation {
-    match serde_json::to_string(&Before { deployments: changes }) {
-        Ok(before) => Observation::Ready { before },
-        Err(error) => Observation::blocked(format!("what is there cannot be written down: {error}")),
+fn ready(changes: BTreeMap<String, ReplicaChange>) -> ResourceObservation {
+    match serde_json::to_string(&CallParams { deployments: changes }) {
+        Ok(before) => ResourceObservation::Ready { before },
+        Err(error) => ResourceObservation::blocked(format!("what is there cannot be written down: {error}")),
     }
 }
 
-fn change(found: &Deployment, to: u32) -> (String, Change) {
-    let change = Change { replicas: found.replicas, to, resource_version: found.resource_version.clone() };
-    (found.name.clone(), change)
+fn change(current: &Deployment, to: u32) -> (String, ReplicaChange) {
+    let change = ReplicaChange { replicas: current.replicas, to, resource_version: current.resource_version.clone() };
+    (current.name.clone(), change)
 }

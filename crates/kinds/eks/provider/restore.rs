@@ -4,61 +4,61 @@
 //! scaling was not observed, those are unknown and a person decides, so that nodes added during an incident are not
 //! removed.
 
-use mesh_core::plan::job::Observation;
+use mesh_core::plan::job::ResourceObservation;
 use serde_json::json;
 
-use super::client::{NodeGroup, Sizes};
-use super::{Readiness, passing, read_back, readiness, ready};
+use super::client::{NodeGroup, ScalingConfig};
+use super::{NodeGroupState, node_group_state, pending_transition, read_back, ready};
 
 pub(super) fn observe(
-    found: &NodeGroup,
-    before: Option<Sizes>,
-    left: Option<Sizes>,
-    leave_anothers: bool,
-) -> Observation {
+    current: &NodeGroup,
+    before: Option<ScalingConfig>,
+    scaled: Option<ScalingConfig>,
+    keep_external_change: bool,
+) -> ResourceObservation {
     let Some(before) = before else {
-        return Observation::blocked("the sizes before the scaling are not known");
+        return ResourceObservation::blocked("the sizes before the scaling are not known");
     };
     // If the scaling left the sizes as they were, any other size is somebody else's, such as the cluster's autoscaler's.
-    if left == Some(before) {
-        return Observation::Satisfied { read_back: read_back(found).to_string() };
+    if scaled == Some(before) {
+        return ResourceObservation::Satisfied { read_back: read_back(current).to_string() };
     }
-    let now = found.sizes;
-    match readiness(found) {
-        Readiness::Active => {}
-        Readiness::Passing => return passing(found),
+    let sizes = current.sizes;
+    match node_group_state(current) {
+        NodeGroupState::Active => {}
+        NodeGroupState::Transitioning => return pending_transition(current),
         // The group has its former sizes, so there is nothing to undo, whatever else is wrong with it.
-        Readiness::Stuck if now == before => {}
-        Readiness::Stuck => return super::stuck(found),
+        NodeGroupState::Stuck if sizes == before => {}
+        NodeGroupState::Stuck => return super::blocked_as_stuck(current),
     }
-    if now == before {
-        return Observation::Satisfied { read_back: read_back(found).to_string() };
+    if sizes == before {
+        return ResourceObservation::Satisfied { read_back: read_back(current).to_string() };
     }
-    let is_ours = match left {
+    let is_ours = match scaled {
         // The desired size is not compared, because the cluster's autoscaler changes it between the minimum and the
         // maximum.
-        Some(left) => now.min == left.min && now.max == left.max,
+        Some(scaled) => sizes.min == scaled.min && sizes.max == scaled.max,
         None => false,
     };
     if is_ours {
-        return ready(found, before);
+        return ready(current, before);
     }
-    if leave_anothers {
-        let mut read_back = read_back(found);
+    if keep_external_change {
+        let mut read_back = read_back(current);
         if let Some(object) = read_back.as_object_mut() {
             object.insert("left_as_others_set_it".to_owned(), json!(true));
         }
-        return Observation::Satisfied { read_back: read_back.to_string() };
+        return ResourceObservation::Satisfied { read_back: read_back.to_string() };
     }
-    Observation::blocked(format!(
+    ResourceObservation::blocked(format!(
         "the node group's sizes are {}, before this run they were {}{}: someone changed them since. Set them to what \
          they were before, or retry to leave them as they are",
-        text(now),
-        text(before),
-        left.map(|left| format!(", and it left {}", text(left))).unwrap_or_default()
+        format_sizes(sizes),
+        format_sizes(before),
+        scaled.map(|scaled| format!(", and it left {}", format_sizes(scaled))).unwrap_or_default()
     ))
 }
 
-fn text(sizes: Sizes) -> String {
+fn format_sizes(sizes: ScalingConfig) -> String {
     format!("min {}, max {}, desired {}", sizes.min, sizes.max, sizes.desired)
 }

@@ -5,120 +5,120 @@
 //! PreflightComplete).
 
 use mesh_core::model::problem::Problem;
-use mesh_core::model::step_output::Findings;
-use mesh_core::plan::job::{Observation, WARNINGS};
+use mesh_core::model::step_output::StepOutput;
+use mesh_core::plan::job::{ResourceObservation, WARNINGS};
 use serde_json::json;
 
-use super::caught_up::another_cluster;
-use super::lsn;
-use super::origin::Origin;
-use super::prospect::Prospect;
-use super::state::State;
+use super::caught_up::system_identifier_mismatch;
+use super::format_lsn;
+use super::primary_info::PrimaryInfo;
+use super::promotion_info::PromotionInfo;
+use super::state::ServerState;
 
-/// The startup process can sleep for up to this long before it notices a promotion.
+/// The startup process can sleep for up to this long before it notifications a promotion.
 const RETRY_INTERVAL_MS_MAX: u32 = 1000;
 
-pub(super) struct Seen {
-    pub state: State,
-    pub prospect: Prospect,
+pub(super) struct TargetState {
+    pub state: ServerState,
+    pub promotion: PromotionInfo,
     /// The identity of the server that the target should replicate from, if that server ever answered.
-    pub origin: Option<Origin>,
+    pub primary: Option<PrimaryInfo>,
     /// The target is the source itself, so nothing has to be promoted.
     pub is_source: bool,
     /// The target could be compared with the source, or its configuration names the source, or a person accepted that
     /// neither is the case.
-    pub is_known: bool,
+    pub is_upstream_verified: bool,
 }
 
-pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
-    let Seen { state: found, prospect, origin, is_source, is_known } = seen;
-    if let Some(reason) = origin.as_ref().and_then(|origin| stranger(found, origin)) {
-        return Observation::blocked(reason);
+pub(super) fn observe(observed: &TargetState, promoted_ok: bool) -> ResourceObservation {
+    let TargetState { state, promotion, primary, is_source, is_upstream_verified } = observed;
+    if let Some(reason) = primary.as_ref().and_then(|primary| wrong_upstream(state, primary)) {
+        return ResourceObservation::blocked(reason);
     }
-    if !found.in_recovery && !promoted_ok {
-        return Observation::blocked(
+    if !state.in_recovery && !promoted_ok {
+        return ResourceObservation::blocked(
             "the target is not a replica but a former writer, with outdated data: \
              make it a replica of the present writer first (rejoin)",
         );
     }
     // Each promotion begins a timeline; a server on the first one has never been a replica that was promoted.
-    if !found.in_recovery && !is_source && origin.is_none() && found.timeline <= 1 {
-        return Observation::blocked(
+    if !state.in_recovery && !is_source && primary.is_none() && state.timeline <= 1 {
+        return ResourceObservation::blocked(
             "the target is a standalone server that never replicated: make it a replica of the present writer \
              first (rejoin)",
         );
     }
-    if !is_known {
+    if !is_upstream_verified {
         let reason = Problem::new(
             "cannot tell which primary the target replicates from: its primary does not answer, this agent \
              never heard of it, and the target's primary_conninfo names another address",
             "compare pg_control_system() of both; a held run continues with `meshctl run retry`",
         );
-        return match found.in_recovery {
-            true => Observation::blocked(reason),
-            false => Observation::writes_alone(reason.context("the target accepts writes of its own")),
+        return match state.in_recovery {
+            true => ResourceObservation::blocked(reason),
+            false => ResourceObservation::standalone(reason.context("the target accepts writes of its own")),
         };
     }
-    if found.replay_paused {
-        return Observation::blocked(paused(prospect, origin.as_ref()));
+    if state.replay_paused {
+        return ResourceObservation::blocked(explain_paused_replay(promotion, primary.as_ref()));
     }
-    if found.apply_delay_ms > 0 {
-        return Observation::blocked(format!(
+    if state.apply_delay_ms > 0 {
+        return ResourceObservation::blocked(format!(
             "recovery_min_apply_delay is {} ms on the target, so it is that far behind when the old writer stops, and a \
              promotion replays the rest at once: ALTER SYSTEM SET recovery_min_apply_delay = 0, then SELECT pg_reload_conf()",
-            found.apply_delay_ms
+            state.apply_delay_ms
         ));
     }
-    if let Some(reason) = prospect.commits_would_hang() {
-        return Observation::blocked(reason);
+    if let Some(reason) = promotion.commits_would_hang() {
+        return ResourceObservation::blocked(reason);
     }
-    if found.in_recovery && !found.streaming && found.followed < found.timeline {
-        return Observation::blocked(format!(
+    if state.in_recovery && !state.streaming && state.received_timeline < state.timeline {
+        return ResourceObservation::blocked(format!(
             "the target has WAL of timeline {} and cannot follow timeline {}: writes of the present writer are \
              missing there (rejoin)",
-            found.followed, found.timeline
+            state.received_timeline, state.timeline
         ));
     }
-    let slow = found.in_recovery && found.retry_interval_ms > RETRY_INTERVAL_MS_MAX;
-    let unfenced = origin.as_ref().map(|origin| origin.unfenced.warnings()).unwrap_or_default();
-    let findings =
-        Findings { standalone: !found.in_recovery, unfenced_writers: !unfenced.is_empty(), ..Findings::default() };
-    let warnings = [unfenced, prospect.warnings(found.in_recovery, origin.as_ref())].concat();
+    let slow = state.in_recovery && state.retry_interval_ms > RETRY_INTERVAL_MS_MAX;
+    let unfenced = primary.as_ref().map(|primary| primary.unfenced.warnings()).unwrap_or_default();
+    let output =
+        StepOutput { standalone: !state.in_recovery, unfenced_writers: !unfenced.is_empty(), ..StepOutput::default() };
+    let warnings = [unfenced, promotion.warnings(state.in_recovery, primary.as_ref())].concat();
     let read_back = json!({
-        "in_recovery": found.in_recovery,
-        "timeline": found.timeline,
-        "system_identifier": found.system_identifier,
-        "streaming": found.streaming,
-        "source": found.source,
-        "replay_lsn": found.replay_lsn.map(lsn),
-        "lag_ms": found.lag_ms(),
-        "lag_bytes": found.lag_bytes(),
+        "in_recovery": state.in_recovery,
+        "timeline": state.timeline,
+        "system_identifier": state.system_identifier,
+        "streaming": state.streaming,
+        "source": state.source,
+        "replay_lsn": state.replay_lsn.map(format_lsn),
+        "lag_ms": state.lag_ms(),
+        "lag_bytes": state.lag_bytes(),
         WARNINGS: warnings,
         "note": slow.then(|| format!(
             "wal_retrieve_retry_interval is {} ms: a promotion may take that long to begin; 100ms is better",
-            found.retry_interval_ms
+            state.retry_interval_ms
         )),
     });
-    Observation::Satisfied { read_back: mesh_providers::read_back::with(&findings, read_back) }
+    ResourceObservation::Satisfied { read_back: mesh_providers::read_back::encode(&output, read_back) }
 }
 
 /// The check before an aborted run reopens the old primary. The server need not be able to take over.
-pub(super) fn still_replica(found: &State) -> Observation {
-    match found.in_recovery {
-        true => Observation::Satisfied { read_back: json!({ "in_recovery": true }).to_string() },
-        false => Observation::writes_alone(format!("it is a primary on timeline {}", found.timeline)),
+pub(super) fn check_still_replica(state: &ServerState) -> ResourceObservation {
+    match state.in_recovery {
+        true => ResourceObservation::Satisfied { read_back: json!({ "in_recovery": true }).to_string() },
+        false => ResourceObservation::standalone(format!("it is a primary on timeline {}", state.timeline)),
     }
 }
 
 /// Returns a reason if the target replicates from a server other than the current writer.
-fn stranger(found: &State, origin: &Origin) -> Option<Problem> {
-    another_cluster(found, &origin.system_identifier).map(Problem::from).or_else(|| {
-        (found.in_recovery && found.timeline < origin.timeline).then(|| {
+fn wrong_upstream(state: &ServerState, primary: &PrimaryInfo) -> Option<Problem> {
+    system_identifier_mismatch(state, &primary.system_identifier).map(Problem::from).or_else(|| {
+        (state.in_recovery && state.timeline < primary.timeline).then(|| {
             Problem::new(
                 format!(
                     "the target follows timeline {}, and the present writer writes timeline {}: it replicates from \
                      another server, and writes are missing there",
-                    found.followed, origin.timeline
+                    state.received_timeline, primary.timeline
                 ),
                 "make it a replica of the present writer (rejoin)",
             )
@@ -128,8 +128,8 @@ fn stranger(found: &State, origin: &Origin) -> Option<Problem> {
 
 /// Explains a paused replay. PostgreSQL pauses it when a setting is higher on the primary, and shuts down if the replay
 /// is then resumed.
-fn paused(prospect: &Prospect, origin: Option<&Origin>) -> Problem {
-    let lower = origin.map(|origin| prospect.lower_settings(origin));
+fn explain_paused_replay(promotion: &PromotionInfo, primary: Option<&PrimaryInfo>) -> Problem {
+    let lower = primary.map(|primary| promotion.lower_settings(primary));
     match lower.as_deref() {
         Some([]) => Problem::new("somebody paused the replay of WAL on the target", "SELECT pg_wal_replay_resume()"),
         Some(lower) => Problem::new(

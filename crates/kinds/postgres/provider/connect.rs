@@ -9,7 +9,7 @@ use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
 use mesh_core::model::problem::Problem;
 use mesh_providers::dns::Resolver;
-use mesh_providers::trouble::{Trouble, chain};
+use mesh_providers::probe_error::{ProbeError, chain};
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -17,7 +17,7 @@ use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
-use super::admission::{Admission, Withheld};
+use super::auth_guard::{AuthGuard, InsecureAuthError};
 use super::tls::Connector;
 
 /// A healthy server accepts a session within a few round trips.
@@ -33,21 +33,21 @@ const OPTIONS: &str = "-c statement_timeout=4000 -c lock_timeout=2000 -c idle_in
                        -c search_path=pg_catalog -c synchronous_commit=local \
                        -c default_transaction_isolation=read\\ committed";
 /// The name of sessions that only observe.
-pub(super) const LOOKING: &str = "mesh-look";
+pub(super) const OBSERVER_SESSION_NAME: &str = "mesh-look";
 /// Prefix of the name of sessions that change something; the intent's token follows.
-pub(super) const CALLING: &str = "mesh-call";
+pub(super) const CALL_SESSION_PREFIX: &str = "mesh-call";
 
 /// The server's state is unknown: no session could be opened, or the session broke.
 #[derive(Debug)]
-pub(super) struct ConnectError(pub Trouble);
+pub(super) struct ConnectError(pub ProbeError);
 
 impl ConnectError {
     pub(super) fn text(self) -> String {
         self.0.into()
     }
 
-    fn at_the_server(reason: impl Into<String>) -> Self {
-        Self(Trouble::Target(reason.into()))
+    fn target(reason: impl Into<String>) -> Self {
+        Self(ProbeError::Target(reason.into()))
     }
 }
 
@@ -57,21 +57,21 @@ pub(super) enum StatementError {
     /// The server refused it and did nothing.
     Refused { code: String, message: String },
     /// The session broke, so the statement may or may not have run.
-    Lost(String),
+    ConnectionLost(String),
 }
 
 impl StatementError {
     pub(super) fn text(self) -> String {
         match self {
             Self::Refused { code, message } => format!("{message} (SQLSTATE {code})"),
-            Self::Lost(reason) => reason,
+            Self::ConnectionLost(reason) => reason,
         }
     }
 }
 
 impl From<StatementError> for ConnectError {
     fn from(error: StatementError) -> Self {
-        Self::at_the_server(error.text())
+        Self::target(error.text())
     }
 }
 
@@ -89,7 +89,7 @@ impl Drop for Session {
 impl Session {
     /// Runs statements without parameters in one round trip. Returns the first column of each row, as text.
     pub(super) async fn run(&self, statements: &str) -> Result<Vec<Option<String>>, StatementError> {
-        let messages = self.client.simple_query(statements).await.map_err(failed)?;
+        let messages = self.client.simple_query(statements).await.map_err(classify_error)?;
         let mut rows = Vec::new();
         for message in messages {
             if let SimpleQueryMessage::Row(row) = message {
@@ -102,122 +102,124 @@ impl Session {
     /// Runs a statement and parses its single value as JSON.
     pub(super) async fn json<T: DeserializeOwned>(&self, statement: &str) -> Result<T, ConnectError> {
         let rows = self.run(statement).await?;
-        let text = rows.into_iter().flatten().next().ok_or_else(|| ConnectError::at_the_server("an empty answer"))?;
-        let odd = |error| ConnectError::at_the_server(format!("an answer that is not understood: {error}"));
-        serde_json::from_str(&text).map_err(odd)
+        let text = rows.into_iter().flatten().next().ok_or_else(|| ConnectError::target("an empty answer"))?;
+        let malformed = |error| ConnectError::target(format!("an answer that is not understood: {error}"));
+        serde_json::from_str(&text).map_err(malformed)
     }
 }
 
-fn failed(error: tokio_postgres::Error) -> StatementError {
+fn classify_error(error: tokio_postgres::Error) -> StatementError {
     match error.as_db_error() {
         // These errors end the session. Its open transaction is rolled back, but a COMMIT may have succeeded.
         Some(refused) if *refused.code() == SqlState::ADMIN_SHUTDOWN || *refused.code() == SqlState::CRASH_SHUTDOWN => {
-            StatementError::Lost(refused.message().to_owned())
+            StatementError::ConnectionLost(refused.message().to_owned())
         }
         Some(refused) => {
             StatementError::Refused { code: refused.code().code().to_owned(), message: refused.message().to_owned() }
         }
-        None => StatementError::Lost(chain(&error)),
+        None => StatementError::ConnectionLost(chain(&error)),
     }
 }
 
 #[derive(Clone)]
-pub(super) struct Sessions {
+pub(super) struct SessionPool {
     credentials_dir: Option<PathBuf>,
     resolver: Resolver,
     open: Arc<Mutex<BTreeMap<PostgresInstance, Arc<Session>>>>,
 }
 
-impl Sessions {
+impl SessionPool {
     pub(super) fn new(credentials_dir: Option<PathBuf>, resolver: Resolver) -> Self {
         Self { credentials_dir, resolver, open: Arc::default() }
     }
 
     /// Returns the session for observations, and opens it if necessary.
     pub(super) async fn open(&self, instance: &PostgresInstance) -> Result<Arc<Session>, ConnectError> {
-        if let Some(session) = self.alive(instance) {
+        if let Some(session) = self.cached(instance) {
             return Ok(session);
         }
-        let session = Arc::new(self.connect(instance, LOOKING).await?);
-        let mut kept = self.kept();
-        kept.retain(|_, session| !session.client.is_closed());
-        if kept.len() < SESSIONS_MAX {
-            kept.insert(instance.clone(), Arc::clone(&session));
+        let session = Arc::new(self.connect(instance, OBSERVER_SESSION_NAME).await?);
+        let mut pool = self.pool();
+        pool.retain(|_, session| !session.client.is_closed());
+        if pool.len() < SESSIONS_MAX {
+            pool.insert(instance.clone(), Arc::clone(&session));
         }
         Ok(session)
     }
 
     /// Like `open`, but connecting continues if the caller stops waiting, so that the next caller finds the session.
-    pub(super) async fn begin(&self, instance: &PostgresInstance) -> Result<Arc<Session>, ConnectError> {
+    pub(super) async fn open_detached(&self, instance: &PostgresInstance) -> Result<Arc<Session>, ConnectError> {
         let (sessions, instance) = (self.clone(), instance.clone());
         let opening = tokio::spawn(async move { sessions.open(&instance).await });
-        opening.await.unwrap_or_else(|error| Err(ConnectError(Trouble::own(error.to_string()))))
+        opening.await.unwrap_or_else(|error| Err(ConnectError(ProbeError::prober(error.to_string()))))
     }
 
-    pub(super) fn alive(&self, instance: &PostgresInstance) -> Option<Arc<Session>> {
-        self.kept().get(instance).filter(|session| !session.client.is_closed()).cloned()
+    pub(super) fn cached(&self, instance: &PostgresInstance) -> Option<Arc<Session>> {
+        self.pool().get(instance).filter(|session| !session.client.is_closed()).cloned()
     }
 
     /// Drops the session after a missing answer, so that the next observation uses a new connection.
-    pub(super) fn forget(&self, instance: &PostgresInstance) {
-        self.kept().remove(instance);
+    pub(super) fn evict(&self, instance: &PostgresInstance) {
+        self.pool().remove(instance);
     }
 
     /// A session of its own, for one call.
     pub(super) async fn call(&self, instance: &PostgresInstance, token: Token) -> Result<Session, ConnectError> {
-        self.connect(instance, &format!("{CALLING} {}.{}", token.generation.0, token.intent.0)).await
+        self.connect(instance, &format!("{CALL_SESSION_PREFIX} {}.{}", token.generation.0, token.intent.0)).await
     }
 
     pub(super) async fn connect(&self, instance: &PostgresInstance, name: &str) -> Result<Session, ConnectError> {
-        let at = instance.address();
+        let location = instance.address();
         tokio::time::timeout(CONNECT_TIMEOUT, self.dial(instance, name))
             .await
-            .unwrap_or_else(|_| Err(Trouble::Target(format!("no session within {} ms", CONNECT_TIMEOUT.as_millis()))))
-            .map_err(|trouble| ConnectError(named(&at, trouble)))
+            .unwrap_or_else(|_| {
+                Err(ProbeError::Target(format!("no session within {} ms", CONNECT_TIMEOUT.as_millis())))
+            })
+            .map_err(|error| ConnectError(with_address(&location, error)))
     }
 
-    async fn dial(&self, instance: &PostgresInstance, name: &str) -> Result<Session, Trouble> {
+    async fn dial(&self, instance: &PostgresInstance, name: &str) -> Result<Session, ProbeError> {
         let mut config = Config::new();
         config.user(&instance.user).dbname(&instance.database).application_name(name).options(OPTIONS);
         if let Some(file) = &instance.password_file {
-            let password = self.credential(file).await.map_err(Trouble::own)?;
+            let password = self.credential(file).await.map_err(ProbeError::prober)?;
             config.password(password.trim_ascii_end());
         }
         let tls = match &instance.ca_file {
             Some(file) => {
-                let authorities = self.credential(file).await.map_err(Trouble::own)?;
-                let unfit = |reason| Trouble::own(format!("{file}: {reason}"));
-                Some(Connector::new(&authorities, &instance.host).map_err(unfit)?)
+                let ca_certificates = self.credential(file).await.map_err(ProbeError::prober)?;
+                let invalid = |reason| ProbeError::prober(format!("{file}: {reason}"));
+                Some(Connector::new(&ca_certificates, &instance.host).map_err(invalid)?)
             }
             None => None,
         };
-        let stream = self.reach(instance).await?;
+        let stream = self.connect_tcp(instance).await?;
         match tls {
             Some(tls) => {
                 let config = config.ssl_mode(SslMode::Require);
                 let (client, connection) =
-                    config.connect_raw(stream, tls).await.map_err(|error| not_admitted(&error))?;
+                    config.connect_raw(stream, tls).await.map_err(|error| login_error(&error))?;
                 Ok(Session { client, driver: tokio::spawn(async { drop(connection.await) }) })
             }
             None => {
                 let config = config.ssl_mode(SslMode::Disable);
                 let (client, connection) =
-                    config.connect_raw(Admission::new(stream), NoTls).await.map_err(|error| not_admitted(&error))?;
+                    config.connect_raw(AuthGuard::new(stream), NoTls).await.map_err(|error| login_error(&error))?;
                 Ok(Session { client, driver: tokio::spawn(async { drop(connection.await) }) })
             }
         }
     }
 
-    async fn reach(&self, instance: &PostgresInstance) -> Result<TcpStream, Trouble> {
-        let mut last = Trouble::Target(format!("{} has no address", instance.host));
+    async fn connect_tcp(&self, instance: &PostgresInstance) -> Result<TcpStream, ProbeError> {
+        let mut last = ProbeError::Target(format!("{} has no address", instance.host));
         for ip in self.resolver.addresses(&instance.host).await? {
             match TcpStream::connect((ip, instance.port)).await {
                 Ok(stream) => {
                     // Without TCP_NODELAY a small statement waits until the previous one is acknowledged.
-                    stream.set_nodelay(true).map_err(|error| Trouble::own(error.to_string()))?;
+                    stream.set_nodelay(true).map_err(|error| ProbeError::prober(error.to_string()))?;
                     return Ok(stream);
                 }
-                Err(error) => last = Trouble::io("connecting", (ip, instance.port).into(), &error),
+                Err(error) => last = ProbeError::io("connecting", (ip, instance.port).into(), &error),
             }
         }
         Err(last)
@@ -229,39 +231,41 @@ impl Sessions {
             .credentials_dir
             .as_deref()
             .ok_or("the manifest names a file of credentials and this agent has no `credentials_dir`")?;
-        read_bounded(&directory.join(plain(name)?)).await
+        read_bounded(&directory.join(validate_file_name(name)?)).await
     }
 
     pub(super) fn path_of(&self, name: &str) -> Option<PathBuf> {
-        Some(self.credentials_dir.as_deref()?.join(plain(name).ok()?))
+        Some(self.credentials_dir.as_deref()?.join(validate_file_name(name).ok()?))
     }
 
-    fn kept(&self) -> std::sync::MutexGuard<'_, BTreeMap<PostgresInstance, Arc<Session>>> {
+    fn pool(&self) -> std::sync::MutexGuard<'_, BTreeMap<PostgresInstance, Arc<Session>>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A refused or withheld password counts as this agent's problem, because the server is healthy.
-fn not_admitted(error: &tokio_postgres::Error) -> Trouble {
+fn login_error(error: &tokio_postgres::Error) -> ProbeError {
     match error.code() {
-        None if Withheld::is_cause_of(error) => Trouble::Own(Problem::new(chain(error), Withheld::HINT)),
-        Some(code) if *code == SqlState::INVALID_PASSWORD || *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION => {
-            Trouble::own(chain(error))
+        None if InsecureAuthError::is_cause_of(error) => {
+            ProbeError::Prober(Problem::new(chain(error), InsecureAuthError::HINT))
         }
-        Some(_) | None => Trouble::Target(chain(error)),
+        Some(code) if *code == SqlState::INVALID_PASSWORD || *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION => {
+            ProbeError::prober(chain(error))
+        }
+        Some(_) | None => ProbeError::Target(chain(error)),
     }
 }
 
-fn named(at: &str, trouble: Trouble) -> Trouble {
-    match trouble {
-        Trouble::Target(reason) => Trouble::Target(format!("{at}: {reason}")),
-        Trouble::Answered(reason) => Trouble::Answered(format!("{at}: {reason}")),
-        Trouble::Own(reason) => Trouble::Own(reason.context(at)),
+fn with_address(location: &str, error: ProbeError) -> ProbeError {
+    match error {
+        ProbeError::Target(reason) => ProbeError::Target(format!("{location}: {reason}")),
+        ProbeError::Unhealthy(reason) => ProbeError::Unhealthy(format!("{location}: {reason}")),
+        ProbeError::Prober(reason) => ProbeError::Prober(reason.context(location)),
     }
 }
 
 /// Refuses anything but a plain file name. The manifest's check does too, but this is where a path would do harm.
-fn plain(name: &str) -> Result<&str, String> {
+fn validate_file_name(name: &str) -> Result<&str, String> {
     if name.is_empty() || name.starts_with('.') || name.contains(['/', '\\', '\0']) {
         return Err(format!("{name:?} is not a file name"));
     }
@@ -269,10 +273,10 @@ fn plain(name: &str) -> Result<&str, String> {
 }
 
 async fn read_bounded(path: &Path) -> Result<Vec<u8>, String> {
-    let at = path.display();
-    let about = tokio::fs::metadata(path).await.map_err(|error| format!("{at}: {error}"))?;
-    if !about.is_file() || about.len() > FILE_BYTES_MAX {
-        return Err(format!("{at} is not a file of at most {FILE_BYTES_MAX} bytes"));
+    let location = path.display();
+    let metadata = tokio::fs::metadata(path).await.map_err(|error| format!("{location}: {error}"))?;
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        return Err(format!("{location} is not a file of at most {FILE_BYTES_MAX} bytes"));
     }
-    tokio::fs::read(path).await.map_err(|error| format!("{at}: {error}"))
+    tokio::fs::read(path).await.map_err(|error| format!("{location}: {error}"))
 }

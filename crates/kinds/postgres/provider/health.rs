@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use mesh_core::kinds::postgres::PostgresInstance;
-use mesh_providers::trouble::Trouble;
+use mesh_providers::probe_error::ProbeError;
 
-use super::probe::ServerSeen;
+use super::probe::ServerStatus;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PostgresqlQuestion {
+pub struct PostgresqlProbe {
     pub instance: PostgresInstance,
     /// The role that the server must have; `None` accepts either.
     pub is_primary: Option<bool>,
@@ -16,16 +16,17 @@ pub struct PostgresqlQuestion {
     pub lag_bytes_max: Option<u64>,
 }
 
-impl PostgresqlQuestion {
-    pub(crate) fn answer(&self, seen: Result<ServerSeen, Trouble>) -> Result<Duration, Trouble> {
-        let seen = seen?;
-        self.judge(&seen).map_err(|reason| Trouble::Answered(format!("{}: {reason}", self.instance.address())))?;
-        Ok(seen.latency)
+impl PostgresqlProbe {
+    pub(crate) fn result(&self, status: Result<ServerStatus, ProbeError>) -> Result<Duration, ProbeError> {
+        let status = status?;
+        self.evaluate(&status)
+            .map_err(|reason| ProbeError::Unhealthy(format!("{}: {reason}", self.instance.address())))?;
+        Ok(status.latency)
     }
 
-    fn judge(&self, seen: &ServerSeen) -> Result<(), String> {
-        let timeline = seen.timeline;
-        match (self.is_primary, seen.in_recovery) {
+    fn evaluate(&self, status: &ServerStatus) -> Result<(), String> {
+        let timeline = status.timeline;
+        match (self.is_primary, status.in_recovery) {
             (Some(true), true) => {
                 return Err(format!("it is in recovery (timeline {timeline}), where the primary belongs"));
             }
@@ -34,7 +35,7 @@ impl PostgresqlQuestion {
             }
             _ => {}
         }
-        let Some(replica) = &seen.replica else {
+        let Some(replica) = &status.replica else {
             return Ok(());
         };
         // A replica stops streaming when its primary dies, which is when it is needed. The loss gate judges what it
@@ -60,9 +61,9 @@ mod tests {
     use mesh_core::model::time::Timestamp;
 
     use super::*;
-    use crate::postgres::provider::probe::ReplicaSeen;
+    use crate::postgres::provider::probe::ReplicaStatus;
 
-    fn question(is_primary: Option<bool>, lag_max: Option<u64>, lag_bytes_max: Option<u64>) -> PostgresqlQuestion {
+    fn probe(is_primary: Option<bool>, lag_max: Option<u64>, lag_bytes_max: Option<u64>) -> PostgresqlProbe {
         let instance = PostgresInstance {
             host: "localhost".to_owned(),
             port: 5432,
@@ -72,22 +73,22 @@ mod tests {
             ca_file: None,
             data_directory: None,
         };
-        PostgresqlQuestion { instance, is_primary, lag_max: lag_max.map(Duration::from_millis), lag_bytes_max }
+        PostgresqlProbe { instance, is_primary, lag_max: lag_max.map(Duration::from_millis), lag_bytes_max }
     }
 
-    fn replica(streaming: bool, lag_ms: u64, lag_bytes: u64) -> ServerSeen {
+    fn replica(streaming: bool, lag_ms: u64, lag_bytes: u64) -> ServerStatus {
         let lag = streaming.then_some(Duration::from_millis(lag_ms));
         let lag_bytes = streaming.then_some(lag_bytes);
-        let replica = ReplicaSeen { streaming, lag, lag_bytes, measured_at: Timestamp::default() };
-        ServerSeen { in_recovery: true, timeline: 3, writable: false, replica: Some(replica), ..PRIMARY }
+        let replica = ReplicaStatus { streaming, lag, lag_bytes, measured_at: Timestamp::default() };
+        ServerStatus { in_recovery: true, timeline: 3, writable: false, replica: Some(replica), ..PRIMARY }
     }
 
-    const PRIMARY: ServerSeen =
-        ServerSeen { latency: Duration::ZERO, in_recovery: false, timeline: 4, writable: true, replica: None };
+    const PRIMARY: ServerStatus =
+        ServerStatus { latency: Duration::ZERO, in_recovery: false, timeline: 4, writable: true, replica: None };
 
     #[test]
-    fn the_role_is_wrong_where_it_is_not_what_the_region_is_for() {
-        for (wanted, said, passes) in [
+    fn a_role_that_does_not_match_the_region_fails() {
+        for (is_primary, status, passes) in [
             (None, PRIMARY, true),
             (None, replica(true, 0, 0), true),
             (Some(true), PRIMARY, true),
@@ -95,15 +96,15 @@ mod tests {
             (Some(true), replica(true, 0, 0), false),
             (Some(false), replica(true, 0, 0), true),
         ] {
-            let judged = question(wanted, None, None).judge(&said);
-            assert_eq!(judged.is_ok(), passes, "{wanted:?} {said:?} {judged:?}");
-            assert!(judged.is_ok() || judged.is_err_and(|text| text.contains("timeline")));
+            let result = probe(is_primary, None, None).evaluate(&status);
+            assert_eq!(result.is_ok(), passes, "{is_primary:?} {status:?} {result:?}");
+            assert!(result.is_ok() || result.is_err_and(|text| text.contains("timeline")));
         }
     }
 
     #[test]
     fn a_replica_too_far_behind_fails_and_one_whose_primary_died_does_not() {
-        for (lag_max, bytes_max, said, passes) in [
+        for (lag_max, bytes_max, status, passes) in [
             (Some(1000), None, replica(true, 1000, 0), true),
             (Some(1000), None, replica(true, 1001, 0), false),
             (None, Some(10), replica(true, 9_999, 10), true),
@@ -113,9 +114,9 @@ mod tests {
             (Some(1), Some(1), PRIMARY, true),
         ] {
             assert_eq!(
-                question(None, lag_max, bytes_max).judge(&said).is_ok(),
+                probe(None, lag_max, bytes_max).evaluate(&status).is_ok(),
                 passes,
-                "{lag_max:?} {bytes_max:?} {said:?}"
+                "{lag_max:?} {bytes_max:?} {status:?}"
             );
         }
     }

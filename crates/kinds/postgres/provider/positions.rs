@@ -9,18 +9,18 @@ use std::time::Instant;
 use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::time::Timestamp;
 
-use super::origin::Origin;
+use super::primary_info::PrimaryInfo;
 
 /// Positions kept for each replica: several minutes' worth, at one per second.
-const KEPT: usize = 512;
+const HISTORY_MAX: usize = 512;
 /// Maximum number of replicas; more than any manifest has.
 const REPLICAS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
+pub(super) struct WalSample {
     /// The time just before the query was sent.
-    pub asked: Instant,
-    pub asked_at: Timestamp,
+    pub queried_at: Instant,
+    pub timestamp: Timestamp,
     pub timeline: u32,
     /// The position up to which the primary had flushed its WAL.
     pub flushed: u64,
@@ -28,32 +28,32 @@ pub(super) struct Position {
 
 /// Positions, oldest first.
 #[derive(Clone, Debug, Default)]
-pub(super) struct History(VecDeque<Position>);
+pub(super) struct WalHistory(VecDeque<WalSample>);
 
 #[derive(Clone, Debug)]
-struct Known {
-    history: History,
+struct PrimaryEntry {
+    history: WalHistory,
     /// The primary's identity as of its last answer.
-    origin: Origin,
+    primary: PrimaryInfo,
 }
 
-impl History {
+impl WalHistory {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The newest position that a replica has reached if it replayed `timeline` up to `lsn`.
-    pub(super) fn reached(&self, timeline: u32, lsn: u64) -> Option<&Position> {
-        self.0.iter().rev().find(|known| known.timeline == timeline && known.flushed <= lsn)
+    pub(super) fn reached(&self, timeline: u32, lsn: u64) -> Option<&WalSample> {
+        self.0.iter().rev().find(|entry| entry.timeline == timeline && entry.flushed <= lsn)
     }
 
     /// The primary's last known position on the timeline.
-    pub(super) fn last(&self, timeline: u32) -> Option<&Position> {
-        self.0.iter().rev().find(|known| known.timeline == timeline)
+    pub(super) fn last(&self, timeline: u32) -> Option<&WalSample> {
+        self.0.iter().rev().find(|entry| entry.timeline == timeline)
     }
 
-    pub(super) fn note(&mut self, position: Position) {
-        while self.0.len() >= KEPT {
+    pub(super) fn record(&mut self, position: WalSample) {
+        while self.0.len() >= HISTORY_MAX {
             self.0.pop_front();
         }
         self.0.push_back(position);
@@ -62,31 +62,31 @@ impl History {
 
 /// The known positions of each replica's primary, keyed by replica.
 #[derive(Default)]
-pub(super) struct Positions(Mutex<BTreeMap<PostgresInstance, Known>>);
+pub(super) struct WalTracker(Mutex<BTreeMap<PostgresInstance, PrimaryEntry>>);
 
-impl Positions {
-    pub(super) fn history_of(&self, replica: &PostgresInstance) -> History {
-        self.lock().get(replica).map(|known| known.history.clone()).unwrap_or_default()
+impl WalTracker {
+    pub(super) fn history_of(&self, replica: &PostgresInstance) -> WalHistory {
+        self.lock().get(replica).map(|entry| entry.history.clone()).unwrap_or_default()
     }
 
     /// The identity that the replica's primary last reported.
-    pub(super) fn origin(&self, replica: &PostgresInstance) -> Option<Origin> {
-        self.lock().get(replica).map(|known| known.origin.clone())
+    pub(super) fn primary_info(&self, replica: &PostgresInstance) -> Option<PrimaryInfo> {
+        self.lock().get(replica).map(|entry| entry.primary.clone())
     }
 
-    pub(super) fn note(&self, replica: &PostgresInstance, position: Position, origin: Origin) {
-        let mut all = self.lock();
-        if all.len() >= REPLICAS_MAX && !all.contains_key(replica) {
-            all.clear();
+    pub(super) fn record(&self, replica: &PostgresInstance, position: WalSample, primary: PrimaryInfo) {
+        let mut entries = self.lock();
+        if entries.len() >= REPLICAS_MAX && !entries.contains_key(replica) {
+            entries.clear();
         }
-        let known = all
+        let entry = entries
             .entry(replica.clone())
-            .and_modify(|known| known.origin.clone_from(&origin))
-            .or_insert_with(|| Known { history: History::default(), origin });
-        known.history.note(position);
+            .and_modify(|entry| entry.primary.clone_from(&primary))
+            .or_insert_with(|| PrimaryEntry { history: WalHistory::default(), primary });
+        entry.history.record(position);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PostgresInstance, Known>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PostgresInstance, PrimaryEntry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -97,12 +97,12 @@ mod tests {
 
     use super::*;
 
-    fn history(known: &[(u64, u32, u64)]) -> History {
-        let (began, mut history) = (Instant::now(), History::default());
-        for (second, timeline, flushed) in known {
-            history.note(Position {
-                asked: began + Duration::from_secs(*second),
-                asked_at: Timestamp::from_millis(second * 1000),
+    fn history(samples: &[(u64, u32, u64)]) -> WalHistory {
+        let (started_at, mut history) = (Instant::now(), WalHistory::default());
+        for (second, timeline, flushed) in samples {
+            history.record(WalSample {
+                queried_at: started_at + Duration::from_secs(*second),
+                timestamp: Timestamp::from_millis(second * 1000),
                 timeline: *timeline,
                 flushed: *flushed,
             });
@@ -113,27 +113,27 @@ mod tests {
     #[test]
     fn a_replica_has_what_was_acknowledged_before_the_newest_position_that_it_replayed() {
         let history = history(&[(1, 1, 100), (2, 1, 200), (3, 1, 200), (4, 1, 900)]);
-        let reached = |lsn| history.reached(1, lsn).map(|known| known.asked_at.as_millis());
+        let reached = |lsn| history.reached(1, lsn).map(|entry| entry.timestamp.as_millis());
         assert_eq!(reached(99), None);
         assert_eq!(reached(199), Some(1_000));
         assert_eq!(reached(200), Some(3_000), "nothing was written in between");
         assert_eq!(reached(u64::MAX), Some(4_000));
-        assert_eq!(history.last(1).map(|known| known.flushed), Some(900));
+        assert_eq!(history.last(1).map(|entry| entry.flushed), Some(900));
     }
 
     #[test]
-    fn positions_of_another_timeline_say_nothing() {
+    fn positions_of_another_timeline_are_ignored() {
         let history = history(&[(1, 1, 100), (2, 2, 50)]);
-        assert_eq!(history.reached(1, 500).map(|known| known.asked_at.as_millis()), Some(1_000));
+        assert_eq!(history.reached(1, 500).map(|entry| entry.timestamp.as_millis()), Some(1_000));
         assert_eq!(history.reached(3, 500), None);
         assert!(history.last(3).is_none());
     }
 
     #[test]
     fn no_more_than_a_bounded_number_is_kept() {
-        let known: Vec<_> = (0..KEPT as u64 + 10).map(|n| (n, 1, n)).collect();
-        let history = history(&known);
-        assert_eq!(history.0.len(), KEPT);
+        let samples: Vec<_> = (0..HISTORY_MAX as u64 + 10).map(|n| (n, 1, n)).collect();
+        let history = history(&samples);
+        assert_eq!(history.0.len(), HISTORY_MAX);
         assert_eq!(history.reached(1, 9), None, "the oldest are gone");
     }
 }

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::time::Timestamp;
-use mesh_providers::trouble::Trouble;
+use mesh_providers::probe_error::ProbeError;
 
-use super::Servers;
-use super::state::State;
+use super::PostgresProvider;
+use super::state::ServerState;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ServerSeen {
+pub struct ServerStatus {
     /// The duration of one query, including the time to connect if no session was open.
     pub latency: Duration,
     pub in_recovery: bool,
@@ -18,11 +18,11 @@ pub struct ServerSeen {
     /// A new transaction could write: out of recovery, and not read-only by default.
     pub writable: bool,
     /// Set if the server is in recovery.
-    pub replica: Option<ReplicaSeen>,
+    pub replica: Option<ReplicaStatus>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplicaSeen {
+pub struct ReplicaStatus {
     pub streaming: bool,
     /// `None` while it does not stream: the time since the last replayed commit means nothing then.
     pub lag: Option<Duration>,
@@ -32,9 +32,13 @@ pub struct ReplicaSeen {
     pub measured_at: Timestamp,
 }
 
-impl Servers {
+impl PostgresProvider {
     /// Asks one server once.
-    pub(crate) async fn seen(&self, instance: &PostgresInstance, timeout: Duration) -> Result<ServerSeen, Trouble> {
+    pub(crate) async fn server_status(
+        &self,
+        instance: &PostgresInstance,
+        timeout: Duration,
+    ) -> Result<ServerStatus, ProbeError> {
         let started = Instant::now();
         let state = self.state_within(instance, timeout).await?;
         Ok(summarize(&state, started.elapsed()))
@@ -42,30 +46,34 @@ impl Servers {
 
     /// Reads the server's state within `timeout`. Connecting to a distant server takes seven round trips, which may be
     /// longer, so connecting continues in the background for the next query.
-    pub(super) async fn state_within(&self, instance: &PostgresInstance, timeout: Duration) -> Result<State, Trouble> {
-        let had_session = self.sessions.alive(instance).is_some();
-        let state = async { State::read(&*self.sessions.begin(instance).await?).await };
+    pub(super) async fn state_within(
+        &self,
+        instance: &PostgresInstance,
+        timeout: Duration,
+    ) -> Result<ServerState, ProbeError> {
+        let had_session = self.sessions.cached(instance).is_some();
+        let state = async { ServerState::read(&*self.sessions.open_detached(instance).await?).await };
         match tokio::time::timeout(timeout, state).await {
             Ok(state) => state.map_err(|error| error.0),
             Err(_) => {
                 if had_session {
-                    self.sessions.forget(instance);
+                    self.sessions.evict(instance);
                 }
-                let at = instance.address();
-                Err(Trouble::Target(format!("{at}: no answer within {} ms", timeout.as_millis())))
+                let address = instance.address();
+                Err(ProbeError::Target(format!("{address}: no answer within {} ms", timeout.as_millis())))
             }
         }
     }
 }
 
-fn summarize(state: &State, latency: Duration) -> ServerSeen {
-    let replica = state.in_recovery.then(|| ReplicaSeen {
+fn summarize(state: &ServerState, latency: Duration) -> ServerStatus {
+    let replica = state.in_recovery.then(|| ReplicaStatus {
         streaming: state.streaming,
         lag: state.lag_ms().map(Duration::from_millis),
         lag_bytes: state.lag_bytes(),
         measured_at: Timestamp::from_millis(state.now_ms),
     });
-    ServerSeen {
+    ServerStatus {
         latency,
         in_recovery: state.in_recovery,
         timeline: state.timeline,

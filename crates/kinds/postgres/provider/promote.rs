@@ -8,117 +8,128 @@ use std::time::Duration;
 
 use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
-use mesh_core::model::step_output::{Findings, Lsn};
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::model::step_output::{Lsn, StepOutput};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use serde_json::json;
 
 use super::call::Call;
-use super::caught_up::{another_cluster, lacks};
-use super::connect::Sessions;
-use super::notes::Notes;
-use super::positions::History;
-use super::state::{State, TIMELINE};
-use super::unfence::is_open;
-use super::{Fenced, Looked};
+use super::caught_up::{describe_missing_writes, system_identifier_mismatch};
+use super::connect::SessionPool;
+use super::fence_record::FenceRecord;
+use super::positions::WalHistory;
+use super::state::{ServerState, TIMELINE_SQL};
+use super::unfence::is_unfenced;
+use super::{FenceOutput, PreflightOutput};
 
 /// A promotion takes tens of milliseconds. After this many tries the call stops waiting, and the server is observed
 /// again.
-const OUT_TRIES: u32 = 400;
-const OUT_EVERY: Duration = Duration::from_millis(5);
+const PROMOTION_POLLS_MAX: u32 = 400;
+const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-pub(super) struct Seen {
-    pub state: State,
+pub(super) struct PromotionState {
+    pub state: ServerState,
     /// Why an ordinary commit would hang once the server is out of recovery.
     pub commits_hang: Option<String>,
-    pub notes: Option<Notes>,
+    pub record: Option<FenceRecord>,
     /// The position at which the server left the timeline that it had followed.
-    pub left: Option<u64>,
-    pub looked: Option<Looked>,
-    pub fenced: Option<Fenced>,
+    pub switch_point: Option<u64>,
+    pub preflight: Option<PreflightOutput>,
+    pub fence: Option<FenceOutput>,
     /// The old primary's WAL positions, as this agent saw them.
-    pub positions: History,
+    pub positions: WalHistory,
 }
 
-pub(super) fn observe(seen: &Seen, token: Token, accepted: bool) -> Observation {
-    let Seen { state, commits_hang, notes, left, looked, fenced, positions } = seen;
-    let Some(looked) = looked else {
-        return Observation::Pending { note: "waits for the check of the replica".to_owned() };
+pub(super) fn observe(observed: &PromotionState, token: Token, accepted: bool) -> ResourceObservation {
+    let PromotionState { state, commits_hang, record, switch_point, preflight, fence, positions } = observed;
+    let Some(preflight) = preflight else {
+        return ResourceObservation::Pending { note: "waits for the check of the replica".to_owned() };
     };
-    if let Some(reason) = another_cluster(state, &looked.system_identifier) {
-        return Observation::blocked(reason);
+    if let Some(reason) = system_identifier_mismatch(state, &preflight.system_identifier) {
+        return ResourceObservation::blocked(reason);
     }
-    if let Some(newer) = notes.as_ref().filter(|notes| notes.token() > token) {
-        return Observation::Superseded { found: newer.token().to_string() };
+    if let Some(newer) = record.as_ref().filter(|record| record.token() > token) {
+        return ResourceObservation::Superseded { current: newer.token().to_string() };
     }
     if state.in_recovery {
-        return in_recovery(state, looked, accepted);
+        return observe_in_recovery(state, preflight, accepted);
     }
-    if let Some(reason) = not_ours(state, *left, looked, fenced.as_ref()) {
-        return Observation::blocked(reason);
+    if let Some(reason) = unexpected_promotion(state, *switch_point, preflight, fence.as_ref()) {
+        return ResourceObservation::blocked(reason);
     }
-    let open = notes.as_ref().is_some_and(|notes| is_open(state, notes, token));
-    if !open {
+    let is_writable = record.as_ref().is_some_and(|record| is_unfenced(state, record, token));
+    if !is_writable {
         let before = json!({ "timeline": state.timeline, "in_recovery": false, "promoted": true });
-        return Observation::Ready { before: before.to_string() };
+        return ResourceObservation::Ready { before: before.to_string() };
     }
     if state.read_only {
-        return Observation::Pending {
+        return ResourceObservation::Pending {
             note: "default_transaction_read_only is on in the server's own configuration".to_owned(),
         };
     }
     // The mesh's own commits wait for no standby, and prove nothing about the application's.
     if let Some(note) = commits_hang {
-        return Observation::Pending { note: format!("promoted, and not usable yet: {note}") };
+        return ResourceObservation::Pending { note: format!("promoted, and not usable yet: {note}") };
     }
-    let unfenced = left.filter(|_| fenced.is_none());
-    let reached = unfenced.and_then(|left| positions.reached(looked.timeline, left));
-    let last = unfenced.and_then(|left| Some(positions.last(looked.timeline)?.flushed.saturating_sub(left)));
-    let findings = Findings {
-        from_timeline: Some(looked.timeline),
-        left_at: left.map(Lsn),
-        replicated_through_ms: reached.map(|known| known.asked_at),
-        lost_bytes_at_least: last,
-        // `not_ours` has compared the positions only for a server that was a replica when it was checked. One that somebody had
+    let unfenced = switch_point.filter(|_| fence.is_none());
+    let reached = unfenced.and_then(|switch_point| positions.reached(preflight.timeline, switch_point));
+    let lost_bytes = unfenced
+        .and_then(|switch_point| Some(positions.last(preflight.timeline)?.flushed.saturating_sub(switch_point)));
+    let output = StepOutput {
+        from_timeline: Some(preflight.timeline),
+        switchpoint: switch_point.map(Lsn),
+        replicated_through_ms: reached.map(|sample| sample.timestamp),
+        lost_bytes_at_least: lost_bytes,
+        // `unexpected_promotion` has compared the positions only for a server that was a replica when it was checked. One that somebody had
         // promoted before may lack writes: two people can skip the catch-up that would have refused it.
-        measured_loss_bytes: (fenced.is_some() && looked.in_recovery).then_some(0),
-        ..Findings::default()
+        measured_loss_bytes: (fence.is_some() && preflight.in_recovery).then_some(0),
+        ..StepOutput::default()
     };
     let read_back = json!({
         "timeline": state.timeline,
         "writable": true,
         "provider_time_ms": state.now_ms,
     });
-    Observation::Satisfied { read_back: mesh_providers::read_back::with(&findings, read_back) }
+    ResourceObservation::Satisfied { read_back: mesh_providers::read_back::encode(&output, read_back) }
 }
 
-fn in_recovery(state: &State, looked: &Looked, accepted: bool) -> Observation {
-    if !looked.in_recovery || state.timeline != looked.timeline {
-        return Observation::blocked(format!(
+fn observe_in_recovery(state: &ServerState, preflight: &PreflightOutput, accepted: bool) -> ResourceObservation {
+    if !preflight.in_recovery || state.timeline != preflight.timeline {
+        return ResourceObservation::blocked(format!(
             "the server follows timeline {} now, and was on {} when it was checked: another server was promoted",
-            state.timeline, looked.timeline
+            state.timeline, preflight.timeline
         ));
     }
     if accepted {
-        return Observation::Pending { note: "promotion is in progress".to_owned() };
+        return ResourceObservation::Pending { note: "promotion is in progress".to_owned() };
     }
-    Observation::Ready { before: json!({ "timeline": state.timeline, "in_recovery": true }).to_string() }
+    ResourceObservation::Ready { before: json!({ "timeline": state.timeline, "in_recovery": true }).to_string() }
 }
 
 /// Returns a reason if this run cannot have made the promotion, or if the server lacks writes of the fenced primary.
-fn not_ours(state: &State, left: Option<u64>, looked: &Looked, fenced: Option<&Fenced>) -> Option<String> {
-    let expected = if looked.in_recovery { looked.timeline.saturating_add(1) } else { looked.timeline };
+fn unexpected_promotion(
+    state: &ServerState,
+    switch_point: Option<u64>,
+    preflight: &PreflightOutput,
+    fence: Option<&FenceOutput>,
+) -> Option<String> {
+    let expected = if preflight.in_recovery { preflight.timeline.saturating_add(1) } else { preflight.timeline };
     if state.timeline != expected {
         return Some(format!(
             "the server is on timeline {}, and a promotion from {} leads to {expected}: somebody else promoted it",
-            state.timeline, looked.timeline
+            state.timeline, preflight.timeline
         ));
     }
-    let fenced = fenced.filter(|_| looked.in_recovery)?;
-    let complete = left.is_some_and(|left| left >= fenced.last_lsn);
-    (!complete).then(|| lacks(state, left, fenced))
+    let fence = fence.filter(|_| preflight.in_recovery)?;
+    let complete = switch_point.is_some_and(|switch_point| switch_point >= fence.last_lsn);
+    (!complete).then(|| describe_missing_writes(state, switch_point, fence))
 }
 
-pub(super) async fn call(sessions: &Sessions, instance: &PostgresInstance, job: &Job, looked: &Looked) -> CallResult {
+pub(super) async fn call(
+    sessions: &SessionPool,
+    instance: &PostgresInstance,
+    job: &Job,
+    preflight: &PreflightOutput,
+) -> CallResult {
     match promote(sessions, instance, job, looked).await {
         Ok(reference) => CallResult::Accepted { reference },
         Err(result) => result,
@@ -126,52 +137,52 @@ pub(super) async fn call(sessions: &Sessions, instance: &PostgresInstance, job: 
 }
 
 async fn promote(
-    sessions: &Sessions,
+    sessions: &SessionPool,
     instance: &PostgresInstance,
     job: &Job,
-    looked: &Looked,
+    preflight: &PreflightOutput,
 ) -> Result<String, CallResult> {
     let mut call = Call::begin(sessions, instance, job).await?;
     let state = call.state().await?;
     if state.in_recovery {
-        let began = call.change(&statement(&call, &state, looked)).await?;
-        if began != "t" {
+        let started = call.execute(&statement(&call, &state, looked)).await?;
+        if started != "t" {
             return Err(CallResult::NotApplied {
                 reason: "the server's timeline, identity or token is no longer what the check saw".to_owned(),
             });
         }
-        if !out_of_recovery(&call).await? {
+        if !await_end_of_recovery(&call).await? {
             return Ok(format!("promotion from timeline {} began", looked.timeline));
         }
     }
-    call.open().await?;
+    call.unfence().await?;
     Ok(format!("promoted from timeline {}", looked.timeline))
 }
 
 /// The statement that promotes. The server checks the preconditions in the same statement.
-fn statement(call: &Call, state: &State, looked: &Looked) -> String {
+fn statement(call: &Call, state: &ServerState, preflight: &PreflightOutput) -> String {
     let (generation, intent) = (call.token.generation.0, call.token.intent.0);
-    let unfenced = if state.noted {
+    let token_guard = if state.has_fence_table {
         format!("NOT EXISTS (SELECT 1 FROM mesh.fence WHERE (generation, intent) > ({generation}, {intent}))")
     } else {
         "true".to_owned()
     };
     format!(
-        "SELECT CASE WHEN pg_is_in_recovery() AND ({TIMELINE}) = {} \
+        "SELECT CASE WHEN pg_is_in_recovery() AND ({TIMELINE_SQL}) = {} \
          AND (SELECT system_identifier FROM pg_control_system())::text = '{}' \
-         AND clock_timestamp() < to_timestamp({} / 1000.0) AND {unfenced} THEN pg_promote(false) END",
-        looked.timeline,
-        looked.system_identifier.replace(|c: char| !c.is_ascii_digit() && c != '-', ""),
+         AND clock_timestamp() < to_timestamp({} / 1000.0) AND {token_guard} THEN pg_promote(false) END",
+        preflight.timeline,
+        preflight.system_identifier.replace(|c: char| !c.is_ascii_digit() && c != '-', ""),
         call.deadline_ms
     )
 }
 
-async fn out_of_recovery(call: &Call) -> Result<bool, CallResult> {
-    for _ in 0..OUT_TRIES {
-        if call.ask("SELECT pg_is_in_recovery()").await? == "f" {
+async fn await_end_of_recovery(call: &Call) -> Result<bool, CallResult> {
+    for _ in 0..PROMOTION_POLLS_MAX {
+        if call.query("SELECT pg_is_in_recovery()").await? == "f" {
             return Ok(true);
         }
-        tokio::time::sleep(OUT_EVERY).await;
+        tokio::time::sleep(PROMOTION_POLL_INTERVAL).await;
     }
     Ok(false)
 }

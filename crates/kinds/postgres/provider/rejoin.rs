@@ -10,87 +10,87 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
 use mesh_core::model::problem::Problem;
-use mesh_core::model::step_output::Findings;
-use mesh_core::plan::job::{CallResult, Observation, WARNINGS};
+use mesh_core::model::step_output::StepOutput;
+use mesh_core::plan::job::{CallResult, ResourceObservation, WARNINGS};
 use mesh_provider_api::config::PostgresConfig;
 use mesh_provider_api::permit;
 use serde_json::json;
 
-use super::connect::Sessions;
-use super::lsn;
-use super::state::State;
+use super::connect::SessionPool;
+use super::format_lsn;
+use super::state::ServerState;
 
 mod control;
+mod copies;
 mod divergence;
-mod kept;
-mod work;
+mod rebuild;
 
-use kept::Copies;
-use work::Rebuild;
+use copies::DirectoryCopies;
+use rebuild::Rebuild;
 
-pub(super) struct Rejoins {
+pub(super) struct RejoinManager {
     bin_dir: Option<PathBuf>,
     allowed: Vec<PathBuf>,
     /// The progress of the last rejoin of each data directory.
-    known: Arc<Mutex<BTreeMap<PathBuf, Progress>>>,
+    attempts: Arc<Mutex<BTreeMap<PathBuf, RejoinProgress>>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum RejoinProgress {
     Running,
-    Ended {
-        how: &'static str,
+    Finished {
+        method: &'static str,
     },
     /// The intent `by` failed; another intent may try again.
     Failed {
-        by: Token,
+        token: Token,
         reason: String,
     },
 }
 
-impl Rejoins {
+impl RejoinManager {
     pub(super) fn new(config: &PostgresConfig) -> Self {
-        Self { bin_dir: config.bin_dir.clone(), allowed: config.data_directories.clone(), known: Arc::default() }
+        Self { bin_dir: config.bin_dir.clone(), allowed: config.data_directories.clone(), attempts: Arc::default() }
     }
 
     /// `is_called`: this intent has begun the rebuild, which repeats the checks itself.
     pub(super) async fn observe(
         &self,
-        sessions: &Sessions,
-        (instance, here): (&PostgresInstance, Option<State>),
-        (source, there): (&PostgresInstance, State),
+        sessions: &SessionPool,
+        (instance, local): (&PostgresInstance, Option<ServerState>),
+        (source, source_state): (&PostgresInstance, ServerState),
         is_called: bool,
-    ) -> Observation {
+    ) -> ResourceObservation {
         let (bin_dir, directory) = match self.directory(instance) {
-            Ok(found) => found,
-            Err(reason) => return Observation::blocked(reason),
+            Ok(paths) => paths,
+            Err(reason) => return ResourceObservation::blocked(reason),
         };
-        let progress = self.known().get(&directory).cloned();
-        let observed = observe(here.as_ref(), &there, progress.as_ref());
-        if let Observation::Satisfied { read_back } = &observed {
-            let copies = Copies { directory, timeline: there.timeline };
-            return Observation::Satisfied { read_back: with_copies(read_back, &copies) };
+        let progress = self.attempts().get(&directory).cloned();
+        let observed = observe(local.as_ref(), &source_state, progress.as_ref());
+        if let ResourceObservation::Satisfied { read_back } = &observed {
+            let copies = DirectoryCopies { directory, timeline: source_state.timeline };
+            return ResourceObservation::Satisfied { read_back: with_copies(read_back, &copies) };
         }
-        if is_called || !matches!(observed, Observation::Ready { .. }) {
+        if is_called || !matches!(observed, ResourceObservation::Ready { .. }) {
             return observed;
         }
         let (sessions, source) = (sessions.clone(), source.clone());
-        let rebuild = Rebuild { bin_dir, directory, source, sessions, password: None, authorities: None };
-        match rebuild.preflight(&there, here.and_then(|here| here.flush_lsn)).await {
+        let rebuild = Rebuild { bin_dir, directory, source, sessions, password: None, ca_file: None };
+        match rebuild.preflight(&source_state, local.and_then(|local| local.flush_lsn)).await {
             Ok(()) => observed,
-            Err(reason) => Observation::blocked(reason),
+            Err(reason) => ResourceObservation::blocked(reason),
         }
     }
 
     pub(super) async fn call(
         &self,
-        sessions: &Sessions,
+        sessions: &SessionPool,
         instance: &PostgresInstance,
         source: &PostgresInstance,
-        by: Token,
+        token: Token,
     ) -> CallResult {
         let (bin_dir, directory) = match self.directory(instance) {
-            Ok(found) => found,
+            Ok(paths) => paths,
             Err(reason) => return CallResult::Rejected { reason },
         };
         let password = match &source.password_file {
@@ -100,120 +100,135 @@ impl Rejoins {
             },
             None => None,
         };
-        let authorities = source.ca_file.as_deref().and_then(|file| sessions.path_of(file));
-        if !permit::holds() {
-            return CallResult::NotApplied { reason: permit::PermissionEnded.to_string() };
+        let ca_file = source.ca_file.as_deref().and_then(|file| sessions.path_of(file));
+        if !permit::is_valid() {
+            return CallResult::NotApplied { reason: permit::PermitExpired.to_string() };
         }
-        let mut known = self.known();
-        match known.get(&directory) {
-            Some(Progress::Running) => return CallResult::Accepted { reference: "begun before".to_owned() },
-            Some(Progress::Failed { by: same, reason }) if *same == by => {
+        let mut attempts = self.attempts();
+        match attempts.get(&directory) {
+            Some(RejoinProgress::Running) => return CallResult::Accepted { reference: "begun before".to_owned() },
+            Some(RejoinProgress::Failed { token: failed_token, reason }) if *failed_token == by => {
                 return CallResult::Rejected { reason: reason.clone() };
             }
-            Some(Progress::Failed { .. } | Progress::Ended { .. }) | None => {}
+            Some(RejoinProgress::Failed { .. } | RejoinProgress::Finished { .. }) | None => {}
         }
-        known.insert(directory.clone(), Progress::Running);
-        drop(known);
+        attempts.insert(directory.clone(), RejoinProgress::Running);
+        drop(attempts);
         let (sessions, source) = (sessions.clone(), source.clone());
-        let rebuild = Rebuild { bin_dir, directory: directory.clone(), source, sessions, password, authorities };
-        let known = Arc::clone(&self.known);
+        let rebuild = Rebuild { bin_dir, directory: directory.clone(), source, sessions, password, ca_file };
+        let attempts = Arc::clone(&self.attempts);
         tokio::spawn(async move {
             let progress = match rebuild.run().await {
-                Ok(how) => Progress::Ended { how },
-                Err(reason) => Progress::Failed { by, reason },
+                Ok(method) => RejoinProgress::Finished { method },
+                Err(reason) => RejoinProgress::Failed { token: by, reason },
             };
             tracing::info!(directory = %directory.display(), ?progress, "rejoin ended");
-            known.lock().unwrap_or_else(PoisonError::into_inner).insert(directory, progress);
+            attempts.lock().unwrap_or_else(PoisonError::into_inner).insert(directory, progress);
         });
         CallResult::Accepted { reference: "begun".to_owned() }
     }
 
     fn directory(&self, instance: &PostgresInstance) -> Result<(PathBuf, PathBuf), String> {
-        let off = "rejoining is off: this agent's [postgresql] names no bin_dir and data_directories";
-        let bin_dir = self.bin_dir.clone().ok_or(off)?;
-        let named = instance.data_directory.as_deref().ok_or("the manifest names no data-directory to rebuild")?;
-        let directory = Path::new(named);
+        let disabled = "rejoining is off: this agent's [postgresql] names no bin_dir and data_directories";
+        let bin_dir = self.bin_dir.clone().ok_or(disabled)?;
+        let configured = instance.data_directory.as_deref().ok_or("the manifest names no data-directory to rebuild")?;
+        let directory = Path::new(configured);
         if !self.allowed.iter().any(|allowed| allowed == directory) {
-            return Err(format!("{named} is not among the data_directories of this agent's [postgresql]"));
+            return Err(format!("{configured} is not among the data_directories of this agent's [postgresql]"));
         }
         Ok((bin_dir, directory.to_owned()))
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Progress>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn attempts(&self) -> MutexGuard<'_, BTreeMap<PathBuf, RejoinProgress>> {
+        self.attempts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Adds the copies as the disk has them, so that they are reported also after a restart of the agent.
-fn with_copies(read_back: &str, copies: &Copies) -> String {
-    let shown = |paths: Vec<PathBuf>| paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
-    let (kept, replaced) = (shown(copies.kept()), shown(copies.replaced()));
-    let of_kept = kept.iter().map(|path| {
+fn with_copies(read_back: &str, copies: &DirectoryCopies) -> String {
+    let to_strings = |paths: Vec<PathBuf>| paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
+    let (retained, replaced) = (to_strings(copies.retained()), to_strings(copies.replaced()));
+    let retained_warnings = retained.iter().map(|path| {
         Problem::new(
             format!("the server may have had writes that the source lacks: they are kept in {path}"),
             "see `meshctl run resolve`",
         )
     });
-    let of_replaced = replaced
+    let replaced_warnings = replaced
         .iter()
         .map(|path| Problem::new("a base backup replaced the data directory", format!("delete the old one, {path}")));
     let mut read_back: serde_json::Map<_, _> = serde_json::from_str(read_back).unwrap_or_default();
-    read_back
-        .insert(WARNINGS.to_owned(), of_kept.chain(of_replaced).map(|warning| serde_json::json!(warning)).collect());
-    mesh_providers::read_back::with(&Findings { kept_directories: kept, ..Findings::default() }, read_back.into())
+    read_back.insert(
+        WARNINGS.to_owned(),
+        retained_warnings.chain(replaced_warnings).map(|warning| serde_json::json!(warning)).collect(),
+    );
+    mesh_providers::read_back::encode(
+        &StepOutput { retained_directories: retained, ..StepOutput::default() },
+        read_back.into(),
+    )
 }
 
 /// `here` is `None` while the server does not answer.
-pub(super) fn observe(here: Option<&State>, source: &State, progress: Option<&Progress>) -> Observation {
+pub(super) fn observe(
+    local: Option<&ServerState>,
+    source: &ServerState,
+    progress: Option<&RejoinProgress>,
+) -> ResourceObservation {
     if source.in_recovery {
-        return Observation::blocked("the source is a replica itself, and not the writer");
+        return ResourceObservation::blocked("the source is a replica itself, and not the writer");
     }
-    if progress == Some(&Progress::Running) {
-        return Observation::Pending { note: "the data directory is being rebuilt".to_owned() };
+    if progress == Some(&RejoinProgress::Running) {
+        return ResourceObservation::Pending { note: "the data directory is being rebuilt".to_owned() };
     }
-    if let Some(here) = here {
-        if here.system_identifier != source.system_identifier {
-            return Observation::blocked(format!(
+    if let Some(local) = local {
+        if local.system_identifier != source.system_identifier {
+            return ResourceObservation::blocked(format!(
                 "the server's system identifier is {}, the source's {}: they were never one database",
-                here.system_identifier, source.system_identifier
+                local.system_identifier, source.system_identifier
             ));
         }
-        if here.in_recovery && here.followed == source.timeline {
-            return follows(here, source, progress);
+        if local.in_recovery && local.received_timeline == source.timeline {
+            return observe_replication(local, source, progress);
         }
-        if here.timeline >= source.timeline && !here.in_recovery {
-            return Observation::blocked(format!(
+        if local.timeline >= source.timeline && !local.in_recovery {
+            return ResourceObservation::blocked(format!(
                 "the server is a primary on timeline {}, and the source's is {}: it may be the newer one",
-                here.timeline, source.timeline
+                local.timeline, source.timeline
             ));
         }
     }
-    if let Some(Progress::Failed { reason, .. }) = progress {
-        return Observation::Ready { before: json!({ "last_attempt": reason }).to_string() };
+    if let Some(RejoinProgress::Failed { reason, .. }) = progress {
+        return ResourceObservation::Ready { before: json!({ "last_attempt": reason }).to_string() };
     }
     let before = json!({
-        "answers": here.is_some(),
-        "in_recovery": here.map(|state| state.in_recovery),
-        "timeline": here.map(|state| state.timeline),
-        "last_lsn": here.and_then(|state| state.flush_lsn).map(lsn),
+        "answers": local.is_some(),
+        "in_recovery": local.map(|state| state.in_recovery),
+        "timeline": local.map(|state| state.timeline),
+        "last_lsn": local.and_then(|state| state.flush_lsn).map(format_lsn),
     });
-    Observation::Ready { before: before.to_string() }
+    ResourceObservation::Ready { before: before.to_string() }
 }
 
-fn follows(here: &State, source: &State, progress: Option<&Progress>) -> Observation {
-    if !here.streaming {
-        return Observation::Pending { note: "it follows the source's timeline, and does not stream yet".to_owned() };
+fn observe_replication(
+    local: &ServerState,
+    source: &ServerState,
+    progress: Option<&RejoinProgress>,
+) -> ResourceObservation {
+    if !local.streaming {
+        return ResourceObservation::Pending {
+            note: "it follows the source's timeline, and does not stream yet".to_owned(),
+        };
     }
-    let how = match progress {
-        Some(Progress::Ended { how }) => how,
-        Some(Progress::Running | Progress::Failed { .. }) | None => "nothing to do",
+    let method = match progress {
+        Some(RejoinProgress::Finished { method }) => method,
+        Some(RejoinProgress::Running | RejoinProgress::Failed { .. }) | None => "nothing to do",
     };
     let read_back = json!({
-        "timeline": here.timeline,
-        "source": here.source,
-        "how": how,
-        "lag_ms": here.lag_ms(),
+        "timeline": local.timeline,
+        "source": local.source,
+        "how": method,
+        "lag_ms": local.lag_ms(),
         "provider_time_ms": source.now_ms,
     });
-    Observation::Satisfied { read_back: read_back.to_string() }
+    ResourceObservation::Satisfied { read_back: read_back.to_string() }
 }

@@ -6,14 +6,14 @@ use super::connect::{ConnectError, Session};
 
 /// The newest timeline that the server knows of. On a standby this is the maximum of several sources; a promotion
 /// starts a timeline higher than all of them.
-pub(super) const TIMELINE: &str = "CASE WHEN pg_is_in_recovery() THEN greatest(
+pub(super) const TIMELINE_SQL: &str = "CASE WHEN pg_is_in_recovery() THEN greatest(
     (SELECT timeline_id FROM pg_control_checkpoint()),
     (SELECT min_recovery_end_timeline FROM pg_control_recovery()),
     (SELECT received_tli FROM pg_stat_wal_receiver),
     (SELECT max(('x' || left(name, 8))::bit(32)::int) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{8}[.]history$'))
   ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END";
 
-const STATE: &str = "SELECT json_build_object(
+const STATE_SQL: &str = "SELECT json_build_object(
   'in_recovery', pg_is_in_recovery(),
   'system_identifier', (SELECT system_identifier::text FROM pg_control_system()),
   'timeline', $TIMELINE$,
@@ -38,13 +38,13 @@ const STATE: &str = "SELECT json_build_object(
 
 /// Positions are bytes from the beginning of all WAL.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub(super) struct State {
+pub(super) struct ServerState {
     pub in_recovery: bool,
     pub system_identifier: String,
     /// The newest timeline that the server knows of.
     pub timeline: u32,
     /// The newest timeline from which the server has certainly received WAL.
-    pub followed: u32,
+    pub received_timeline: u32,
     pub replay_lsn: Option<u64>,
     pub receive_lsn: Option<u64>,
     /// On a primary: the flushed position, which covers every acknowledged write.
@@ -59,14 +59,14 @@ pub(super) struct State {
     /// Whether new transactions are read-only by default.
     pub read_only: bool,
     /// The mesh has left notes in this database.
-    pub noted: bool,
+    pub has_fence_table: bool,
     pub retry_interval_ms: u32,
     pub now_ms: u64,
 }
 
-impl State {
+impl ServerState {
     pub(super) async fn read(session: &Session) -> Result<Self, ConnectError> {
-        session.json(&STATE.replace("$TIMELINE$", TIMELINE)).await
+        session.json(&STATE_SQL.replace("$TIMELINE$", TIMELINE_SQL)).await
     }
 
     /// The replica's lag in milliseconds; `None` while it cannot be measured.
@@ -92,7 +92,7 @@ impl State {
 
 /// Where a promoted server left the timeline that it had followed: it has everything before, and nothing after. `None`
 /// for a replica, and for a server that was never promoted.
-pub(super) async fn left_timeline_at(session: &Session, state: &State) -> Result<Option<u64>, ConnectError> {
+pub(super) async fn timeline_switch_point(session: &Session, state: &ServerState) -> Result<Option<u64>, ConnectError> {
     if state.in_recovery || state.timeline <= 1 {
         return Ok(None);
     }
@@ -104,11 +104,11 @@ pub(super) async fn left_timeline_at(session: &Session, state: &State) -> Result
 /// A timeline history holds a line `<timeline> TAB <position> TAB <reason>` for each timeline that was left.
 pub fn last_switch(history: &str) -> Option<u64> {
     let line = history.lines().rev().find(|line| !line.trim().is_empty() && !line.starts_with('#'))?;
-    position(line.split_whitespace().nth(1)?)
+    parse_lsn(line.split_whitespace().nth(1)?)
 }
 
 /// Parses `16/B374D848`.
-pub(super) fn position(text: &str) -> Option<u64> {
+pub(super) fn parse_lsn(text: &str) -> Option<u64> {
     let (high, low) = text.split_once('/')?;
     let high = u64::from(u32::from_str_radix(high, 16).ok()?);
     Some((high << 32) | u64::from(u32::from_str_radix(low, 16).ok()?))

@@ -5,60 +5,60 @@
 
 /// Programs that confirm commits only while a backup runs. PostgreSQL's `*` matches them too, but the mesh counts one
 /// only if it is named explicitly.
-const BACKUPS: [&str; 2] = ["pg_basebackup", "pg_receivewal"];
+const BACKUP_PROGRAMS: [&str; 2] = ["pg_basebackup", "pg_receivewal"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Synchronous {
+pub(super) struct SyncStandbyConfig {
     /// The number of standbys that must confirm a commit.
     pub needed: usize,
     names: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Word {
+enum Token {
     Name(String),
-    Open,
-    Close,
+    LeftParen,
+    RightParen,
 }
 
-impl Synchronous {
+impl SyncStandbyConfig {
     /// Parses the setting, whose syntax the server has checked. Returns `None` if commits wait for no standby.
-    pub(super) fn read(setting: &str) -> Option<Self> {
-        let words = words(setting);
-        let open = words.iter().position(|word| *word == Word::Open);
-        let names = |words: &[Word]| -> Vec<String> {
-            let name = |word: &Word| match word {
-                Word::Name(name) => Some(name.clone()),
-                Word::Open | Word::Close => None,
+    pub(super) fn parse(setting: &str) -> Option<Self> {
+        let tokens = tokenize(setting);
+        let open = tokens.iter().position(|token| *token == Token::LeftParen);
+        let names = |tokens: &[Token]| -> Vec<String> {
+            let name = |token: &Token| match token {
+                Token::Name(name) => Some(name.clone()),
+                Token::LeftParen | Token::RightParen => None,
             };
-            words.iter().filter_map(name).collect()
+            tokens.iter().filter_map(name).collect()
         };
         let (head, listed) = match open {
-            Some(at) => (names(words.get(..at).unwrap_or_default()), names(words.get(at..).unwrap_or_default())),
-            None => (Vec::new(), names(&words)),
+            Some(at) => (names(tokens.get(..at).unwrap_or_default()), names(tokens.get(at..).unwrap_or_default())),
+            None => (Vec::new(), names(&tokens)),
         };
         let needed = head.last().and_then(|number| number.parse().ok()).unwrap_or(1);
         (!listed.is_empty()).then_some(Self { needed, names: listed })
     }
 
     /// Those of the connected standbys that a commit may wait for.
-    pub(super) fn named<'a>(&self, standbys: &'a [String]) -> Vec<&'a str> {
-        let is_meant = |name: &str, standby: &str| match name {
-            "*" => !BACKUPS.contains(&standby),
+    pub(super) fn matching<'a>(&self, standbys: &'a [String]) -> Vec<&'a str> {
+        let is_match = |name: &str, standby: &str| match name {
+            "*" => !BACKUP_PROGRAMS.contains(&standby),
             name => name.eq_ignore_ascii_case(standby),
         };
-        let is_named = |standby: &&String| self.names.iter().any(|name| is_meant(name, standby));
+        let is_named = |standby: &&String| self.names.iter().any(|name| is_match(name, standby));
         standbys.iter().filter(is_named).map(String::as_str).collect()
     }
 }
 
-fn words(setting: &str) -> Vec<Word> {
-    let mut words = Vec::new();
+fn tokenize(setting: &str) -> Vec<Token> {
+    let mut tokens = Vec::new();
     let mut rest = setting.chars().peekable();
     while let Some(character) = rest.next() {
         match character {
-            '(' => words.push(Word::Open),
-            ')' => words.push(Word::Close),
+            '(' => tokens.push(Token::LeftParen),
+            ')' => tokens.push(Token::RightParen),
             '"' => {
                 let mut name = String::new();
                 while let Some(inner) = rest.next() {
@@ -69,7 +69,7 @@ fn words(setting: &str) -> Vec<Word> {
                         other => name.push(other),
                     }
                 }
-                words.push(Word::Name(name));
+                tokens.push(Token::Name(name));
             }
             ',' => {}
             space if space.is_whitespace() => {}
@@ -78,11 +78,11 @@ fn words(setting: &str) -> Vec<Word> {
                 while let Some(next) = rest.next_if(|next| !next.is_whitespace() && !"(),\"".contains(*next)) {
                     name.push(next);
                 }
-                words.push(Word::Name(name));
+                tokens.push(Token::Name(name));
             }
         }
     }
-    words
+    tokens
 }
 
 #[cfg(test)]
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn only_standbys_that_the_setting_names_count_and_as_many_as_it_wants() {
         let connected = ["west".to_owned(), "Reports".to_owned(), "backup 1".to_owned()];
-        for (setting, needed, named) in [
+        for (setting, needed, matching) in [
             ("*", 1, &["west", "Reports", "backup 1"][..]),
             ("west", 1, &["west"]),
             ("east, north", 1, &[]),
@@ -102,14 +102,18 @@ mod tests {
             ("any 3(*)", 3, &["west", "Reports", "backup 1"]),
             (r#"ANY 1 ("backup 1", "say ""no""")"#, 1, &["backup 1"]),
         ] {
-            let read = Synchronous::read(setting).expect("it names some");
-            assert_eq!((read.needed, read.named(&connected).as_slice()), (needed, named), "{setting}");
+            let config = SyncStandbyConfig::parse(setting).expect("it names some");
+            assert_eq!((config.needed, config.matching(&connected).as_slice()), (needed, matching), "{setting}");
         }
         let backup = ["pg_receivewal".to_owned()];
-        for (setting, named) in [("*", 0), ("pg_receivewal", 1)] {
-            assert_eq!(Synchronous::read(setting).expect("it names some").named(&backup).len(), named, "{setting}");
+        for (setting, matching) in [("*", 0), ("pg_receivewal", 1)] {
+            assert_eq!(
+                SyncStandbyConfig::parse(setting).expect("it names some").matching(&backup).len(),
+                matching,
+                "{setting}"
+            );
         }
-        assert_eq!(Synchronous::read(""), None);
-        assert_eq!(Synchronous::read("  "), None);
+        assert_eq!(SyncStandbyConfig::parse(""), None);
+        assert_eq!(SyncStandbyConfig::parse("  "), None);
     }
 }

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 use tokio_rustls::TlsConnector;
 
-use super::admission::Admission;
+use super::auth_guard::AuthGuard;
 
 pub(super) struct Connector {
     config: Arc<ClientConfig>,
@@ -22,9 +22,9 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    pub(super) fn new(authorities: &[u8], host: &str) -> Result<Self, String> {
+    pub(super) fn new(ca_certificates: &[u8], host: &str) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(authorities) {
+        for certificate in CertificateDer::pem_slice_iter(ca_certificates) {
             let certificate = certificate.map_err(|error| error.to_string())?;
             roots.add(certificate).map_err(|error| error.to_string())?;
         }
@@ -43,21 +43,21 @@ impl Connector {
 }
 
 impl TlsConnect<TcpStream> for Connector {
-    type Stream = Encrypted;
+    type Stream = EncryptedStream;
     type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Encrypted>>;
+    type Future = BoxFuture<'static, io::Result<EncryptedStream>>;
 
     fn connect(self, stream: TcpStream) -> Self::Future {
         Box::pin(async move {
             let stream = TlsConnector::from(self.config).connect(self.name, stream).await?;
-            Ok(Encrypted(Box::new(Admission::new(stream))))
+            Ok(EncryptedStream(Box::new(AuthGuard::new(stream))))
         })
     }
 }
 
-pub(super) struct Encrypted(Box<Admission<tokio_rustls::client::TlsStream<TcpStream>>>);
+pub(super) struct EncryptedStream(Box<AuthGuard<tokio_rustls::client::TlsStream<TcpStream>>>);
 
-impl TlsStream for Encrypted {
+impl TlsStream for EncryptedStream {
     /// No channel binding is needed: the certificate is verified against the manifest's own authorities, which rules
     /// out a man in the middle.
     fn channel_binding(&self) -> ChannelBinding {
@@ -65,13 +65,13 @@ impl TlsStream for Encrypted {
     }
 }
 
-impl AsyncRead for Encrypted {
+impl AsyncRead for EncryptedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_read(cx, buf)
     }
 }
 
-impl AsyncWrite for Encrypted {
+impl AsyncWrite for EncryptedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, buf)
     }

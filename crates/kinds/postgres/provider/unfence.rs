@@ -2,53 +2,53 @@
 
 use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use serde_json::json;
 
 use super::call::Call;
-use super::connect::Sessions;
-use super::notes::{Notes, Stand};
-use super::state::State;
+use super::connect::SessionPool;
+use super::fence_record::{FenceRecord, RecordedState};
+use super::state::ServerState;
 
-pub(super) fn observe(state: &State, notes: &Option<Notes>, token: Token) -> Observation {
+pub(super) fn observe(state: &ServerState, record: &Option<FenceRecord>, token: Token) -> ResourceObservation {
     if state.in_recovery {
-        return Observation::blocked(
-            "the server is a replica: it takes writes only after a promotion, and that needs a grant",
+        return ResourceObservation::blocked(
+            "the server is a replica: it accepts writes only after a promotion, and that needs a grant",
         );
     }
-    let Some(notes) = notes else {
+    let Some(record) = record else {
         // The fence's call may still arrive. Make the call anyway, so that the fence's older token is refused.
-        return Observation::Ready { before: json!({ "state": "open" }).to_string() };
+        return ResourceObservation::Ready { before: json!({ "state": "open" }).to_string() };
     };
-    if notes.token() > token {
-        return Observation::Superseded { found: notes.token().to_string() };
+    if record.token() > token {
+        return ResourceObservation::Superseded { current: record.token().to_string() };
     }
-    if is_open(state, notes, token) {
+    if is_unfenced(state, record, token) {
         let read_back = json!({
             "timeline": state.timeline,
-            "databases_admitting": notes.admitting,
+            "databases_admitting": record.admitting,
             "default_transaction_read_only": state.read_only,
             "provider_time_ms": state.now_ms,
         });
-        return Observation::Satisfied { read_back: read_back.to_string() };
+        return ResourceObservation::Satisfied { read_back: read_back.to_string() };
     }
-    Observation::Ready { before: notes.describe() }
+    ResourceObservation::Ready { before: record.describe() }
 }
 
 /// Whether this generation has opened the server, so that no older call can close it again.
-pub(super) fn is_open(state: &State, notes: &Notes, token: Token) -> bool {
-    notes.state == Stand::Open
-        && notes.generation == token.generation.0
-        && notes.setting_restored()
-        && (!state.read_only || super::notes::is_on(notes.read_only.as_deref()))
+pub(super) fn is_unfenced(state: &ServerState, record: &FenceRecord, token: Token) -> bool {
+    record.state == RecordedState::Unfenced
+        && record.generation == token.generation.0
+        && record.is_setting_restored()
+        && (!state.read_only || super::fence_record::is_on(record.read_only.as_deref()))
 }
 
-pub(super) async fn call(sessions: &Sessions, instance: &PostgresInstance, job: &Job) -> CallResult {
+pub(super) async fn call(sessions: &SessionPool, instance: &PostgresInstance, job: &Job) -> CallResult {
     let mut call = match Call::begin(sessions, instance, job).await {
         Ok(call) => call,
         Err(result) => return result,
     };
-    match call.open().await {
+    match call.unfence().await {
         Ok(()) => CallResult::Accepted { reference: "open".to_owned() },
         Err(result) => result,
     }

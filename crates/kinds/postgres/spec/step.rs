@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use mesh_model::ids::RegionId;
-use mesh_model::role::Role;
-use mesh_model::step_output::Findings;
+use mesh_model::role::StepRole;
+use mesh_model::step_output::StepOutput;
 use serde::{Deserialize, Serialize};
 
 use crate::postgres::PostgresInstance;
-use crate::{FenceUse, ResourceStep, StepProperties, StepSpec};
+use crate::{FencePurpose, ResourceStep, StepProperties, StepSpec};
 
 /// A statement sent to PostgreSQL carries a deadline on the server's own clock, two seconds after its session began,
 /// and does nothing after it. The remainder allows for a clock that is being slewed.
 const CALL_LIFETIME: Duration = Duration::from_secs(5);
 /// The wait before a repeat for PostgreSQL. Its reads never lag writes, but a sent statement may need a moment to run.
-const SETTLE: Duration = Duration::from_millis(250);
+const SETTLE_TIME: Duration = Duration::from_millis(250);
 /// The server answers from its catalog, and has no quota of calls.
 const FENCE_READ_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -57,7 +57,7 @@ impl PostgresStep {
     pub const CHECK_REPLICA: &str = "postgres-check-replica";
     pub const FENCE: &str = "postgres-fence";
     /// A rejoin keeps a diverged data directory under its path, this suffix and the source's timeline.
-    pub const KEPT_SUFFIX: &str = ".before-rejoin-t";
+    pub const RETAINED_SUFFIX: &str = ".before-rejoin-t";
 
     /// The server that it acts on.
     pub const fn instance(&self) -> &PostgresInstance {
@@ -88,16 +88,16 @@ impl StepSpec for PostgresStep {
         }
     }
 
-    fn role(&self) -> Role {
+    fn role(&self) -> StepRole {
         match self {
-            Self::CheckReplica { .. } => Role::LookAtTarget,
-            Self::Fence { .. } => Role::Fence,
-            Self::Unfence { .. } => Role::Admit,
-            Self::AwaitCaughtUp { .. } => Role::CatchUp,
-            Self::AwaitLag { .. } => Role::AwaitLag,
-            Self::Promote { .. } => Role::Promote,
-            Self::Rejoin { .. } => Role::Rebuild,
-            Self::Clients { .. } => Role::Clients,
+            Self::CheckReplica { .. } => StepRole::TargetPreflight,
+            Self::Fence { .. } => StepRole::Fence,
+            Self::Unfence { .. } => StepRole::Unfence,
+            Self::AwaitCaughtUp { .. } => StepRole::CatchUp,
+            Self::AwaitLag { .. } => StepRole::AwaitLag,
+            Self::Promote { .. } => StepRole::Promote,
+            Self::Rejoin { .. } => StepRole::Rebuild,
+            Self::Clients { .. } => StepRole::Drain,
         }
     }
 
@@ -177,10 +177,10 @@ impl StepSpec for PostgresStep {
     fn properties(&self) -> StepProperties {
         StepProperties {
             call_lifetime: CALL_LIFETIME,
-            settle: SETTLE,
+            settle_time: SETTLE_TIME,
             fence_read_interval: FENCE_READ_INTERVAL,
             partial_fence_stops_clients: true,
-            active_fence: true,
+            database_fence: true,
             reports_log_position: matches!(self, Self::Fence { .. }),
             rebuild_awaits_replication: matches!(self, Self::Rejoin { .. }),
             ..StepProperties::DEFAULT
@@ -191,12 +191,12 @@ impl StepSpec for PostgresStep {
         format!("postgres/{region}/{}", self.instance().address())
     }
 
-    fn fence_for(&self, _: FenceUse) -> Option<ResourceStep> {
+    fn fence_for(&self, _: FencePurpose) -> Option<ResourceStep> {
         let Self::Fence { instance, .. } = self else { return None };
         Some(Self::Fence { instance: instance.clone(), replica_ok: true }.into())
     }
 
-    fn replication_problem(&self, output: &Findings) -> Option<String> {
+    fn replication_problem(&self, output: &StepOutput) -> Option<String> {
         let Self::CheckReplica { source, .. } = self else { return None };
         output.standalone.then(|| format!("it is not a replica, and gets no more writes of {}", source.address()))
     }

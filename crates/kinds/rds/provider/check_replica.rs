@@ -5,16 +5,16 @@
 
 use mesh_core::model::problem::Problem;
 use mesh_core::model::resource_id::ResourceId;
-use mesh_core::model::step_output::Findings;
-use mesh_core::plan::job::Observation;
+use mesh_core::model::step_output::StepOutput;
+use mesh_core::plan::job::ResourceObservation;
 use serde_json::json;
 
 use super::client::Instance;
-use super::{Readiness, passing, readiness};
+use super::{Availability, availability, pending_transition};
 
 /// A rule that an instance breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Defect {
+pub(super) enum ReplicaDefect {
     Stuck,
     Changing,
     InCluster,
@@ -26,68 +26,72 @@ pub(super) enum Defect {
 
 /// The rules of the preflight check, which `doctor` reports, too. `source` is the instance that `found` must replicate from;
 /// the writer has none.
-pub(super) fn diagnose(found: &Instance, source: Option<&ResourceId>, closed_group: &str) -> Vec<(Defect, Problem)> {
+pub(super) fn diagnose(
+    observed: &Instance,
+    source: Option<&ResourceId>,
+    fence_group: &str,
+) -> Vec<(ReplicaDefect, Problem)> {
     let mut defects = Vec::new();
-    let status = format!("the instance is {}", found.status);
-    match readiness(found) {
-        Readiness::Stuck => {
+    let status = format!("the instance is {}", observed.status);
+    match availability(observed) {
+        Availability::Stuck => {
             let message = format!("{status}, and will not recover automatically");
-            defects.push((Defect::Stuck, Problem::new(message, "make it available")));
+            defects.push((ReplicaDefect::Stuck, Problem::new(message, "make it available")));
         }
-        Readiness::Passing => {
+        Availability::Transitioning => {
             let hint = "wait until it is available: aws rds wait db-instance-available";
-            defects.push((Defect::Changing, Problem::new(status, hint)));
+            defects.push((ReplicaDefect::Changing, Problem::new(status, hint)));
         }
-        Readiness::Ready => {}
+        Availability::Ready => {}
     }
-    if let Some(cluster) = found.cluster() {
+    if let Some(cluster) = observed.cluster() {
         let message = format!(
             "the instance is a member of the DB cluster {cluster}, which RDS does not promote as a read replica"
         );
         let hint = "name its Aurora Global Database under `aurora`, and leave the instance out of the manifest";
-        defects.push((Defect::InCluster, Problem::new(message, hint)));
+        defects.push((ReplicaDefect::InCluster, Problem::new(message, hint)));
     }
-    if found.security_groups.get(closed_group).is_some_and(|state| state != "removing") {
-        let message = format!("the instance is fenced: it has the closed security group {closed_group}");
-        defects.push((Defect::Fenced, message.into()));
+    if observed.security_groups.get(fence_group).is_some_and(|state| state != "removing") {
+        let message = format!("the instance is fenced: it has the closed security group {fence_group}");
+        defects.push((ReplicaDefect::Fenced, message.into()));
     }
-    defects.extend(source.and_then(|source| replication(found, source)));
+    defects.extend(source.and_then(|source| check_replication(observed, source)));
     defects
 }
 
-fn replication(found: &Instance, source: &ResourceId) -> Option<(Defect, Problem)> {
+fn check_replication(observed: &Instance, source: &ResourceId) -> Option<(ReplicaDefect, Problem)> {
     let hint = format!("create a replica of {source} there first");
-    let Some(from) = &found.source else {
+    let Some(from) = &observed.source else {
         let message = format!("the instance is not a replica (it was promoted already, or never was one of {source})");
-        return Some((Defect::Standalone, Problem::new(message, hint)));
+        return Some((ReplicaDefect::Standalone, Problem::new(message, hint)));
     };
-    if found.source_id().as_ref() != Some(source) {
+    if observed.source_id().as_ref() != Some(source) {
         let message =
             format!("the instance replicates from {from}, not from {source}, so a promotion would lose all writes");
-        return Some((Defect::OtherSource, Problem::new(message, hint)));
+        return Some((ReplicaDefect::OtherSource, Problem::new(message, hint)));
     }
-    let message = format!("replication is in the state {}", broken_state(found)?);
+    let message = format!("replication is in the state {}", broken_state(observed)?);
     let hint = format!(
         "while {} is down this is expected; otherwise fix the replication, or make a new replica",
         source.region
     );
-    Some((Defect::ReplicationBroken, Problem::new(message, hint)))
+    Some((ReplicaDefect::ReplicationBroken, Problem::new(message, hint)))
 }
 
-fn broken_state(found: &Instance) -> Option<String> {
-    let broken = found.replication.iter().find(|replication| !replication.normal)?;
+fn broken_state(observed: &Instance) -> Option<String> {
+    let broken = observed.replication.iter().find(|replication| !replication.normal)?;
     let message = if broken.message.is_empty() { String::new() } else { format!(": {}", broken.message) };
     Some(format!("{}{message}", broken.status))
 }
 
 /// The check before an aborted run reopens the old primary. The instance need not be able to take over. RDS still names the
 /// source while it promotes an instance, so one that is changing proves nothing yet.
-pub(super) fn still_replica(found: &Instance) -> Observation {
-    match (&found.source, readiness(found)) {
-        (None, _) => Observation::writes_alone("it is no longer a read replica"),
-        (Some(_), Readiness::Passing) => passing(found),
-        (Some(source), Readiness::Ready | Readiness::Stuck) => {
-            Observation::Satisfied { read_back: json!({ "replica_of": source }).to_string() }
+pub(super) fn check_still_replica(observed: &Instance) -> ResourceObservation {
+    match (&observed.source, availability(observed)) {
+        (None, _) => ResourceObservation::standalone("it is no longer a read replica"),
+        (Some(_), Availability::Transitioning) => pending_transition(observed),
+        (Some(source), Availability::Ready | Availability::Stuck) => {
+            ResourceObservation::Satisfied { read_back: json!({ "replica_of": source }).to_string() }
         }
     }
 }
@@ -95,40 +99,44 @@ pub(super) fn still_replica(found: &Instance) -> Observation {
 /// `standalone_ok`: the target never had write authority, so it may have been promoted by hand. `former`: what it replicated
 /// from, as far as this agent saw it.
 pub(super) fn observe(
-    found: &Instance,
+    observed: &Instance,
     source: &ResourceId,
-    closed_group: &str,
+    fence_group: &str,
     standalone_ok: bool,
-    former: Option<&ResourceId>,
-) -> Observation {
-    for (defect, problem) in diagnose(found, Some(source), closed_group) {
+    former_source: Option<&ResourceId>,
+) -> ResourceObservation {
+    for (defect, problem) in diagnose(observed, Some(source), fence_group) {
         match defect {
-            Defect::Changing => return Observation::Pending { note: problem.message },
-            Defect::Stuck | Defect::InCluster | Defect::Fenced | Defect::OtherSource => {
-                return Observation::blocked(problem);
+            ReplicaDefect::Changing => return ResourceObservation::Pending { note: problem.message },
+            ReplicaDefect::Stuck | ReplicaDefect::InCluster | ReplicaDefect::Fenced | ReplicaDefect::OtherSource => {
+                return ResourceObservation::blocked(problem);
             }
-            Defect::Standalone if standalone_ok && former == Some(source) => {}
-            Defect::Standalone => return standalone(source, standalone_ok, former),
+            ReplicaDefect::Standalone if standalone_ok && former_source == Some(source) => {}
+            ReplicaDefect::Standalone => return observe_standalone(source, standalone_ok, former_source),
             // It does not stop a failover, because a replica whose primary is lost reports the same.
-            Defect::ReplicationBroken => {}
+            ReplicaDefect::ReplicationBroken => {}
         }
     }
-    let replication_broken = broken_state(found);
-    let findings = Findings { standalone: found.source.is_none(), replication_broken, ..Findings::default() };
+    let replication_broken = broken_state(observed);
+    let output = StepOutput { standalone: observed.source.is_none(), replication_broken, ..StepOutput::default() };
     let read_back =
-        mesh_providers::read_back::with(&findings, json!({ "status": found.status, "source": found.source }));
-    Observation::Satisfied { read_back }
+        mesh_providers::read_back::encode(&output, json!({ "status": observed.status, "source": observed.source }));
+    ResourceObservation::Satisfied { read_back }
 }
 
-fn standalone(source: &ResourceId, standalone_ok: bool, former: Option<&ResourceId>) -> Observation {
-    let remedy = format!("create a replica of {source} there first");
+fn observe_standalone(
+    source: &ResourceId,
+    standalone_ok: bool,
+    former_source: Option<&ResourceId>,
+) -> ResourceObservation {
+    let hint = format!("create a replica of {source} there first");
     if !standalone_ok {
-        let reason = Problem::new("the target is not a replica: it is a former writer, with outdated data", remedy);
-        return Observation::blocked(reason);
+        let reason = Problem::new("the target is not a replica: it is a former writer, with outdated data", hint);
+        return ResourceObservation::blocked(reason);
     }
-    let why = match former.filter(|former| *former != source) {
-        Some(former) => format!("it was promoted, and replicated from {former} before"),
+    let cause = match former_source.filter(|former_source| *former_source != source) {
+        Some(former_source) => format!("it was promoted, and replicated from {former_source} before"),
         None => "this agent never saw it replicate, so it may be any database".to_owned(),
     };
-    Observation::writes_alone(Problem::new(format!("the target accepts writes of its own: {why}"), remedy))
+    ResourceObservation::standalone(Problem::new(format!("the target accepts writes of its own: {cause}"), hint))
 }

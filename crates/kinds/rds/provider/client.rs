@@ -11,13 +11,13 @@ use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::cloudwatch::{CloudWatch, LagMetric, LagPoint};
 use mesh_providers::aws::date::{ResponseDate, date_time, timestamp};
-use mesh_providers::aws::error::{Codes, ReadError, call_failure};
+use mesh_providers::aws::error::{ErrorCodes, ReadError, call_failure};
 
 mod replicas;
 
-pub(crate) use replicas::Settings;
+pub(crate) use replicas::InstanceSettings;
 
-pub(crate) const CODES: Codes = Codes {
+pub(crate) const CODES: ErrorCodes = ErrorCodes {
     not_found: &[
         "DBInstanceNotFound",
         "DBInstanceNotFoundFault",
@@ -27,20 +27,20 @@ pub(crate) const CODES: Codes = Codes {
         "GlobalClusterNotFoundFault",
     ],
     // The instance or cluster is in a temporary state. It is observed again before the call is repeated.
-    not_now: &[
+    transient: &[
         "InvalidDBInstanceState",
         "InvalidDBInstanceStateFault",
         "InvalidDBClusterStateFault",
         "InvalidGlobalClusterStateFault",
     ],
-    ..Codes::NONE
+    ..ErrorCodes::NONE
 };
 
 /// Maximum number of pages of 100 events to read. An instance with more events during one run is unhealthy.
 const EVENT_PAGES_MAX: usize = 10;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Rds(pub Client);
+pub(crate) struct RdsClient(pub Client);
 
 /// What DescribeDBInstances shows of one instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,17 +56,17 @@ pub(crate) struct Instance {
     pub security_groups: BTreeMap<String, String>,
     /// What it replicates from, if it is a replica: an ARN, or the name of an instance in the same region.
     pub source: Option<String>,
-    pub replication: Vec<Replication>,
+    pub replication: Vec<ReplicationStatus>,
     pub backup_retention_days: u32,
     pub backup_retention_pending: bool,
     /// The provider's time when it answered, in whole seconds.
-    pub seen_at: Timestamp,
+    pub observed_at: Timestamp,
 }
 
 impl Instance {
     /// The source of this replica. Also `None` if the source cannot be parsed; the instance then counts as no replica.
     pub(crate) fn source_id(&self) -> Option<ResourceId> {
-        self.id.names(self.source.as_deref()?)
+        self.id.resolve(self.source.as_deref()?)
     }
 
     /// The cluster, for an instance that PromoteReadReplica refuses.
@@ -77,7 +77,7 @@ impl Instance {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Replication {
+pub(crate) struct ReplicationStatus {
     pub status: String,
     pub normal: bool,
     pub message: String,
@@ -89,7 +89,7 @@ pub(crate) struct Event {
     pub message: String,
 }
 
-impl Rds {
+impl RdsClient {
     pub(crate) fn new(config: &SdkConfig) -> Self {
         Self(Client::new(config))
     }
@@ -105,17 +105,17 @@ impl Rds {
             .interceptor(date.clone())
             .send()
             .await
-            .map_err(|error| ReadError::of(&CODES, operation, &error))?;
-        let found = output
+            .map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+        let raw = output
             .db_instances()
             .iter()
-            .find(|found| found.db_instance_identifier().is_some_and(|id| id.eq_ignore_ascii_case(instance)))
+            .find(|raw| raw.db_instance_identifier().is_some_and(|id| id.eq_ignore_ascii_case(instance)))
             .ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no instance {instance}")))?;
-        let seen_at =
-            date.taken().ok_or_else(|| ReadError::Unreadable(format!("{operation}: the answer carries no Date")))?;
-        let id = found.db_instance_arn().and_then(ResourceId::of_arn);
+        let observed_at =
+            date.get().ok_or_else(|| ReadError::Unreadable(format!("{operation}: the answer carries no Date")))?;
+        let id = raw.db_instance_arn().and_then(ResourceId::from_arn);
         let id = id.ok_or_else(|| ReadError::Unreadable(format!("{operation}: the answer carries no ARN")))?;
-        Ok(plain(found, id, seen_at))
+        Ok(convert_instance(raw, id, observed_at))
     }
 
     /// Events of the instance from `since` on, oldest first.
@@ -133,7 +133,7 @@ impl Rds {
                 .set_marker(marker)
                 .send()
                 .await
-                .map_err(|error| ReadError::of(&CODES, operation, &error))?;
+                .map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
             events.extend(output.events().iter().filter_map(|event| {
                 let at = event.date().and_then(timestamp)?;
                 Some(Event { at, message: event.message().unwrap_or_default().to_owned() })
@@ -148,7 +148,7 @@ impl Rds {
     }
 
     pub(crate) async fn set_security_groups(&self, instance: &str, groups: &BTreeSet<String>) -> CallResult {
-        let sent = self
+        let result = self
             .0
             .modify_db_instance()
             .db_instance_identifier(instance)
@@ -156,14 +156,14 @@ impl Rds {
             .apply_immediately(true)
             .send()
             .await;
-        match sent {
+        match result {
             Ok(output) => accepted(output.request_id()),
             Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
         }
     }
 
     pub(crate) async fn set_backup_retention(&self, instance: &str, days: u32) -> CallResult {
-        let sent = self
+        let result = self
             .0
             .modify_db_instance()
             .db_instance_identifier(instance)
@@ -171,7 +171,7 @@ impl Rds {
             .apply_immediately(true)
             .send()
             .await;
-        match sent {
+        match result {
             Ok(output) => accepted(output.request_id()),
             Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
         }
@@ -187,12 +187,13 @@ impl Rds {
     /// `None`: there is no snapshot of this name.
     pub(crate) async fn snapshot_status(&self, snapshot: &str) -> Result<Option<String>, ReadError> {
         let operation = "rds:DescribeDBSnapshots";
-        let sent = self.0.describe_db_snapshots().db_snapshot_identifier(snapshot).send().await;
-        match sent.map_err(|error| ReadError::of(&CODES, operation, &error)) {
+        let result = self.0.describe_db_snapshots().db_snapshot_identifier(snapshot).send().await;
+        match result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error)) {
             Ok(output) => {
-                let is_it = |id: &str| id.eq_ignore_ascii_case(snapshot);
-                let found = output.db_snapshots().iter().find(|one| one.db_snapshot_identifier().is_some_and(is_it));
-                Ok(found.map(|one| one.status().unwrap_or_default().to_owned()))
+                let is_match = |id: &str| id.eq_ignore_ascii_case(snapshot);
+                let raw =
+                    output.db_snapshots().iter().find(|entry| entry.db_snapshot_identifier().is_some_and(is_match));
+                Ok(raw.map(|entry| entry.status().unwrap_or_default().to_owned()))
             }
             Err(ReadError::NotFound(_)) => Ok(None),
             Err(error) => Err(error),
@@ -208,55 +209,55 @@ impl Rds {
     }
 
     pub(crate) async fn promote(&self, instance: &str, backup_retention_days: u32) -> CallResult {
-        let sent = self
+        let result = self
             .0
             .promote_read_replica()
             .db_instance_identifier(instance)
             .backup_retention_period(i32::try_from(backup_retention_days).unwrap_or(i32::MAX))
             .send()
             .await;
-        match sent {
+        match result {
             Ok(output) => accepted(output.request_id()),
             Err(error) => call_failure(&CODES, "rds:PromoteReadReplica", &error),
         }
     }
 }
 
-fn plain(found: &DbInstance, id: ResourceId, seen_at: Timestamp) -> Instance {
-    let text = |given: Option<&str>| given.unwrap_or_default().to_owned();
-    let source = found
+fn convert_instance(raw: &DbInstance, id: ResourceId, observed_at: Timestamp) -> Instance {
+    let text = |value: Option<&str>| value.unwrap_or_default().to_owned();
+    let source = raw
         .read_replica_source_db_instance_identifier()
-        .or_else(|| found.read_replica_source_db_cluster_identifier())
+        .or_else(|| raw.read_replica_source_db_cluster_identifier())
         .filter(|source| !source.is_empty());
     Instance {
         id,
-        resource_id: text(found.dbi_resource_id()),
-        engine: text(found.engine()),
-        db_cluster: found.db_cluster_identifier().filter(|cluster| !cluster.is_empty()).map(str::to_owned),
-        status: text(found.db_instance_status()),
-        security_groups: found
+        resource_id: text(raw.dbi_resource_id()),
+        engine: text(raw.engine()),
+        db_cluster: raw.db_cluster_identifier().filter(|cluster| !cluster.is_empty()).map(str::to_owned),
+        status: text(raw.db_instance_status()),
+        security_groups: raw
             .vpc_security_groups()
             .iter()
             .map(|group| (text(group.vpc_security_group_id()), text(group.status())))
             .collect(),
         source: source.map(str::to_owned),
-        replication: found
+        replication: raw
             .status_infos()
             .iter()
-            .map(|info| Replication {
+            .map(|info| ReplicationStatus {
                 status: text(info.status()),
                 normal: info.normal().unwrap_or(true),
                 message: text(info.message()),
             })
             .collect(),
-        backup_retention_days: found
+        backup_retention_days: raw
             .backup_retention_period()
             .and_then(|days| u32::try_from(days).ok())
             .unwrap_or_default(),
-        backup_retention_pending: found
+        backup_retention_pending: raw
             .pending_modified_values()
             .is_some_and(|pending| pending.backup_retention_period().is_some()),
-        seen_at,
+        observed_at,
     }
 }
 

@@ -2,29 +2,29 @@
 
 use std::time::Duration;
 
-use mesh_core::model::step_output::Findings;
+use mesh_core::model::step_output::StepOutput;
 use mesh_core::model::time::Timestamp;
-use mesh_core::plan::job::Observation;
+use mesh_core::plan::job::ResourceObservation;
 use mesh_providers::aws::cloudwatch::LagPoint;
 use serde_json::json;
 
 use super::client::Instance;
-use super::{Readiness, passing, readiness, ready, stuck};
+use super::{Availability, availability, blocked_as_stuck, pending_transition, ready};
 
 /// Enough for ten minutes at one point per minute, plus the newest points at a period of one second.
 const POINTS_MAX: usize = 32;
 
 /// Is it out of replication, and serving?
 pub(super) fn is_done(instance: &Instance) -> bool {
-    matches!((readiness(instance), &instance.source), (Readiness::Ready, None))
+    matches!((availability(instance), &instance.source), (Availability::Ready, None))
 }
 
 /// `lag` is the lag that was published while the instance was a replica.
-pub(super) fn observe(instance: &Instance, lag: &[LagPoint], accepted: bool) -> Observation {
-    match (readiness(instance), &instance.source) {
-        (Readiness::Stuck, _) => stuck(instance),
-        (Readiness::Passing, _) => passing(instance),
-        (Readiness::Ready, Some(source)) => ready(
+pub(super) fn observe(instance: &Instance, lag: &[LagPoint], accepted: bool) -> ResourceObservation {
+    match (availability(instance), &instance.source) {
+        (Availability::Stuck, _) => blocked_as_stuck(instance),
+        (Availability::Transitioning, _) => pending_transition(instance),
+        (Availability::Ready, Some(source)) => ready(
             &json!({
                 "source": source,
                 "status": instance.status,
@@ -32,15 +32,15 @@ pub(super) fn observe(instance: &Instance, lag: &[LagPoint], accepted: bool) -> 
             }),
             accepted,
         ),
-        (Readiness::Ready, None) => {
-            let findings = Findings { replica_lag: newest(lag), ..Findings::default() };
+        (Availability::Ready, None) => {
+            let output = StepOutput { replica_lag: newest(lag), ..StepOutput::default() };
             let read_back = json!({
                 "source": null,
                 "status": instance.status,
                 "backup_retention_days": instance.backup_retention_days,
-                "provider_time_ms": instance.seen_at,
+                "provider_time_ms": instance.observed_at,
             });
-            Observation::Satisfied { read_back: mesh_providers::read_back::with(&findings, read_back) }
+            ResourceObservation::Satisfied { read_back: mesh_providers::read_back::encode(&output, read_back) }
         }
     }
 }

@@ -2,56 +2,61 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::diagnostics::alike::{Claim, claim};
-use mesh_core::diagnostics::{Database, Examination, Finding};
-use mesh_providers::aws::lists::{Listed, cut};
-use mesh_providers::survey::{Scene, bounded, failed};
+use mesh_core::diagnostics::alike::{Ownership, ownership};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic, DiscoveredDatabase};
+use mesh_providers::aws::lists::{Listing, truncation_warning};
+use mesh_providers::diagnostics::{DiagnosticContext, read_failure, with_timeout};
 
 use super::discover;
 
-pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
+pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
     if !examination.manifest.regions.contains_key(scene.region) {
         return Vec::new();
     }
     let subject = format!("{} rds", scene.region);
-    match bounded(&subject, discover::databases(&scene.aws)).await {
-        Ok(Ok(Listed { items, more })) => {
-            let found = judge(&subject, examination, scene.region.as_str(), &items);
-            found.into_iter().chain(more.then(|| cut(&subject, items.len()))).collect()
+    match with_timeout(&subject, discover::databases(&scene.aws)).await {
+        Ok(Ok(Listing { items, truncated })) => {
+            let warning = evaluate(&subject, examination, scene.region.as_str(), &items);
+            warning.into_iter().chain(truncated.then(|| truncation_warning(&subject, items.len()))).collect()
         }
         Ok(Err(_)) | Err(_) if !scene.needs_aws(examination) => Vec::new(),
-        Ok(Err(error)) => vec![failed(&subject, error)],
-        Err(finding) => vec![finding],
+        Ok(Err(error)) => vec![read_failure(&subject, error)],
+        Err(diagnostic) => vec![diagnostic],
     }
 }
 
-fn judge(subject: &str, examination: &Examination, region: &str, databases: &[Database]) -> Option<Finding> {
-    let manifest = &examination.manifest;
+fn evaluate(
+    subject: &str,
+    request: &DiagnoseParams,
+    region: &str,
+    databases: &[DiscoveredDatabase],
+) -> Option<Diagnostic> {
+    let manifest = &request.manifest;
     // A cluster's instances have their own names, so the cluster is matched instead.
     let promoted = manifest.resources.iter().filter(|resource| resource.kind.is_promoted());
     let listed: BTreeSet<String> =
         promoted.flat_map(|resource| resource.kind.identities()).map(|(_, name)| name).collect();
-    let is_own = |database: &&Database| {
-        let claimed = claim(manifest.service.as_str(), &BTreeSet::new(), &database.instance, &database.tags);
+    let is_unlisted = |database: &&DiscoveredDatabase| {
+        let claimed = ownership(manifest.service.as_str(), &BTreeSet::new(), &database.instance, &database.tags);
         // A replica in its primary's region has no data that the primary lacks.
         let is_local_replica = database.source.as_ref().is_some_and(|source| !source.starts_with("arn:"));
         let is_listed = listed.contains(&database.instance)
             || database.db_cluster.as_ref().is_some_and(|name| listed.contains(name));
-        matches!(claimed, Claim::Own(_)) && !is_listed && !is_local_replica
+        matches!(claimed, Ownership::Owned(_)) && !is_listed && !is_local_replica
     };
-    let own: Vec<String> = databases
+    let unlisted: Vec<String> = databases
         .iter()
-        .filter(is_own)
+        .filter(is_unlisted)
         .map(|database| format!("{} ({})", database.instance, database.engine))
         .collect();
-    if own.is_empty() {
+    if unlisted.is_empty() {
         return None;
     }
     let text = format!(
         "has {}, by name or tags of this service and not in its manifest: a failover from or to {region} leaves its data as it is",
-        own.join(", ")
+        unlisted.join(", ")
     );
-    let remedy =
+    let hint =
         "name it under `resources` with `writer: single`: as `rds`, or the global cluster that it is in as `aurora`";
-    Some(Finding::warning(subject, text, remedy))
+    Some(Diagnostic::warning(subject, text, hint))
 }

@@ -17,7 +17,7 @@ pub enum DbStatus {
 }
 
 /// For an instance whose storage is being worked on. AWS gives no bound; most take hours.
-pub const BUSY_FOR: &str = "hours, at most about a day";
+pub const BUSY_DURATION_TEXT: &str = "hours, at most about a day";
 
 const STATUSES: [(&str, DbStatus); 34] = [
     ("available", DbStatus::Available),
@@ -57,7 +57,7 @@ const STATUSES: [(&str, DbStatus); 34] = [
 ];
 
 impl DbStatus {
-    pub fn of(status: &str) -> Self {
+    pub fn parse(status: &str) -> Self {
         match STATUSES.iter().find(|(name, _)| *name == status) {
             Some((_, meaning)) => *meaning,
             // Each of these names a setting that a person has to correct.
@@ -73,19 +73,19 @@ mod tests {
 
     #[test]
     fn an_instance_whose_storage_is_being_worked_on_serves() {
-        assert_eq!(DbStatus::of("storage-optimization"), DbStatus::Busy);
-        assert_eq!(DbStatus::of("storage-initialization"), DbStatus::Busy);
+        assert_eq!(DbStatus::parse("storage-optimization"), DbStatus::Busy);
+        assert_eq!(DbStatus::parse("storage-initialization"), DbStatus::Busy);
     }
 
     #[test]
-    fn what_needs_a_person_is_not_waited_for() {
+    fn a_status_that_needs_an_operator_is_not_awaited() {
         for status in ["upgrade-failed", "inaccessible-encryption-credentials-recoverable", "incompatible-new"] {
-            assert_eq!(DbStatus::of(status), DbStatus::Stuck, "{status}");
+            assert_eq!(DbStatus::parse(status), DbStatus::Stuck, "{status}");
         }
     }
 
     #[test]
-    fn a_status_that_aws_adds_later_means_nothing_yet() {
-        assert_eq!(DbStatus::of("quantum-entangling"), DbStatus::Unknown);
+    fn an_unrecognized_status_is_unknown() {
+        assert_eq!(DbStatus::parse("quantum-entangling"), DbStatus::Unknown);
     }
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mesh_model::ids::{Generation, RegionId};
-use mesh_model::role::Role;
-use mesh_model::step_output::Findings;
+use mesh_model::role::StepRole;
+use mesh_model::step_output::StepOutput;
 use serde::{Deserialize, Serialize};
 
-use crate::rds::Placement;
-use crate::{Draft, FenceUse, ResourceStep, StepProperties, StepSpec};
+use crate::rds::ReplicaPlacement;
+use crate::{FencePurpose, ResourceStep, StepDraft, StepProperties, StepSpec};
 
 /// What one step does to one DB instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub enum RdsStep {
         instance: String,
         source_instance: String,
         source_region: RegionId,
-        closed_security_group: String,
+        fence_security_group: String,
         standalone_ok: bool,
     },
     /// ModifyDBInstance: exactly these security groups, applied at once. Fence and un-fence are both this.
@@ -53,7 +53,7 @@ pub enum RdsStep {
     CheckFormer { former: FormerInstance },
     /// ModifyDBInstance with a new identifier: the name is free for the replica, the data is kept.
     #[serde(rename = "rds-set-aside")]
-    SetAside { former: FormerInstance },
+    Rename { former: FormerInstance },
     /// CreateDBInstanceReadReplica under the name that became free, with the settings of the instance that had it.
     #[serde(rename = "rds-create-replica")]
     CreateReplica { former: FormerInstance },
@@ -64,7 +64,7 @@ pub enum RdsStep {
 }
 
 /// The suffix of the identifier under which an old instance is kept. A generation follows it.
-pub const ASIDE: &str = "-left-at-g";
+pub const RETAINED_SUFFIX: &str = "-left-at-g";
 
 /// A DB instance of a region that was left, and the replica that takes its place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,8 +72,8 @@ pub struct FormerInstance {
     /// The identifier that the replica gets.
     pub instance: String,
     /// The identifier under which the old instance is kept.
-    pub aside: String,
-    pub closed_security_group: String,
+    pub retained_name: String,
+    pub fence_security_group: String,
     /// The security groups of the replica.
     pub security_groups: BTreeSet<String>,
     pub source_instance: String,
@@ -82,7 +82,7 @@ pub struct FormerInstance {
     /// alone.
     pub instances: BTreeMap<RegionId, String>,
     /// Where a replica is created if there is no old instance.
-    pub placement: Placement,
+    pub placement: ReplicaPlacement,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +101,7 @@ impl RdsStep {
     pub const AWAIT_CAUGHT_UP: &str = "rds-await-caught-up";
     pub const BACKUP_RETENTION: &str = "rds-backup-retention";
     pub const CHECK_FORMER: &str = "rds-check-former";
-    pub const SET_ASIDE: &str = "rds-set-aside";
+    pub const RENAME: &str = "rds-set-aside";
     pub const CREATE_REPLICA: &str = "rds-create-replica";
 
     /// Whether a late call neither opens nor closes a database, nor changes its source.
@@ -115,7 +115,7 @@ impl RdsStep {
             Self::SetSecurityGroups { .. }
             | Self::Reboot { .. }
             | Self::Promote { .. }
-            | Self::SetAside { .. }
+            | Self::Rename { .. }
             | Self::CreateReplica { .. } => false,
         }
     }
@@ -132,7 +132,7 @@ impl RdsStep {
             | Self::Snapshot { instance, .. }
             | Self::AwaitLag { instance, .. } => instance,
             Self::CheckFormer { former }
-            | Self::SetAside { former }
+            | Self::Rename { former }
             | Self::CreateReplica { former }
             | Self::SetParameterGroup { former } => &former.instance,
         }
@@ -155,30 +155,30 @@ impl StepSpec for RdsStep {
             Self::Snapshot { .. } => "rds-snapshot",
             Self::AwaitLag { .. } => "rds-await-lag",
             Self::CheckFormer { .. } => Self::CHECK_FORMER,
-            Self::SetAside { .. } => Self::SET_ASIDE,
+            Self::Rename { .. } => Self::RENAME,
             Self::CreateReplica { .. } => Self::CREATE_REPLICA,
             Self::SetParameterGroup { .. } => "rds-parameter-group",
         }
     }
 
-    fn role(&self) -> Role {
+    fn role(&self) -> StepRole {
         match self {
-            Self::CheckReplica { .. } => Role::LookAtTarget,
-            Self::CheckFormer { .. } => Role::Look,
+            Self::CheckReplica { .. } => StepRole::TargetPreflight,
+            Self::CheckFormer { .. } => StepRole::Preflight,
             Self::SetSecurityGroups {
                 purpose: SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary,
                 ..
             }
-            | Self::Reboot { .. } => Role::Fence,
-            Self::AwaitCaughtUp { .. } => Role::CatchUp,
-            Self::AwaitLag { .. } => Role::AwaitLag,
-            Self::Promote { .. } => Role::Promote,
-            Self::SetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. } => Role::Admit,
+            | Self::Reboot { .. } => StepRole::Fence,
+            Self::AwaitCaughtUp { .. } => StepRole::CatchUp,
+            Self::AwaitLag { .. } => StepRole::AwaitLag,
+            Self::Promote { .. } => StepRole::Promote,
+            Self::SetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. } => StepRole::Unfence,
             Self::SetBackupRetention { .. }
             | Self::Snapshot { .. }
-            | Self::SetAside { .. }
+            | Self::Rename { .. }
             | Self::CreateReplica { .. }
-            | Self::SetParameterGroup { .. } => Role::Rebuild,
+            | Self::SetParameterGroup { .. } => StepRole::Rebuild,
         }
     }
 
@@ -204,19 +204,19 @@ impl StepSpec for RdsStep {
             }
             Self::CheckFormer { former } => format!(
                 "see that {} takes no writes, or is set aside as {} already; changes nothing",
-                former.instance, former.aside
+                former.instance, former.retained_name
             ),
-            Self::SetAside { former } => {
-                format!("{} becomes {}, and its name is free", former.instance, former.aside)
+            Self::Rename { former } => {
+                format!("{} becomes {}, and its name is free", former.instance, former.retained_name)
             }
             Self::CreateReplica { former } => format!(
                 "create {}, a replica of {} of {}, with the settings of {}",
-                former.instance, former.source_instance, former.source_region, former.aside
+                former.instance, former.source_instance, former.source_region, former.retained_name
             ),
             Self::SetParameterGroup { former } => {
                 format!(
                     "{} gets the parameter group of {}, and a reboot if that is needed",
-                    former.instance, former.aside
+                    former.instance, former.retained_name
                 )
             }
             Self::SetBackupRetention { instance, days } => format!("backups of {instance} kept {days} days"),
@@ -234,7 +234,7 @@ impl StepSpec for RdsStep {
             Self::Snapshot { .. } => "the instance is available",
             Self::AwaitLag { .. } => "the instance is a replica",
             Self::CheckFormer { .. } => "none",
-            Self::SetAside { .. } => "the instance is closed to everybody, or a replica of another source",
+            Self::Rename { .. } => "the instance is closed to everybody, or a replica of another source",
             Self::CreateReplica { .. } => "the identifier is free, and the source keeps automated backups",
             Self::SetParameterGroup { .. } => "the instance is available",
         }
@@ -253,7 +253,7 @@ impl StepSpec for RdsStep {
             Self::Snapshot { .. } => "the snapshot is available",
             Self::AwaitLag { .. } => "the instance is available and replicates, and a lag that is small enough",
             Self::CheckFormer { .. } => "the instance takes no writes; its settings are recorded",
-            Self::SetAside { .. } => "the instance is available under its other identifier, and the first one is free",
+            Self::Rename { .. } => "the instance is available under its other identifier, and the first one is free",
             Self::CreateReplica { .. } => "an instance of this name replicates from the source, or is being made to",
             Self::SetParameterGroup { .. } => "the parameter group is in force, and the instance replicates",
         }
@@ -272,23 +272,24 @@ impl StepSpec for RdsStep {
         format!("rds/{region}/{}", self.instance())
     }
 
-    fn fence_for(&self, usage: FenceUse) -> Option<ResourceStep> {
+    fn fence_for(&self, usage: FencePurpose) -> Option<ResourceStep> {
         let Self::SetSecurityGroups { instance, security_groups, purpose: SecurityGroupPurpose::Fence } = self.clone()
         else {
             return None;
         };
         let purpose = match usage {
-            FenceUse::ReturnedRegion => SecurityGroupPurpose::Fence,
-            FenceUse::Standby => SecurityGroupPurpose::FencePrimary,
+            FencePurpose::ReturnedRegion => SecurityGroupPurpose::Fence,
+            FencePurpose::Standby => SecurityGroupPurpose::FencePrimary,
         };
         Some(Self::SetSecurityGroups { instance, security_groups, purpose }.into())
     }
 
     /// Nothing writes after the reboot, so the snapshot has every write.
-    fn keep_lost_writes(&self, failover: Generation, to: &RegionId) -> Option<Draft> {
+    fn retain_lost_writes(&self, failover: Generation, to: &RegionId) -> Option<StepDraft> {
         let Self::Reboot { instance } = self else { return None };
-        let step = Self::Snapshot { instance: instance.clone(), snapshot: format!("{instance}{ASIDE}{failover}") };
-        Some(Draft::new(format!("keep a snapshot of {instance}: it may have writes that {to} lacks"), step.into()))
+        let step =
+            Self::Snapshot { instance: instance.clone(), snapshot: format!("{instance}{RETAINED_SUFFIX}{failover}") };
+        Some(StepDraft::new(format!("keep a snapshot of {instance}: it may have writes that {to} lacks"), step.into()))
     }
 
     fn snapshot(&self) -> Option<&str> {
@@ -296,7 +297,7 @@ impl StepSpec for RdsStep {
         Some(snapshot)
     }
 
-    fn replication_problem(&self, output: &Findings) -> Option<String> {
+    fn replication_problem(&self, output: &StepOutput) -> Option<String> {
         let Self::CheckReplica { source_instance, .. } = self else { return None };
         if let Some(broken) = &output.replication_broken {
             return Some(format!("its replication from {source_instance} is broken ({broken})"));

@@ -1,47 +1,47 @@
 //! Names in zones that agents update on the zone's own server: does it take this agent's updates, and what does it answer?
 
-use mesh_core::diagnostics::{Examination, Finding};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
 use mesh_core::manifest::TrafficRecord;
-use mesh_providers::survey::{Scene, bounded};
+use mesh_providers::diagnostics::{DiagnosticContext, with_timeout};
 
-use super::{Fault, Zones};
-use crate::dns::provider::diagnose::{judge, present};
+use super::{Rfc2136Provider, ZoneError};
+use crate::dns::provider::diagnose::{check_current_records, evaluate};
 
 /// Each region's agents need a key and a way to the server: any of them may have to move the name.
-pub(super) async fn look(
-    zones: &Zones,
-    scene: &Scene<'_>,
+pub(super) async fn run(
+    provider: &Rfc2136Provider,
+    context: &DiagnosticContext<'_>,
     traffic: &TrafficRecord,
-    examination: &Examination,
-) -> Vec<Finding> {
+    request: &DiagnoseParams,
+) -> Vec<Diagnostic> {
     let subject = format!("{} dns {}", scene.region, traffic.record);
 
-    let seen = match bounded(&subject, zones.survey(traffic)).await {
-        Ok(Ok(seen)) => seen,
-        Ok(Err(Fault::Refused(reason))) => {
-            return vec![Finding::problem(
+    let state = match with_timeout(&subject, zones.inspect_and_try_update(traffic)).await {
+        Ok(Ok(state)) => state,
+        Ok(Err(ZoneError::Refused(reason))) => {
+            return vec![Diagnostic::problem(
                 subject,
                 &reason.message,
                 reason.hint_or("correct the agent's configuration"),
             )];
         }
-        Ok(Err(Fault::Silent(reason))) => {
-            let remedy = "check that the server runs, and open its TCP port 53 for the agents";
-            return vec![Finding::unknown(subject, reason, remedy)];
+        Ok(Err(ZoneError::Unavailable(reason))) => {
+            let hint = "check that the server runs, and open its TCP port 53 for the agents";
+            return vec![Diagnostic::unknown(subject, reason, hint)];
         }
-        Err(finding) => return vec![finding],
+        Err(diagnostic) => return vec![diagnostic],
     };
-    let mut findings = vec![Finding::ok(subject, format!("zone {} takes updates from here", traffic.zone_id))];
-    if examination.names {
+    let mut diagnostics = vec![Diagnostic::ok(subject, format!("zone {} takes updates from here", traffic.zone_id))];
+    if examination.include_dns {
         let subject = format!("dns {}", traffic.record);
-        findings.push(present(
+        diagnostics.push(check_current_records(
             &subject,
             traffic,
             &examination.active,
             examination.manifest.service.as_str(),
-            &seen.listing,
+            &state.listing,
         ));
-        findings.extend(judge(&subject, traffic, examination, &seen));
+        diagnostics.extend(evaluate(&subject, traffic, examination, &state));
     }
-    findings
+    diagnostics
 }

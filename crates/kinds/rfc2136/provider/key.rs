@@ -8,14 +8,14 @@ use mesh_core::model::problem::Problem;
 
 /// How far the clocks of agent and server may be apart: what BIND, Knot DNS and PowerDNS use themselves.
 const FUDGE_S: u16 = 300;
-const FORM: &str = "it must hold one line ALGORITHM:NAME:SECRET, like hmac-sha256:mesh:BASE64";
+const FORMAT_HINT: &str = "it must hold one line ALGORITHM:NAME:SECRET, like hmac-sha256:mesh:BASE64";
 
 /// The error never shows the secret.
-pub(super) fn read(bytes: &[u8]) -> Result<TSigner, Problem> {
-    let text = std::str::from_utf8(bytes).map_err(|_| FORM.to_owned())?;
+pub(super) fn parse(bytes: &[u8]) -> Result<TSigner, Problem> {
+    let text = std::str::from_utf8(bytes).map_err(|_| FORMAT_HINT.to_owned())?;
     let mut parts = text.trim().splitn(3, ':');
     let (Some(algorithm), Some(name), Some(secret)) = (parts.next(), parts.next(), parts.next()) else {
-        return Err(FORM.into());
+        return Err(FORMAT_HINT.into());
     };
     let algorithm = match algorithm.to_ascii_lowercase().as_str() {
         "hmac-sha256" => TsigAlgorithm::HmacSha256,
@@ -39,13 +39,13 @@ mod tests {
 
     #[test]
     fn a_key_is_read_as_nsupdate_takes_it_and_its_secret_is_never_shown() {
-        let key = read(b"hmac-sha256:mesh.example.com:c2VjcmV0LW9mLXRoZS1rZXk=\n").expect("a key");
+        let key = parse(b"hmac-sha256:mesh.example.com:c2VjcmV0LW9mLXRoZS1rZXk=\n").expect("a key");
         assert_eq!(
             (key.signer_name().to_string().as_str(), key.key()),
             ("mesh.example.com.", &b"secret-of-the-key"[..])
         );
         for wrong in ["mesh:c2VjcmV0", "hmac-md5:mesh:c2VjcmV0", "hmac-sha256:mesh:c2VjcmV0!", ""] {
-            let error = read(wrong.as_bytes()).err().expect("no key");
+            let error = parse(wrong.as_bytes()).err().expect("no key");
             assert!(!error.to_string().contains("c2VjcmV0"), "{error}");
         }
     }

@@ -11,12 +11,12 @@ use hickory_proto::rr::rdata::{A, AAAA, CNAME, TXT};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 use mesh_provider_api::records::token_name;
-use mesh_providers::dns::parsed;
+use mesh_providers::dns::parse_name;
 
-use crate::dns::provider::zone::{Change, Item, Listing, TxtSet};
+use crate::dns::provider::zone::{ChangeItem, RecordChange, RecordListing, TxtSet};
 
 /// All records of one name and type.
-struct Records {
+struct RrSet {
     name: Name,
     kind: RecordType,
     ttl: u32,
@@ -25,20 +25,20 @@ struct Records {
 
 /// Builds an update. Its prerequisites are that the records to delete exist exactly as given, and that those to create
 /// do not exist.
-pub(super) fn changing(zone: &str, changes: &[Change<'_>]) -> Result<Message, String> {
+pub(super) fn from_changes(zone: &str, changes: &[RecordChange<'_>]) -> Result<Message, String> {
     let mut update = empty(zone)?;
-    let mut gone = BTreeSet::new();
+    let mut deleted = BTreeSet::new();
     for change in changes {
         match change {
-            Change::Delete { name, item } => {
-                let records = Records::from_item(name, item)?;
-                records.must_be_there(&mut update);
+            RecordChange::Delete { name, item } => {
+                let records = RrSet::from_item(name, item)?;
+                records.require_exists(&mut update);
                 update.add_update(without_data(&records, DNSClass::ANY));
-                gone.insert((records.name, records.kind));
+                deleted.insert((records.name, records.kind));
             }
-            Change::Create { name, item } => {
-                let records = Records::from_item(name, item)?;
-                if !gone.contains(&(records.name.clone(), records.kind)) {
+            RecordChange::Create { name, item } => {
+                let records = RrSet::from_item(name, item)?;
+                if !deleted.contains(&(records.name.clone(), records.kind)) {
                     update.add_pre_requisite(without_data(&records, DNSClass::NONE));
                 }
                 records.add(&mut update);
@@ -49,14 +49,14 @@ pub(super) fn changing(zone: &str, changes: &[Change<'_>]) -> Result<Message, St
 }
 
 /// Builds an update that adds the existing records again, provided that they still exist.
-pub(super) fn repeating(zone: &str, record: &str, listing: &Listing) -> Result<Message, String> {
+pub(super) fn no_op(zone: &str, record: &str, listing: &RecordListing) -> Result<Message, String> {
     let mut update = empty(zone)?;
-    let token = |token: &TxtSet| Item::Token { ttl_seconds: token.ttl_seconds, values: token.values.clone() };
-    let tokens = listing.tokens.iter().map(|of| (token_name(record), token(of)));
-    let sets = listing.sets.iter().map(|set| (record.to_owned(), Item::Set(set)));
+    let token = |token: &TxtSet| ChangeItem::Token { ttl_seconds: token.ttl_seconds, values: token.values.clone() };
+    let tokens = listing.tokens.iter().map(|entry| (token_name(record), token(entry)));
+    let sets = listing.sets.iter().map(|set| (record.to_owned(), ChangeItem::Set(set)));
     for (name, item) in tokens.chain(sets) {
-        let records = Records::from_item(&name, &item)?;
-        records.must_be_there(&mut update);
+        let records = RrSet::from_item(&name, &item)?;
+        records.require_exists(&mut update);
         records.add(&mut update);
     }
     Ok(update)
@@ -66,25 +66,25 @@ fn empty(zone: &str) -> Result<Message, String> {
     let mut update = Message::query();
     update.metadata.op_code = OpCode::Update;
     update.metadata.recursion_desired = false;
-    update.add_zone(Query::query(parsed(zone)?, RecordType::SOA));
+    update.add_zone(Query::query(parse_name(zone)?, RecordType::SOA));
     Ok(update)
 }
 
-fn without_data(records: &Records, class: DNSClass) -> Record {
+fn without_data(records: &RrSet, class: DNSClass) -> Record {
     let mut record = Record::update0(records.name.clone(), 0, records.kind);
     record.dns_class = class;
     record
 }
 
-impl Records {
-    fn from_item(name: &str, item: &Item<'_>) -> Result<Self, String> {
-        let name = parsed(name)?;
+impl RrSet {
+    fn from_item(name: &str, item: &ChangeItem<'_>) -> Result<Self, String> {
+        let name = parse_name(name)?;
         match item {
-            Item::Token { ttl_seconds, values } => {
+            ChangeItem::Token { ttl_seconds, values } => {
                 let text = |value: &String| RData::TXT(TXT::new(vec![value.trim_matches('"').to_owned()]));
                 Ok(Self { name, kind: RecordType::TXT, ttl: *ttl_seconds, data: values.iter().map(text).collect() })
             }
-            Item::Set(set) => {
+            ChangeItem::Set(set) => {
                 let RecordData::Values { ttl_seconds, values } = &set.data else {
                     return Err("only Route 53 knows an alias; write `type`, `ttl` and `values`".to_owned());
                 };
@@ -95,7 +95,7 @@ impl Records {
     }
 
     /// Adds the records as prerequisites. Their TTL must be 0, or servers report a format error.
-    fn must_be_there(&self, update: &mut Message) {
+    fn require_exists(&self, update: &mut Message) {
         for data in &self.data {
             update.add_pre_requisite(Record::from_rdata(self.name.clone(), 0, data.clone()));
         }
@@ -109,12 +109,12 @@ impl Records {
 }
 
 fn data(set: &RecordSet, value: &str) -> Result<RData, String> {
-    let wrong = || format!("{value:?} is not a value of type {}", set.kind.as_str());
+    let invalid = || format!("{value:?} is not a value of type {}", set.kind.as_str());
     let value = value.trim();
     Ok(match set.kind {
-        RecordKind::A => RData::A(A(FromStr::from_str(value).map_err(|_| wrong())?)),
-        RecordKind::Aaaa => RData::AAAA(AAAA(FromStr::from_str(value).map_err(|_| wrong())?)),
-        RecordKind::Cname => RData::CNAME(CNAME(parsed(value)?)),
+        RecordKind::A => RData::A(A(FromStr::from_str(value).map_err(|_| invalid())?)),
+        RecordKind::Aaaa => RData::AAAA(AAAA(FromStr::from_str(value).map_err(|_| invalid())?)),
+        RecordKind::Cname => RData::CNAME(CNAME(parse_name(value)?)),
     })
 }
 

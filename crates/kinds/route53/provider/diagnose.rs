@@ -2,150 +2,168 @@
 
 use std::time::Duration;
 
-use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::manifest::{RecordSet, Steer, TrafficRecord};
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
+use mesh_core::manifest::{RecordSet, Routing, TrafficRecord};
 use mesh_core::model::ids::RegionId;
 use mesh_provider_api::records::token_name;
 use mesh_providers::aws::error::ReadError;
+use mesh_providers::diagnostics::{DiagnosticContext, read_failure, with_timeout};
 use mesh_providers::dns::{self, Resolver};
-use mesh_providers::survey::{Scene, bounded, failed};
 
-use super::Records;
-use super::client::Route53;
-use crate::dns::provider::diagnose::{judge, judge_records, present};
-use crate::dns::provider::zone::ZoneSeen;
+use super::Route53Provider;
+use super::client::Route53Client;
+use crate::dns::provider::diagnose::{check_current_records, evaluate, judge_records};
+use crate::dns::provider::zone::ZoneInfo;
 
-mod beside;
-mod steered;
+mod conflicts;
+mod health_routing;
 
 /// A throttled read is repeated, because several regions read the same account.
-const TRIES: u32 = 4;
+const ATTEMPTS_MAX: u32 = 4;
 /// Longer than a failover waits, and within the time limit of one part of a survey.
-const OTHER_ZONES_WITHIN: Duration = Duration::from_secs(20);
+const OTHER_ZONES_TIMEOUT: Duration = Duration::from_secs(20);
 const DNS_PORT: u16 = 53;
 
-pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
+pub(super) async fn run(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
     let mut names: Vec<&TrafficRecord> = examination.manifest.traffic.iter().collect();
-    names.retain(|traffic| matches!(traffic.steer, Steer::Route53Records | Steer::Route53Health));
+    names.retain(|traffic| matches!(traffic.routing, Routing::Route53Records | Routing::Route53Health));
     if names.is_empty() {
         return Vec::new();
     }
     // Its own client and cache: a run must not queue behind these reads, and a fix must show at once.
-    let records = Records::connect(scene.config, &scene.aws, Resolver::new(scene.config.nameservers.clone())).await;
-    let mut findings = Vec::new();
-    if examination.names {
-        findings.extend(beside::registry(scene).await);
+    let provider =
+        Route53Provider::connect(scene.config, &scene.aws, Resolver::new(scene.config.nameservers.clone())).await;
+    let mut diagnostics = Vec::new();
+    if examination.include_dns {
+        diagnostics.extend(conflicts::check_registry(scene).await);
     }
-    findings.extend(steered::endpoint(scene, examination));
+    diagnostics.extend(health_routing::check_endpoint(scene, examination));
     for traffic in names {
-        findings.extend(name(&records, scene, examination, traffic).await.unwrap_or_else(|finding| vec![finding]));
-        if traffic.steer == Steer::Route53Health {
-            findings.extend(steered::name_servers(&records, scene, &traffic.record).await);
+        diagnostics.extend(
+            check_name(&provider, scene, examination, traffic).await.unwrap_or_else(|diagnostic| vec![diagnostic]),
+        );
+        if traffic.routing == Routing::Route53Health {
+            diagnostics.extend(health_routing::name_servers(&provider, scene, &traffic.record).await);
         }
     }
-    findings
+    diagnostics
 }
 
-async fn name(
-    records: &Records,
-    scene: &Scene<'_>,
-    examination: &Examination,
+async fn check_name(
+    provider: &Route53Provider,
+    context: &DiagnosticContext<'_>,
+    request: &DiagnoseParams,
     traffic: &TrafficRecord,
-) -> Result<Vec<Finding>, Finding> {
+) -> Result<Vec<Diagnostic>, Diagnostic> {
     let (route53, manifest, TrafficRecord { zone_id, record, .. }) =
         (records.route53(), &examination.manifest, traffic);
     let subject = format!("{} route53 {record}", scene.region);
-    if !examination.names {
-        all_read(&subject, retried(|| route53.list(zone_id, record))).await?;
-        return Ok(vec![Finding::ok(subject, format!("can be read in zone {zone_id}"))]);
+    if !examination.include_dns {
+        read_or_report(&subject, with_retries(|| route53.list(zone_id, record))).await?;
+        return Ok(vec![Diagnostic::ok(subject, format!("can be read in zone {zone_id}"))]);
     }
     let sets: Vec<RecordSet> = traffic.active.values().flatten().cloned().collect();
-    let seen = bounded(&subject, retried(|| records.inspect(zone_id, record, &sets, OTHER_ZONES_WITHIN))).await?;
-    let seen = seen.map_err(|error| failed(&subject, error));
-    let listing = match &seen {
-        Ok(seen) => seen.listing.clone(),
+    let state =
+        with_timeout(&subject, with_retries(|| records.inspect(zone_id, record, &sets, OTHER_ZONES_TIMEOUT))).await?;
+    let state = state.map_err(|error| read_failure(&subject, error));
+    let listing = match &state {
+        Ok(state) => state.listing.clone(),
         // The records may be readable although the zone or a health check is not.
-        Err(unread) => all_read(&subject, route53.list(zone_id, record)).await.map_err(|_| unread.clone())?,
+        Err(unread) => read_or_report(&subject, route53.list(zone_id, record)).await.map_err(|_| unread.clone())?,
     };
-    let (subject, follows_health) = (format!("route53 {record}"), traffic.steer == Steer::Route53Health);
-    let mut findings = vec![match follows_health {
-        true => steered::present(&subject, manifest, traffic, &listing),
-        false => present(&subject, traffic, &examination.active, manifest.service.as_str(), &listing),
+    let (subject, is_health_routed) = (format!("route53 {record}"), traffic.routing == Routing::Route53Health);
+    let mut diagnostics = vec![match is_health_routed {
+        true => health_routing::check_current_records(&subject, manifest, traffic, &listing),
+        false => check_current_records(&subject, traffic, &examination.active, manifest.service.as_str(), &listing),
     }];
-    match seen {
-        Ok(seen) => {
-            findings.extend(judge(&subject, traffic, examination, &seen));
-            findings.extend(traffic.active.keys().filter_map(|region| unheard(&subject, region, zone_id, &seen.zone)));
-            findings.extend(
-                seen.other_zones.iter().filter_map(|remark| beside::other_zone(&subject, manifest, traffic, remark)),
+    match state {
+        Ok(state) => {
+            diagnostics.extend(evaluate(&subject, traffic, examination, &state));
+            diagnostics.extend(
+                traffic
+                    .active
+                    .keys()
+                    .filter_map(|region| check_vpc_association(&subject, region, zone_id, &state.zone)),
+            );
+            diagnostics.extend(
+                state
+                    .other_zones
+                    .iter()
+                    .filter_map(|issue| conflicts::check_other_zone(&subject, manifest, traffic, issue)),
             );
         }
         Err(unread) => {
-            findings.push(unread);
-            findings.extend(judge_records(&subject, traffic, examination, &listing));
+            diagnostics.push(unread);
+            diagnostics.extend(judge_records(&subject, traffic, examination, &listing));
         }
     }
-    let owners = all_read(&subject, beside::controllers(route53, &subject, traffic)).await;
-    findings.extend(owners.unwrap_or_else(|finding| vec![finding]));
-    findings.push(servers(scene, route53, traffic).await);
-    if follows_health {
-        findings.extend(steered::look(route53, &subject, traffic, examination, &listing).await);
+    let owners = read_or_report(&subject, conflicts::check_controllers(route53, &subject, traffic)).await;
+    diagnostics.extend(owners.unwrap_or_else(|diagnostic| vec![diagnostic]));
+    diagnostics.push(check_name_servers(scene, route53, traffic).await);
+    if is_health_routed {
+        diagnostics
+            .extend(health_routing::check_health_checks(route53, &subject, traffic, examination, &listing).await);
     }
-    Ok(findings)
+    Ok(diagnostics)
 }
 
 /// Returns the result of a read, or a finding that says why it failed.
-async fn all_read<T>(subject: &str, read: impl Future<Output = Result<T, ReadError>>) -> Result<T, Finding> {
-    bounded(subject, read).await?.map_err(|error| failed(subject, error))
+async fn read_or_report<T>(subject: &str, read: impl Future<Output = Result<T, ReadError>>) -> Result<T, Diagnostic> {
+    with_timeout(subject, read).await?.map_err(|error| read_failure(subject, error))
 }
 
 /// A private zone answers only in the VPCs that it is associated with.
-fn unheard(subject: &str, region: &RegionId, zone_id: &str, zone: &ZoneSeen) -> Option<Finding> {
-    let is_silent = zone.is_private && !zone.vpc_regions.is_empty() && !zone.vpc_regions.contains(region.as_str());
-    is_silent.then(|| {
+fn check_vpc_association(subject: &str, region: &RegionId, zone_id: &str, zone: &ZoneInfo) -> Option<Diagnostic> {
+    let is_unassociated =
+        zone.is_private && !zone.vpc_regions.is_empty() && !zone.vpc_regions.contains(region.as_str());
+    is_unassociated.then(|| {
         let text = format!("lies in a private zone that answers in no VPC of {region}: nothing there finds the name");
-        let remedy = format!(
+        let hint = format!(
             "aws route53 associate-vpc-with-hosted-zone --hosted-zone-id {zone_id} --vpc VPCRegion={region},VPCId=VPC"
         );
-        Finding::warning(subject, text, remedy)
+        Diagnostic::warning(subject, text, hint)
     })
 }
 
-async fn retried<T, F: Future<Output = Result<T, ReadError>>>(read: impl Fn() -> F) -> Result<T, ReadError> {
-    let mut tried = 0;
+async fn with_retries<T, F: Future<Output = Result<T, ReadError>>>(read: impl Fn() -> F) -> Result<T, ReadError> {
+    let mut attempts = 0;
     loop {
-        tried += 1;
+        attempts += 1;
         match read().await {
-            Err(ReadError::Unreadable(_)) if tried < TRIES => {}
+            Err(ReadError::Unreadable(_)) if attempts < ATTEMPTS_MAX => {}
             read => return read,
         }
     }
 }
 
 /// The zone's own name servers are asked when a reply was lost.
-async fn servers(scene: &Scene<'_>, route53: &Route53, traffic: &TrafficRecord) -> Finding {
+async fn check_name_servers(
+    context: &DiagnosticContext<'_>,
+    route53: &Route53Client,
+    traffic: &TrafficRecord,
+) -> Diagnostic {
     let subject = format!("route53 {} name servers", traffic.record);
-    let remedy = "open UDP and TCP port 53 from the agents, or set dns.route53_nameservers of the agents";
+    let hint = "open UDP and TCP port 53 from the agents, or set dns.route53_nameservers of the agents";
     let mut addresses = scene.config.route53_nameservers.clone();
     if addresses.is_empty() {
-        let names = match bounded(&subject, route53.name_servers(&traffic.zone_id)).await {
+        let names = match with_timeout(&subject, route53.name_servers(&traffic.zone_id)).await {
             Ok(Ok(names)) => names,
-            Ok(Err(error)) => return failed(&subject, error),
-            Err(finding) => return finding,
+            Ok(Err(error)) => return read_failure(&subject, error),
+            Err(diagnostic) => return diagnostic,
         };
         for name in names.iter().take(2) {
-            let found = Resolver::new(scene.config.nameservers.clone()).addresses(name).await.unwrap_or_default();
-            addresses.extend(found.first().map(|ip| std::net::SocketAddr::new(*ip, DNS_PORT)));
+            let resolved = Resolver::new(scene.config.nameservers.clone()).addresses(name).await.unwrap_or_default();
+            addresses.extend(resolved.first().map(|ip| std::net::SocketAddr::new(*ip, DNS_PORT)));
         }
     }
-    let mut why = "the zone has none that can be resolved".to_owned();
+    let mut last_error = "the zone has none that can be resolved".to_owned();
     for server in addresses {
         match dns::txt(server, &token_name(&traffic.record)).await {
-            Ok(_) => return Finding::ok(subject, format!("answer ({server})")),
-            Err(reason) => why = reason,
+            Ok(_) => return Diagnostic::ok(subject, format!("answer ({server})")),
+            Err(reason) => last_error = reason,
         }
     }
-    Finding::warning(subject, format!("do not answer: {why}"), remedy)
+    Diagnostic::warning(subject, format!("do not answer: {last_error}"), hint)
 }
 
 #[cfg(test)]
@@ -153,17 +171,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_private_zone_that_answers_nowhere_in_a_region_is_named() {
+    fn a_private_zone_without_a_vpc_in_a_region_is_reported() {
         let west = RegionId::new("us-west-2").expect("a region");
-        let zone = |is_private, vpcs: &[&str]| ZoneSeen {
+        let zone = |is_private, vpcs: &[&str]| ZoneInfo {
             is_private,
             vpc_regions: vpcs.iter().map(|region| (*region).to_owned()).collect(),
-            ..ZoneSeen::default()
+            ..ZoneInfo::default()
         };
-        let found = unheard("x", &west, "Z1", &zone(true, &["us-east-1"])).expect("nobody there is answered");
-        assert!(found.mend.contains("associate-vpc-with-hosted-zone"), "{found:?}");
-        assert_eq!(unheard("x", &west, "Z1", &zone(true, &["us-east-1", "us-west-2"])), None);
-        assert_eq!(unheard("x", &west, "Z1", &zone(true, &[])), None, "not told is not none");
-        assert_eq!(unheard("x", &west, "Z1", &zone(false, &[])), None);
+        let diagnostic =
+            check_vpc_association("x", &west, "Z1", &zone(true, &["us-east-1"])).expect("nobody there is answered");
+        assert!(diagnostic.remediation.contains("associate-vpc-with-hosted-zone"), "{diagnostic:?}");
+        assert_eq!(check_vpc_association("x", &west, "Z1", &zone(true, &["us-east-1", "us-west-2"])), None);
+        assert_eq!(check_vpc_association("x", &west, "Z1", &zone(true, &[])), None, "not told is not none");
+        assert_eq!(check_vpc_association("x", &west, "Z1", &zone(false, &[])), None);
     }
 }

@@ -12,51 +12,51 @@ use mesh_providers::dns;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::Records;
+use super::Route53Provider;
 
 /// A delegation set has four name servers. Configuring more than this limit is a harmless mistake.
 const NAME_SERVERS_MAX: usize = 16;
 const DNS_PORT: u16 = 53;
 /// The time limit for a name server's answer. A later one is of no use.
-const SIGHT_WITHIN: Duration = Duration::from_millis(300);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
-pub(super) enum InSync {
-    Yes { proof: String },
-    NotYet { note: String },
-    CannotKnow { reason: String },
+pub(super) enum SyncStatus {
+    InSync { proof: String },
+    Pending { note: String },
+    Unknown { reason: String },
 }
 
-impl Records {
-    pub(super) async fn shown_by_all(&self, zone_id: &str, record: &str, token: Token) -> Result<InSync, ReadError> {
+impl Route53Provider {
+    pub(super) async fn sync_status(&self, zone_id: &str, record: &str, token: Token) -> Result<SyncStatus, ReadError> {
         let servers = match self.servers(zone_id).await? {
             Ok(servers) if !servers.is_empty() => servers,
             Ok(_) => {
-                return Ok(InSync::CannotKnow {
+                return Ok(SyncStatus::Unknown {
                     reason: format!(
                         "zone {zone_id} has no public name servers to ask for token {token}: set \
                          dns.route53_nameservers of the agents"
                     ),
                 });
             }
-            Err(note) => return Ok(InSync::NotYet { note }),
+            Err(note) => return Ok(SyncStatus::Pending { note }),
         };
-        Ok(all_show(servers, &token_name(record), &token.to_string()).await)
+        Ok(query_all(servers, &token_name(record), &token.to_string()).await)
     }
 
     /// Whether one of the zone's name servers shows the token; `None` if it could not be queried. This is not proof,
     /// because the others may lag, but it is a reason to ask Route 53.
-    pub(super) async fn shown_by_one(&self, zone_id: &str, record: &str, token: Token) -> Option<bool> {
-        let server = self.a_server(zone_id).await?;
-        let values = timeout(SIGHT_WITHIN, dns::txt(server, &token_name(record))).await.ok()?.ok()?;
+    pub(super) async fn is_token_visible(&self, zone_id: &str, record: &str, token: Token) -> Option<bool> {
+        let server = self.any_name_server(zone_id).await?;
+        let values = timeout(QUERY_TIMEOUT, dns::txt(server, &token_name(record))).await.ok()?.ok()?;
         Some(values == [token.to_string()])
     }
 
-    pub(super) async fn a_server(&self, zone_id: &str) -> Option<SocketAddr> {
-        if let Some(server) = self.watches.server(zone_id) {
+    pub(super) async fn any_name_server(&self, zone_id: &str) -> Option<SocketAddr> {
+        if let Some(server) = self.poller.server(zone_id) {
             return Some(server);
         }
         let server = self.servers(zone_id).await.ok()?.ok()?.first().copied()?;
-        self.watches.note_server(zone_id, server);
+        self.poller.cache_server(zone_id, server);
         Some(server)
     }
 
@@ -67,7 +67,7 @@ impl Records {
         let mut servers = BTreeSet::new();
         for name in self.route53.name_servers(zone_id).await?.into_iter().take(NAME_SERVERS_MAX) {
             match self.resolver.addresses(&name).await {
-                Ok(found) => servers.extend(found.first().map(|ip| SocketAddr::new(*ip, DNS_PORT))),
+                Ok(addresses) => servers.extend(addresses.first().map(|ip| SocketAddr::new(*ip, DNS_PORT))),
                 Err(note) => return Ok(Err(note.into())),
             }
         }
@@ -75,25 +75,25 @@ impl Records {
     }
 }
 
-async fn all_show(servers: BTreeSet<SocketAddr>, name: &str, value: &str) -> InSync {
-    let mut asking = JoinSet::new();
+async fn query_all(servers: BTreeSet<SocketAddr>, name: &str, value: &str) -> SyncStatus {
+    let mut queries = JoinSet::new();
     for server in servers {
         let name = name.to_owned();
-        asking.spawn(async move { (server, dns::txt(server, &name).await) });
+        queries.spawn(async move { (server, dns::txt(server, &name).await) });
     }
-    let mut shown_by = BTreeSet::new();
-    while let Some(answered) = asking.join_next().await {
-        let note = match answered {
+    let mut in_sync = BTreeSet::new();
+    while let Some(result) = queries.join_next().await {
+        let note = match result {
             Ok((server, Ok(values))) if values == [value] => {
-                shown_by.insert(server.to_string());
+                in_sync.insert(server.to_string());
                 continue;
             }
             Ok((server, Ok(values))) => format!("{server} shows {values:?} at {name}, not yet {value}"),
             Ok((_, Err(note))) => note,
             Err(error) => format!("asking for {name} failed: {error}"),
         };
-        return InSync::NotYet { note };
+        return SyncStatus::Pending { note };
     }
-    let servers: Vec<_> = shown_by.into_iter().collect();
-    InSync::Yes { proof: format!("shown by {}", servers.join(", ")) }
+    let servers: Vec<_> = in_sync.into_iter().collect();
+    SyncStatus::InSync { proof: format!("shown by {}", servers.join(", ")) }
 }

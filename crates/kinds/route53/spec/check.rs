@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::dns::{RecordData, RecordKind, RecordSet, Routing, TrafficRecord};
+use crate::dns::{RecordData, RecordKind, RecordSet, RoutingPolicy, TrafficRecord};
 use crate::problems::{Problems, check_regions, is_host};
-use crate::{Context, Risk};
+use crate::{Risk, ServiceContext};
 
 /// Route 53 knows no third role.
 const REGIONS: usize = 2;
 
-pub(super) fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, found: &mut Problems) {
-    found.unless(
+pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: &str, problems: &mut Problems) {
+    problems.require(
         context.regions.len() == REGIONS,
         &format!("{path}.steer"),
         format!("{} regions", context.regions.len()),
@@ -23,9 +23,9 @@ pub(super) fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, f
         &format!("{path}.steer"),
         "while the standby region is active and none of its agents answers, Route 53 sends clients to the fenced primary region",
         "use `steer: route53-records`",
-        found,
+        problems,
     );
-    found.unless(
+    problems.require(
         record.variants.is_empty(),
         &format!("{path}.variants"),
         "variants beside `steer: route53-health`",
@@ -33,7 +33,7 @@ pub(super) fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, f
     );
     let kinds = |sets: &[RecordSet]| sets.iter().map(|set| set.kind).collect::<Vec<RecordKind>>();
     let all: BTreeSet<Vec<RecordKind>> = record.active.values().map(|sets| kinds(sets)).collect();
-    found.unless(
+    problems.require(
         all.len() <= 1 && all.iter().all(|kinds| kinds.iter().collect::<BTreeSet<_>>().len() == kinds.len()),
         &format!("{path}.active"),
         "not one record set of the same types for each region",
@@ -41,10 +41,10 @@ pub(super) fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, f
     );
     for (region, sets) in &record.active {
         for (i, set) in sets.iter().enumerate() {
-            check_set(set, &format!("{path}.active.{region}[{i}]"), found);
+            check_set(set, &format!("{path}.active.{region}[{i}]"), problems);
         }
         let checked = sets.iter().all(|set| set.health_check_id.is_some());
-        found.unless(
+        problems.require(
             checked || record.health_endpoints.contains_key(region),
             &format!("{path}.health-endpoints"),
             format!("none for {region}"),
@@ -52,40 +52,40 @@ pub(super) fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, f
         );
     }
     let at = format!("{path}.health-endpoints");
-    check_regions(context, record.health_endpoints.keys(), &at, found);
+    check_regions(context, record.health_endpoints.keys(), &at, problems);
     for (region, endpoint) in &record.health_endpoints {
-        check_endpoint(endpoint, &format!("{at}.{region}"), found);
+        check_endpoint(endpoint, &format!("{at}.{region}"), problems);
     }
 }
 
-fn check_set(set: &RecordSet, path: &str, found: &mut Problems) {
-    found.unless(
-        set.routing == Routing::Simple,
+fn check_set(set: &RecordSet, path: &str, problems: &mut Problems) {
+    problems.require(
+        set.routing == RoutingPolicy::Simple,
         path,
         "weights or roles beside `steer: route53-health`",
         "leave out weight, failover and set-identifier: `meshctl traffic init` gives each region its role",
     );
-    let by_target = matches!(set.data, RecordData::Alias { evaluate_target_health: true, .. });
-    found.unless(
-        !by_target,
+    let evaluates_target_health = matches!(set.data, RecordData::Alias { evaluate_target_health: true, .. });
+    problems.require(
+        !evaluates_target_health,
         &format!("{path}.alias.evaluate-target-health"),
         "Route 53 would move the name by the target's health, too",
         "write false: with route53-health the agents alone decide, so that no client reaches a region that cannot write",
     );
 }
 
-fn check_endpoint(endpoint: &str, path: &str, found: &mut Problems) {
+fn check_endpoint(endpoint: &str, path: &str, problems: &mut Problems) {
     let split = endpoint.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0));
     let host = split.map(|(host, _)| host.trim_start_matches('[').trim_end_matches(']'));
     let address = host.and_then(|host| host.parse::<IpAddr>().ok());
-    found.unless(
+    problems.require(
         host.is_some_and(|host| address.is_some() || is_host(host)),
         path,
         format!("{endpoint:?} is not host:port"),
         "like agents.us-east-1.example.com:9184, or a public address",
     );
     let is_local = |ip: Ipv4Addr| ip.is_link_local() || ip.is_unspecified();
-    found.unless(
+    problems.require(
         !matches!(address, Some(IpAddr::V4(ip)) if is_local(ip)),
         path,
         format!("Route 53's health checkers cannot reach {endpoint}"),

@@ -10,16 +10,16 @@ use mesh_model::ids::RegionId;
 use serde_json::{Value, json};
 
 use super::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S, is_private, url};
-use crate::Context;
+use crate::ServiceContext;
 
 /// The lines of a shell script, with comments. Empty if the service has no private health endpoint.
-pub fn private_check_commands(context: &Context<'_>) -> Vec<String> {
+pub fn private_check_commands(context: &ServiceContext<'_>) -> Vec<String> {
     context.regions.keys().flat_map(|region| of_region(context, region)).collect()
 }
 
 /// The commands for one region. The source is in the other region, because a check runs only in its source's region and
 /// must survive the region that it probes.
-fn of_region(context: &Context<'_>, region: &RegionId) -> Vec<String> {
+fn of_region(context: &ServiceContext<'_>, region: &RegionId) -> Vec<String> {
     let endpoints = context.traffic.iter().filter_map(|record| record.health_endpoints.get(region));
     // Route 53 refuses a private check of a public address; `traffic init` creates a public one.
     let is_public = |endpoint: &str| {

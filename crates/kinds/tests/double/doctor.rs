@@ -2,127 +2,154 @@
 
 use std::net::SocketAddr;
 
-use mesh_core::diagnostics::{Answer, Depth, Examination, Finding, Level, Question};
-use mesh_provider_api::Surveys;
+use mesh_core::diagnostics::{
+    DiagnoseParams, Diagnostic, DiagnosticLevel, DiagnosticRequest, DiagnosticResponse, DiagnosticScope,
+};
+use mesh_provider_api::Diagnostics;
 use mesh_provider_api::config::ProvidersConfig;
-use mesh_providers::Surveyor;
+use mesh_providers::DiagnosticsRunner;
 use serde_json::json;
 
+use super::harness::{Harness, config, region};
 use super::names::add_record;
-use super::rig::{Rig, config, region};
 use crate::Providers;
 
-const MAIP: &str = include_str!("../../../../examples/maip.yaml");
+const SHOP: &str = include_str!("../../../../examples/shop.yaml");
 const KEY: (&str, &str) = ("AKIAMESHUSW2A", "secret-of-usw2-a");
 
 #[tokio::test]
 async fn every_kind_of_a_healthy_service_is_diagnosed() {
-    let findings = examine(&Rig::start(|_| ()).await, KEY, MAIP).await;
-    assert_eq!(obstacles(&findings), [""; 0]);
-    for kind in ["rds maip", "dynamodb", "eks maip", "kubernetes", "msk maip", "route53 api", "sns maip"] {
-        assert!(findings.iter().any(|it| it.level == Level::Ok && it.subject.contains(kind)), "{kind}: {findings:#?}");
+    let diagnostics = diagnose(&Harness::start(|_| ()).await, KEY, SHOP).await;
+    assert_eq!(blockers(&diagnostics), [""; 0]);
+    for kind in ["rds shop", "dynamodb", "eks shop", "kubernetes", "msk shop", "route53 api", "sns shop"] {
+        assert!(
+            diagnostics
+                .iter()
+                .any(|diagnostic| diagnostic.level == DiagnosticLevel::Ok && diagnostic.subject.contains(kind)),
+            "{kind}: {diagnostics:#?}"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_rule_of_the_preflight_check_is_reported_once_with_its_hint() {
-    let findings = examine(&Rig::start(|_| ()).await, KEY, &MAIP.replace("Z1H1FL5HABSF5", "Z35SXDOTRQ7X7K")).await;
+    let diagnostics =
+        diagnose(&Harness::start(|_| ()).await, KEY, &SHOP.replace("Z1H1FL5HABSF5", "Z35SXDOTRQ7X7K")).await;
     let hint = "write `zone-id: Z1H1FL5HABSF5` for the alias of us-west-2";
-    assert!(matches!(obstacles(&findings).as_slice(), [one] if one.ends_with(hint)), "{findings:#?}");
+    assert!(matches!(blockers(&diagnostics).as_slice(), [blocker] if blocker.ends_with(hint)), "{diagnostics:#?}");
 }
 
 #[tokio::test]
-async fn a_token_that_would_hold_a_failover_is_a_problem() {
-    let rig = Rig::start(|file| add_record(file, "_mesh.api.maip.example.com", "TXT", "\"hello\"")).await;
-    let found = obstacles(&examine(&rig, KEY, MAIP).await);
-    assert!(matches!(found.as_slice(), [one] if one.contains("is not one token")), "{found:#?}");
+async fn a_token_that_would_block_a_failover_is_a_problem() {
+    let harness = Harness::start(|file| add_record(file, "_mesh.api.shop.example.com", "TXT", "\"hello\"")).await;
+    let actual = blockers(&diagnose(&harness, KEY, SHOP).await);
+    assert!(matches!(actual.as_slice(), [blocker] if blocker.contains("is not one token")), "{actual:#?}");
 }
 
 #[tokio::test]
 async fn an_unreadable_zone_does_not_hide_the_findings_about_its_records() {
-    let rig = Rig::start(|file| add_record(file, "_mesh.api.maip.example.com", "TXT", "\"hello\"")).await;
-    rig.fault(json!({
+    let harness = Harness::start(|file| add_record(file, "_mesh.api.shop.example.com", "TXT", "\"hello\"")).await;
+    harness.fault(json!({
         "service": "route53", "operation": "GetHostedZone", "kind": "error", "code": "AccessDenied", "status": 403, "count": 0
     }));
-    let found = obstacles(&examine(&rig, KEY, MAIP).await);
+    let actual = blockers(&diagnose(&harness, KEY, SHOP).await);
     for text in ["route53:GetHostedZone", "is not one token"] {
-        assert!(found.iter().any(|one| one.contains(text)), "{text}: {found:#?}");
+        assert!(actual.iter().any(|blocker| blocker.contains(text)), "{text}: {actual:#?}");
     }
 }
 
 #[tokio::test]
 async fn every_region_must_reach_the_name_servers_of_a_name_that_follows_health_checks() {
-    let rig = Rig::start(|_| ()).await;
+    let harness = Harness::start(|_| ()).await;
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
     let yaml =
-        include_str!("../../../../examples/health-checks.yaml").replace("www.example.com", "api.maip.example.com");
-    let question = Question::Examine(Box::new(Examination { names: false, ..examination(&yaml) }));
-    for (server, is_reported) in [(rig.double.addresses.dns, false), (silent.local_addr().expect("bound"), true)] {
-        let Answer::Findings(findings) = survey_with(&rig, KEY, server, &question).await else { panic!("no findings") };
+        include_str!("../../../../examples/health-checks.yaml").replace("www.example.com", "api.shop.example.com");
+    let query = DiagnosticRequest::Diagnose(Box::new(DiagnoseParams { include_dns: false, ..request(&yaml) }));
+    for (server, is_reported) in [(harness.double.addresses.dns, false), (silent.local_addr().expect("bound"), true)] {
+        let DiagnosticResponse::Diagnostics(diagnostics) = survey_with(&harness, KEY, server, &query).await else {
+            panic!("no findings")
+        };
         assert_eq!(
-            obstacles(&findings).iter().any(|one| one.contains(" name servers: ")),
+            blockers(&diagnostics).iter().any(|blocker| blocker.contains(" name servers: ")),
             is_reported,
-            "{findings:#?}"
+            "{diagnostics:#?}"
         );
     }
 }
 
 #[tokio::test]
 async fn only_a_service_that_uses_aws_needs_credentials() {
-    let (rig, unknown) = (Rig::start(|_| ()).await, ("AKIANOBODY", "none"));
+    let (harness, unknown) = (Harness::start(|_| ()).await, ("AKIANOBODY", "none"));
     let postgres = include_str!("../../../../examples/postgres.yaml");
-    let findings = examine(&rig, unknown, postgres).await;
-    assert_eq!(obstacles(&findings), [""; 0]);
-    assert!(findings.iter().any(|finding| finding.subject.contains("postgresql")), "the survey goes on: {findings:#?}");
-    let found = obstacles(&examine(&rig, unknown, MAIP).await);
-    assert!(matches!(found.as_slice(), [one] if one.contains("agent usw2-a")), "{found:#?}");
+    let diagnostics = diagnose(&harness, unknown, postgres).await;
+    assert_eq!(blockers(&diagnostics), [""; 0]);
+    assert!(
+        diagnostics.iter().any(|diagnostic| diagnostic.subject.contains("postgresql")),
+        "the survey goes on: {diagnostics:#?}"
+    );
+    let actual = blockers(&diagnose(&harness, unknown, SHOP).await);
+    assert!(matches!(actual.as_slice(), [blocker] if blocker.contains("agent usw2-a")), "{actual:#?}");
 }
 
 #[tokio::test]
 async fn every_kind_adds_to_the_inventory() {
-    let question = Question::Discover { names: true, service: "maip".to_owned() };
-    let Answer::Inventory(found) = survey(&Rig::start(|_| ()).await, KEY, question).await else {
+    let query = DiagnosticRequest::Discover { include_dns: true, service: "shop".to_owned() };
+    let DiagnosticResponse::Inventory(inventory) = inspect(&Harness::start(|_| ()).await, KEY, query).await else {
         panic!("no inventory")
     };
-    assert!(found.all_gaps().is_empty() && !found.account.is_empty(), "{found:#?}");
+    assert!(inventory.all_gaps().is_empty() && !inventory.account.is_empty(), "{inventory:#?}");
     let lengths = [
-        found.databases.seen().len(),
-        found.clusters.seen().len(),
-        found.topics.seen().len(),
-        found.zones.seen().len(),
+        inventory.databases.items().len(),
+        inventory.clusters.items().len(),
+        inventory.topics.items().len(),
+        inventory.zones.items().len(),
     ];
-    assert!(!lengths.contains(&0) && !found.declared["msk"].seen().is_empty(), "{found:#?}");
+    assert!(!lengths.contains(&0) && !inventory.resources["msk"].items().is_empty(), "{inventory:#?}");
 }
 
-async fn survey(rig: &Rig, key: (&str, &str), question: Question) -> Answer {
+async fn inspect(harness: &Harness, key: (&str, &str), query: DiagnosticRequest) -> DiagnosticResponse {
     survey_with(rig, key, rig.double.addresses.dns, &question).await
 }
 
-async fn survey_with(rig: &Rig, key: (&str, &str), name_server: SocketAddr, question: &Question) -> Answer {
+async fn survey_with(
+    harness: &Harness,
+    key: (&str, &str),
+    name_server: SocketAddr,
+    query: &DiagnosticRequest,
+) -> DiagnosticResponse {
     let nameservers = vec![rig.double.addresses.dns];
     let config = ProvidersConfig { nameservers, route53_nameservers: vec![name_server], ..config(&rig.double, key) };
     let providers = Providers::new(config.clone()).await.expect("the configuration is right");
-    Surveyor::new("usw2-a".to_owned(), config, providers).survey(question).await.expect("an answer")
+    DiagnosticsRunner::new("usw2-a".to_owned(), config, providers).inspect(question).await.expect("an answer")
 }
 
-fn examination(yaml: &str) -> Examination {
+fn request(yaml: &str) -> DiagnoseParams {
     // The double's names for what the example only sketches.
     let yaml = yaml
-        .replace("Z0123456789MAIPEXAMPLE", "ZMAIP0000000000")
+        .replace("Z0123456789SHOPEXAMPLE", "ZMAIP0000000000")
         .replace("sg-0b1b2c3d4e5f60001", "sg-open-us-west-2")
-        .replace(":maip-oncall", ":maip-prod-alerts.fifo");
+        .replace(":shop-oncall", ":shop-prod-alerts.fifo");
     let manifest = mesh_manifest::parse(&yaml, "service.yaml").expect("a manifest");
-    Examination { manifest, active: region("us-east-1"), depth: Depth::Region, names: true, armed: false, probe: false }
+    DiagnoseParams {
+        manifest,
+        active: region("us-east-1"),
+        scope: DiagnosticScope::Region,
+        include_dns: true,
+        enabled: false,
+        probe: false,
+    }
 }
 
-async fn examine(rig: &Rig, key: (&str, &str), yaml: &str) -> Vec<Finding> {
-    let Answer::Findings(findings) = survey(rig, key, Question::Examine(Box::new(examination(yaml)))).await else {
+async fn diagnose(harness: &Harness, key: (&str, &str), yaml: &str) -> Vec<Diagnostic> {
+    let DiagnosticResponse::Diagnostics(diagnostics) =
+        inspect(rig, key, DiagnosticRequest::Diagnose(Box::new(request(yaml)))).await
+    else {
         panic!("no findings")
     };
-    findings
+    diagnostics
 }
 
-fn obstacles(findings: &[Finding]) -> Vec<String> {
-    let obstacles = findings.iter().filter(|finding| finding.level.stands_in_the_way());
-    obstacles.map(|Finding { subject, text, mend, .. }| format!("{subject}: {text}: {mend}")).collect()
+fn blockers(diagnostics: &[Diagnostic]) -> Vec<String> {
+    let blockers = diagnostics.iter().filter(|diagnostic| diagnostic.level.is_blocking());
+    blockers.map(|Diagnostic { subject, text, remediation, .. }| format!("{subject}: {text}: {remediation}")).collect()
 }

@@ -1,8 +1,8 @@
 //! What else decides whether clients follow a change of a name: other zones, other records, controllers, locks and protections.
 
 use mesh_core::kinds::dns::DnsStep;
-use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::manifest::{RecordData, RecordKind, RecordSet, RoutingPolicy};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, ResourceStep};
 use mesh_double::WorldFile;
 use mesh_double::route53::Zone;
@@ -11,27 +11,27 @@ use mesh_provider_api::config::ProvidersConfig;
 use mesh_providers::dns::Resolver;
 use serde_json::{Value, json};
 
-use super::rig::{Rig, config, job};
+use super::harness::{Harness, config, job};
 use crate::Providers;
 
-const RECORD: &str = "api.maip.example.com";
+const RECORD: &str = "api.shop.example.com";
 const ZONE: &str = "ZMAIP0000000000";
 /// Of two zones with one name, the double's name server answers from the one whose id sorts last.
-const ELDER: &str = "ZELDER";
+const SHADOWED_ZONE: &str = "ZELDER";
 
 /// Its agent resolves names at the double.
-async fn start(change: impl FnOnce(&mut WorldFile)) -> Rig {
-    let mut rig = Rig::start(|file| {
+async fn start(change: impl FnOnce(&mut WorldFile)) -> Harness {
+    let mut harness = Harness::start(|file| {
         file.settings.route53_insync_ms = 20;
         change(file);
     })
     .await;
-    resolve_at(&mut rig, None).await;
-    rig
+    resolve_at(&mut harness, None).await;
+    harness
 }
 
 /// `None`: at the double.
-async fn resolve_at(rig: &mut Rig, resolver: Option<std::net::SocketAddr>) {
+async fn resolve_at(harness: &mut Harness, resolver: Option<std::net::SocketAddr>) {
     let (double, plain) = (rig.double.addresses.dns, config(&rig.double, ("AKIAMESHUSW2A", "secret-of-usw2-a")));
     let nameservers = vec![resolver.unwrap_or(double)];
     let config = ProvidersConfig { nameservers, route53_nameservers: vec![double], ..plain };
@@ -51,26 +51,32 @@ fn record(name: &str, kind: &str, value: &str) -> Value {
     json!({ "name": name, "type": kind, "ttl": 60, "values": [value] })
 }
 
-fn change_zone(rig: &Rig, change: impl FnOnce(&mut Zone)) {
-    rig.double.double.world(|world| change(world.route53.zones.get_mut(ZONE).expect("the zone")));
+fn change_zone(harness: &Harness, change: impl FnOnce(&mut Zone)) {
+    harness.double.double.world(|world| change(world.route53.zones.get_mut(ZONE).expect("the zone")));
 }
 
 fn west() -> Vec<RecordSet> {
     let data = RecordData::Values { ttl_seconds: 60, values: vec!["192.0.2.2".to_owned()] };
-    vec![RecordSet { kind: RecordKind::A, set_identifier: None, routing: Routing::Simple, health_check_id: None, data }]
+    vec![RecordSet {
+        kind: RecordKind::A,
+        set_identifier: None,
+        routing: RoutingPolicy::Simple,
+        health_check_id: None,
+        data,
+    }]
 }
 
 /// As `meshctl traffic init` does.
-async fn set_up(rig: &Rig, zone: &str, record: &str) {
+async fn set_up(harness: &Harness, zone: &str, record: &str) {
     let action = Action::Resource(ResourceStep::Dns(DnsStep::Route53CreateToken {
         zone_id: zone.to_owned(),
         record: record.to_owned(),
     }));
     let create = job("route53-create-token-api", "6.1", action);
-    rig.carry_out(&create).await;
+    rig.execute(&create).await;
 }
 
-fn look(zone: &str, record: &str) -> Job {
+fn preflight(zone: &str, record: &str) -> Job {
     job(
         "route53-check-api",
         "7.1",
@@ -92,125 +98,140 @@ fn replace(record: &str) -> Job {
 }
 
 /// On a slow machine a look gives up on what is only a precaution: it is repeated until it says these words.
-async fn until_refused(rig: &Rig, look: &Job, words: &str) {
-    rig.until(look, |seen| matches!(seen, Observation::Blocked { reason } if reason.to_string().contains(words))).await;
+async fn until_refused(harness: &Harness, preflight: &Job, fragment: &str) {
+    rig.observe_until(look, |observation| matches!(observation, ResourceObservation::Blocked { reason } if reason.to_string().contains(words))).await;
 }
 
-async fn until_warned(rig: &Rig, look: &Job, words: &str) {
-    rig.until(look, |seen| matches!(seen, Observation::Satisfied { read_back } if read_back.contains(words))).await;
+async fn until_warned(harness: &Harness, preflight: &Job, fragment: &str) {
+    rig.observe_until(
+        look,
+        |observation| matches!(observation, ResourceObservation::Satisfied { read_back } if read_back.contains(words)),
+    )
+    .await;
 }
 
-async fn until_content(rig: &Rig, look: &Job) {
-    rig.until(look, |seen| matches!(seen, Observation::Satisfied { read_back } if !read_back.contains("warnings")))
+async fn until_no_warnings(harness: &Harness, preflight: &Job) {
+    rig.observe_until(look, |observation| matches!(observation, ResourceObservation::Satisfied { read_back } if !read_back.contains("warnings")))
         .await;
 }
 
 #[tokio::test]
-async fn a_twin_zone_that_resolvers_do_not_ask_stops_the_run_only_on_proof() {
-    let mut rig = start(|file| add_zone(file, ELDER, "maip.example.com", false)).await;
-    set_up(&rig, ELDER, RECORD).await;
-    until_refused(&rig, &look(ELDER, RECORD), &format!("is not answered from zone {ELDER}, but from another: {ZONE}"))
-        .await;
+async fn a_duplicate_zone_that_resolvers_do_not_query_blocks_the_run_only_on_proof() {
+    let mut harness = start(|file| add_zone(file, SHADOWED_ZONE, "shop.example.com", false)).await;
+    set_up(&harness, SHADOWED_ZONE, RECORD).await;
+    until_refused(
+        &harness,
+        &preflight(SHADOWED_ZONE, RECORD),
+        &format!("is not answered from zone {SHADOWED_ZONE}, but from another: {ZONE}"),
+    )
+    .await;
 
     let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a port");
-    resolve_at(&mut rig, silent.local_addr().ok()).await;
-    until_warned(&rig, &look(ELDER, RECORD), "it is not known which one resolvers ask").await;
+    resolve_at(&mut harness, silent.local_addr().ok()).await;
+    until_warned(&harness, &preflight(SHADOWED_ZONE, RECORD), "it is not known which one resolvers ask").await;
 
     // During a move to another zone, a manifest names both.
-    resolve_at(&mut rig, None).await;
-    set_up(&rig, ZONE, RECORD).await;
-    until_warned(&rig, &look(ELDER, RECORD), "unless another entry under `traffic` has that zone").await;
-    until_content(&rig, &look(ZONE, RECORD)).await;
+    resolve_at(&mut harness, None).await;
+    set_up(&harness, ZONE, RECORD).await;
+    until_warned(&harness, &preflight(SHADOWED_ZONE, RECORD), "unless another entry under `traffic` has that zone")
+        .await;
+    until_no_warnings(&harness, &preflight(ZONE, RECORD)).await;
 }
 
 #[tokio::test]
 async fn a_record_in_a_parent_zone_that_a_child_zone_answers_stops_the_run() {
-    let rig = start(|file| add_zone(file, "ZPARENT", "example.com", false)).await;
-    set_up(&rig, "ZPARENT", RECORD).await;
-    until_refused(&rig, &look("ZPARENT", RECORD), &format!("but from another: {ZONE}")).await;
+    let harness = start(|file| add_zone(file, "ZPARENT", "example.com", false)).await;
+    set_up(&harness, "ZPARENT", RECORD).await;
+    until_refused(&harness, &preflight("ZPARENT", RECORD), &format!("but from another: {ZONE}")).await;
 }
 
 #[tokio::test]
 async fn a_private_zone_with_the_same_name_is_a_warning_until_the_mesh_moves_it_too() {
-    let rig = start(|file| add_zone(file, "ZPRIVATE", "maip.example.com", true)).await;
-    set_up(&rig, ZONE, RECORD).await;
-    until_warned(&rig, &look(ZONE, RECORD), "exists in the private zone ZPRIVATE, too").await;
-    set_up(&rig, "ZPRIVATE", RECORD).await;
-    until_content(&rig, &look(ZONE, RECORD)).await;
+    let harness = start(|file| add_zone(file, "ZPRIVATE", "shop.example.com", true)).await;
+    set_up(&harness, ZONE, RECORD).await;
+    until_warned(&harness, &preflight(ZONE, RECORD), "exists in the private zone ZPRIVATE, too").await;
+    set_up(&harness, "ZPRIVATE", RECORD).await;
+    until_no_warnings(&harness, &preflight(ZONE, RECORD)).await;
 }
 
 #[tokio::test]
 async fn zones_that_are_denied_or_too_many_to_list_are_a_warning_and_never_taken_for_none() {
-    let rig =
+    let harness =
         start(|file| (0..520).for_each(|n| add_zone(file, &format!("ZA{n}"), &format!("a{n}.example"), false))).await;
-    set_up(&rig, ZONE, RECORD).await;
-    let denied = rig.fault(json!({
+    set_up(&harness, ZONE, RECORD).await;
+    let denied = harness.fault(json!({
         "service": "route53", "operation": "ListHostedZones", "kind": "error", "code": "AccessDenied", "status": 403, "count": 0
     }));
-    until_warned(&rig, &look(ZONE, RECORD), "may be in other zones, too: route53:ListHostedZones").await;
-    assert!(rig.fired(denied) > 0);
-    rig.double.double.faults(|faults| faults.remove(denied));
+    until_warned(&harness, &preflight(ZONE, RECORD), "may be in other zones, too: route53:ListHostedZones").await;
+    assert!(harness.fired(denied) > 0);
+    harness.double.double.faults(|faults| faults.remove(denied));
     // Whether the list is cut by its size or by the time depends on the machine.
-    until_warned(&rig, &look(ZONE, RECORD), "may be in other zones, too: the ").await;
+    until_warned(&harness, &preflight(ZONE, RECORD), "may be in other zones, too: the ").await;
 }
 
 #[tokio::test]
-async fn https_and_svcb_records_are_named_if_they_have_a_target_or_an_address_of_their_own() {
-    let rig = start(|file| {
+async fn https_and_svcb_records_with_their_own_target_or_address_are_reported() {
+    let harness = start(|file| {
         add_record(file, RECORD, "HTTPS", "1 . alpn=h2 ipv4hint=192.0.2.1");
         add_record(file, &format!("_8443._foo.{RECORD}"), "SVCB", "1 east.example.net. port=8443");
         add_record(file, &format!("_8444._foo.{RECORD}"), "SVCB", &format!("1 {RECORD}. port=8444"));
         add_record(file, &format!("other.{RECORD}"), "HTTPS", "1 east.example.net.");
     })
     .await;
-    set_up(&rig, ZONE, RECORD).await;
-    let (seen, _) = rig.carry_out(&look(ZONE, RECORD)).await;
+    set_up(&harness, ZONE, RECORD).await;
+    let (observation, _) = harness.execute(&preflight(ZONE, RECORD)).await;
     let warnings =
-        seen["warnings"].as_array().expect("warnings").iter().filter_map(|warning| warning["message"].as_str());
+        observation["warnings"].as_array().expect("warnings").iter().filter_map(|warning| warning["message"].as_str());
     let named: Vec<&str> =
         warnings.filter_map(|text| Some(text.split_once(" has an ")?.1.split_once(": ")?.0)).collect();
     assert_eq!(named, [format!("HTTPS record, too, at {RECORD}"), format!("SVCB record, too, at _8443._foo.{RECORD}")]);
 }
 
 #[tokio::test]
-async fn a_zone_that_is_locked_after_the_look_takes_the_change_when_it_is_free_again() {
-    let rig = start(|_| {}).await;
-    set_up(&rig, ZONE, RECORD).await;
-    rig.carry_out(&look(ZONE, RECORD)).await;
-    change_zone(&rig, |zone| zone.locked = true);
-    let seen = rig.observe(&look(ZONE, RECORD)).await;
-    assert!(matches!(&seen, Observation::Pending { note } if note.contains("accelerated recovery")), "{seen:?}");
-    let sent = rig.providers.call(&replace(RECORD), &rig.before(&replace(RECORD)).await).await;
-    assert!(matches!(sent, CallResult::NotApplied { .. }), "it may be repeated: {sent:?}");
-    change_zone(&rig, |zone| zone.locked = false);
-    assert_eq!(rig.carry_out(&replace(RECORD)).await.0["token"], "7.2");
+async fn a_zone_locked_after_the_preflight_check_accepts_the_change_once_unlocked() {
+    let harness = start(|_| {}).await;
+    set_up(&harness, ZONE, RECORD).await;
+    harness.execute(&preflight(ZONE, RECORD)).await;
+    change_zone(&harness, |zone| zone.locked = true);
+    let observation = harness.observe(&preflight(ZONE, RECORD)).await;
+    assert!(
+        matches!(&observation, ResourceObservation::Pending { note } if note.contains("accelerated recovery")),
+        "{observation:?}"
+    );
+    let result = harness.providers.call(&replace(RECORD), &harness.call_params(&replace(RECORD)).await).await;
+    assert!(matches!(result, CallResult::NotApplied { .. }), "it may be repeated: {result:?}");
+    change_zone(&harness, |zone| zone.locked = false);
+    assert_eq!(harness.execute(&replace(RECORD)).await.0["token"], "7.2");
 }
 
 #[tokio::test]
-async fn a_protection_that_appears_after_the_look_refuses_the_change_at_once_and_says_why() {
-    let rig = start(|_| {}).await;
-    set_up(&rig, ZONE, RECORD).await;
-    rig.carry_out(&look(ZONE, RECORD)).await;
+async fn a_record_protection_added_after_the_preflight_check_rejects_the_change_with_a_reason() {
+    let harness = start(|_| {}).await;
+    set_up(&harness, ZONE, RECORD).await;
+    harness.execute(&preflight(ZONE, RECORD)).await;
     // The batch changes the token, too.
     for (name, kind) in [(RECORD.to_owned(), "A"), (format!("_mesh.{RECORD}"), "TXT")] {
-        change_zone(&rig, |zone| zone.protected = [(format!("{name}."), kind.to_owned())].into());
-        let sent = rig.providers.call(&replace(RECORD), &rig.before(&replace(RECORD)).await).await;
-        assert!(matches!(&sent, CallResult::Rejected { reason } if reason.contains("is protected")), "{sent:?}");
-        until_refused(&rig, &look(ZONE, RECORD), &format!("the {kind} records of {name} are protected")).await;
+        change_zone(&harness, |zone| zone.protected = [(format!("{name}."), kind.to_owned())].into());
+        let result = harness.providers.call(&replace(RECORD), &harness.call_params(&replace(RECORD)).await).await;
+        assert!(matches!(&result, CallResult::Rejected { reason } if reason.contains("is protected")), "{result:?}");
+        until_refused(&harness, &preflight(ZONE, RECORD), &format!("the {kind} records of {name} are protected")).await;
     }
-    change_zone(&rig, |zone| zone.protected.clear());
-    assert_eq!(rig.carry_out(&replace(RECORD)).await.0["token"], "7.2");
+    change_zone(&harness, |zone| zone.protected.clear());
+    assert_eq!(harness.execute(&replace(RECORD)).await.0["token"], "7.2");
 }
 
 #[tokio::test]
 async fn a_wildcard_name_is_moved_like_any_other() {
-    const WILDCARD: &str = "*.maip.example.com";
-    let rig = start(|file| add_record(file, WILDCARD, "A", "192.0.2.1")).await;
-    set_up(&rig, ZONE, WILDCARD).await;
-    until_content(&rig, &look(ZONE, WILDCARD)).await;
-    rig.carry_out(&replace(WILDCARD)).await;
-    let found = Resolver::new(vec![rig.double.addresses.dns]).addresses("tenant.maip.example.com").await;
-    assert_eq!(found.expect("it resolves"), [std::net::IpAddr::from([192, 0, 2, 2])]);
-    let seen = rig.observe(&replace(WILDCARD)).await;
-    assert!(matches!(seen, Observation::Satisfied { .. }), "the token is found without the change's id: {seen:?}");
+    const WILDCARD: &str = "*.shop.example.com";
+    let harness = start(|file| add_record(file, WILDCARD, "A", "192.0.2.1")).await;
+    set_up(&harness, ZONE, WILDCARD).await;
+    until_no_warnings(&harness, &preflight(ZONE, WILDCARD)).await;
+    harness.execute(&replace(WILDCARD)).await;
+    let actual = Resolver::new(vec![harness.double.addresses.dns]).addresses("tenant.shop.example.com").await;
+    assert_eq!(actual.expect("it resolves"), [std::net::IpAddr::from([192, 0, 2, 2])]);
+    let observation = harness.observe(&replace(WILDCARD)).await;
+    assert!(
+        matches!(observation, ResourceObservation::Satisfied { .. }),
+        "the token is found without the change's id: {observation:?}"
+    );
 }

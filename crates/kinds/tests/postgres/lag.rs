@@ -5,18 +5,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use mesh_provider_api::{Lag, Probes};
 use mesh_support::postgres::Pair;
 
-use super::rig::Rig;
+use super::harness::Harness;
 
-const WITHIN: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 fn now_ms() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
     u64::try_from(now.as_millis()).expect("not that late")
 }
 
-impl Rig {
+impl Harness {
     async fn lag(&self) -> Result<Option<Duration>, String> {
-        Ok(self.providers.lag(&self.replica(), WITHIN).await?.map(|(Lag::Current(lag) | Lag::Published(lag, _))| lag))
+        Ok(self.providers.lag(&self.replica(), TIMEOUT).await?.map(|(Lag::Current(lag) | Lag::Published(lag, _))| lag))
     }
 
     /// The replica hears nothing more of its primary.
@@ -33,22 +33,22 @@ impl Rig {
         panic!("the replica went on receiving");
     }
 
-    async fn behind(&self) -> Duration {
+    async fn measured_lag(&self) -> Duration {
         self.lag().await.expect("both answer").expect("it can be told")
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_whose_stream_is_cut_is_behind_though_it_believes_to_have_everything() {
-    let Some(rig) = Rig::start().await else { return };
-    rig.behind().await;
-    rig.cut_stream().await;
-    let writer = rig.pair.writer().await;
+async fn a_disconnected_replica_lags_although_it_reports_no_lag() {
+    let Some(harness) = Harness::start().await else { return };
+    harness.measured_lag().await;
+    harness.cut_stream().await;
+    let writer = harness.pair.writer().await;
     writer.until(|written| written.len() > 20).await;
-    let (mut last, mut grew) = (rig.behind().await, 0);
+    let (mut last, mut grew) = (harness.measured_lag().await, 0);
     for _ in 0..50 {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        let now = rig.behind().await;
+        let now = harness.measured_lag().await;
         grew += u32::from(now > last);
         last = now;
     }
@@ -58,36 +58,36 @@ async fn a_replica_whose_stream_is_cut_is_behind_though_it_believes_to_have_ever
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_that_dies_leaves_the_last_position_that_it_was_seen_at() {
-    let Some(mut rig) = Rig::start().await else { return };
-    rig.behind().await;
-    rig.pair.primary.kill();
-    let first = rig.behind().await;
-    let later = rig.behind().await;
+    let Some(mut harness) = Harness::start().await else { return };
+    harness.measured_lag().await;
+    harness.pair.primary.kill();
+    let first = harness.measured_lag().await;
+    let later = harness.measured_lag().await;
     assert!(later > first, "the time since the primary was last asked counts: {first:?}, {later:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_lost_is_younger_than_the_moment_that_the_promotion_names() {
-    let Some(mut rig) = Rig::start().await else { return };
-    let writer = rig.pair.writer().await;
+async fn lost_writes_are_newer_than_the_reported_recovery_point() {
+    let Some(mut harness) = Harness::start().await else { return };
+    let writer = harness.pair.writer().await;
     writer.until(|written| written.len() > 20).await;
-    rig.behind().await;
-    let mut run = rig.run(1);
-    run.look().await;
+    harness.measured_lag().await;
+    let mut run = harness.run(1);
+    run.preflight().await;
     // From here on the replica replays nothing, and all that is acknowledged is lost.
-    rig.cut_stream().await;
+    harness.cut_stream().await;
     let kept_before = writer.acknowledged().0.len();
-    let began = now_ms();
+    let started_at = now_ms();
     writer.until(|written| written.len() > kept_before + 50).await;
-    rig.behind().await;
-    rig.pair.primary.kill();
+    harness.measured_lag().await;
+    harness.pair.primary.kill();
     let promoted = run.promote().await;
     let acknowledged = writer.stop();
-    let kept = Pair::written(&rig.pair.replica).await;
-    let lost = acknowledged.0.difference(&kept.0).count();
+    let retained = Pair::stored_ids(&harness.pair.replica).await;
+    let lost = acknowledged.0.difference(&retained.0).count();
     assert!(lost > 0, "nothing was lost: the test shows nothing");
     let through = promoted["replicated_through_ms"].as_u64().expect("the promotion names a moment");
-    assert!(through <= began + 1000, "{through} is after what was lost began at {began}");
+    assert!(through <= started_at + 1000, "{through} is after what was lost began at {started_at}");
     let bytes = promoted["lost_bytes_at_least"].as_u64().expect("and how much was seen beyond it");
     assert!(bytes > 0, "{lost} writes are lost, and no bytes: {promoted}");
 }

@@ -3,7 +3,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use mesh_provider_api::Probes;
-use mesh_provider_api::probe::{Answer, GrpcQuestion, Question};
+use mesh_provider_api::probe::{GrpcProbe, ProbeRequest, ProbeResult};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
@@ -12,22 +12,25 @@ use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use super::rig::{self, PATIENT, Reply, SHORT, failed, nobody, passed, providers, region, unknown};
-use crate::tests::authority::Authority;
+use super::harness::{
+    self, LONG_TIMEOUT, Reply, SHORT_TIMEOUT, assert_failed, assert_passed, assert_unknown, providers, region,
+    unused_address,
+};
+use crate::tests::authority::CertificateAuthority;
 
-struct Health {
+struct HealthServer {
     port: u16,
     reporter: HealthReporter,
     task: JoinHandle<()>,
 }
 
-impl Drop for Health {
+impl Drop for HealthServer {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Health {
+impl HealthServer {
     async fn start() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let port = listener.local_addr().expect("it is bound").port();
@@ -39,16 +42,16 @@ impl Health {
 }
 
 /// TLS before a plain server; the port that it listens at.
-struct Terminator(u16, JoinHandle<()>);
+struct TlsProxy(u16, JoinHandle<()>);
 
-impl Drop for Terminator {
+impl Drop for TlsProxy {
     fn drop(&mut self) {
         self.1.abort();
     }
 }
 
-impl Terminator {
-    async fn start(acceptor: TlsAcceptor, behind: u16) -> Self {
+impl TlsProxy {
+    async fn start(acceptor: TlsAcceptor, backend_port: u16) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let port = listener.local_addr().expect("it is bound").port();
         let task = tokio::spawn(async move {
@@ -62,54 +65,59 @@ impl Terminator {
     }
 }
 
-fn question(target: String, service: &str) -> GrpcQuestion {
-    GrpcQuestion { target, service: service.to_owned(), latency_max: None, ca_file: None, server_name: None }
+fn probe(target: String, service: &str) -> GrpcProbe {
+    GrpcProbe { target, service: service.to_owned(), latency_max: None, ca_file: None, server_name: None }
 }
 
-async fn asked(target: String, service: &str, timeout: Duration) -> Answer {
-    rig::ask(Question::Grpc(question(target, service)), timeout).await
+async fn probe_result(target: String, service: &str, timeout: Duration) -> ProbeResult {
+    harness::run_probe(ProbeRequest::Grpc(probe(target, service)), timeout).await
 }
 
 #[tokio::test]
-async fn what_serves_passes_and_what_does_not_says_so() {
-    let health = Health::start().await;
+async fn only_a_serving_service_passes() {
+    let health = HealthServer::start().await;
     let target = format!("http://127.0.0.1:{}", health.port);
-    passed(asked(target.clone(), "", PATIENT).await);
-    health.reporter.set_service_status("maip.v1.Orders", ServingStatus::Serving).await;
-    passed(asked(target.clone(), "maip.v1.Orders", PATIENT).await);
-    health.reporter.set_service_status("maip.v1.Orders", ServingStatus::NotServing).await;
-    failed(asked(target.clone(), "maip.v1.Orders", PATIENT).await, "NOT_SERVING");
-    failed(asked(target.clone(), "maip.v1.Gone", PATIENT).await, "knows no service");
-    let late = GrpcQuestion { latency_max: Some(Duration::from_nanos(1)), ..question(target, "") };
-    failed(rig::ask(Question::Grpc(late), PATIENT).await, "but only after");
+    assert_passed(probe_result(target.clone(), "", LONG_TIMEOUT).await);
+    health.reporter.set_service_status("shop.v1.Orders", ServingStatus::Serving).await;
+    assert_passed(probe_result(target.clone(), "shop.v1.Orders", LONG_TIMEOUT).await);
+    health.reporter.set_service_status("shop.v1.Orders", ServingStatus::NotServing).await;
+    assert_failed(probe_result(target.clone(), "shop.v1.Orders", LONG_TIMEOUT).await, "NOT_SERVING");
+    assert_failed(probe_result(target.clone(), "shop.v1.Gone", LONG_TIMEOUT).await, "knows no service");
+    let late = GrpcProbe { latency_max: Some(Duration::from_nanos(1)), ..probe(target, "") };
+    assert_failed(harness::run_probe(ProbeRequest::Grpc(late), LONG_TIMEOUT).await, "but only after");
 }
 
 #[tokio::test]
 async fn over_tls_the_certificate_is_verified() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (ours, theirs) = (Authority::new(), Authority::new());
-    ours.write(dir.path(), "ours.pem");
-    theirs.write(dir.path(), "theirs.pem");
-    let health = Health::start().await;
-    let acceptor = TlsAcceptor::from(ours.server(&["localhost"], b"h2"));
-    let Terminator(port, _) = &Terminator::start(acceptor, health.port).await;
-    let asked = async |dir: &Path, ca: &str| {
+    let (trusted_ca, other_ca) = (CertificateAuthority::new(), CertificateAuthority::new());
+    trusted_ca.write(dir.path(), "ours.pem");
+    other_ca.write(dir.path(), "theirs.pem");
+    let health = HealthServer::start().await;
+    let acceptor = TlsAcceptor::from(trusted_ca.server(&["localhost"], b"h2"));
+    let TlsProxy(port, _) = &TlsProxy::start(acceptor, health.port).await;
+    let probe_result = async |dir: &Path, ca: &str| {
         let target = format!("https://localhost:{port}");
-        let question = GrpcQuestion { ca_file: Some(ca.to_owned()), ..question(target, "") };
-        Probes::ask(providers(Vec::new(), Some(dir)).await.as_ref(), &Question::Grpc(question), &region(), PATIENT)
-            .await
+        let probe = GrpcProbe { ca_file: Some(ca.to_owned()), ..probe(target, "") };
+        Probes::probe(
+            providers(Vec::new(), Some(dir)).await.as_ref(),
+            &ProbeRequest::Grpc(probe),
+            &region(),
+            LONG_TIMEOUT,
+        )
+        .await
     };
-    passed(asked(dir.path(), "ours.pem").await);
-    unknown(asked(dir.path(), "theirs.pem").await, "`ca-file`");
+    assert_passed(probe_result(dir.path(), "ours.pem").await);
+    assert_unknown(probe_result(dir.path(), "theirs.pem").await, "`ca-file`");
 }
 
 #[tokio::test]
-async fn what_is_no_grpc_server_fails_in_words_of_its_own() {
-    let http = rig::Server::start(|_| Reply::Text(200, "", "UP")).await;
+async fn a_non_grpc_server_fails_with_a_distinct_message() {
+    let http = harness::Server::start(|_| Reply::Text(200, "", "UP")).await;
     let target = |address: std::net::SocketAddr| format!("http://{address}");
-    let reason = failed(asked(target(http.address), "", PATIENT).await, "");
+    let reason = assert_failed(probe_result(target(http.address), "", LONG_TIMEOUT).await, "");
     assert!(reason.contains("HTTP/2") || reason.contains("closed the connection"), "{reason}");
-    failed(asked(target(nobody().await), "", PATIENT).await, "refused the connection");
-    let silent = rig::Server::start(|_| Reply::Silence).await;
-    failed(asked(target(silent.address), "", SHORT).await, "within 300 ms");
+    assert_failed(probe_result(target(unused_address().await), "", LONG_TIMEOUT).await, "refused the connection");
+    let silent = harness::Server::start(|_| Reply::Hang).await;
+    assert_failed(probe_result(target(silent.address), "", SHORT_TIMEOUT).await, "within 300 ms");
 }

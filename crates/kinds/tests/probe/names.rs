@@ -8,14 +8,16 @@ use hickory_proto::rr::rdata::{A, CNAME, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use mesh_core::manifest::DnsRecord;
 use mesh_provider_api::Probes;
-use mesh_provider_api::probe::{Answer, DnsQuestion, Question};
+use mesh_provider_api::probe::{DnsProbe, ProbeRequest, ProbeResult};
 use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;
 
-use super::rig::{PATIENT, Reply, SHORT, Server, failed, get, passed, providers, region, unknown};
+use super::harness::{
+    LONG_TIMEOUT, Reply, SHORT_TIMEOUT, Server, assert_failed, assert_passed, assert_unknown, get, providers, region,
+};
 
 #[derive(Clone, Debug)]
-enum Says {
+enum DnsReply {
     Values(Vec<RData>),
     Code(ResponseCode),
     Nothing,
@@ -33,22 +35,22 @@ impl Drop for NameServer {
 }
 
 impl NameServer {
-    async fn start(says: impl Fn(&str, RecordType) -> Says + Send + Sync + 'static) -> Self {
+    async fn start(reply: impl Fn(&str, RecordType) -> DnsReply + Send + Sync + 'static) -> Self {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let address = socket.local_addr().expect("it is bound");
         let task = tokio::spawn(async move {
             let mut buffer = [0u8; 1500];
             while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
-                let asked = Message::from_vec(&buffer[..length]).expect("a DNS message");
-                let query = asked.queries.first().expect("one question").clone();
+                let request = Message::from_vec(&buffer[..length]).expect("a DNS message");
+                let query = request.queries.first().expect("one question").clone();
                 let name = query.name().to_ascii().trim_end_matches('.').to_owned();
-                let mut response = Message::response(asked.metadata.id, OpCode::Query);
+                let mut response = Message::response(request.metadata.id, OpCode::Query);
                 match says(&name, query.query_type()) {
-                    Says::Values(values) => values.into_iter().for_each(|data| {
+                    DnsReply::Values(values) => values.into_iter().for_each(|data| {
                         response.add_answer(Record::from_rdata(query.name().clone(), 60, data));
                     }),
-                    Says::Code(code) => response.metadata.response_code = code,
-                    Says::Nothing => continue,
+                    DnsReply::Code(code) => response.metadata.response_code = code,
+                    DnsReply::Nothing => continue,
                 }
                 response.add_query(query);
                 let _ = socket.send_to(&response.to_vec().expect("it can be written"), from).await;
@@ -57,55 +59,62 @@ impl NameServer {
         Self { address, task }
     }
 
-    async fn always(says: Says) -> Self {
+    async fn always(reply: DnsReply) -> Self {
         Self::start(move |_, _| says.clone()).await
     }
 }
 
-fn local(kind: RecordType) -> Says {
-    Says::Values(if kind == RecordType::A { vec![RData::A(A(Ipv4Addr::LOCALHOST))] } else { Vec::new() })
+fn local(kind: RecordType) -> DnsReply {
+    DnsReply::Values(if kind == RecordType::A { vec![RData::A(A(Ipv4Addr::LOCALHOST))] } else { Vec::new() })
 }
 
-async fn http_by(nameservers: Vec<SocketAddr>, port: u16, timeout: Duration) -> Answer {
-    let asker = providers(nameservers, None).await;
-    let question = Question::Http(get(format!("http://api.example.com:{port}/")));
-    Probes::ask(asker.as_ref(), &question, &region(), timeout).await
+async fn probe_via(nameservers: Vec<SocketAddr>, port: u16, timeout: Duration) -> ProbeResult {
+    let prober = providers(nameservers, None).await;
+    let probe = ProbeRequest::Http(get(format!("http://api.example.com:{port}/")));
+    Probes::probe(prober.as_ref(), &probe, &region(), timeout).await
 }
 
 #[tokio::test]
-async fn a_name_that_does_not_resolve_is_the_targets_and_a_resolver_that_does_not_answer_is_not() {
+async fn an_unresolvable_name_fails_and_an_unresponsive_resolver_is_unknown() {
     let server = Server::start(|_| Reply::Text(200, "", "UP")).await;
     let port = server.address.port();
-    let by = async |says: Says, timeout| http_by(vec![NameServer::always(says).await.address], port, timeout).await;
+    let probe_with =
+        async |reply: DnsReply, timeout| probe_via(vec![NameServer::always(says).await.address], port, timeout).await;
 
     let resolving = NameServer::start(|_, kind| local(kind)).await;
-    passed(http_by(vec![resolving.address], port, PATIENT).await);
-    let gone = NameServer::always(Says::Code(ResponseCode::NXDomain)).await;
-    failed(http_by(vec![gone.address], port, PATIENT).await, "does not resolve");
-    let empty = NameServer::always(Says::Values(Vec::new())).await;
-    failed(http_by(vec![empty.address], port, PATIENT).await, "does not resolve");
+    assert_passed(probe_via(vec![resolving.address], port, LONG_TIMEOUT).await);
+    let gone = NameServer::always(DnsReply::Code(ResponseCode::NXDomain)).await;
+    assert_failed(probe_via(vec![gone.address], port, LONG_TIMEOUT).await, "does not resolve");
+    let empty = NameServer::always(DnsReply::Values(Vec::new())).await;
+    assert_failed(probe_via(vec![empty.address], port, LONG_TIMEOUT).await, "does not resolve");
     for code in [ResponseCode::ServFail, ResponseCode::Refused] {
-        let broken = NameServer::always(Says::Code(code)).await;
-        unknown(http_by(vec![broken.address], port, PATIENT).await, "no resolver answered for api.example.com");
+        let broken = NameServer::always(DnsReply::Code(code)).await;
+        assert_unknown(
+            probe_via(vec![broken.address], port, LONG_TIMEOUT).await,
+            "no resolver answered for api.example.com",
+        );
     }
-    let silent = NameServer::always(Says::Nothing).await;
-    unknown(http_by(vec![silent.address], port, SHORT).await, "no resolver answered for api.example.com");
+    let silent = NameServer::always(DnsReply::Nothing).await;
+    assert_unknown(
+        probe_via(vec![silent.address], port, SHORT_TIMEOUT).await,
+        "no resolver answered for api.example.com",
+    );
     // Its socket is closed by now.
-    unknown(by(Says::Nothing, PATIENT).await, "no resolver answered");
+    assert_unknown(probe_with(DnsReply::Nothing, LONG_TIMEOUT).await, "no resolver answered");
 }
 
 #[tokio::test]
-async fn one_resolver_that_is_well_is_enough() {
+async fn one_healthy_resolver_is_enough() {
     let server = Server::start(|_| Reply::Text(200, "", "UP")).await;
-    let silent = NameServer::always(Says::Nothing).await;
-    let broken = NameServer::always(Says::Code(ResponseCode::ServFail)).await;
-    let well = NameServer::start(|_, kind| local(kind)).await;
-    let all = vec![silent.address, broken.address, well.address];
-    passed(http_by(all, server.address.port(), PATIENT).await);
+    let silent = NameServer::always(DnsReply::Nothing).await;
+    let broken = NameServer::always(DnsReply::Code(ResponseCode::ServFail)).await;
+    let healthy = NameServer::start(|_, kind| local(kind)).await;
+    let all = vec![silent.address, broken.address, healthy.address];
+    assert_passed(probe_via(all, server.address.port(), LONG_TIMEOUT).await);
 }
 
-fn question(server: Option<SocketAddr>, record: DnsRecord, answer: Option<&str>) -> Question {
-    Question::Dns(DnsQuestion {
+fn probe(server: Option<SocketAddr>, record: DnsRecord, answer: Option<&str>) -> ProbeRequest {
+    ProbeRequest::Dns(DnsProbe {
         name: "api.example.com".to_owned(),
         server: server.map(|address| address.to_string()),
         record,
@@ -114,10 +123,10 @@ fn question(server: Option<SocketAddr>, record: DnsRecord, answer: Option<&str>)
 }
 
 #[tokio::test]
-async fn a_record_is_there_and_holds_the_value() {
+async fn a_record_must_exist_and_contain_the_value() {
     let zone = NameServer::start(|_, kind| {
         let target = Name::from_ascii("WEB.example.net.").expect("a name");
-        Says::Values(match kind {
+        DnsReply::Values(match kind {
             RecordType::A => [1, 2].map(|last| RData::A(A(Ipv4Addr::new(192, 0, 2, last)))).to_vec(),
             RecordType::CNAME => vec![RData::CNAME(CNAME(target))],
             RecordType::TXT => vec![RData::TXT(TXT::new(vec!["v=".to_owned(), "1".to_owned()]))],
@@ -126,31 +135,31 @@ async fn a_record_is_there_and_holds_the_value() {
     })
     .await;
     for server in [Some(zone.address), None] {
-        let asker = providers(vec![zone.address], None).await;
-        let ask = async |record, answer| {
-            Probes::ask(asker.as_ref(), &question(server, record, answer), &region(), PATIENT).await
+        let prober = providers(vec![zone.address], None).await;
+        let run_probe = async |record, answer| {
+            Probes::probe(prober.as_ref(), &probe(server, record, answer), &region(), LONG_TIMEOUT).await
         };
-        passed(ask(DnsRecord::A, None).await);
-        passed(ask(DnsRecord::A, Some("192.0.2.2")).await);
-        passed(ask(DnsRecord::Cname, Some("web.example.net.")).await);
-        passed(ask(DnsRecord::Txt, Some("v=1")).await);
-        let reason = failed(ask(DnsRecord::A, Some("192.0.2.9")).await, "not 192.0.2.9");
+        assert_passed(run_probe(DnsRecord::A, None).await);
+        assert_passed(run_probe(DnsRecord::A, Some("192.0.2.2")).await);
+        assert_passed(run_probe(DnsRecord::Cname, Some("web.example.net.")).await);
+        assert_passed(run_probe(DnsRecord::Txt, Some("v=1")).await);
+        let reason = assert_failed(run_probe(DnsRecord::A, Some("192.0.2.9")).await, "not 192.0.2.9");
         assert!(reason.contains("192.0.2.1, 192.0.2.2"), "{reason}");
-        failed(ask(DnsRecord::Aaaa, None).await, "has no AAAA record");
+        assert_failed(run_probe(DnsRecord::Aaaa, None).await, "has no AAAA record");
     }
 }
 
 #[tokio::test]
-async fn a_name_server_in_question_fails_by_itself_and_a_resolver_does_not() {
-    let silent = NameServer::always(Says::Nothing).await;
-    let broken = NameServer::always(Says::Code(ResponseCode::ServFail)).await;
-    let asker = providers(vec![silent.address], None).await;
-    let ask = async |server: Option<SocketAddr>| {
-        Probes::ask(asker.as_ref(), &question(server, DnsRecord::A, None), &region(), SHORT).await
+async fn an_unresponsive_target_server_fails_and_an_unresponsive_resolver_is_unknown() {
+    let silent = NameServer::always(DnsReply::Nothing).await;
+    let broken = NameServer::always(DnsReply::Code(ResponseCode::ServFail)).await;
+    let prober = providers(vec![silent.address], None).await;
+    let run_probe = async |server: Option<SocketAddr>| {
+        Probes::probe(prober.as_ref(), &probe(server, DnsRecord::A, None), &region(), SHORT_TIMEOUT).await
     };
-    failed(ask(Some(silent.address)).await, "gave no answer within 300 ms");
-    unknown(ask(None).await, "no resolver answered");
-    let asked = question(Some(broken.address), DnsRecord::A, None);
-    let reason = failed(Probes::ask(asker.as_ref(), &asked, &region(), PATIENT).await, "answered");
+    assert_failed(run_probe(Some(silent.address)).await, "gave no answer within 300 ms");
+    assert_unknown(run_probe(None).await, "no resolver answered");
+    let request = probe(Some(broken.address), DnsRecord::A, None);
+    let reason = assert_failed(Probes::probe(prober.as_ref(), &request, &region(), LONG_TIMEOUT).await, "answered");
     assert!(reason.to_lowercase().contains("server failure") || reason.contains("SERVFAIL"), "{reason}");
 }

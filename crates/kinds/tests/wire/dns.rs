@@ -28,7 +28,7 @@ impl DnsStub {
         let by_udp = tokio::spawn(async move {
             let mut buffer = [0u8; 1500];
             while let Ok((length, from)) = udp.recv_from(&mut buffer).await {
-                let mut response = answer(&buffer[..length], &for_udp);
+                let mut response = respond(&buffer[..length], &for_udp);
                 if only_tcp {
                     response.answers.clear();
                     response.metadata.truncation = true;
@@ -39,9 +39,9 @@ impl DnsStub {
         let by_tcp = tokio::spawn(async move {
             while let Ok((mut stream, _)) = tcp.accept().await {
                 let length = stream.read_u16().await.expect("a length");
-                let mut question = vec![0u8; usize::from(length)];
-                stream.read_exact(&mut question).await.expect("a question");
-                let response = answer(&question, &for_tcp).to_vec().expect("it can be written");
+                let mut request = vec![0u8; usize::from(length)];
+                stream.read_exact(&mut request).await.expect("a question");
+                let response = respond(&request, &for_tcp).to_vec().expect("it can be written");
                 let length = u16::try_from(response.len()).expect("it is short");
                 stream.write_all(&[&length.to_be_bytes()[..], &response].concat()).await.expect("it is read");
             }
@@ -61,10 +61,10 @@ async fn bind_both() -> (UdpSocket, TcpListener) {
     panic!("no port is free for both UDP and TCP");
 }
 
-fn answer(question: &[u8], value: &str) -> Message {
-    let question = Message::from_vec(question).expect("a DNS message");
-    let query = question.queries.first().expect("one question").clone();
-    let mut response = Message::response(question.metadata.id, OpCode::Query);
+fn respond(request: &[u8], value: &str) -> Message {
+    let request = Message::from_vec(request).expect("a DNS message");
+    let query = request.queries.first().expect("one question").clone();
+    let mut response = Message::response(request.metadata.id, OpCode::Query);
     let data = match query.query_type() {
         RecordType::TXT => Some(RData::TXT(TXT::new(vec![value.to_owned()]))),
         RecordType::A => Some(RData::A(A(Ipv4Addr::LOCALHOST))),

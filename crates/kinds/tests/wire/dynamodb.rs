@@ -1,17 +1,17 @@
 //! DynamoDB as it answers.
 
-use mesh_core::kinds::dynamodb::{DynamodbGlobalTable, Step};
+use mesh_core::kinds::dynamodb::{DynamodbGlobalTable, DynamodbStep};
 use mesh_core::kinds::{ResourceStep, StepParams};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Action;
-use mesh_core::plan::job::Observation;
+use mesh_core::plan::job::ResourceObservation;
 use mesh_provider_api::Provider;
 
 use super::jobs::job;
 use super::stub::{Reply, Stub};
 
 #[tokio::test]
-async fn the_replicas_of_a_global_table_of_the_first_version_are_asked_for_and_never_taken_for_none() {
+async fn the_replicas_of_a_legacy_global_table_are_requested_separately() {
     let stub = Stub::start(|request| {
         let body = match request.head.contains("DescribeGlobalTable") {
             true => {
@@ -28,9 +28,10 @@ async fn the_replicas_of_a_global_table_of_the_first_version_are_asked_for_and_n
         let from = RegionId::new(from).expect("a region");
         let here = RegionId::new("us-west-2").expect("a region");
         let table = DynamodbGlobalTable { table: "orders".to_owned(), regions: [from.clone(), here.clone()].into() };
-        let act = ResourceStep::DynamodbGlobalTable(StepParams::new(table, Step::Check, &from, &here));
-        let look = job("dynamodb-check-orders", Action::Resource(act));
-        let seen = providers.observe(&look, None).await;
-        assert_eq!(matches!(seen, Observation::Satisfied { .. }), is_replica, "{seen:?}");
+        let resource_step =
+            ResourceStep::DynamodbGlobalTable(StepParams::new(table, DynamodbStep::Check, &from, &here));
+        let preflight = job("dynamodb-check-orders", Action::Resource(resource_step));
+        let observation = providers.observe(&preflight, None).await;
+        assert_eq!(matches!(observation, ResourceObservation::Satisfied { .. }), is_replica, "{observation:?}");
     }
 }

@@ -1,6 +1,6 @@
 //! How a mutating call ends when the exchange does not go well: what was certainly not sent, and all the rest.
 
-use mesh_core::plan::job::{CallResult, Observation};
+use mesh_core::plan::job::{CallResult, ResourceObservation};
 use mesh_provider_api::Provider;
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -18,7 +18,7 @@ async fn a_refused_connection_was_not_applied() {
     drop(listener);
     let providers = providers_at(&format!("http://{address}"), Vec::new()).await;
     for job in [jobs::promote(), jobs::replace(), jobs::notify("ops.fifo")] {
-        assert!(matches!(providers.observe(&job, None).await, Observation::Unreadable { .. }), "{}", job.step);
+        assert!(matches!(providers.observe(&job, None).await, ResourceObservation::Unreadable { .. }), "{}", job.step);
     }
     let result = providers.call(&jobs::promote(), "{}").await;
     assert!(matches!(result, CallResult::NotApplied { .. }), "{result:?}");
@@ -29,16 +29,16 @@ async fn nothing_is_sent_once_permission_has_ended_whatever_was_decided_before()
     let stub = Stub::start(|_| Reply::Text(500, String::new())).await;
     let providers = stub.providers().await;
     for job in [jobs::promote(), jobs::fence(), jobs::notify("ops.fifo")] {
-        let ended = std::sync::Arc::new(|| false);
-        let result = mesh_provider_api::permit::while_permitted(ended, providers.call(&job, "{}")).await;
+        let expired = std::sync::Arc::new(|| false);
+        let result = mesh_provider_api::permit::while_permitted(expired, providers.call(&job, "{}")).await;
         assert!(matches!(result, CallResult::NotApplied { .. }), "{}: {result:?}", job.step);
-        assert!(stub.seen().is_empty(), "{}: it was sent", job.step);
+        assert!(stub.requests().is_empty(), "{}: it was sent", job.step);
     }
     let result = mesh_provider_api::permit::while_permitted(std::sync::Arc::new(|| true), async {
         providers.call(&jobs::promote(), "{}").await
     });
     assert!(matches!(result.await, CallResult::Unknown { .. }));
-    assert_eq!(stub.seen().len(), 1);
+    assert_eq!(stub.requests().len(), 1);
 }
 
 #[tokio::test]
@@ -63,15 +63,15 @@ async fn a_connection_lost_after_sending_is_unknown_and_nothing_is_sent_again() 
     let stub = Stub::start(|_| Reply::Close).await;
     let result = stub.providers().await.call(&jobs::promote(), "{}").await;
     assert!(matches!(result, CallResult::Unknown { .. }), "{result:?}");
-    assert_eq!(stub.seen().len(), 1, "one call is one request");
+    assert_eq!(stub.requests().len(), 1, "one call is one request");
 }
 
 #[tokio::test]
 async fn a_reply_that_never_comes_is_unknown_and_nothing_is_sent_again() {
-    let stub = Stub::start(|_| Reply::Silence).await;
+    let stub = Stub::start(|_| Reply::Hang).await;
     let result = stub.providers().await.call(&jobs::promote(), "{}").await;
     assert!(matches!(result, CallResult::Unknown { .. }), "{result:?}");
-    assert_eq!(stub.seen().len(), 1, "one call is one request");
+    assert_eq!(stub.requests().len(), 1, "one call is one request");
 }
 
 #[tokio::test]
@@ -94,19 +94,19 @@ async fn an_error_is_read_by_its_code_and_never_retried() {
         (400, "InvalidParameterValue", "rejected"),
     ] {
         let stub = Stub::start(move |_| Reply::Text(status, error(code))).await;
-        let ended = match stub.providers().await.call(&jobs::promote(), "{}").await {
+        let result = match stub.providers().await.call(&jobs::promote(), "{}").await {
             CallResult::Accepted { .. } => "accepted",
             CallResult::NotApplied { .. } => "not-applied",
             CallResult::Rejected { .. } => "rejected",
             CallResult::Unknown { .. } => "unknown",
         };
-        assert_eq!(ended, expected, "{status} {code}");
-        assert_eq!(stub.seen().len(), 1, "{code}: one call is one request");
+        assert_eq!(result, expected, "{status} {code}");
+        assert_eq!(stub.requests().len(), 1, "{code}: one call is one request");
     }
 }
 
 #[tokio::test]
-async fn a_look_that_fails_blocks_only_when_a_person_has_to_act() {
+async fn a_failed_read_blocks_only_when_an_operator_has_to_act() {
     for (status, code, expected) in [
         (400, "Throttling", "unreadable"),
         (500, "InternalFailure", "unreadable"),
@@ -114,13 +114,13 @@ async fn a_look_that_fails_blocks_only_when_a_person_has_to_act() {
         (403, "AccessDenied", "denied"),
     ] {
         let stub = Stub::start(move |_| Reply::Text(status, error(code))).await;
-        let seen = match stub.providers().await.observe(&jobs::fence(), None).await {
-            Observation::Unreadable { .. } => "unreadable",
-            Observation::Blocked { .. } => "blocked",
-            Observation::Denied { .. } => "denied",
+        let observation = match stub.providers().await.observe(&jobs::fence(), None).await {
+            ResourceObservation::Unreadable { .. } => "unreadable",
+            ResourceObservation::Blocked { .. } => "blocked",
+            ResourceObservation::Denied { .. } => "denied",
             _ => "other",
         };
-        assert_eq!(seen, expected, "{status} {code}");
+        assert_eq!(observation, expected, "{status} {code}");
     }
 }
 
@@ -130,7 +130,7 @@ async fn an_agent_acts_on_databases_of_its_own_region_alone() {
     let providers = stub.providers().await;
     let mut job = jobs::promote();
     job.region = mesh_core::model::ids::RegionId::new("us-east-1").expect("a region");
-    assert!(matches!(providers.observe(&job, None).await, Observation::Blocked { .. }));
+    assert!(matches!(providers.observe(&job, None).await, ResourceObservation::Blocked { .. }));
     assert!(matches!(providers.call(&job, "{}").await, CallResult::Rejected { .. }));
-    assert!(stub.seen().is_empty(), "nothing may be sent");
+    assert!(stub.requests().is_empty(), "nothing may be sent");
 }

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use mesh_core::kinds::dns::DnsStep;
-use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::plan::job::{CallResult, Observation};
+use mesh_core::manifest::{RecordData, RecordKind, RecordSet, RoutingPolicy};
+use mesh_core::plan::job::{CallResult, ResourceObservation};
 use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::Provider;
 use mesh_provider_api::config::AwsConfig;
@@ -13,7 +13,7 @@ use super::dns::DnsStub;
 use super::jobs;
 use super::stub::{Reply, Request, Stub, providers_at, providers_in};
 
-fn listed(token: &str, target: &str) -> String {
+fn list_response(token: &str, target: &str) -> String {
     format!(
         "<ListResourceRecordSetsResponse xmlns=\"https://route53.amazonaws.com/doc/2013-04-01/\">\
          <ResourceRecordSets>\
@@ -45,20 +45,20 @@ async fn a_move_deletes_what_was_observed_and_is_done_when_in_sync() {
             200,
             match is_post(request) {
                 true => change("ChangeResourceRecordSetsResponse", "PENDING"),
-                false => listed("6.40", "use1"),
+                false => list_response("6.40", "use1"),
             },
         )
     })
     .await;
     let providers = stub.providers().await;
-    let Observation::Ready { before } = providers.observe(&jobs::replace(), None).await else {
+    let ResourceObservation::Ready { before } = providers.observe(&jobs::replace(), None).await else {
         panic!("it can be moved");
     };
     let CallResult::Accepted { reference } = providers.call(&jobs::replace(), &before).await else {
         panic!("it was accepted");
     };
     assert_eq!(reference, "/change/C1");
-    let posts = stub.seen_with("POST ");
+    let posts = stub.requests_with("POST ");
     assert_eq!(posts.len(), 1);
     assert!(posts[0].head.contains("/us-east-1/route53/aws4_request"), "Route 53 is signed for us-east-1");
     let body = &posts[0].body;
@@ -76,32 +76,40 @@ async fn a_move_deletes_what_was_observed_and_is_done_when_in_sync() {
                 200,
                 match request.head.contains("/change/C1") {
                     true => change("GetChangeResponse", status),
-                    false => listed("7.12", "usw2"),
+                    false => list_response("7.12", "usw2"),
                 },
             )
         })
         .await;
         let observed = stub.providers().await.observe(&jobs::replace(), Some(&reference)).await;
-        assert_eq!(matches!(observed, Observation::Satisfied { .. }), expected, "{status}: {observed:?}");
-        assert_eq!(matches!(observed, Observation::Pending { .. }), !expected, "{status}: {observed:?}");
+        assert_eq!(matches!(observed, ResourceObservation::Satisfied { .. }), expected, "{status}: {observed:?}");
+        assert_eq!(matches!(observed, ResourceObservation::Pending { .. }), !expected, "{status}: {observed:?}");
     }
 }
 
 #[tokio::test]
 async fn a_lost_reply_is_settled_by_the_name_servers() {
-    let stub = Stub::start(|_| Reply::Text(200, listed("7.12", "usw2"))).await;
+    let stub = Stub::start(|_| Reply::Text(200, list_response("7.12", "usw2"))).await;
     for (first, second, expected) in [("6.40", "7.12", false), ("7.12", "7.12", true)] {
         let servers = [DnsStub::start(first, false).await, DnsStub::start(second, true).await];
         let addresses = servers.iter().map(|server| server.address).collect();
         let providers = providers_at(&stub.endpoint(), addresses).await;
         let observed = providers.observe(&jobs::replace(), None).await;
-        assert_eq!(matches!(observed, Observation::Satisfied { .. }), expected, "{first} {second}: {observed:?}");
-        assert_eq!(matches!(observed, Observation::Pending { .. }), !expected, "{first} {second}: {observed:?}");
+        assert_eq!(
+            matches!(observed, ResourceObservation::Satisfied { .. }),
+            expected,
+            "{first} {second}: {observed:?}"
+        );
+        assert_eq!(
+            matches!(observed, ResourceObservation::Pending { .. }),
+            !expected,
+            "{first} {second}: {observed:?}"
+        );
     }
 }
 
 #[tokio::test]
-async fn a_batch_made_from_a_stale_look_may_be_made_again_and_a_wrong_one_may_not() {
+async fn a_stale_batch_may_be_retried_and_an_invalid_one_may_not() {
     for (message, stale) in [
         ("Tried to delete resource record set [name='_mesh.api.example.com.', type='TXT'] but it was not found", true),
         (
@@ -129,11 +137,11 @@ async fn a_batch_made_from_a_stale_look_may_be_made_again_and_a_wrong_one_may_no
             let body = messages.clone();
             let stub = Stub::start(move |request| match is_post(request) {
                 true => Reply::Text(400, body.clone()),
-                false => Reply::Text(200, listed("6.40", "use1")),
+                false => Reply::Text(200, list_response("6.40", "use1")),
             })
             .await;
             let providers = stub.providers().await;
-            let Observation::Ready { before } = providers.observe(&jobs::replace(), None).await else {
+            let ResourceObservation::Ready { before } = providers.observe(&jobs::replace(), None).await else {
                 panic!("it can be moved");
             };
             let result = providers.call(&jobs::replace(), &before).await;
@@ -144,20 +152,20 @@ async fn a_batch_made_from_a_stale_look_may_be_made_again_and_a_wrong_one_may_no
 }
 
 #[tokio::test]
-async fn a_look_that_was_throttled_is_repeated() {
-    let asked = AtomicUsize::new(0);
-    let stub = Stub::start(move |_| match asked.fetch_add(1, Ordering::SeqCst) {
+async fn a_throttled_read_is_retried() {
+    let requests = AtomicUsize::new(0);
+    let stub = Stub::start(move |_| match requests.fetch_add(1, Ordering::SeqCst) {
         0 | 1 => Reply::Text(
             400,
             "<ErrorResponse><Error><Code>Throttling</Code><Message>Rate exceeded</Message></Error></ErrorResponse>"
                 .to_owned(),
         ),
-        _ => Reply::Text(200, listed("6.40", "use1")),
+        _ => Reply::Text(200, list_response("6.40", "use1")),
     })
     .await;
     let observed = stub.providers().await.observe(&jobs::replace(), None).await;
-    assert!(matches!(observed, Observation::Ready { .. }), "{observed:?}");
-    assert_eq!(stub.seen().len(), 3);
+    assert!(matches!(observed, ResourceObservation::Ready { .. }), "{observed:?}");
+    assert_eq!(stub.requests().len(), 3);
 }
 
 /// A precaution that fails is no reason to stay in a region that is down.
@@ -168,31 +176,31 @@ async fn protections_that_nobody_can_read_stop_no_failover() {
     let sets = vec![RecordSet {
         kind: RecordKind::A,
         set_identifier: None,
-        routing: Routing::Simple,
+        routing: RoutingPolicy::Simple,
         health_check_id: None,
         data: RecordData::Values { ttl_seconds: 60, values: vec!["192.0.2.1".to_owned()] },
     }];
     let (zone_id, record) = ("Z1".to_owned(), "api.example.com".to_owned());
-    let look = jobs::job(
+    let preflight = jobs::job(
         "route53-check-api",
         Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { zone_id, record, sets })),
     );
     for status in [400, 403, 500] {
         let stub = Stub::start(move |request| match &request.head {
             head if head.contains("/rrsetprotection") => Reply::Text(status, "<ErrorResponse/>".to_owned()),
-            head if head.contains("/rrset") => Reply::Text(200, listed("6.40", "use1")),
+            head if head.contains("/rrset") => Reply::Text(200, list_response("6.40", "use1")),
             _ => Reply::Text(200, zone.to_owned()),
         })
         .await;
-        let seen = stub.providers().await.observe(&look, None).await;
-        let Observation::Satisfied { read_back } = &seen else { panic!("{status}: {seen:?}") };
+        let observation = stub.providers().await.observe(&preflight, None).await;
+        let ResourceObservation::Satisfied { read_back } = &observation else { panic!("{status}: {observation:?}") };
         assert!(read_back.contains("not known whether Route 53 protects"), "{read_back}");
     }
 }
 
 /// Another SDK takes it where its first client was made for: `findings/boto3-sts-region.sh`.
 #[tokio::test]
-async fn a_role_is_taken_in_the_agents_own_region() {
+async fn a_role_is_assumed_in_the_agents_own_region() {
     let stub = Stub::start(|_| Reply::Text(403, String::new())).await;
     let aws = AwsConfig {
         endpoint_url: Some(stub.endpoint()),
@@ -202,9 +210,9 @@ async fn a_role_is_taken_in_the_agents_own_region() {
         ..AwsConfig::default()
     };
     providers_in(aws, Vec::new(), None).await.observe(&jobs::replace(), None).await;
-    let asked = stub.seen_with("Action=AssumeRole");
-    assert!(!asked.is_empty(), "the role is needed for Route 53");
-    for request in asked {
+    let requests = stub.requests_with("Action=AssumeRole");
+    assert!(!requests.is_empty(), "the role is needed for Route 53");
+    for request in requests {
         assert!(request.head.contains("/us-west-2/sts/aws4_request"), "{}", request.head);
     }
 }

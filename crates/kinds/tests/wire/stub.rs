@@ -16,11 +16,11 @@ use crate::Providers;
 pub enum Reply {
     Text(u16, String),
     /// With one header more.
-    Told(u16, &'static str, String),
+    WithHeader(u16, &'static str, String),
     /// Read the request, then close the connection.
     Close,
     /// Read the request, then say nothing.
-    Silence,
+    Hang,
 }
 
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub struct Request {
 
 pub struct Stub {
     pub address: SocketAddr,
-    seen: Arc<Mutex<Vec<Request>>>,
+    requests: Arc<Mutex<Vec<Request>>>,
     task: JoinHandle<()>,
 }
 
@@ -43,26 +43,29 @@ impl Drop for Stub {
 }
 
 impl Stub {
-    pub async fn start(answer: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> Self {
+    pub async fn start(handler: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("it is bound");
-        let seen = Arc::new(Mutex::new(Vec::new()));
-        let (answer, kept) = (Arc::new(answer), Arc::clone(&seen));
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let (handler, recorder) = (Arc::new(answer), Arc::clone(&requests));
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, Arc::clone(&answer), Arc::clone(&kept)));
+                tokio::spawn(serve(stream, Arc::clone(&handler), Arc::clone(&recorder)));
             }
         });
-        Self { address, seen, task }
+        Self { address, requests, task }
     }
 
-    pub fn seen(&self) -> Vec<Request> {
-        self.seen.lock().expect("no holder panics").clone()
+    pub fn requests(&self) -> Vec<Request> {
+        self.requests.lock().expect("no holder panics").clone()
     }
 
     /// Requests whose head or body contains `text`.
-    pub fn seen_with(&self, text: &str) -> Vec<Request> {
-        self.seen().into_iter().filter(|request| request.head.contains(text) || request.body.contains(text)).collect()
+    pub fn requests_with(&self, text: &str) -> Vec<Request> {
+        self.requests()
+            .into_iter()
+            .filter(|request| request.head.contains(text) || request.body.contains(text))
+            .collect()
     }
 
     pub async fn providers(&self) -> Arc<Providers> {
@@ -107,7 +110,7 @@ pub async fn providers_in(
         credentials_dir,
         postgresql: Default::default(),
         hooks: Default::default(),
-        answers_checks: true,
+        serves_health_checks: true,
         programs: Default::default(),
         supervisor: None,
         zones: Default::default(),
@@ -118,16 +121,16 @@ pub async fn providers_in(
 
 async fn serve(
     mut stream: TcpStream,
-    answer: Arc<impl Fn(&Request) -> Reply + Send + Sync>,
-    seen: Arc<Mutex<Vec<Request>>>,
+    handler: Arc<impl Fn(&Request) -> Reply + Send + Sync>,
+    requests: Arc<Mutex<Vec<Request>>>,
 ) {
     while let Some(request) = read_request(&mut stream).await {
         seen.lock().expect("no holder panics").push(request.clone());
         let (status, header, body) = match answer(&request) {
             Reply::Text(status, body) => (status, "x-more: none", body),
-            Reply::Told(status, header, body) => (status, header, body),
+            Reply::WithHeader(status, header, body) => (status, header, body),
             Reply::Close => return,
-            Reply::Silence => {
+            Reply::Hang => {
                 // Until the client gives up and closes.
                 let _ = stream.read(&mut [0u8; 1]).await;
                 return;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use mesh_core::plan::Action;
-use mesh_core::plan::job::{Job, Observation};
+use mesh_core::plan::job::{Job, ResourceObservation};
 use mesh_provider_api::Provider;
 
 use super::dns::DnsStub;
@@ -24,13 +24,13 @@ fn verify(port: u16, consecutive: u32) -> Job {
 }
 
 #[tokio::test]
-async fn a_name_is_verified_as_the_given_servers_resolve_it_and_as_often_as_asked() {
+async fn a_name_is_verified_through_the_configured_resolvers_the_required_number_of_times() {
     let stub = Stub::start(|_| Reply::Text(200, r#"{"region":"us-west-2"}"#.to_owned())).await;
     let dns = DnsStub::start("", false).await;
     let providers = providers_at(&stub.endpoint(), vec![dns.address]).await;
     let observed = providers.observe(&verify(stub.address.port(), 3), None).await;
-    assert!(matches!(observed, Observation::Satisfied { .. }), "{observed:?}");
-    assert_eq!(stub.seen().len(), 3);
+    assert!(matches!(observed, ResourceObservation::Satisfied { .. }), "{observed:?}");
+    assert_eq!(stub.requests().len(), 3);
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn one_wrong_answer_in_a_row_is_not_yet_verified() {
     .await;
     let dns = DnsStub::start("", false).await;
     let providers = providers_at(&stub.endpoint(), vec![dns.address]).await;
-    let Observation::Pending { note } = providers.observe(&verify(stub.address.port(), 3), None).await else {
+    let ResourceObservation::Pending { note } = providers.observe(&verify(stub.address.port(), 3), None).await else {
         panic!("the second answer came from the old region");
     };
     assert!(note.contains("pass 2 of 3") && note.contains("us-east-1"), "{note}");

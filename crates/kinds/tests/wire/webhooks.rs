@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use mesh_core::manifest::{Outlet, Payload};
+use mesh_core::manifest::{Payload, Receiver};
 use mesh_core::model::ids::ServiceId;
 use mesh_core::model::time::Timestamp;
-use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, Alert};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
+use mesh_core::plan::{Action, AlertPayload};
 use mesh_provider_api::Provider;
 use serde_json::{Value, json};
 
@@ -19,113 +19,116 @@ use crate::Providers;
 
 const SECRET: &str = "hunter2";
 
-struct Rig {
+struct Harness {
     stub: Stub,
     providers: Arc<Providers>,
     _files: tempfile::TempDir,
 }
 
 /// `{url}` in the file's text stands for the receiver's.
-async fn rig(file: &str, answer: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> Rig {
+async fn start(file: &str, handler: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> Harness {
     let stub = Stub::start(answer).await;
     let files = tempfile::tempdir().expect("a directory");
     std::fs::write(files.path().join("chat"), file.replace("{url}", &stub.endpoint())).expect("written");
     let providers = providers_with(&stub.endpoint(), Vec::new(), Some(files.path().to_owned())).await;
-    Rig { stub, providers, _files: files }
+    Harness { stub, providers, _files: files }
 }
 
-fn notice(payload: Payload, closes: bool) -> Job {
-    let alert = Alert {
-        service: ServiceId::new("maip").expect("a name"),
-        subject: "maip is down & not moved".to_owned(),
-        message: "a <freeze>\nEvery rule:\n  meshctl why maip".to_owned(),
-        key: "maip/blocked/1700000000000".to_owned(),
-        closes,
+fn notification(payload: Payload, resolves: bool) -> Job {
+    let alert = AlertPayload {
+        service: ServiceId::new("shop").expect("a name"),
+        subject: "shop is down & not moved".to_owned(),
+        message: "a <freeze>\nEvery rule:\n  meshctl why shop".to_owned(),
+        key: "shop/blocked/1700000000000".to_owned(),
+        resolves,
         pages: true,
     };
-    let outlet = Outlet::Webhook { payload, secret: "chat".to_owned() };
-    jobs::job("notify-chat", Action::Notify { outlet, alert })
+    let receiver = Receiver::Webhook { payload, secret: "chat".to_owned() };
+    jobs::job("notify-chat", Action::Notify { receiver, alert })
 }
 
-async fn sent(payload: Payload, closes: bool, file: &str, status: u16) -> (String, Value) {
-    send(notice(payload, closes), file, status).await
+async fn send_notification(payload: Payload, resolves: bool, file: &str, status: u16) -> (String, Value) {
+    send(notification(payload, closes), file, status).await
 }
 
 async fn send(job: Job, file: &str, status: u16) -> (String, Value) {
-    let rig = rig(file, move |_| Reply::Text(status, "ok".to_owned())).await;
-    assert!(matches!(rig.providers.observe(&job, None).await, Observation::Ready { .. }));
-    let result = rig.providers.call(&job, "{}").await;
+    let harness = start(file, move |_| Reply::Text(status, "ok".to_owned())).await;
+    assert!(matches!(harness.providers.observe(&job, None).await, ResourceObservation::Ready { .. }));
+    let result = harness.providers.call(&job, "{}").await;
     assert!(matches!(result, CallResult::Accepted { .. }), "{result:?}");
-    let [request] = <[Request; 1]>::try_from(rig.stub.seen()).expect("one request");
+    let [request] = <[Request; 1]>::try_from(harness.stub.requests()).expect("one request");
     (request.head, serde_json::from_str(&request.body).expect("JSON"))
 }
 
 #[tokio::test]
-async fn slack_gets_a_text_for_phones_and_blocks_without_orders() {
-    let (head, body) = sent(Payload::Slack, false, "{url}/services/T0/B0/hunter2", 200).await;
+async fn slack_gets_a_fallback_text_and_escaped_blocks() {
+    let (head, body) = send_notification(Payload::Slack, false, "{url}/services/T0/B0/hunter2", 200).await;
     assert!(head.starts_with("POST /services/T0/B0/hunter2 HTTP/1.1"), "{head}");
-    assert_eq!(body["text"], "maip is down &amp; not moved");
+    assert_eq!(body["text"], "shop is down &amp; not moved");
     assert_eq!(body["blocks"][0]["type"], "header");
     assert_eq!(body["blocks"][0]["text"]["type"], "plain_text");
     assert_eq!(body["blocks"][1]["text"]["type"], "mrkdwn");
     let text = body["blocks"][1]["text"]["text"].as_str().expect("a text");
-    assert!(text.starts_with("a &lt;freeze&gt;\n") && text.contains("meshctl why maip"), "{text}");
+    assert!(text.starts_with("a &lt;freeze&gt;\n") && text.contains("meshctl why shop"), "{text}");
 }
 
 #[tokio::test]
 async fn teams_gets_an_adaptive_card() {
-    let (_, body) = sent(Payload::Teams, false, "{url}/workflows/1?sig=hunter2", 202).await;
+    let (_, body) = send_notification(Payload::Teams, false, "{url}/workflows/1?sig=hunter2", 202).await;
     assert_eq!(body["type"], "message");
     let attachment = &body["attachments"][0];
     assert_eq!(attachment["contentType"], "application/vnd.microsoft.card.adaptive");
     assert_eq!(attachment["content"]["type"], "AdaptiveCard");
-    assert_eq!(attachment["content"]["body"][0]["text"], "maip is down & not moved");
+    assert_eq!(attachment["content"]["body"][0]["text"], "shop is down & not moved");
 }
 
 #[tokio::test]
 async fn pagerduty_gets_a_trigger_and_a_resolve_with_one_key() {
-    let (head, opened) = sent(Payload::Pagerduty, false, "hunter2\n{url}", 202).await;
+    let (head, triggered) = send_notification(Payload::Pagerduty, false, "hunter2\n{url}", 202).await;
     assert!(head.starts_with("POST /v2/enqueue "), "{head}");
-    assert_eq!((&opened["event_action"], &opened["routing_key"]), (&json!("trigger"), &json!(SECRET)));
-    let payload = &opened["payload"];
-    assert_eq!((&payload["source"], &payload["severity"]), (&json!("maip"), &json!("critical")));
-    assert_eq!(payload["summary"], "maip is down & not moved");
-    let (_, closed) = sent(Payload::Pagerduty, true, "hunter2\n{url}", 202).await;
-    assert_eq!(closed, json!({ "event_action": "resolve", "routing_key": SECRET, "dedup_key": opened["dedup_key"] }));
+    assert_eq!((&triggered["event_action"], &triggered["routing_key"]), (&json!("trigger"), &json!(SECRET)));
+    let payload = &triggered["payload"];
+    assert_eq!((&payload["source"], &payload["severity"]), (&json!("shop"), &json!("critical")));
+    assert_eq!(payload["summary"], "shop is down & not moved");
+    let (_, resolved) = send_notification(Payload::Pagerduty, true, "hunter2\n{url}", 202).await;
+    assert_eq!(
+        resolved,
+        json!({ "event_action": "resolve", "routing_key": SECRET, "dedup_key": triggered["dedup_key"] })
+    );
 }
 
 #[tokio::test]
-async fn opsgenie_gets_an_alias_and_is_closed_by_it() {
-    let (head, opened) = sent(Payload::Opsgenie, false, "hunter2\n{url}", 202).await;
+async fn an_opsgenie_alert_is_resolved_by_its_alias() {
+    let (head, triggered) = send_notification(Payload::Opsgenie, false, "hunter2\n{url}", 202).await;
     assert!(head.starts_with("POST /v2/alerts HTTP") && head.contains("authorization: GenieKey hunter2"), "{head}");
-    assert_eq!((&opened["alias"], &opened["priority"]), (&json!("maip/blocked/1700000000000"), &json!("P1")));
-    let (head, _) = sent(Payload::Opsgenie, true, "hunter2\n{url}", 202).await;
-    let path = "POST /v2/alerts/maip%2Fblocked%2F1700000000000/close?identifierType=alias HTTP";
+    assert_eq!((&triggered["alias"], &triggered["priority"]), (&json!("shop/blocked/1700000000000"), &json!("P1")));
+    let (head, _) = send_notification(Payload::Opsgenie, true, "hunter2\n{url}", 202).await;
+    let path = "POST /v2/alerts/shop%2Fblocked%2F1700000000000/close?identifierType=alias HTTP";
     assert!(head.starts_with(path), "{head}");
 }
 
 /// What a service wants to find in a body: texts that must be there and not be empty, each with its most characters, and the
 /// most bytes of the whole.
-struct Published {
+struct PayloadLimits {
     payload: Payload,
-    closes: bool,
+    resolves: bool,
     texts: &'static [(&'static str, usize)],
     bytes_max: usize,
 }
 
-const PUBLISHED: [Published; 6] = [
+const PAYLOAD_LIMITS: [PayloadLimits; 6] = [
     // https://docs.slack.dev/reference/block-kit/blocks/header-block and .../section-block; `text` as of `chat.postMessage`.
-    Published {
+    PayloadLimits {
         payload: Payload::Slack,
-        closes: false,
+        resolves: false,
         texts: &[("/text", 40_000), ("/blocks/0/text/text", 150), ("/blocks/1/text/text", 3_000)],
         bytes_max: usize::MAX,
     },
     // https://learn.microsoft.com/microsoftteams/platform/webhooks-and-connectors/how-to/add-incoming-webhook: 28 KB. What a card
     // needs is in http://adaptivecards.io/schemas/adaptive-card.json.
-    Published {
+    PayloadLimits {
         payload: Payload::Teams,
-        closes: false,
+        resolves: false,
         texts: &[
             ("/attachments/0/contentType", usize::MAX),
             ("/attachments/0/content/type", usize::MAX),
@@ -137,9 +140,9 @@ const PUBLISHED: [Published; 6] = [
     },
     // https://developer.pagerduty.com/api-reference/reference/events-v2/openapiv3.json/paths/~1enqueue/post, and "Events API v2
     // Overview" for the size of an event.
-    Published {
+    PayloadLimits {
         payload: Payload::Pagerduty,
-        closes: false,
+        resolves: false,
         texts: &[
             ("/routing_key", 32),
             ("/event_action", usize::MAX),
@@ -150,16 +153,16 @@ const PUBLISHED: [Published; 6] = [
         ],
         bytes_max: 512 * 1024,
     },
-    Published {
+    PayloadLimits {
         payload: Payload::Pagerduty,
-        closes: true,
+        resolves: true,
         texts: &[("/routing_key", 32), ("/event_action", usize::MAX), ("/dedup_key", 255)],
         bytes_max: 512 * 1024,
     },
     // https://docs.opsgenie.com/docs/alert-api, "Create Alert" and "Close Alert".
-    Published {
+    PayloadLimits {
         payload: Payload::Opsgenie,
-        closes: false,
+        resolves: false,
         texts: &[
             ("/message", 130),
             ("/alias", 512),
@@ -170,19 +173,19 @@ const PUBLISHED: [Published; 6] = [
         ],
         bytes_max: usize::MAX,
     },
-    Published {
+    PayloadLimits {
         payload: Payload::Opsgenie,
-        closes: true,
+        resolves: true,
         texts: &[("/source", 100), ("/note", 25_000)],
         bytes_max: usize::MAX,
     },
 ];
 
 #[tokio::test]
-async fn the_longest_notice_keeps_to_the_published_limits_of_each_service() {
-    for Published { payload, closes, texts, bytes_max } in PUBLISHED {
-        let mut job = notice(payload, closes);
-        let Action::Notify { alert, .. } = &mut job.action else { panic!("a notice") };
+async fn the_longest_notification_keeps_to_the_published_limits_of_each_service() {
+    for PayloadLimits { payload, resolves, texts, bytes_max } in PAYLOAD_LIMITS {
+        let mut job = notification(payload, resolves);
+        let Action::Notify { alert, .. } = &mut job.action else { panic!("a notification") };
         // Four bytes, two in JSON, and what Slack wants to be escaped.
         (alert.subject, alert.message) = ("🔥\"&\n".repeat(2_000), "🔥\"&\n".repeat(20_000));
         alert.key = "ü".repeat(1_000);
@@ -199,15 +202,15 @@ async fn the_longest_notice_keeps_to_the_published_limits_of_each_service() {
 }
 
 #[tokio::test]
-async fn a_receiver_of_ones_own_gets_plain_fields_and_a_key() {
-    let (head, body) = sent(Payload::Json, false, "{url}/mesh", 204).await;
-    assert!(head.contains("idempotency-key: maip-g7/notify-chat"), "{head}");
-    assert_eq!((&body["service"], &body["severity"]), (&json!("maip"), &json!("page")));
+async fn a_custom_receiver_gets_plain_fields_and_an_idempotency_key() {
+    let (head, body) = send_notification(Payload::Json, false, "{url}/mesh", 204).await;
+    assert!(head.contains("idempotency-key: shop-g7/notify-chat"), "{head}");
+    assert_eq!((&body["service"], &body["severity"]), (&json!("shop"), &json!("page")));
 }
 
 #[tokio::test]
-async fn each_answer_says_whether_the_notice_may_be_sent_again() {
-    for (status, wanted) in [
+async fn the_status_decides_whether_a_notification_may_be_resent() {
+    for (status, expected) in [
         (500, "not applied"),
         (503, "not applied"),
         (429, "not applied"),
@@ -217,54 +220,55 @@ async fn each_answer_says_whether_the_notice_may_be_sent_again() {
         (400, "rejected"),
         (302, "rejected"),
     ] {
-        let rig = rig("{url}/x/hunter2", move |_| Reply::Text(status, "no".to_owned())).await;
-        let result = rig.providers.call(&notice(Payload::Slack, false), "{}").await;
-        let (seen, reason) = match &result {
+        let harness = start("{url}/x/hunter2", move |_| Reply::Text(status, "no".to_owned())).await;
+        let result = harness.providers.call(&notification(Payload::Slack, false), "{}").await;
+        let (outcome, reason) = match &result {
             CallResult::NotApplied { reason } => ("not applied", reason),
             CallResult::Unknown { reason } => ("unknown", reason),
             CallResult::Rejected { reason } => ("rejected", reason),
             CallResult::Accepted { .. } => panic!("{status} is no success"),
         };
-        assert_eq!(seen, wanted, "{status}: {reason}");
+        assert_eq!(outcome, expected, "{status}: {reason}");
         assert!(reason.contains(&status.to_string()) && !reason.contains(SECRET), "{reason}");
     }
 }
 
 #[tokio::test]
-async fn a_receiver_that_hangs_or_hangs_up_may_have_it() {
+async fn a_timeout_or_disconnect_is_an_unknown_outcome() {
     for silent in [true, false] {
-        let rig = rig("{url}/x", move |_| if silent { Reply::Silence } else { Reply::Close }).await;
-        let result = rig.providers.call(&notice(Payload::Slack, false), "{}").await;
+        let harness = start("{url}/x", move |_| if silent { Reply::Hang } else { Reply::Close }).await;
+        let result = harness.providers.call(&notification(Payload::Slack, false), "{}").await;
         assert!(matches!(result, CallResult::Unknown { .. }), "{result:?}");
-        let doubtful = |payload| Job { maybe_sent_since: Some(Timestamp::from_millis(1)), ..notice(payload, false) };
-        let again = rig.providers.observe(&doubtful(Payload::Slack), None).await;
-        assert!(matches!(again, Observation::Ambiguous { .. }), "{again:?}");
+        let maybe_sent =
+            |payload| Job { maybe_sent_since: Some(Timestamp::from_millis(1)), ..notification(payload, false) };
+        let again = harness.providers.observe(&maybe_sent(Payload::Slack), None).await;
+        assert!(matches!(again, ResourceObservation::Ambiguous { .. }), "{again:?}");
     }
-    let keyed = rig("key\n{url}", |_| Reply::Silence).await;
-    let job = Job { maybe_sent_since: Some(Timestamp::from_millis(1)), ..notice(Payload::Pagerduty, false) };
-    assert!(matches!(keyed.providers.observe(&job, None).await, Observation::Ready { .. }));
+    let keyed = start("key\n{url}", |_| Reply::Hang).await;
+    let job = Job { maybe_sent_since: Some(Timestamp::from_millis(1)), ..notification(Payload::Pagerduty, false) };
+    assert!(matches!(keyed.providers.observe(&job, None).await, ResourceObservation::Ready { .. }));
 }
 
 #[tokio::test]
-async fn a_receiver_that_asks_for_a_pause_gets_it() {
-    let rig = rig("{url}/x", |_| Reply::Told(429, "retry-after: 20", String::new())).await;
-    let job = notice(Payload::Slack, false);
-    let result = rig.providers.call(&job, "{}").await;
+async fn retry_after_is_respected() {
+    let harness = start("{url}/x", |_| Reply::WithHeader(429, "retry-after: 20", String::new())).await;
+    let job = notification(Payload::Slack, false);
+    let result = harness.providers.call(&job, "{}").await;
     assert!(matches!(result, CallResult::NotApplied { .. }), "{result:?}");
-    let observed = rig.providers.observe(&job, None).await;
-    assert!(matches!(&observed, Observation::Pending { note } if note.contains("20 s")), "{observed:?}");
+    let observed = harness.providers.observe(&job, None).await;
+    assert!(matches!(&observed, ResourceObservation::Pending { note } if note.contains("20 s")), "{observed:?}");
 }
 
 #[tokio::test]
 async fn without_its_secret_nothing_is_sent_and_another_agent_may_try() {
-    let rig = rig("{url}", |_| Reply::Text(200, String::new())).await;
-    let outlet = Outlet::Webhook { payload: Payload::Slack, secret: "missing".to_owned() };
-    let Action::Notify { alert, .. } = notice(Payload::Slack, false).action else { panic!("a notice") };
-    let job = jobs::job("notify-chat", Action::Notify { outlet, alert });
-    let observed = rig.providers.observe(&job, None).await;
+    let harness = start("{url}", |_| Reply::Text(200, String::new())).await;
+    let receiver = Receiver::Webhook { payload: Payload::Slack, secret: "missing".to_owned() };
+    let Action::Notify { alert, .. } = notification(Payload::Slack, false).action else { panic!("a notification") };
+    let job = jobs::job("notify-chat", Action::Notify { receiver, alert });
+    let observed = harness.providers.observe(&job, None).await;
     assert!(
-        matches!(&observed, Observation::Blocked { reason } if reason.to_string().contains("missing")),
+        matches!(&observed, ResourceObservation::Blocked { reason } if reason.to_string().contains("missing")),
         "{observed:?}"
     );
-    assert!(rig.stub.seen().is_empty());
+    assert!(harness.stub.requests().is_empty());
 }

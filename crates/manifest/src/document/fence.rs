@@ -18,7 +18,7 @@ pub(super) enum FenceKeys {
     /// Dead-man fence: a unit on the writer's own host stops the writer when the region may not write.
     Watchdog(DeadMan),
     /// An agent of the region closes it: the fence step of a postgresql resource.
-    Active(#[schemars(with = "String", extend("enum" = ["postgresql-read-only"]))] IgnoredAny),
+    Database(#[schemars(with = "String", extend("enum" = ["postgresql-read-only"]))] IgnoredAny),
     /// An agent of the region closes it with a command that its own configuration has under this name.
     Hook(#[schemars(with = "Name")] String),
     /// An agent of the region blocks all requests to an HTTP API. That proves nothing, so it needs another fence beside
@@ -68,7 +68,7 @@ impl From<FenceKeys> for Fence {
         match keys {
             FenceKeys::LeaseEndpoint(DeadMan { reaction }) => Self::LeaseEndpoint { reaction },
             FenceKeys::Watchdog(DeadMan { reaction }) => Self::Watchdog { reaction },
-            FenceKeys::Active(IgnoredAny) => Self::PostgresqlReadOnly,
+            FenceKeys::Database(IgnoredAny) => Self::PostgresqlReadOnly,
             FenceKeys::Hook(name) => Self::Hook { name },
             FenceKeys::ApiGatewayThrottle { name, stages, .. } => Self::ApiGatewayThrottle { name, stages },
             FenceKeys::Unfenced(IgnoredAny) => Self::Unfenced,

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord, Variant};
+use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, RoutingPolicy, TrafficRecord, Variant};
 use mesh_core::model::ids::{Name, RegionId};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -28,7 +28,7 @@ pub(super) struct TrafficKeys {
     /// answer the health checks of Route 53; a failover calls no control plane. rfc2136: agents update the zone on its
     /// own server (BIND, Knot DNS, PowerDNS). mesh-dns: agents are its name servers.
     #[serde(default)]
-    steer: Steer,
+    routing: Routing,
     /// host:port at which Route 53's health checkers reach the agents of each region, with `steer: route53-health`.
     #[serde(default)]
     health_endpoints: BTreeMap<RegionId, String>,
@@ -62,7 +62,7 @@ struct RecordSetKeys {
     #[serde(rename = "type")]
     kind: RecordKind,
     #[serde(flatten)]
-    data: Data,
+    data: RecordDataKeys,
     /// How long resolvers may keep the values.
     #[schemars(extend("x-type" = "seconds"))]
     ttl: Option<Duration>,
@@ -79,7 +79,7 @@ struct RecordSetKeys {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", rename_all_fields = "kebab-case")]
-enum Data {
+enum RecordDataKeys {
     /// An alias target. An alias has no TTL of its own.
     Alias {
         /// Hosted zone id of the target, as AWS publishes it.
@@ -101,16 +101,16 @@ enum FailoverRole {
 }
 
 impl From<TrafficKeys> for TrafficRecord {
-    fn from(TrafficKeys { name, zone_id, record, answers, variants, steer, health_endpoints }: TrafficKeys) -> Self {
+    fn from(TrafficKeys { name, zone_id, record, answers, variants, routing, health_endpoints }: TrafficKeys) -> Self {
         let sets = |sets: Vec<RecordSetKeys>| sets.into_iter().map(RecordSet::from).collect::<Vec<_>>();
-        let follows_writer = matches!(answers, Answers::Writer(_));
+        let tracks_writer = matches!(answers, Answers::Writer(_));
         let active = match answers {
             Answers::Active(active) => active.into_iter().map(|(region, keys)| (region, sets(keys))).collect(),
             Answers::Writer(hosts) => hosts.into_iter().map(|(region, host)| (region, vec![writer(host)])).collect(),
         };
         let variant = |(name, VariantKeys { region, answers })| (name, Variant { region, answers: sets(answers) });
         let variants = variants.into_iter().flatten().map(variant).collect();
-        Self { name, zone_id, record, active, variants, steer, health_endpoints, follows_writer }
+        Self { name, zone_id, record, active, variants, routing, health_endpoints, tracks_writer }
     }
 }
 
@@ -118,17 +118,17 @@ impl From<RecordSetKeys> for RecordSet {
     fn from(keys: RecordSetKeys) -> Self {
         let RecordSetKeys { kind, data, ttl, set_identifier, weight, failover, health_check_id } = keys;
         let routing = match failover {
-            Some(FailoverRole::Primary) => Routing::FailoverPrimary,
-            Some(FailoverRole::Secondary) => Routing::FailoverSecondary,
-            None => weight.map_or(Routing::Simple, Routing::Weighted),
+            Some(FailoverRole::Primary) => RoutingPolicy::FailoverPrimary,
+            Some(FailoverRole::Secondary) => RoutingPolicy::FailoverSecondary,
+            None => weight.map_or(RoutingPolicy::Simple, RoutingPolicy::Weighted),
         };
         // The schema requires a TTL beside values, and no duration is longer than 366 days.
         let ttl_seconds = u32::try_from(ttl.unwrap_or_default().as_secs()).unwrap_or(u32::MAX);
         let data = match data {
-            Data::Alias { zone_id, dns_name, evaluate_target_health } => {
+            RecordDataKeys::Alias { zone_id, dns_name, evaluate_target_health } => {
                 RecordData::Alias { zone_id, dns_name, evaluate_target_health }
             }
-            Data::Values(values) => RecordData::Values { ttl_seconds, values },
+            RecordDataKeys::Values(values) => RecordData::Values { ttl_seconds, values },
         };
         Self { kind, set_identifier, routing, health_check_id, data }
     }
@@ -136,5 +136,11 @@ impl From<RecordSetKeys> for RecordSet {
 
 fn writer(host: String) -> RecordSet {
     let data = RecordData::Values { ttl_seconds: WRITER_TTL_SECONDS, values: vec![host] };
-    RecordSet { kind: RecordKind::Cname, set_identifier: None, routing: Routing::Simple, health_check_id: None, data }
+    RecordSet {
+        kind: RecordKind::Cname,
+        set_identifier: None,
+        routing: RoutingPolicy::Simple,
+        health_check_id: None,
+        data,
+    }
 }

@@ -7,7 +7,7 @@ use mesh_core::model::ids::Name;
 use mesh_core::model::time::parse_duration;
 use serde_json::{Value, json};
 
-use crate::scalar::{Type, type_of};
+use crate::scalar::{YamlType, type_of};
 use crate::schema::{Kind, Scalar, Schema};
 use crate::suggest::nearest;
 
@@ -16,66 +16,66 @@ type Refusal = (String, String);
 
 /// Reads a scalar of a kind, or says what is wrong and what to do.
 pub(super) fn scalar(schema: Schema, text: &str, plain: bool) -> Result<Value, Refusal> {
-    if is_blank(text) {
-        let hint = format!("put {} there; the comment beside it says which", described(schema));
+    if is_placeholder(text) {
+        let hint = format!("put {} there; the comment beside it says which", describe(schema));
         return Err((format!("{text} is not filled in yet"), hint));
     }
-    let given = type_of(text, plain);
-    let wrong = || wrong_type(schema, text, given);
-    let Kind::Scalar(kind) = schema.kind() else { return Err(wrong()) };
-    match (kind, given) {
-        (Scalar::String, Type::Text) => Ok(text.into()),
-        (Scalar::Name, Type::Text) => name(text),
-        (Scalar::Integer, Type::Number) => {
+    let actual = type_of(text, plain);
+    let type_error = || wrong_type(schema, text, actual);
+    let Kind::Scalar(kind) = schema.kind() else { return Err(type_error()) };
+    match (kind, actual) {
+        (Scalar::String, YamlType::Text) => Ok(text.into()),
+        (Scalar::Name, YamlType::Text) => name(text),
+        (Scalar::Integer, YamlType::Number) => {
             let (min, max) = schema.range();
-            let message = || format!("{text} stands here, {} is needed", described(schema));
+            let message = || format!("{text} stands here, {} is needed", describe(schema));
             integer(text, min, max).ok_or_else(|| (message(), format!("a whole number, {min} to {max}")))
         }
-        (Scalar::Percent, Type::Text) => {
-            text.strip_suffix('%').and_then(|text| integer(text, 1, 100)).ok_or_else(wrong)
+        (Scalar::Percent, YamlType::Text) => {
+            text.strip_suffix('%').and_then(|text| integer(text, 1, 100)).ok_or_else(type_error)
         }
-        (Scalar::Number, Type::Number) => match text.parse::<Decimal>() {
+        (Scalar::Number, YamlType::Number) => match text.parse::<Decimal>() {
             Ok(value) => Ok(json!(value)),
             Err(error) => Err((format!("{text} {error}"), "like 0.05".to_owned())),
         },
-        (Scalar::Boolean, Type::Boolean) => Ok(text.eq_ignore_ascii_case("true").into()),
-        (Scalar::Duration | Scalar::Seconds, Type::Text) => {
-            let value = parse_duration(text).ok_or_else(wrong)?;
+        (Scalar::Boolean, YamlType::Boolean) => Ok(text.eq_ignore_ascii_case("true").into()),
+        (Scalar::Duration | Scalar::Seconds, YamlType::Text) => {
+            let value = parse_duration(text).ok_or_else(type_error)?;
             if kind == Scalar::Seconds && value.subsec_millis() != 0 {
                 return Err((format!("{text} is not a whole number of seconds"), "like 60s".to_owned()));
             }
             Ok(json!(value))
         }
-        (Scalar::Window, Type::Text) => well_formed::<Window>(text, "a window", Window::HINT),
-        (Scalar::Rule, Type::Text) => well_formed::<Predicate>(text, "a rule", Predicate::HINT),
-        (Scalar::Word, _) => {
-            let word = if given == Type::Boolean && text.eq_ignore_ascii_case("false") { "off" } else { text };
-            if schema.words().contains(&word) { Ok(word.into()) } else { Err(refused_word(schema, text)) }
+        (Scalar::Window, YamlType::Text) => well_formed::<Window>(text, "a window", Window::HINT),
+        (Scalar::Rule, YamlType::Text) => well_formed::<Predicate>(text, "a rule", Predicate::HINT),
+        (Scalar::Enum, _) => {
+            let variant = if actual == YamlType::Boolean && text.eq_ignore_ascii_case("false") { "off" } else { text };
+            if schema.variants().contains(&variant) { Ok(variant.into()) } else { Err(invalid_variant(schema, text)) }
         }
-        _ => Err(wrong()),
+        _ => Err(type_error()),
     }
 }
 
-fn wrong_type(schema: Schema, text: &str, given: Type) -> Refusal {
-    let given = if given == Type::Nothing { "nothing".to_owned() } else { format!("{} ({text:?})", given.name()) };
-    let wanted = if let Kind::Scalar(scalar) = schema.kind() { Some(scalar) } else { None };
-    let hint = match (wanted, type_of(text, true)) {
-        (Some(Scalar::String | Scalar::Name), Type::Number | Type::Boolean) => format!("write \"{text}\""),
-        (Some(Scalar::Integer | Scalar::Number), Type::Number) | (Some(Scalar::Boolean), Type::Boolean) => {
+fn wrong_type(schema: Schema, text: &str, actual: YamlType) -> Refusal {
+    let actual = if actual == YamlType::Null { "nothing".to_owned() } else { format!("{} ({text:?})", actual.name()) };
+    let expected = if let Kind::Scalar(scalar) = schema.kind() { Some(scalar) } else { None };
+    let hint = match (expected, type_of(text, true)) {
+        (Some(Scalar::String | Scalar::Name), YamlType::Number | YamlType::Boolean) => format!("write \"{text}\""),
+        (Some(Scalar::Integer | Scalar::Number), YamlType::Number) | (Some(Scalar::Boolean), YamlType::Boolean) => {
             "drop the quotes".to_owned()
         }
-        (Some(Scalar::Percent), Type::Number) => format!("write {text}%"),
-        (Some(Scalar::Duration | Scalar::Seconds), Type::Number) => {
+        (Some(Scalar::Percent), YamlType::Number) => format!("write {text}%"),
+        (Some(Scalar::Duration | Scalar::Seconds), YamlType::Number) => {
             format!("say the unit: {text}s, {text}m or {text}ms")
         }
-        (None, Type::Nothing) => "drop the key, or say what stands there".to_owned(),
+        (None, YamlType::Null) => "drop the key, or say what stands there".to_owned(),
         _ => format!("like {}", example(schema)),
     };
-    (format!("{given} stands here, {} is needed", described(schema)), hint)
+    (format!("{actual} stands here, {} is needed", describe(schema)), hint)
 }
 
 /// A placeholder of a draft, like `<the closed security group of us-east-1>`. No AWS value has this form.
-fn is_blank(text: &str) -> bool {
+fn is_placeholder(text: &str) -> bool {
     text.len() > 2 && text.starts_with('<') && text.ends_with('>')
 }
 
@@ -83,16 +83,18 @@ fn name(text: &str) -> Result<Value, Refusal> {
     match Name::new(text) {
         Ok(_) => Ok(text.into()),
         Err(error) => {
-            Err((format!("{:?} is not a valid name: it {}", error.given, error.rule), "like maip-api".to_owned()))
+            Err((format!("{:?} is not a valid name: it {}", error.input, error.rule), "like shop-api".to_owned()))
         }
     }
 }
 
 /// The core parses it again. It is parsed here only to report the position of an error.
-fn well_formed<T: FromStr>(text: &str, what: &str, hint: &str) -> Result<Value, Refusal> {
+fn well_formed<T: FromStr>(text: &str, description: &str, hint: &str) -> Result<Value, Refusal> {
     match text.parse::<T>() {
         Ok(_) => Ok(text.into()),
-        Err(_) => Err((format!("{:?} is not {what}", text.chars().take(128).collect::<String>()), hint.to_owned())),
+        Err(_) => {
+            Err((format!("{:?} is not {description}", text.chars().take(128).collect::<String>()), hint.to_owned()))
+        }
     }
 }
 
@@ -102,24 +104,24 @@ fn integer(text: &str, min: u64, max: u64) -> Option<Value> {
     Some(value.into())
 }
 
-fn refused_word(schema: Schema, text: &str) -> Refusal {
-    let words = schema.words();
-    let shown: String = text.chars().take(64).collect();
-    if let Some(why) = schema.why_refused(text) {
-        return (format!("`{text}` is not carried out yet"), why.to_owned());
+fn invalid_variant(schema: Schema, text: &str) -> Refusal {
+    let variants = schema.variants();
+    let rendered: String = text.chars().take(64).collect();
+    if let Some(reason) = schema.refusal_reason(text) {
+        return (format!("`{text}` is not carried out yet"), reason.to_owned());
     }
-    let hint = match nearest(text, words.iter().copied()) {
-        Some(near) if words.len() > 1 => format!("did you mean `{near}`?"),
-        _ => format!("write {}", quoted(&words)),
+    let hint = match nearest(text, variants.iter().copied()) {
+        Some(suggestion) if variants.len() > 1 => format!("did you mean `{suggestion}`?"),
+        _ => format!("write {}", quoted(&variants)),
     };
-    (format!("{shown:?} is none of {}", quoted(&words)), hint)
+    (format!("{rendered:?} is none of {}", quoted(&variants)), hint)
 }
 
-pub(super) fn quoted(words: &[&str]) -> String {
-    words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
+pub(super) fn quoted(variants: &[&str]) -> String {
+    variants.iter().map(|variant| format!("`{variant}`")).collect::<Vec<_>>().join(", ")
 }
 
-pub(crate) fn described(schema: Schema) -> String {
+pub(crate) fn describe(schema: Schema) -> String {
     let (min, max) = schema.range();
     match schema.kind() {
         Kind::Scalar(Scalar::String) => "a text".to_owned(),
@@ -132,7 +134,7 @@ pub(crate) fn described(schema: Schema) -> String {
         Kind::Scalar(Scalar::Seconds) => "a duration in whole seconds".to_owned(),
         Kind::Scalar(Scalar::Window) => "a span of the week".to_owned(),
         Kind::Scalar(Scalar::Rule) => "a rule".to_owned(),
-        Kind::Scalar(Scalar::Word) => format!("one of {}", quoted(&schema.words())),
+        Kind::Scalar(Scalar::Enum) => format!("one of {}", quoted(&schema.variants())),
         Kind::List(_) => "a list".to_owned(),
         Kind::Regions(_) => "a map by region".to_owned(),
         Kind::Names(_) => "a map by name".to_owned(),
@@ -155,7 +157,7 @@ pub(crate) fn example(schema: Schema) -> String {
         Kind::Scalar(Scalar::Seconds) => "60s",
         Kind::Scalar(Scalar::Window) => "mon-fri 08:00-18:00",
         Kind::Scalar(Scalar::Rule) => "lag(database) < 5s",
-        Kind::Scalar(Scalar::Word) => schema.words().first().copied().unwrap_or(""),
+        Kind::Scalar(Scalar::Enum) => schema.variants().first().copied().unwrap_or(""),
         Kind::List(of) => return format!("[{}]", example(of)),
         Kind::Regions(of) => return format!("{{us-east-1: {}}}", example(of)),
         Kind::Names(of) => return format!("{{api: {}}}", example(of)),

@@ -28,16 +28,16 @@ fn simplify(derived: Value) -> (Object, bool) {
     let mut schema = object(derived);
     let nullable = remove_null(&mut schema);
     let variants = take_variants(&mut schema);
-    let mut words = take_list(&mut schema, "enum");
-    words.retain(|word| !word.is_null());
+    let mut enum_values = take_list(&mut schema, "enum");
+    enum_values.retain(|entry| !entry.is_null());
     for mut variant in variants.clone() {
-        words.extend(take_list(&mut variant, "enum").into_iter().chain(variant.remove("const")));
+        enum_values.extend(take_list(&mut variant, "enum").into_iter().chain(variant.remove("const")));
     }
-    let added = if !words.is_empty() {
+    let added = if !enum_values.is_empty() {
         // Writers of YAML 1.1 turn `off` into `false`.
-        words.extend(words.contains(&json!("off")).then_some(json!(false)));
+        enum_values.extend(enum_values.contains(&json!("off")).then_some(json!(false)));
         schema.remove("type");
-        json!({ "enum": words })
+        json!({ "enum": enum_values })
     } else if schema.get("required") == Some(&json!(["secs", "nanos"])) {
         schema.retain(|keyword, _| ["description", "default", "x-type"].contains(&keyword.as_str()));
         json!({ "type": "string", "x-type": "duration", "pattern": DURATION_PATTERN })
@@ -45,14 +45,15 @@ fn simplify(derived: Value) -> (Object, bool) {
         record(&mut schema, variants)
     } else if let Some(items) = schema.remove("items").map(member) {
         schema.remove("uniqueItems");
-        let of_texts = is(&items, "type", "string") && items.get("x-type").is_none_or(|name| name == "name");
-        json!({ "items": items, "uniqueItems": of_texts })
+        let has_string_items =
+            keyword_equals(&items, "type", "string") && items.get("x-type").is_none_or(|name| name == "name");
+        json!({ "items": items, "uniqueItems": has_string_items })
     } else if let Some(by_name) = schema.remove("additionalProperties") {
         // The only keys with a pattern are regions.
         let by_region = schema.remove("patternProperties").and_then(|patterns| object(patterns).remove(NAME_PATTERN));
-        let (name, of) = by_region.map_or(("names", by_name), |of| ("regions", of));
-        json!({ "x-type": name, "propertyNames": { "pattern": NAME_PATTERN }, "additionalProperties": member(of) })
-    } else if is(&schema, "type", "integer") {
+        let (name, item_schema) = by_region.map_or(("names", by_name), |item_schema| ("regions", item_schema));
+        json!({ "x-type": name, "propertyNames": { "pattern": NAME_PATTERN }, "additionalProperties": member(item_schema) })
+    } else if keyword_equals(&schema, "type", "integer") {
         json!({ "maximum": COUNT_MAX })
     } else {
         json!({})
@@ -64,7 +65,7 @@ fn simplify(derived: Value) -> (Object, bool) {
     }
     let default = schema.remove("default");
     let optional = nullable || default.is_some();
-    schema.extend(default.and_then(|value| as_written(value, &schema)).map(|value| ("default".to_owned(), value)));
+    schema.extend(default.and_then(|value| format_default(value, &schema)).map(|value| ("default".to_owned(), value)));
     (schema, optional)
 }
 
@@ -73,11 +74,13 @@ fn record(schema: &mut Object, variants: Vec<Object>) -> Value {
     let mut fields = take_fields(schema);
     let (count, mut choices) = (variants.len(), Vec::new());
     for mut variant in variants {
-        let mut own = take_fields(&mut variant);
-        if let ([(_, field, _)], Some(Value::String(text))) = (own.as_mut_slice(), variant.get("description")) {
+        let mut variant_fields = take_fields(&mut variant);
+        if let ([(_, field, _)], Some(Value::String(text))) =
+            (variant_fields.as_mut_slice(), variant.get("description"))
+        {
             field.insert("description".to_owned(), text.replace('\n', " ").into());
         }
-        choices.extend(own.into_iter().map(|(key, field, _)| (key, field, true)));
+        choices.extend(variant_fields.into_iter().map(|(key, field, _)| (key, field, true)));
     }
     // The variants of an untagged enum have several keys, and their struct declares which ones go together.
     if count > 0 && choices.len() == count {
@@ -136,10 +139,10 @@ fn member(derived: Value) -> Object {
 }
 
 /// A default as a manifest writes it. Empty values are left to `serde`.
-fn as_written(default: Value, schema: &Object) -> Option<Value> {
+fn format_default(default: Value, schema: &Object) -> Option<Value> {
     match default {
         Value::Object(_) => Duration::deserialize(default).ok().map(|duration| duration_text(duration).into()),
-        Value::Number(number) if is(schema, "x-type", "percent") => Some(format!("{number}%").into()),
+        Value::Number(number) if keyword_equals(schema, "x-type", "percent") => Some(format!("{number}%").into()),
         Value::Bool(_) | Value::Number(_) | Value::String(_) => Some(default).filter(|value| value != ""),
         Value::Null | Value::Array(_) => None,
     }
@@ -161,7 +164,7 @@ fn merge(schema: &mut Object, more: Value) {
     }
 }
 
-fn is(schema: &Object, keyword: &str, text: &str) -> bool {
+fn keyword_equals(schema: &Object, keyword: &str, text: &str) -> bool {
     schema.get(keyword).is_some_and(|value| value == text)
 }
 

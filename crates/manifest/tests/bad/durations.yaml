@@ -9,7 +9,7 @@ policy:
   promote-timeout: 1.5h
   traffic-timeout: 99999999999999999999h
   verify-timeout: ""
-  notice-timeout: 9h
+  notification-timeout: 9h
 checks:
   - { name: a, tcp: { addresses: { eu-west-1: "a:1" } }, interval: 400ms, timeout: 1s }
 traffic:

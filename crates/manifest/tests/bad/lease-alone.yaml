@@ -10,9 +10,9 @@ resources:
         eu-west-1:
           instance: shop-1
           security-groups: [sg-0a1b2c3d4e5f60001]
-          closed-security-group: sg-0a1b2c3d4e5f600ff
+          fence-security-group: sg-0a1b2c3d4e5f600ff
         eu-central-1:
           instance: shop-2
           security-groups: [sg-0b1b2c3d4e5f60001]
-          closed-security-group: sg-0b1b2c3d4e5f600ff
+          fence-security-group: sg-0b1b2c3d4e5f600ff
 lease: { length: 5s }

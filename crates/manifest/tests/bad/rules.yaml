@@ -24,7 +24,7 @@ resources:
         us-east-1:
           instance: shop
           security-groups: [sg-1]
-          closed-security-group: sg-1
+          fence-security-group: sg-1
   - name: database
     eks:
       clusters:
@@ -42,7 +42,7 @@ traffic:
       us-east-1:
         - { type: CNAME, ttl: 60s, values: [a.example.com], set-identifier: a, weight: 0 }
       us-west-2: []
-notices:
+notifications:
   - name: oncall
     sns:
       us-east-1: arn:aws:sns:us-west-2:123456789012:oncall

@@ -4,7 +4,7 @@ writer: multi
 regions: { eu-west-1: primary, eu-central-1: standby }
 objectives: { rto: 2m, rpo: 0s }
 policy:
-  cool-down: 5s
+  cooldown: 5s
   sustained: 2h
   windows: [mon-fri 8-18]
 safety:

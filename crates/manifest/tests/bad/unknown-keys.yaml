@@ -3,7 +3,7 @@ service: web
 writer: multi
 regions: { eu-west-1: primary, eu-central-1: standby }
 objectives: { rto: 2m, rpo: 0s }
-dependsOn: [maip]
+dependsOn: [shop]
 colour: green
 policy:
   fence_timeout: 5m

@@ -10,14 +10,14 @@ fn an_alias_bomb_is_refused_before_it_is_expanded() {
     for i in 1..64 {
         bomb += &format!("a{i}: &a{i} [*a{0}, *a{0}]\n", i - 1);
     }
-    let found = parse(&bomb, "bomb.yaml").expect_err("it is refused");
-    assert_eq!((found.len(), found[0].message.as_str()), (1, "an anchor"));
+    let diagnostics = parse(&bomb, "bomb.yaml").expect_err("it is refused");
+    assert_eq!((diagnostics.len(), diagnostics[0].message.as_str()), (1, "an anchor"));
 }
 
 #[test]
 fn a_file_that_is_too_large_is_not_read() {
-    let found = parse(&"#".repeat(MANIFEST_BYTES_MAX + 1), "large.yaml").expect_err("it is refused");
-    assert!(found[0].message.contains("bytes"), "{}", found[0]);
+    let diagnostics = parse(&"#".repeat(MANIFEST_BYTES_MAX + 1), "large.yaml").expect_err("it is refused");
+    assert!(diagnostics[0].message.contains("bytes"), "{}", diagnostics[0]);
 }
 
 #[test]
@@ -28,14 +28,14 @@ fn deep_nesting_is_refused() {
 }
 
 #[test]
-fn many_mistakes_give_a_bounded_answer() {
+fn diagnostics_are_bounded() {
     let text: String = (0..50_000).map(|i| format!("key{i}: 1\n")).collect();
-    let found = parse(&text, "many.yaml").expect_err("it is refused");
-    assert!(found.len() <= 200, "{}", found.len());
+    let diagnostics = parse(&text, "many.yaml").expect_err("it is refused");
+    assert!(diagnostics.len() <= 200, "{}", diagnostics.len());
 }
 
 #[test]
-fn no_cut_of_an_example_or_a_bad_manifest_ends_the_process() {
+fn no_truncated_manifest_panics() {
     for (name, text) in examples().into_iter().chain(files("tests/bad", "yaml")) {
         for end in (0..text.len()).step_by(7).filter(|end| text.is_char_boundary(*end)) {
             let _ = parse(&text[..end], &name);
@@ -45,7 +45,7 @@ fn no_cut_of_an_example_or_a_bad_manifest_ends_the_process() {
 
 /// Seeded edits of the examples: bytes replaced, lines dropped, doubled and swapped.
 #[test]
-fn no_edit_of_an_example_ends_the_process() {
+fn no_mutated_example_panics() {
     const MARKS: &[u8] = b"{}[]:-,&*!|>'\"%@`#? \n\t~0aZ\\";
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut draw = |below: usize| {
@@ -69,17 +69,17 @@ fn no_edit_of_an_example_ends_the_process() {
             }
         }
         let edited = String::from_utf8_lossy(&bytes);
-        if let Err(found) = parse(&edited, name) {
-            assert!(!found.is_empty(), "a refusal says why:\n{edited}");
+        if let Err(diagnostics) = parse(&edited, name) {
+            assert!(!diagnostics.is_empty(), "a refusal says why:\n{edited}");
         }
     }
 }
 
 #[test]
-fn texts_that_are_no_manifest_are_refused_in_words() {
+fn text_that_is_not_a_manifest_is_refused_with_a_message() {
     for text in ["", " ", "\n", "---", "null", "x", "[]", "{}", "a: b: c", "\u{0}", "%YAML 1.2", "- - -", "!!x y", "\t"]
     {
-        let found = parse(text, "x.yaml").expect_err("it is refused");
-        assert!(!found.is_empty() && !found[0].message.is_empty(), "{text:?}");
+        let diagnostics = parse(text, "x.yaml").expect_err("it is refused");
+        assert!(!diagnostics.is_empty() && !diagnostics[0].message.is_empty(), "{text:?}");
     }
 }

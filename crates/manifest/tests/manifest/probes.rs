@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::manifest::{Check, DnsRecord, Missing, PostgresqlRole, Probe, Vantage};
+use mesh_core::manifest::{Check, DnsRecord, MissingData, PostgresqlRole, Probe, Vantage};
 use mesh_manifest::parse;
 
 use crate::support::example;
@@ -26,33 +26,33 @@ fn every_kind_of_probe_is_read_as_it_is_written() {
         Probe::Postgresql { resource, role: PostgresqlRole::Active, lag_max: Some(_), lag_bytes_max: Some(67_108_864) }
         if resource == "database"));
     assert!(matches!(&check("nodes").probe, Probe::AwsStatus { resource } if resource == "cluster"));
-    let Probe::Cloudwatch { metrics, statistic, period, datapoints: 3, threshold, missing: Missing::Unknown } =
+    let Probe::Cloudwatch { metrics, statistic, period, datapoints: 3, threshold, missing: MissingData::Unknown } =
         &check("errors").probe
     else {
         panic!("{:?}", check("errors"))
     };
     assert_eq!((statistic.as_str(), period.as_secs()), ("Sum", 60));
-    assert_eq!(threshold.above.map(|above| above.to_string()).as_deref(), Some("0.05"));
+    assert_eq!(threshold.above.map(|parents| parents.to_string()).as_deref(), Some("0.05"));
     let metric = metrics.values().next().expect("a metric");
     assert_eq!(metric.divided_by.as_deref(), Some("RequestCount"));
     assert_eq!(metric.dimensions.get("LoadBalancer").map(String::as_str), Some("app/shop/0a1b2c3d4e5f6071"));
     assert!(matches!(&check("canary").probe, Probe::Alarm { alarms }
-        if alarms.iter().all(|(about, alarm)| alarm.published_in.as_ref().is_some_and(|place| place != about))));
+        if alarms.iter().all(|(target, alarm)| alarm.published_in.as_ref().is_some_and(|location| location != target))));
     assert!(matches!(&check("requests").probe, Probe::Prometheus { query, token_file: Some(_), ca_file: None, .. }
         if query.contains(r#"{region="{region}"}"#)));
 }
 
 #[test]
-fn where_a_check_is_asked_and_what_it_counts_for_can_be_written() {
+fn vantage_and_observe_only_are_parsed() {
     let manifest = parse(&example("checks.yaml"), "checks.yaml").expect("it is accepted");
-    let facts = |check: &Check| (check.name.clone(), check.from, check.observe_only);
-    let told: Vec<_> =
-        manifest.checks.iter().map(facts).filter(|(_, from, only)| *only || *from != Vantage::Both).collect();
-    assert_eq!(told, [("orders".to_owned(), Vantage::Others, false), ("nodes".to_owned(), Vantage::Own, true)]);
+    let settings = |check: &Check| (check.name.clone(), check.from, check.observe_only);
+    let non_default: Vec<_> =
+        manifest.checks.iter().map(settings).filter(|(_, from, only)| *only || *from != Vantage::Both).collect();
+    assert_eq!(non_default, [("orders".to_owned(), Vantage::Others, false), ("nodes".to_owned(), Vantage::Own, true)]);
 }
 
 #[test]
-fn those_who_see_the_requests_are_told_from_those_who_ask_the_service() {
+fn requester_side_checks_are_distinguished_from_direct_probes() {
     let manifest = parse(&example("checks.yaml"), "checks.yaml").expect("it is accepted");
     let requester: Vec<&str> = manifest
         .checks
@@ -62,9 +62,9 @@ fn those_who_see_the_requests_are_told_from_those_who_ask_the_service() {
         .collect();
     assert_eq!(requester, ["errors", "latency", "canary", "requests"]);
     for check in &manifest.checks {
-        let about = check.regions(&manifest);
+        let target = check.regions(&manifest);
         assert!(
-            !about.is_empty() && about.iter().all(|region| manifest.regions.contains_key(*region)),
+            !target.is_empty() && target.iter().all(|region| manifest.regions.contains_key(*region)),
             "{}",
             check.name
         );

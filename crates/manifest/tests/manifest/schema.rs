@@ -1,7 +1,7 @@
 //! The reader follows the schema, and the schema follows the types.
 
 use mesh_core::manifest::Vantage;
-use mesh_core::manifest::steps::Does;
+use mesh_core::manifest::steps::ProcedureAction;
 use mesh_manifest::reference::keys;
 use mesh_manifest::schema::{Kind, Scalar};
 use mesh_manifest::{json_schema, parse};
@@ -15,7 +15,7 @@ fn every_key_has_a_description_and_a_type_that_the_reader_knows() {
     for key in keys() {
         let schema = key.field.schema;
         assert!(key.field.doc.ends_with('.') && !key.field.key.contains('_'), "{}", key.path);
-        assert_eq!(schema.kind() == Kind::Scalar(Scalar::Word), !schema.words().is_empty(), "{}", key.path);
+        assert_eq!(schema.kind() == Kind::Scalar(Scalar::Enum), !schema.variants().is_empty(), "{}", key.path);
     }
 }
 
@@ -61,13 +61,13 @@ verify: [{name: v, url: "http://www.example.com/"}]
     let manifest = parse(&text, "").expect("defaults are readable and accepted");
     let check = &manifest.checks[0];
     assert_eq!((check.interval.as_secs(), check.timeout.as_secs()), (10, 1));
-    assert_eq!((check.fail_after, check.pass_after, check.critical), (3, 2, true));
+    assert_eq!((check.failure_threshold, check.success_threshold, check.critical), (3, 2, true));
     assert_eq!((check.observe_only, check.from), (false, Vantage::Both));
     assert_eq!((manifest.verify[0].expect_status, manifest.verify[0].consecutive), (200, 3));
 }
 
 #[test]
-fn the_schema_says_what_it_is() {
+fn the_schema_declares_its_draft() {
     let schema = json_schema();
     assert_eq!(schema["$schema"], json!("https://json-schema.org/draft/2020-12/schema"));
     assert_eq!(
@@ -81,6 +81,9 @@ fn the_keys_of_a_procedures_step_decide_what_it_does() {
     let steps = "[{name: a, check: aws s3 ls}, {name: b, wait: 1h}, {name: c, approve: Go on}]";
     let text = example("minimal.yaml") + &format!("\nprocedures: {{p: {{steps: {steps}}}}}\n");
     let manifest = parse(&text, "").expect("it is accepted");
-    let does: Vec<&Does> = manifest.procedures[0].steps.iter().map(|step| &step.does).collect();
-    assert!(matches!(does[..], [Does::Task(_), Does::Wait(_), Does::Approve(_)]), "{does:?}");
+    let actions: Vec<&ProcedureAction> = manifest.procedures[0].steps.iter().map(|step| &step.action).collect();
+    assert!(
+        matches!(actions[..], [ProcedureAction::Task(_), ProcedureAction::Wait(_), ProcedureAction::Approve(_)]),
+        "{actions:?}"
+    );
 }

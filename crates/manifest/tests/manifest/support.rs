@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use saphyr_parser::{Event, Parser, ScalarStyle};
 use serde_json::{Map, Value};
 
-pub fn root(below: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(below)
+pub fn root(relative: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(relative)
 }
 
 pub fn example(name: &str) -> String {
@@ -18,8 +18,8 @@ pub fn examples() -> Vec<(String, String)> {
 }
 
 /// Files of a directory by extension, sorted, with their text.
-pub fn files(below: &str, extension: &str) -> Vec<(String, String)> {
-    let mut found: Vec<(String, String)> = std::fs::read_dir(root(below))
+pub fn files(relative: &str, extension: &str) -> Vec<(String, String)> {
+    let mut entries: Vec<(String, String)> = std::fs::read_dir(root(relative))
         .expect("the directory can be read")
         .map(|entry| entry.expect("an entry").path())
         .filter(|path| path.extension().is_some_and(|e| e == extension))
@@ -28,8 +28,8 @@ pub fn files(below: &str, extension: &str) -> Vec<(String, String)> {
             (name, std::fs::read_to_string(&path).expect("a text"))
         })
         .collect();
-    found.sort();
-    found
+    entries.sort();
+    entries
 }
 
 pub fn yaml_to_json(yaml: &str) -> Value {
@@ -77,13 +77,13 @@ fn value<'a>(first: Event<'a>, events: &mut impl Iterator<Item = Event<'a>>) -> 
 /// The keywords that the manifest's schema uses, patterns apart.
 pub fn schema_problems(schema: &Value, value: &Value, path: &str) -> Vec<String> {
     let mut problems = Vec::new();
-    let mut unless = |holds: bool, what: &str| {
-        if !holds {
-            problems.push(format!("{path}: {what}"));
+    let mut unless = |is_valid: bool, description: &str| {
+        if !is_valid {
+            problems.push(format!("{path}: {description}"));
         }
     };
     if let Some(kind) = schema.get("type").and_then(Value::as_str) {
-        let holds = match kind {
+        let is_valid = match kind {
             "object" => value.is_object(),
             "array" => value.is_array(),
             "string" => value.is_string(),
@@ -92,7 +92,7 @@ pub fn schema_problems(schema: &Value, value: &Value, path: &str) -> Vec<String>
             "number" => value.is_number(),
             other => panic!("{other}"),
         };
-        unless(holds, kind);
+        unless(is_valid, kind);
     }
     if let Some(accepted) = schema.get("enum").and_then(Value::as_array) {
         unless(accepted.contains(value), "enum");
@@ -123,7 +123,9 @@ pub fn schema_problems(schema: &Value, value: &Value, path: &str) -> Vec<String>
     for (key, member) in object {
         let path = format!("{path}.{key}");
         match schema["properties"].get(key).unwrap_or(&schema["additionalProperties"]) {
-            Value::Object(of) => problems.extend(schema_problems(&Value::Object(of.clone()), member, &path)),
+            Value::Object(member_schema) => {
+                problems.extend(schema_problems(&Value::Object(member_schema.clone()), member, &path))
+            }
             _ => problems.push(format!("{path}: no such property")),
         }
     }

@@ -55,7 +55,7 @@ struct LoadBalancer<'a> {
 }
 
 /// Reads `NAME.REGION.elb.SUFFIX`; of a Network Load Balancer, `NAME.elb.REGION.SUFFIX`.
-fn read(dns_name: &str) -> Option<LoadBalancer<'_>> {
+fn parse(dns_name: &str) -> Option<LoadBalancer<'_>> {
     let bare = dns_name.trim_end_matches('.');
     let front = partition::without_suffix(bare.strip_prefix(DUALSTACK).unwrap_or(bare))?;
     let (rest, last) = front.rsplit_once('.')?;
@@ -68,44 +68,44 @@ fn read(dns_name: &str) -> Option<LoadBalancer<'_>> {
 
 /// The load balancer's own name, as its DNS name holds it: followed by a number, which AWS adds.
 pub fn name_of(dns_name: &str) -> Option<&str> {
-    read(dns_name).map(|found| found.name.strip_prefix("internal-").unwrap_or(found.name))
+    parse(dns_name).map(|parsed| parsed.name.strip_prefix("internal-").unwrap_or(parsed.name))
 }
 
 /// How CloudWatch names a load balancer. Its metrics have the dimension `LoadBalancer`, like `app/NAME/ID`; the DNS name has
 /// another id behind the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Metrics<'a> {
+pub struct MetricSelector<'a> {
     pub is_network: bool,
     /// The name, and perhaps `-` and an id.
     name: &'a str,
 }
 
-impl Metrics<'_> {
-    pub fn is_of(&self, dimension: &str) -> bool {
+impl MetricSelector<'_> {
+    pub fn matches_dimension(&self, dimension: &str) -> bool {
         let mut parts = dimension.split('/');
         let kind = if self.is_network { "net" } else { "app" };
-        let (found, name) = (parts.next(), parts.next().unwrap_or_default());
-        let id = self.name.strip_prefix(name).filter(|_| !name.is_empty() && found == Some(kind));
+        let (prefix, name) = (parts.next(), parts.next().unwrap_or_default());
+        let id = self.name.strip_prefix(name).filter(|_| !name.is_empty() && prefix == Some(kind));
         id.is_some_and(|id| id.is_empty() || id.strip_prefix('-').is_some_and(|id| !id.contains('-')))
     }
 }
 
 /// `None` if this is not the name of a load balancer.
-pub fn metrics_of(dns_name: &str) -> Option<Metrics<'_>> {
-    Some(Metrics { is_network: read(dns_name)?.is_network, name: name_of(dns_name)? })
+pub fn metrics_of(dns_name: &str) -> Option<MetricSelector<'_>> {
+    Some(MetricSelector { is_network: parse(dns_name)?.is_network, name: name_of(dns_name)? })
 }
 
 /// The region in a load balancer's DNS name.
 pub fn region_of(dns_name: &str) -> Option<&str> {
-    read(dns_name).map(|found| found.region)
+    parse(dns_name).map(|parsed| parsed.region)
 }
 
 /// The hosted zone id that an alias to this load balancer has to name. `None` if the name is not a load balancer's, or
 /// its region is not listed here.
 pub fn zone_of(dns_name: &str) -> Option<&'static str> {
-    let LoadBalancer { region, is_network, .. } = read(dns_name)?;
-    let found = ZONES.iter().find(|(name, _, _)| *name == region)?;
-    Some(if is_network { found.2 } else { found.1 })
+    let LoadBalancer { region, is_network, .. } = parse(dns_name)?;
+    let zones = ZONES.iter().find(|(name, _, _)| *name == region)?;
+    Some(if is_network { zones.2 } else { zones.1 })
 }
 
 /// Zone of Application Load Balancers of a region.
@@ -115,7 +115,10 @@ pub fn application_zone(region: &str) -> Option<&'static str> {
 
 /// The region whose load balancers have this zone.
 pub fn region_of_zone(zone_id: &str) -> Option<&'static str> {
-    ZONES.iter().find(|(_, one, other)| *one == zone_id || *other == zone_id).map(|(region, _, _)| *region)
+    ZONES
+        .iter()
+        .find(|(_, application, network)| *application == zone_id || *network == zone_id)
+        .map(|(region, _, _)| *region)
 }
 
 #[cfg(test)]
@@ -124,8 +127,8 @@ mod tests {
 
     #[test]
     fn the_zone_follows_from_the_load_balancer_s_own_name() {
-        assert_eq!(zone_of("maip-prod-alb.us-east-1.elb.amazonaws.com"), Some("Z35SXDOTRQ7X7K"));
-        assert_eq!(zone_of("maip-prod-dr-alb.us-west-2.elb.amazonaws.com."), Some("Z1H1FL5HABSF5"));
+        assert_eq!(zone_of("shop-prod-alb.us-east-1.elb.amazonaws.com"), Some("Z35SXDOTRQ7X7K"));
+        assert_eq!(zone_of("shop-prod-dr-alb.us-west-2.elb.amazonaws.com."), Some("Z1H1FL5HABSF5"));
         assert_eq!(zone_of("net-1a2b.elb.us-west-2.amazonaws.com"), Some("Z18D5FSROUN65G"));
         for other in ["d111.cloudfront.net", "elb.amazonaws.com", "x.mars-1.elb.amazonaws.com", ""] {
             assert_eq!(zone_of(other), None, "{other}");
@@ -143,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_every_load_balancer_s_name_begins_with_is_no_name() {
+    fn standard_prefixes_are_not_part_of_the_name() {
         assert_eq!(name_of("dualstack.billing-7.us-west-2.elb.amazonaws.com."), Some("billing-7"));
         assert_eq!(name_of("internal-billing-7.us-west-2.elb.amazonaws.com"), Some("billing-7"));
         assert_eq!(name_of("billing.example.com"), None);
@@ -151,13 +154,14 @@ mod tests {
 
     #[test]
     fn a_load_balancer_s_metrics_are_found_by_its_dns_name() {
-        let found = |dns: &str, dimension: &str| metrics_of(dns).expect("a load balancer").is_of(dimension);
+        let matches =
+            |dns: &str, dimension: &str| metrics_of(dns).expect("a load balancer").matches_dimension(dimension);
         let alb = "internal-shop-api-1234567890.us-east-1.elb.amazonaws.com";
-        assert!(found(alb, "app/shop-api/50dc6c495c0c9188"));
+        assert!(matches(alb, "app/shop-api/50dc6c495c0c9188"));
         for other in ["app/shop/50dc6c495c0c9188", "app/shop-api-1/50dc", "net/shop-api/50dc", "app", ""] {
-            assert!(!found(alb, other), "{other}");
+            assert!(!matches(alb, other), "{other}");
         }
-        assert!(found("shop-1a2b.elb.us-west-2.amazonaws.com", "net/shop/1a2b"));
+        assert!(matches("shop-1a2b.elb.us-west-2.amazonaws.com", "net/shop/1a2b"));
         assert_eq!(metrics_of("shop.example.com"), None);
     }
 
@@ -169,8 +173,8 @@ mod tests {
     }
 
     #[test]
-    fn no_zone_stands_for_two_regions() {
-        let mut all: Vec<&str> = ZONES.iter().flat_map(|(_, one, other)| [*one, *other]).collect();
+    fn no_zone_belongs_to_two_regions() {
+        let mut all: Vec<&str> = ZONES.iter().flat_map(|(_, application, network)| [*application, *network]).collect();
         all.sort_unstable();
         all.dedup();
         assert_eq!(all.len(), 2 * ZONES.len());

@@ -56,8 +56,8 @@ mod tests {
             ("us-isob-east-1", "sc2s.sgov.gov", "us-isob-east-1"),
             ("eu-west-1", "amazonaws.com", "us-east-1"),
         ] {
-            let found = of_region(region);
-            assert_eq!((found.dns_suffix, found.global_region), (suffix, global), "{region}");
+            let partition = of_region(region);
+            assert_eq!((partition.dns_suffix, partition.global_region), (suffix, global), "{region}");
         }
     }
 }

@@ -28,16 +28,16 @@ pub fn hooks(hooks: &BTreeMap<String, HookConfig>) -> Option<String> {
     }
     hooks.iter().find_map(|(name, hook)| {
         if !TIMEOUT_MS.contains(&hook.timeout) {
-            let (least, most) = (TIMEOUT_MS.start(), TIMEOUT_MS.end());
-            return Some(format!("{name}: timeout must be {least} to {most} milliseconds"));
+            let (min, max) = (TIMEOUT_MS.start(), TIMEOUT_MS.end());
+            return Some(format!("{name}: timeout must be {min} to {max} milliseconds"));
         }
         let commands = [("fence", &hook.fence), ("unfence", &hook.unfence), ("check", &hook.check)];
-        let wrong = |words: &Vec<String>| {
+        let is_invalid = |words: &Vec<String>| {
             !words.first().is_some_and(|program| Path::new(program).is_absolute()) || words.len() > WORDS_MAX
         };
-        let (what, _) = commands.into_iter().find(|(_, words)| wrong(words))?;
+        let (key, _) = commands.into_iter().find(|(_, words)| is_invalid(words))?;
         Some(format!(
-            "{name}: {what} must be a program, by its absolute path, and its arguments: at most {WORDS_MAX} words"
+            "{name}: {key} must be a program, by its absolute path, and its arguments: at most {WORDS_MAX} words"
         ))
     })
 }
@@ -65,15 +65,15 @@ pub fn programs(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
                  full, or check every `*` and add `{WILDCARD_RISK}` (docs/steps.md#allow-a-program)"
             ));
         }
-        let own = program.environment.keys().find(|name| name.starts_with("MESH_") || name.contains('='));
-        own.map(|variable| format!("{name}: {variable} cannot be set here"))
+        let reserved = program.environment.keys().find(|name| name.starts_with("MESH_") || name.contains('='));
+        reserved.map(|variable| format!("{name}: {variable} cannot be set here"))
     })
 }
 
 /// Validates the configured zones, and returns the first problem.
 pub fn zones(zones: &BTreeMap<String, ZoneConfig>) -> Option<String> {
-    let wrong = |config: &ZoneConfig| !(1..=UPDATE_SERVERS_MAX).contains(&config.servers.len());
-    let (zone, _) = zones.iter().find(|(_, config)| wrong(config))?;
+    let is_invalid = |config: &ZoneConfig| !(1..=UPDATE_SERVERS_MAX).contains(&config.servers.len());
+    let (zone, _) = zones.iter().find(|(_, config)| is_invalid(config))?;
     Some(format!("zone {zone} must name 1 to {UPDATE_SERVERS_MAX} `servers`"))
 }
 
@@ -98,9 +98,9 @@ mod tests {
             hooks.values_mut().for_each(change);
             super::hooks(&hooks)
         };
-        assert!(change(&|hook| hook.fence.clear()).is_some_and(|why| why.contains("fence")));
-        assert!(change(&|hook| hook.check = vec!["true".to_owned()]).is_some_and(|why| why.contains("check")));
-        assert!(change(&|hook| hook.timeout = 0).is_some_and(|why| why.contains("timeout")));
+        assert!(change(&|hook| hook.fence.clear()).is_some_and(|reason| reason.contains("fence")));
+        assert!(change(&|hook| hook.check = vec!["true".to_owned()]).is_some_and(|reason| reason.contains("check")));
+        assert!(change(&|hook| hook.timeout = 0).is_some_and(|reason| reason.contains("timeout")));
         assert!(change(&|hook| hook.unfence = vec!["/x".to_owned(); WORDS_MAX + 1]).is_some());
     }
 }

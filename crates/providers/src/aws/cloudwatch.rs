@@ -9,9 +9,9 @@ use aws_sdk_cloudwatch::types::{Datapoint, Dimension, Statistic};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 
-use super::config::elsewhere;
+use super::config::cross_region;
 use super::date::{date_time, timestamp};
-use super::error::{Codes, ReadError, is_unreachable};
+use super::error::{ErrorCodes, ReadError, is_unreachable};
 use super::reply::{required, signed};
 
 mod metrics;
@@ -44,14 +44,14 @@ pub struct LagPoint {
 
 /// The answer from CloudWatch in a region that may be down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Latency {
+pub enum LagReading {
     /// Oldest first.
     Measured(Vec<LagPoint>),
     /// CloudWatch could not be reached, or failed.
     Unreachable(String),
 }
 
-impl Latency {
+impl LagReading {
     /// The points, for a caller to whom an unreachable CloudWatch is a failed read.
     pub fn points(self) -> Result<Vec<LagPoint>, ReadError> {
         match self {
@@ -67,8 +67,8 @@ impl CloudWatch {
     }
 
     /// CloudWatch of another region, which may be dead.
-    pub fn elsewhere(config: &SdkConfig, region: &RegionId, period_s: u32, call_timeout: Duration) -> Self {
-        Self::new(&elsewhere(config, region, call_timeout), period_s)
+    pub fn cross_region(config: &SdkConfig, region: &RegionId, period_s: u32, call_timeout: Duration) -> Self {
+        Self::new(&cross_region(config, region, call_timeout), period_s)
     }
 
     /// A lag over the last ten minutes. Periods with a negative value are left out.
@@ -77,15 +77,18 @@ impl CloudWatch {
         metric: &LagMetric,
         dimensions: &[(&str, &str)],
         now: Timestamp,
-    ) -> Result<Latency, ReadError> {
+    ) -> Result<LagReading, ReadError> {
         match self.maxima(metric.namespace, metric.name, dimensions, now).send().await {
             Ok(output) => {
                 points(output.datapoints(), |value| Duration::try_from_secs_f64(value / metric.units_per_second))
-                    .map(Latency::Measured)
+                    .map(LagReading::Measured)
             }
             Err(error) => {
-                match (is_unreachable(&Codes::NONE, &error), ReadError::of(&Codes::NONE, OPERATION, &error)) {
-                    (true, error) => Ok(Latency::Unreachable(error.reason())),
+                match (
+                    is_unreachable(&ErrorCodes::NONE, &error),
+                    ReadError::from_sdk(&ErrorCodes::NONE, OPERATION, &error),
+                ) {
+                    (true, error) => Ok(LagReading::Unreachable(error.reason())),
                     (false, error) => Err(error),
                 }
             }
@@ -117,9 +120,9 @@ fn dimension((name, value): &(&str, &str)) -> Dimension {
     Dimension::builder().name(*name).value(*value).build()
 }
 
-fn points<E>(found: &[Datapoint], lag: impl Fn(f64) -> Result<Duration, E>) -> Result<Vec<LagPoint>, ReadError> {
+fn points<E>(datapoints: &[Datapoint], lag: impl Fn(f64) -> Result<Duration, E>) -> Result<Vec<LagPoint>, ReadError> {
     let mut points = Vec::new();
-    for point in found {
+    for point in datapoints {
         let at = required(point.timestamp().and_then(timestamp), OPERATION, "Timestamp")?;
         if let Ok(lag) = lag(required(point.maximum(), OPERATION, "Maximum")?) {
             points.push(LagPoint { at, lag });

@@ -9,17 +9,17 @@ use mesh_core::model::ids::RegionId;
 use mesh_provider_api::config::AwsConfig;
 
 /// Longest wait for a connection: the farthest regions are 0.3 s apart, and TLS asks for three round trips.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The limits for connecting and for the whole call to another region. They are short because that region may be down.
-const ELSEWHERE_CONNECT_MAX: Duration = Duration::from_secs(1);
-const ELSEWHERE_CALL_MAX: Duration = Duration::from_secs(3);
+const CROSS_REGION_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const CROSS_REGION_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Retries are always off. The executor decides whether to repeat a mutating call, after an observation, and it repeats
 /// failed observations with its own backoff.
 pub async fn load(region: &RegionId, aws: &AwsConfig) -> SdkConfig {
     let timeouts = TimeoutConfig::builder()
-        .connect_timeout((aws.call_timeout / 2).min(CONNECT_MAX))
+        .connect_timeout((aws.call_timeout / 2).min(CONNECT_TIMEOUT))
         .operation_attempt_timeout(aws.call_timeout)
         .operation_timeout(aws.call_timeout)
         .build();
@@ -32,36 +32,36 @@ pub async fn load(region: &RegionId, aws: &AwsConfig) -> SdkConfig {
         loader = loader.endpoint_url(endpoint);
     }
     if let (Some(id), Some(secret)) = (&aws.access_key_id, &aws.secret_access_key) {
-        loader = loader.credentials_provider(given_credentials(id, secret));
+        loader = loader.credentials_provider(static_credentials(id, secret));
     }
     loader.load().await
 }
 
-fn given_credentials(id: &str, secret: &str) -> aws_credential_types::Credentials {
+fn static_credentials(id: &str, secret: &str) -> aws_credential_types::Credentials {
     aws_credential_types::Credentials::new(id, secret, None, None, "mesh-agent configuration")
 }
 
 /// For a call to another region than this agent's own.
-fn timeouts_elsewhere(call_timeout: Duration) -> TimeoutConfig {
-    let call_timeout = call_timeout.min(ELSEWHERE_CALL_MAX);
+fn cross_region_timeouts(call_timeout: Duration) -> TimeoutConfig {
+    let call_timeout = call_timeout.min(CROSS_REGION_CALL_TIMEOUT);
     TimeoutConfig::builder()
-        .connect_timeout((call_timeout / 2).min(ELSEWHERE_CONNECT_MAX))
+        .connect_timeout((call_timeout / 2).min(CROSS_REGION_CONNECT_TIMEOUT))
         .operation_attempt_timeout(call_timeout)
         .operation_timeout(call_timeout)
         .build()
 }
 
 /// The configuration for another region, with short timeouts because that region may be down.
-pub fn elsewhere(config: &SdkConfig, region: &RegionId, call_timeout: Duration) -> SdkConfig {
+pub fn cross_region(config: &SdkConfig, region: &RegionId, call_timeout: Duration) -> SdkConfig {
     let builder = config.to_builder().region(Region::new(region.to_string()));
-    builder.timeout_config(timeouts_elsewhere(call_timeout)).build()
+    builder.timeout_config(cross_region_timeouts(call_timeout)).build()
 }
 
 /// The configuration for long polls, which AWS answers only when something has happened, or after `wait`.
-pub(super) fn patient(config: &SdkConfig, wait: Duration) -> SdkConfig {
-    let usual = config.timeout_config().cloned().unwrap_or_else(TimeoutConfig::disabled);
-    let mut timeouts = usual.to_builder();
-    timeouts.set_operation_timeout(usual.operation_timeout().map(|usual| usual + wait));
-    timeouts.set_operation_attempt_timeout(usual.operation_attempt_timeout().map(|usual| usual + wait));
+pub(super) fn long_poll(config: &SdkConfig, wait: Duration) -> SdkConfig {
+    let base = config.timeout_config().cloned().unwrap_or_else(TimeoutConfig::disabled);
+    let mut timeouts = base.to_builder();
+    timeouts.set_operation_timeout(base.operation_timeout().map(|base| base + wait));
+    timeouts.set_operation_attempt_timeout(base.operation_attempt_timeout().map(|base| base + wait));
     config.to_builder().timeout_config(timeouts.build()).build()
 }

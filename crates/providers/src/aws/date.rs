@@ -16,7 +16,7 @@ use mesh_core::model::time::Timestamp;
 pub struct ResponseDate(Arc<Mutex<Option<Timestamp>>>);
 
 impl ResponseDate {
-    pub fn taken(&self) -> Option<Timestamp> {
+    pub fn get(&self) -> Option<Timestamp> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,7 +4,7 @@ use aws_config::SdkConfig;
 use aws_sdk_dynamodb::Client;
 use aws_sdk_dynamodb::types::AttributeValue;
 
-use super::error::{Codes, ReadError};
+use super::error::{ErrorCodes, ReadError};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Dynamodb(Client);
@@ -19,13 +19,13 @@ impl Dynamodb {
     pub(crate) async fn put(
         &self,
         table: &str,
-        unless_known: Option<&str>,
-        texts: &[(&str, &str)],
+        unless_exists: Option<&str>,
+        strings: &[(&str, &str)],
         numbers: &[(&str, u64)],
     ) -> Result<bool, ReadError> {
-        let texts = texts.iter().map(|(name, text)| ((*name).to_owned(), AttributeValue::S((*text).to_owned())));
+        let strings = texts.iter().map(|(name, text)| ((*name).to_owned(), AttributeValue::S((*text).to_owned())));
         let numbers = numbers.iter().map(|(name, number)| ((*name).to_owned(), AttributeValue::N(number.to_string())));
-        let put = self.0.put_item().table_name(table).set_item(Some(texts.chain(numbers).collect()));
+        let put = self.0.put_item().table_name(table).set_item(Some(strings.chain(numbers).collect()));
         let put = match unless_known {
             Some(key) => put.condition_expression("attribute_not_exists(#key)").expression_attribute_names("#key", key),
             None => put,
@@ -37,7 +37,7 @@ impl Dynamodb {
             {
                 Ok(false)
             }
-            Err(error) => Err(ReadError::of(&Codes::NONE, "dynamodb:PutItem", &error)),
+            Err(error) => Err(ReadError::from_sdk(&ErrorCodes::NONE, "dynamodb:PutItem", &error)),
         }
     }
 
@@ -57,19 +57,20 @@ impl Dynamodb {
             {
                 Ok(())
             }
-            Err(error) => Err(ReadError::of(&Codes::NONE, "dynamodb:DeleteItem", &error)),
+            Err(error) => Err(ReadError::from_sdk(&ErrorCodes::NONE, "dynamodb:DeleteItem", &error)),
         }
     }
 
     /// Text attributes of the item whose key is `id`. Each is `None` if the item or the attribute does not exist.
-    pub(crate) async fn texts<const N: usize>(
+    pub(crate) async fn get_strings<const N: usize>(
         &self,
         table: &str,
         (key, id): (&str, &str),
         names: [&str; N],
     ) -> Result<[Option<String>; N], ReadError> {
         let get = self.0.get_item().table_name(table).key(key, AttributeValue::S(id.to_owned())).consistent_read(true);
-        let found = get.send().await.map_err(|error| ReadError::of(&Codes::NONE, "dynamodb:GetItem", &error))?;
-        Ok(names.map(|name| found.item().and_then(|item| item.get(name)?.as_s().ok().cloned())))
+        let output =
+            get.send().await.map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, "dynamodb:GetItem", &error))?;
+        Ok(names.map(|name| output.item().and_then(|item| item.get(name)?.as_s().ok().cloned())))
     }
 }

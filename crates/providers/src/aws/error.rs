@@ -1,6 +1,6 @@
 //! Classifies SDK errors: whether the call may be retried, and whether it took effect.
 //!
-//! The codes here are those that AWS's services share. Each service's module declares its own as [`Codes`], and they
+//! The codes here are those that AWS's services share. Each service's module declares its own as [`ErrorCodes`], and they
 //! count for that service alone: another service may use the same code after it has carried out a call.
 
 use std::error::Error;
@@ -11,11 +11,11 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::{CallResult, Observation};
-use mesh_provider_api::permit::PermissionEnded;
+use mesh_core::plan::job::{CallResult, ResourceObservation};
+use mesh_provider_api::permit::PermitExpired;
 
-use super::http::NoAuthorities;
-use crate::trouble::chain;
+use super::http::NoCaCertificates;
+use crate::probe_error::chain;
 
 /// Error codes for throttling.
 const THROTTLED: &[&str] = &[
@@ -32,28 +32,28 @@ const THROTTLED: &[&str] = &[
 
 /// The meaning of one service's error codes.
 #[derive(Debug)]
-pub struct Codes {
+pub struct ErrorCodes {
     pub not_found: &'static [&'static str],
     pub denied: &'static [&'static str],
     /// The call was not carried out, for a temporary reason.
-    pub not_now: &'static [&'static str],
+    pub transient: &'static [&'static str],
     /// Returns true for a refusal, by code and message, of a call that was made from a state which has changed since.
     pub is_stale: fn(&str, &str) -> bool,
 }
 
-impl Codes {
-    pub const NONE: Self = Self { not_found: &[], denied: &[], not_now: &[], is_stale: |_, _| false };
+impl ErrorCodes {
+    pub const NONE: Self = Self { not_found: &[], denied: &[], transient: &[], is_stale: |_, _| false };
 
     fn with_common(&self) -> [&Self; 2] {
         [self, &COMMON]
     }
 
-    fn is_turned_away(&self, code: &str) -> bool {
-        THROTTLED.contains(&code) || self.with_common().iter().any(|codes| codes.not_now.contains(&code))
+    fn is_transient(&self, code: &str) -> bool {
+        THROTTLED.contains(&code) || self.with_common().iter().any(|codes| codes.transient.contains(&code))
     }
 }
 
-const COMMON: Codes = Codes {
+const COMMON: ErrorCodes = ErrorCodes {
     not_found: &["NotFound", "NotFoundException", "ResourceNotFoundException"],
     denied: &[
         "AccessDenied",
@@ -65,22 +65,22 @@ const COMMON: Codes = Codes {
         "OptInRequired",
     ],
     // The credentials are renewed, or the clock is set, before the next attempt.
-    not_now: &["ExpiredToken", "ExpiredTokenException", "RequestExpired", "RequestTimeTooSkewed"],
-    ..Codes::NONE
+    transient: &["ExpiredToken", "ExpiredTokenException", "RequestExpired", "RequestTimeTooSkewed"],
+    ..ErrorCodes::NONE
 };
 
 /// Signature errors, as caused by a stepped clock. The same request succeeds when it is signed again by another agent
 /// or a moment later.
-const SIGNATURES: &[&str] = &["SignatureDoesNotMatch", "InvalidSignatureException"];
+const SIGNATURE_ERRORS: &[&str] = &["SignatureDoesNotMatch", "InvalidSignatureException"];
 
-fn is_of_a_wrong_clock(code: &str, message: Option<&str>) -> bool {
+fn is_clock_skew(code: &str, message: Option<&str>) -> bool {
     let message = message.unwrap_or_default();
-    SIGNATURES.contains(&code)
+    SIGNATURE_ERRORS.contains(&code)
         && ["Signature expired", "Signature not yet current"].iter().any(|it| message.contains(it))
 }
 
 /// Classifies the failure of a mutating call. In doubt it is unknown, never "not applied".
-pub fn call_failure<E>(codes: &Codes, operation: &str, error: &SdkError<E, HttpResponse>) -> CallResult
+pub fn call_failure<E>(codes: &ErrorCodes, operation: &str, error: &SdkError<E, HttpResponse>) -> CallResult
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
@@ -103,7 +103,7 @@ where
 
 /// Classifies an error that the service returned for a mutating call.
 pub fn service_failure(
-    codes: &Codes,
+    codes: &ErrorCodes,
     code: Option<&str>,
     message: Option<&str>,
     status: u16,
@@ -112,7 +112,7 @@ pub fn service_failure(
     let Some(code) = code else {
         return CallResult::Unknown { reason };
     };
-    if codes.is_turned_away(code) || is_of_a_wrong_clock(code, message) {
+    if codes.is_transient(code) || is_clock_skew(code, message) {
         return CallResult::NotApplied { reason };
     }
     if status >= 500 {
@@ -128,7 +128,7 @@ pub fn service_failure(
 }
 
 /// Whether the service or the network failed, rather than this one request.
-pub fn is_unreachable<E>(codes: &Codes, error: &SdkError<E, HttpResponse>) -> bool
+pub fn is_unreachable<E>(codes: &ErrorCodes, error: &SdkError<E, HttpResponse>) -> bool
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
@@ -137,13 +137,13 @@ where
         // Missing credentials or CA certificates also end up here, and say nothing about the service.
         SdkError::DispatchFailure(failure) => failure.as_connector_error().is_some_and(|error| {
             !has_cause::<CredentialsError>(error)
-                && !has_cause::<PermissionEnded>(error)
-                && !has_cause::<NoAuthorities>(error)
+                && !has_cause::<PermitExpired>(error)
+                && !has_cause::<NoCaCertificates>(error)
         }),
         SdkError::TimeoutError(_) | SdkError::ResponseError(_) => true,
         SdkError::ServiceError(failure) => {
-            let turned_away = failure.err().code().is_some_and(|code| codes.is_turned_away(code));
-            failure.raw().status().as_u16() >= 500 && !turned_away
+            let is_transient = failure.err().code().is_some_and(|code| codes.is_transient(code));
+            failure.raw().status().as_u16() >= 500 && !is_transient
         }
         _ => false,
     }
@@ -166,7 +166,7 @@ fn never_sent(error: &(dyn Error + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {
         // A request is signed, and so needs its credentials, before it is sent.
-        if error.is::<PermissionEnded>() || error.is::<CredentialsError>() || error.is::<NoAuthorities>() {
+        if error.is::<PermitExpired>() || error.is::<CredentialsError>() || error.is::<NoCaCertificates>() {
             return true;
         }
         if let Some(io) = error.downcast_ref::<std::io::Error>()
@@ -203,25 +203,25 @@ pub fn is_throttled<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) 
 }
 
 impl ReadError {
-    pub fn of<E>(codes: &Codes, operation: &str, error: &SdkError<E, HttpResponse>) -> Self
+    pub fn from_sdk<E>(codes: &ErrorCodes, operation: &str, error: &SdkError<E, HttpResponse>) -> Self
     where
         E: ProvideErrorMetadata + Error + 'static,
     {
         let reason = describe(operation, error);
         let message = error.as_service_error().and_then(ProvideErrorMetadata::message);
-        let known = codes.with_common();
+        let all_codes = codes.with_common();
         match error.as_service_error().and_then(ProvideErrorMetadata::code) {
-            Some(code) if is_of_a_wrong_clock(code, message) => Self::Unreadable(reason),
-            Some(code) if known.iter().any(|codes| codes.not_found.contains(&code)) => Self::NotFound(reason),
-            Some(code) if known.iter().any(|codes| codes.denied.contains(&code)) => {
+            Some(code) if is_clock_skew(code, message) => Self::Unreadable(reason),
+            Some(code) if all_codes.iter().any(|codes| codes.not_found.contains(&code)) => Self::NotFound(reason),
+            Some(code) if all_codes.iter().any(|codes| codes.denied.contains(&code)) => {
                 Self::Denied { operation: operation.to_owned(), reason }
             }
             Some(_) | None => Self::Unreadable(reason),
         }
     }
 
-    pub fn denied(operation: &str, why: &str) -> Self {
-        Self::Denied { operation: operation.to_owned(), reason: format!("{operation}: {why}") }
+    pub fn denied(operation: &str, reason: &str) -> Self {
+        Self::Denied { operation: operation.to_owned(), reason: format!("{operation}: {reason}") }
     }
 
     pub fn reason(self) -> String {
@@ -231,7 +231,7 @@ impl ReadError {
     }
 }
 
-impl From<ReadError> for Observation {
+impl From<ReadError> for ResourceObservation {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::NotFound(reason) => {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_error_is_unknown_unless_it_says_that_nothing_was_done() {
+    fn a_service_error_is_unknown_unless_it_proves_that_nothing_was_done() {
         for (code, message, status, expected) in [
             (Some("Throttling"), "Rate exceeded", 400, "not-applied"),
             (Some("RequestLimitExceeded"), "", 503, "not-applied"),
@@ -301,39 +301,46 @@ mod tests {
             (None, "", 502, "unknown"),
             (None, "", 400, "unknown"),
         ] {
-            let result = service_failure(&Codes::NONE, code, Some(message), status, String::new());
+            let result = service_failure(&ErrorCodes::NONE, code, Some(message), status, String::new());
             assert_eq!(kind(&result), expected, "{code:?} {message} {status}");
         }
     }
 
     #[test]
-    fn a_wrong_clock_is_no_missing_permission() {
+    fn clock_skew_is_not_a_missing_permission() {
         type Failure = SdkError<aws_smithy_types::error::ErrorMetadata, HttpResponse>;
         let read = |message: &str| {
             let response = HttpResponse::new(403_u16.try_into().expect("a status"), String::new().into());
             let error =
                 aws_smithy_types::error::ErrorMetadata::builder().code("SignatureDoesNotMatch").message(message);
-            ReadError::of(&Codes::NONE, "DescribeDBInstances", &Failure::service_error(error.build(), response))
+            ReadError::from_sdk(
+                &ErrorCodes::NONE,
+                "DescribeDBInstances",
+                &Failure::service_error(error.build(), response),
+            )
         };
         assert!(matches!(read("Signature expired: 1 is now earlier than 2"), ReadError::Unreadable(_)));
         assert!(matches!(read("Check your AWS Secret Access Key"), ReadError::Denied { .. }));
     }
 
     #[test]
-    fn a_region_does_not_look_dead_because_our_credentials_or_our_permission_ended() {
+    fn a_region_does_not_count_as_dead_because_our_credentials_or_our_permission_ended() {
         type Failure = SdkError<aws_smithy_types::error::ErrorMetadata, HttpResponse>;
         let dispatch = |error| Failure::dispatch_failure(ConnectorError::other(error, None));
-        assert!(is_unreachable(&Codes::NONE, &dispatch(std::io::Error::from(ErrorKind::ConnectionReset).into())));
-        assert!(!is_unreachable(&Codes::NONE, &dispatch(CredentialsError::not_loaded("the chain is empty").into())));
-        assert!(!is_unreachable(&Codes::NONE, &dispatch(PermissionEnded.into())));
-        assert!(!is_unreachable(&Codes::NONE, &dispatch(NoAuthorities.into())));
+        assert!(is_unreachable(&ErrorCodes::NONE, &dispatch(std::io::Error::from(ErrorKind::ConnectionReset).into())));
+        assert!(!is_unreachable(
+            &ErrorCodes::NONE,
+            &dispatch(CredentialsError::not_loaded("the chain is empty").into())
+        ));
+        assert!(!is_unreachable(&ErrorCodes::NONE, &dispatch(PermitExpired.into())));
+        assert!(!is_unreachable(&ErrorCodes::NONE, &dispatch(NoCaCertificates.into())));
         let throttled = |status: u16, code: &str| {
             let response = HttpResponse::new(status.try_into().expect("a status"), String::new().into());
             Failure::service_error(aws_smithy_types::error::ErrorMetadata::builder().code(code).build(), response)
         };
-        assert!(is_unreachable(&Codes::NONE, &throttled(500, "InternalFailure")));
-        assert!(!is_unreachable(&Codes::NONE, &throttled(503, "RequestLimitExceeded")));
-        assert!(!is_unreachable(&Codes::NONE, &throttled(403, "AccessDenied")));
+        assert!(is_unreachable(&ErrorCodes::NONE, &throttled(500, "InternalFailure")));
+        assert!(!is_unreachable(&ErrorCodes::NONE, &throttled(503, "RequestLimitExceeded")));
+        assert!(!is_unreachable(&ErrorCodes::NONE, &throttled(403, "AccessDenied")));
     }
 
     #[test]

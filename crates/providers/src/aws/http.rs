@@ -12,12 +12,12 @@ use aws_smithy_runtime_api::client::http::{
 use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
-use mesh_provider_api::permit::{self, PermissionEnded};
+use mesh_provider_api::permit::{self, PermitExpired};
 use rustls::RootCertStore;
 use tracing::{Instrument, Span};
 
 /// Whether the host has CA certificates. The SDK reads them once, too.
-static HAS_AUTHORITIES: LazyLock<bool> = LazyLock::new(|| {
+static HAS_CA_CERTIFICATES: LazyLock<bool> = LazyLock::new(|| {
     let mut roots = RootCertStore::empty();
     rustls_native_certs::load_native_certs().certs.into_iter().any(|certificate| roots.add(certificate).is_ok())
 });
@@ -25,18 +25,18 @@ static HAS_AUTHORITIES: LazyLock<bool> = LazyLock::new(|| {
 /// The request was not sent. This says nothing about AWS.
 #[derive(Debug, thiserror::Error)]
 #[error("this host has no CA certificates: install ca-certificates or set SSL_CERT_FILE, then restart the agent")]
-pub(super) struct NoAuthorities;
+pub(super) struct NoCaCertificates;
 
 #[derive(Debug)]
-struct Permitted<T>(T);
+struct PermitChecked<T>(T);
 
 /// The SDK's default client, wrapped in the permission check.
 pub(super) fn client() -> impl HttpClient + 'static {
-    Permitted(Builder::new().build_with_connector_fn(|settings, components| {
+    PermitChecked(Builder::new().build_with_connector_fn(|settings, components| {
         let mut connector =
             ConnectorBuilder::default().tls_provider(tls::Provider::Rustls(tls::rustls_provider::CryptoMode::AwsLc));
         // A debug build of the SDK panics if it looks for the host's certificates and finds none.
-        let trusted = TrustStore::empty().with_native_roots(*HAS_AUTHORITIES);
+        let trusted = TrustStore::empty().with_native_roots(*HAS_CA_CERTIFICATES);
         if let Ok(context) = TlsContext::builder().with_trust_store(trusted).build() {
             connector = connector.tls_context(context);
         }
@@ -47,9 +47,9 @@ pub(super) fn client() -> impl HttpClient + 'static {
     }))
 }
 
-impl HttpClient for Permitted<SharedHttpClient> {
+impl HttpClient for PermitChecked<SharedHttpClient> {
     fn http_connector(&self, settings: &HttpConnectorSettings, components: &RuntimeComponents) -> SharedHttpConnector {
-        SharedHttpConnector::new(Permitted(self.0.http_connector(settings, components)))
+        SharedHttpConnector::new(PermitChecked(self.0.http_connector(settings, components)))
     }
 
     fn connector_metadata(&self) -> Option<ConnectorMetadata> {
@@ -64,13 +64,13 @@ fn traced(connector: &SharedHttpConnector, request: HttpRequest) -> HttpConnecto
     }
     let (host, path) = host_and_path(request.uri());
     let span = tracing::info_span!("aws", host, path, operation = operation(&request), status = tracing::field::Empty);
-    let answer = connector.call(request);
+    let response = connector.call(request);
     let recorded = async move {
-        let answer = answer.await;
-        if let Ok(answer) = &answer {
-            Span::current().record("status", answer.status().as_u16());
+        let response = response.await;
+        if let Ok(response) = &response {
+            Span::current().record("status", response.status().as_u16());
         }
-        answer
+        response
     };
     HttpConnectorFuture::new(recorded.instrument(span))
 }
@@ -97,14 +97,14 @@ fn operation(request: &HttpRequest) -> String {
     action.unwrap_or_else(|| request.method()).to_owned()
 }
 
-impl HttpConnector for Permitted<SharedHttpConnector> {
+impl HttpConnector for PermitChecked<SharedHttpConnector> {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
-        if !*HAS_AUTHORITIES && request.uri().starts_with("https://") {
-            return HttpConnectorFuture::ready(Err(ConnectorError::other(NoAuthorities.into(), None)));
+        if !*HAS_CA_CERTIFICATES && request.uri().starts_with("https://") {
+            return HttpConnectorFuture::ready(Err(ConnectorError::other(NoCaCertificates.into(), None)));
         }
-        match permit::holds() {
+        match permit::is_valid() {
             true => traced(&self.0, request),
-            false => HttpConnectorFuture::ready(Err(ConnectorError::other(PermissionEnded.into(), None))),
+            false => HttpConnectorFuture::ready(Err(ConnectorError::other(PermitExpired.into(), None))),
         }
     }
 }

@@ -2,24 +2,24 @@
 
 pub(crate) mod sns;
 
-use mesh_core::diagnostics::Finding;
+use mesh_core::diagnostics::Diagnostic;
 
 use super::error::ReadError;
 
 /// Maximum number of pages of one list. More items would not fit into an answer anyway.
 const PAGES_MAX: usize = 16;
 /// Things described at the same time.
-pub const AT_ONCE: usize = 8;
+pub const CONCURRENCY_MAX: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed<T> {
+pub struct Listing<T> {
     pub items: Vec<T>,
-    pub more: bool,
+    pub truncated: bool,
 }
 
-impl<T> Listed<T> {
+impl<T> Listing<T> {
     fn new() -> Self {
-        Self { items: Vec::new(), more: false }
+        Self { items: Vec::new(), truncated: false }
     }
 
     /// Reads up to `max` items of a paginated call. `page` takes a pagination token, and returns the items and the
@@ -28,35 +28,35 @@ impl<T> Listed<T> {
     where
         F: Future<Output = Result<(Option<Vec<T>>, Option<String>), ReadError>>,
     {
-        let (mut listed, mut token) = (Self::new(), None);
+        let (mut listing, mut token) = (Self::new(), None);
         for _ in 0..PAGES_MAX {
             let (items, next) = page(token).await?;
             token = next.filter(|token| !token.is_empty());
-            if listed.take(items.unwrap_or_default(), max, token.is_none()) {
-                return Ok(listed);
+            if listing.add_page(items.unwrap_or_default(), max, token.is_none()) {
+                return Ok(listing);
             }
         }
-        listed.more = true;
-        Ok(listed)
+        listing.truncated = true;
+        Ok(listing)
     }
 
-    pub fn try_map<U>(self, convert: impl Fn(T) -> Result<U, ReadError>) -> Result<Listed<U>, ReadError> {
-        Ok(Listed { items: self.items.into_iter().map(convert).collect::<Result<_, _>>()?, more: self.more })
+    pub fn try_map<U>(self, convert: impl Fn(T) -> Result<U, ReadError>) -> Result<Listing<U>, ReadError> {
+        Ok(Listing { items: self.items.into_iter().map(convert).collect::<Result<_, _>>()?, truncated: self.truncated })
     }
 
     /// Adds a page. Returns true when no more pages are needed.
-    fn take(&mut self, page: impl IntoIterator<Item = T>, max: usize, last: bool) -> bool {
+    fn add_page(&mut self, page: impl IntoIterator<Item = T>, max: usize, last: bool) -> bool {
         self.items.extend(page);
-        self.more = self.items.len() > max || (self.items.len() == max && !last);
+        self.truncated = self.items.len() > max || (self.items.len() == max && !last);
         self.items.truncate(max);
-        last || self.more
+        last || self.truncated
     }
 }
 
 /// The warning for a truncated list.
-pub fn cut(subject: &str, shown: usize) -> Finding {
-    let text = format!("there are more than the {shown} that were read");
-    Finding::warning(subject, text, "write what is missing into the manifest by hand")
+pub fn truncation_warning(subject: &str, count: usize) -> Diagnostic {
+    let text = format!("there are more than the {count} that were read");
+    Diagnostic::warning(subject, text, "write what is missing into the manifest by hand")
 }
 
 #[cfg(test)]
@@ -64,13 +64,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_that_is_cut_says_so() {
-        let mut listed = Listed::new();
-        assert!(!listed.take([1, 2], 4, false));
-        assert!(listed.take([3, 4, 5], 4, true));
-        assert_eq!(listed, Listed { items: vec![1, 2, 3, 4], more: true });
-        let mut whole = Listed::new();
-        assert!(whole.take([1, 2], 2, true));
-        assert!(!whole.more);
+    fn a_truncated_list_is_marked() {
+        let mut listing = Listing::new();
+        assert!(!listing.add_page([1, 2], 4, false));
+        assert!(listing.add_page([3, 4, 5], 4, true));
+        assert_eq!(listing, Listing { items: vec![1, 2, 3, 4], truncated: true });
+        let mut complete = Listing::new();
+        assert!(complete.add_page([1, 2], 2, true));
+        assert!(!complete.truncated);
     }
 }

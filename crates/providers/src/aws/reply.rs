@@ -9,7 +9,7 @@ use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use aws_types::request_id::RequestId;
 use mesh_core::plan::job::CallResult;
 
-use super::error::{Codes, ReadError, call_failure};
+use super::error::{ErrorCodes, ReadError, call_failure};
 
 pub fn required<T>(value: Option<T>, operation: &str, field: &str) -> Result<T, ReadError> {
     value.ok_or_else(|| ReadError::Unreadable(format!("{operation}: the reply has no valid {field}")))
@@ -27,14 +27,14 @@ pub fn signed(number: impl TryInto<i32>) -> i32 {
 
 /// The result of a mutating call that returns no change id. Its reference is the request id, as in CloudTrail.
 pub fn call_result<E>(
-    codes: &Codes,
+    codes: &ErrorCodes,
     operation: &str,
-    sent: Result<impl RequestId, SdkError<E, HttpResponse>>,
+    result: Result<impl RequestId, SdkError<E, HttpResponse>>,
 ) -> CallResult
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
-    match sent {
+    match result {
         Ok(output) => CallResult::Accepted { reference: output.request_id().unwrap_or("accepted").to_owned() },
         Err(error) => call_failure(codes, operation, &error),
     }

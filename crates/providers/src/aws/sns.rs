@@ -5,9 +5,9 @@ use aws_sdk_sns::Client;
 use aws_sdk_sns::types::MessageAttributeValue;
 use mesh_core::plan::job::CallResult;
 
-use super::error::{Codes, ReadError, call_failure};
+use super::error::{ErrorCodes, ReadError, call_failure};
 
-pub(super) const CODES: Codes = Codes { denied: &["AuthorizationError"], ..Codes::NONE };
+pub(super) const CODES: ErrorCodes = ErrorCodes { denied: &["AuthorizationError"], ..ErrorCodes::NONE };
 
 #[derive(Clone, Debug)]
 pub(crate) struct Sns(Client);
@@ -30,10 +30,10 @@ impl Sns {
     /// Checks that the topic exists. If the role may publish but not read, the check learns nothing, which is not an
     /// error.
     pub(crate) async fn check_topic(&self, topic_arn: &str) -> Result<(), ReadError> {
-        let looked = self.0.get_topic_attributes().topic_arn(topic_arn).send().await;
-        match looked.map_err(|error| (error.as_service_error().is_some(), error)) {
+        let result = self.0.get_topic_attributes().topic_arn(topic_arn).send().await;
+        match result.map_err(|error| (error.as_service_error().is_some(), error)) {
             Ok(_) => Ok(()),
-            Err((answered, error)) => match ReadError::of(&CODES, "sns:GetTopicAttributes", &error) {
+            Err((answered, error)) => match ReadError::from_sdk(&CODES, "sns:GetTopicAttributes", &error) {
                 ReadError::NotFound(reason) => Err(ReadError::NotFound(reason)),
                 ReadError::Denied { .. } => Ok(()),
                 ReadError::Unreadable(_) if answered => Ok(()),
@@ -49,7 +49,7 @@ impl Sns {
             Err(error) => return CallResult::Rejected { reason: format!("sns:Publish: {error}") },
         };
         let (group, deduplication) = publication.fifo.unzip();
-        let sent = self
+        let result = self
             .0
             .publish()
             .topic_arn(publication.topic_arn)
@@ -60,7 +60,7 @@ impl Sns {
             .set_message_deduplication_id(deduplication)
             .send()
             .await;
-        match sent {
+        match result {
             Ok(output) => match output.message_id() {
                 Some(id) => CallResult::Accepted { reference: id.to_owned() },
                 None => CallResult::Unknown { reason: "sns:Publish: the answer names no message".to_owned() },

@@ -5,8 +5,8 @@ use std::time::Duration;
 use aws_config::SdkConfig;
 use aws_sdk_sqs::{Client, types};
 
-use super::config::patient;
-use super::error::{Codes, ReadError};
+use super::config::long_poll;
+use super::error::{ErrorCodes, ReadError};
 use super::reply::{required, signed};
 
 /// SQS, "ReceiveMessage": at most 10 messages, and 20 s until a first one.
@@ -27,20 +27,20 @@ pub(crate) struct Message {
 
 impl Sqs {
     pub(crate) fn new(config: &SdkConfig) -> Self {
-        Self { client: Client::new(config), receiver: Client::new(&patient(config, WAIT)) }
+        Self { client: Client::new(config), receiver: Client::new(&long_poll(config, WAIT)) }
     }
 
     pub(crate) async fn url(&self, name: &str) -> Result<String, String> {
         let operation = "sqs:GetQueueUrl";
-        let sent = self.client.get_queue_url().queue_name(name).send().await;
-        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, operation, &error).reason())?;
+        let result = self.client.get_queue_url().queue_name(name).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, operation, &error).reason())?;
         required(output.queue_url, operation, "QueueUrl").map_err(ReadError::reason)
     }
 
     /// Waits for at least one message. A message that is not deleted is delivered again after `hidden`.
-    pub(crate) async fn receive(&self, queue: &str, hidden: Duration) -> Result<Vec<Message>, String> {
+    pub(crate) async fn receive(&self, queue: &str, visibility_timeout: Duration) -> Result<Vec<Message>, String> {
         let operation = "sqs:ReceiveMessage";
-        let sent = self
+        let result = self
             .receiver
             .receive_message()
             .queue_url(queue)
@@ -49,19 +49,19 @@ impl Sqs {
             .visibility_timeout(signed(hidden.as_secs()))
             .send()
             .await;
-        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, operation, &error).reason())?;
-        let message = |found: types::Message| {
+        let output = result.map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, operation, &error).reason())?;
+        let message = |received: types::Message| {
             Ok(Message {
-                receipt: required(found.receipt_handle, operation, "ReceiptHandle")?,
-                body: required(found.body, operation, "Body")?,
+                receipt: required(received.receipt_handle, operation, "ReceiptHandle")?,
+                body: required(received.body, operation, "Body")?,
             })
         };
         output.messages.into_iter().flatten().map(message).collect::<Result<_, _>>().map_err(ReadError::reason)
     }
 
     pub(crate) async fn delete(&self, queue: &str, receipt: &str) -> Result<(), String> {
-        let sent = self.client.delete_message().queue_url(queue).receipt_handle(receipt).send().await;
+        let result = self.client.delete_message().queue_url(queue).receipt_handle(receipt).send().await;
         // A message that was not deleted is delivered again, so the errors of a read are sufficient here.
-        sent.map(drop).map_err(|error| ReadError::of(&Codes::NONE, "sqs:DeleteMessage", &error).reason())
+        result.map(drop).map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, "sqs:DeleteMessage", &error).reason())
     }
 }

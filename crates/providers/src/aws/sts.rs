@@ -5,7 +5,7 @@ use aws_sdk_sts::Client;
 use mesh_core::model::time::Timestamp;
 
 use super::date::ResponseDate;
-use super::error::{Codes, ReadError};
+use super::error::{ErrorCodes, ReadError};
 use super::reply::required;
 
 #[derive(Clone, Debug)]
@@ -31,9 +31,9 @@ impl Sts {
     pub async fn caller_and_time(&self) -> Result<(Caller, Option<Timestamp>), ReadError> {
         let operation = "sts:GetCallerIdentity";
         let date = ResponseDate::default();
-        let sent = self.0.get_caller_identity().customize().interceptor(date.clone()).send().await;
-        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, operation, &error))?;
+        let result = self.0.get_caller_identity().customize().interceptor(date.clone()).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, operation, &error))?;
         let account = required(output.account, operation, "Account")?;
-        Ok((Caller { account, arn: required(output.arn, operation, "Arn")? }, date.taken()))
+        Ok((Caller { account, arn: required(output.arn, operation, "Arn")? }, date.get()))
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mesh_core::controller::drift::READ_TIMEOUT;
 use mesh_core::health::signal::FenceState;
 use mesh_core::model::ids::{Generation, IntentSeq, RunId, ServiceId, Token};
-use mesh_core::plan::job::{Job, Observation};
+use mesh_core::plan::job::{Job, ResourceObservation};
 use mesh_core::plan::{Direction, Step};
 use mesh_provider_api::Provider;
 
@@ -18,17 +18,17 @@ pub async fn observed_state(provider: &dyn Provider, service: &ServiceId, fence:
 }
 
 /// For fences that record no generation: the step is either done or ready for its call.
-fn state_of(observation: Observation) -> Result<FenceState, String> {
+fn state_of(observation: ResourceObservation) -> Result<FenceState, String> {
     match observation {
-        Observation::Satisfied { .. } => Ok(FenceState::Closed),
-        Observation::Ready { .. } => Ok(FenceState::Open),
-        Observation::Pending { note: reason }
-        | Observation::Superseded { found: reason }
-        | Observation::Ambiguous { reason }
-        | Observation::Unreadable { reason } => Err(reason),
-        Observation::Blocked { reason } | Observation::Denied { reason } | Observation::WritesAlone { reason } => {
-            Err(reason.to_string())
-        }
+        ResourceObservation::Satisfied { .. } => Ok(FenceState::Fenced),
+        ResourceObservation::Ready { .. } => Ok(FenceState::Unfenced),
+        ResourceObservation::Pending { note: reason }
+        | ResourceObservation::Superseded { current: reason }
+        | ResourceObservation::Ambiguous { reason }
+        | ResourceObservation::Unreadable { reason } => Err(reason),
+        ResourceObservation::Blocked { reason }
+        | ResourceObservation::Denied { reason }
+        | ResourceObservation::Standalone { reason } => Err(reason.to_string()),
     }
 }
 

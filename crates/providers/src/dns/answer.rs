@@ -14,15 +14,15 @@ const RECORD_BYTES_MIN: usize = 1 + 2 + 2 + 4 + 2;
 
 /// The answer to `query` that `bytes` hold, if they hold one.
 pub fn read(query: &Message, bytes: &[u8]) -> Option<Message> {
-    if !fits(bytes) {
+    if !has_plausible_counts(bytes) {
         return None;
     }
-    Message::from_vec(bytes).ok().filter(|response| answers(query, response))
+    Message::from_vec(bytes).ok().filter(|response| matches_query(query, response))
 }
 
 /// Checks the header's counts against the message's size. The parser allocates for all counted records before reading
 /// any, and twelve bytes can claim 65,535.
-fn fits(bytes: &[u8]) -> bool {
+fn has_plausible_counts(bytes: &[u8]) -> bool {
     let Some((header, body)) = bytes.split_first_chunk::<HEADER_BYTES>() else { return false };
     let [.., a, b, c, d, e, f, g, h] = *header;
     let count = |high, low| usize::from(u16::from_be_bytes([high, low]));
@@ -30,10 +30,10 @@ fn fits(bytes: &[u8]) -> bool {
     count(a, b) * QUESTION_BYTES_MIN + records * RECORD_BYTES_MIN <= body.len()
 }
 
-fn answers(query: &Message, response: &Message) -> bool {
+fn matches_query(query: &Message, response: &Message) -> bool {
     let same_question = match (query.queries.first(), response.queries.first()) {
-        (Some(asked), Some(answered)) => {
-            asked.query_type() == answered.query_type() && asked.name().eq_ignore_root(answered.name())
+        (Some(sent), Some(answered)) => {
+            sent.query_type() == answered.query_type() && sent.name().eq_ignore_root(answered.name())
         }
         (_, None) => true,
         (None, Some(_)) => false,
@@ -69,12 +69,12 @@ pub fn texts(response: &Message) -> Vec<String> {
 
 pub fn addresses(response: &Message) -> Vec<IpAddr> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
-    let found = response.answers.iter().filter_map(|record| match &record.data {
+    let addresses = response.answers.iter().filter_map(|record| match &record.data {
         RData::A(a) => Some(IpAddr::V4(a.0)),
         RData::AAAA(aaaa) => Some(IpAddr::V6(aaaa.0)),
         _ => None,
     });
-    found.take(ADDRESSES_MAX).collect()
+    addresses.take(ADDRESSES_MAX).collect()
 }
 
 /// The name that is to be asked for instead: the last of a chain.

@@ -7,35 +7,36 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-use super::{ASK_TIMEOUT, UDP_TRIES, answer};
-use crate::trouble::Trouble;
+use super::{QUERY_TIMEOUT, UDP_TRIES, answer};
+use crate::probe_error::ProbeError;
 
 /// Largest DNS message: its length is sixteen bits.
 const MESSAGE_MAX: usize = 65_535;
 /// Maximum number of datagrams that are ignored because they do not answer our query.
 const STRAYS_MAX: usize = 16;
 
-pub(super) async fn exchange(server: SocketAddr, query: &Message) -> Result<Message, Trouble> {
-    let request =
-        query.to_vec().map_err(|error| Trouble::own(format!("the DNS question could not be written: {error}")))?;
-    let mut failure = Trouble::own("it was not asked");
+pub(super) async fn exchange(server: SocketAddr, query: &Message) -> Result<Message, ProbeError> {
+    let request = query
+        .to_vec()
+        .map_err(|error| ProbeError::prober(format!("the DNS question could not be written: {error}")))?;
+    let mut failure = ProbeError::prober("it was not asked");
     for _ in 0..UDP_TRIES {
-        match timeout(ASK_TIMEOUT, by_udp(server, query, &request)).await {
+        match timeout(QUERY_TIMEOUT, over_udp(server, query, &request)).await {
             Ok(Ok(response)) if response.metadata.truncation => {
-                return timeout(ASK_TIMEOUT, by_tcp(server, query, &request))
+                return timeout(QUERY_TIMEOUT, over_tcp(server, query, &request))
                     .await
-                    .unwrap_or_else(|_| Err(Trouble::Target(format!("{server} did not answer over TCP in time"))));
+                    .unwrap_or_else(|_| Err(ProbeError::Target(format!("{server} did not answer over TCP in time"))));
             }
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(error)) => failure = error,
-            Err(_) => failure = Trouble::Target(format!("{server} did not answer in time")),
+            Err(_) => failure = ProbeError::Target(format!("{server} did not answer in time")),
         }
     }
     Err(failure)
 }
 
-async fn by_udp(server: SocketAddr, query: &Message, request: &[u8]) -> Result<Message, Trouble> {
-    let failed = |error: std::io::Error| Trouble::io("asking over UDP", server, &error);
+async fn over_udp(server: SocketAddr, query: &Message, request: &[u8]) -> Result<Message, ProbeError> {
+    let failed = |error: std::io::Error| ProbeError::io("asking over UDP", server, &error);
     let from = if server.is_ipv4() {
         SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))
     } else {
@@ -52,16 +53,16 @@ async fn by_udp(server: SocketAddr, query: &Message, request: &[u8]) -> Result<M
             return Ok(response);
         }
     }
-    Err(Trouble::Target(format!("{server} answered something else {STRAYS_MAX} times")))
+    Err(ProbeError::Target(format!("{server} answered something else {STRAYS_MAX} times")))
 }
 
-async fn by_tcp(server: SocketAddr, query: &Message, request: &[u8]) -> Result<Message, Trouble> {
-    let failed = |error: std::io::Error| Trouble::io("asking over TCP", server, &error);
-    let length = u16::try_from(request.len()).map_err(|_| Trouble::own("the DNS question is too long"))?;
+async fn over_tcp(server: SocketAddr, query: &Message, request: &[u8]) -> Result<Message, ProbeError> {
+    let failed = |error: std::io::Error| ProbeError::io("asking over TCP", server, &error);
+    let length = u16::try_from(request.len()).map_err(|_| ProbeError::prober("the DNS question is too long"))?;
     let mut stream = TcpStream::connect(server).await.map_err(failed)?;
     stream.write_all(&[&length.to_be_bytes(), request].concat()).await.map_err(failed)?;
     let mut response = vec![0u8; usize::from(stream.read_u16().await.map_err(failed)?)];
     stream.read_exact(&mut response).await.map_err(failed)?;
     answer::read(query, &response)
-        .ok_or_else(|| Trouble::Target(format!("{server} did not answer the question over TCP")))
+        .ok_or_else(|| ProbeError::Target(format!("{server} did not answer the question over TCP")))
 }

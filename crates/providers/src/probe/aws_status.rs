@@ -6,25 +6,27 @@ use std::time::Duration;
 use mesh_core::model::ids::RegionId;
 
 use super::deadline::Deadline;
-use super::elsewhere::unread;
+use super::regional_clients::read_failure;
 use crate::aws::error::ReadError;
-use crate::trouble::Trouble;
+use crate::probe_error::ProbeError;
 
 /// Runs `read`, which returns its verdict on the resource unless AWS fails, and returns the time that it took.
 pub async fn probe(
     region: &RegionId,
     timeout: Duration,
-    read: impl Future<Output = Result<Result<(), Trouble>, ReadError>>,
-) -> Result<Duration, Trouble> {
+    read: impl Future<Output = Result<Result<(), ProbeError>, ReadError>>,
+) -> Result<Duration, ProbeError> {
     let deadline = Deadline::after(timeout);
-    deadline.of_another(&format!("AWS in {region} gave no answer"), async { read.await.map_err(failed)? }).await?;
+    deadline
+        .run_on_dependency(&format!("AWS in {region} gave no answer"), async { read.await.map_err(classify)? })
+        .await?;
     Ok(deadline.elapsed())
 }
 
 /// A resource that does not exist counts against the target.
-fn failed(error: ReadError) -> Trouble {
+fn classify(error: ReadError) -> ProbeError {
     match error {
-        ReadError::NotFound(reason) => Trouble::Target(reason),
-        ReadError::Denied { .. } | ReadError::Unreadable(_) => unread(error),
+        ReadError::NotFound(reason) => ProbeError::Target(reason),
+        ReadError::Denied { .. } | ReadError::Unreadable(_) => read_failure(error),
     }
 }

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::trouble::Trouble;
+use crate::probe_error::ProbeError;
 
 /// A probe's deadline, and its total time limit.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +20,7 @@ impl Deadline {
         self.started.elapsed()
     }
 
-    pub(crate) fn left(&self) -> Duration {
+    pub(crate) fn remaining(&self) -> Duration {
         self.timeout.saturating_sub(self.elapsed())
     }
 
@@ -31,29 +31,29 @@ impl Deadline {
 
     /// Runs `step` until the deadline. `late` builds the timeout error, because the step in progress decides who is at
     /// fault.
-    pub(crate) async fn bound<T, E>(
+    pub(crate) async fn run<T, E>(
         &self,
-        late: impl FnOnce(u128) -> E,
+        timeout_error: impl FnOnce(u128) -> E,
         step: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         tokio::time::timeout_at(self.started + self.timeout, step).await.unwrap_or_else(|_| Err(late(self.millis())))
     }
 
     /// Runs `step` within the deadline. A timeout counts against the target.
-    pub(crate) async fn of_target<T>(
+    pub(crate) async fn run_on_target<T>(
         &self,
-        what: &str,
-        step: impl Future<Output = Result<T, Trouble>>,
-    ) -> Result<T, Trouble> {
-        self.bound(|millis| Trouble::Target(format!("{what} within {millis} ms")), step).await
+        description: &str,
+        step: impl Future<Output = Result<T, ProbeError>>,
+    ) -> Result<T, ProbeError> {
+        self.run(|millis| ProbeError::Target(format!("{description} within {millis} ms")), step).await
     }
 
     /// Runs `step` within the deadline. A timeout is no evidence about the target.
-    pub(crate) async fn of_another<T>(
+    pub(crate) async fn run_on_dependency<T>(
         &self,
-        what: &str,
-        step: impl Future<Output = Result<T, Trouble>>,
-    ) -> Result<T, Trouble> {
-        self.bound(|millis| Trouble::own(format!("{what} within {millis} ms")), step).await
+        description: &str,
+        step: impl Future<Output = Result<T, ProbeError>>,
+    ) -> Result<T, ProbeError> {
+        self.run(|millis| ProbeError::prober(format!("{description} within {millis} ms")), step).await
     }
 }

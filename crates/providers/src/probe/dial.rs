@@ -15,24 +15,24 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::deadline::Deadline;
-use super::files::Files;
-use super::tls::{Alpn, Trust};
-use super::verdict;
+use super::files::CredentialFiles;
+use super::tls::{Alpn, TrustStore};
+use super::tls_errors;
 use crate::dns::Resolver;
-use crate::trouble::{Trouble, cause};
+use crate::probe_error::{ProbeError, cause};
 
 /// Even with many addresses each one gets this long: a connection to the farthest region takes 0.3 s.
-const ADDRESS_MIN: Duration = Duration::from_millis(400);
+const ADDRESS_TIMEOUT_MIN: Duration = Duration::from_millis(400);
 
 #[derive(Clone, Debug)]
 pub struct Dialer {
     pub resolver: Resolver,
-    pub(crate) trust: Arc<Trust>,
+    pub(crate) trust: Arc<TrustStore>,
 }
 
 /// How a connection is wrapped.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wrap<'a> {
+pub(crate) enum Transport<'a> {
     Plain,
     Tls {
         ca_file: Option<&'a str>,
@@ -42,31 +42,31 @@ pub(crate) enum Wrap<'a> {
     },
 }
 
-pub(crate) struct Dialed {
+pub(crate) struct DialedStream {
     pub address: SocketAddr,
     pub stream: Stream,
-    pub heard: Heard,
+    pub tls_error: TlsErrorSlot,
 }
 
 #[derive(Debug)]
 pub(crate) enum Stream {
     Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>, Heard),
+    Tls(Box<TlsStream<TcpStream>>, TlsErrorSlot),
 }
 
 /// The TLS error that occurred after the handshake. In TLS 1.3 a server's demand for a client certificate shows only
 /// then, and the HTTP/2 layer discards that error.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Heard(Arc<OnceLock<rustls::Error>>);
+pub(crate) struct TlsErrorSlot(Arc<OnceLock<rustls::Error>>);
 
-impl Heard {
-    pub(crate) fn trouble(&self, address: SocketAddr) -> Option<Trouble> {
-        self.0.get().map(|error| verdict::classify(address, error))
+impl TlsErrorSlot {
+    pub(crate) fn probe_error(&self, address: SocketAddr) -> Option<ProbeError> {
+        self.0.get().map(|error| tls_errors::classify(address, error))
     }
 
-    fn note<T>(&self, polled: Poll<std::io::Result<T>>) -> Poll<std::io::Result<T>> {
+    fn record<T>(&self, polled: Poll<std::io::Result<T>>) -> Poll<std::io::Result<T>> {
         if let Poll::Ready(Err(error)) = &polled
-            && let Some(error) = of_tls(error)
+            && let Some(error) = tls_cause(error)
         {
             // Keep only the first error, which is the cause of the others.
             let _ = self.0.set(error.clone());
@@ -75,49 +75,49 @@ impl Heard {
     }
 
     /// Reads once more, because a server may have sent an alert before it closed the connection.
-    fn note_last_words(&self, stream: &mut TlsStream<TcpStream>, cx: &mut Context<'_>) {
-        let mut space = [0u8; 1];
-        let _ = self.note(Pin::new(stream).poll_read(cx, &mut ReadBuf::new(&mut space)));
+    fn record_final_alert(&self, stream: &mut TlsStream<TcpStream>, cx: &mut Context<'_>) {
+        let mut buffer = [0u8; 1];
+        let _ = self.record(Pin::new(stream).poll_read(cx, &mut ReadBuf::new(&mut buffer)));
     }
 }
 
-fn of_tls(error: &std::io::Error) -> Option<&rustls::Error> {
+fn tls_cause(error: &std::io::Error) -> Option<&rustls::Error> {
     cause::<rustls::Error>(error.get_ref()? as &(dyn std::error::Error + 'static))
 }
 
 impl Dialer {
     pub(crate) fn new(config: &ProvidersConfig, resolver: Resolver) -> Self {
-        let files = Files { dir: config.credentials_dir.clone() };
-        Self { resolver, trust: Arc::new(Trust::new(files)) }
+        let files = CredentialFiles { dir: config.credentials_dir.clone() };
+        Self { resolver, trust: Arc::new(TrustStore::new(files)) }
     }
 
     pub(crate) async fn dial(
         &self,
         host: &str,
         port: u16,
-        wrap: Wrap<'_>,
+        transport: Transport<'_>,
         deadline: Deadline,
-    ) -> Result<Dialed, Trouble> {
+    ) -> Result<DialedStream, ProbeError> {
         let (address, tcp) = self.connect(host, port, deadline).await?;
-        let heard = Heard::default();
+        let tls_error = TlsErrorSlot::default();
         let stream = match wrap {
-            Wrap::Plain => Stream::Plain(tcp),
-            Wrap::Tls { ca_file, alpn, server_name } => {
+            Transport::Plain => Stream::Plain(tcp),
+            Transport::Tls { ca_file, alpn, server_name } => {
                 let settings = self.trust.settings(ca_file, alpn);
-                let settings = deadline.of_another("the authorities could not be read", settings).await?;
+                let settings = deadline.run_on_dependency("the authorities could not be read", settings).await?;
                 let host = server_name.unwrap_or(host);
                 let bare = host.trim_start_matches('[').trim_end_matches(']').to_owned();
                 let name = ServerName::try_from(bare)
-                    .map_err(|_| Trouble::own(format!("{host} is not a valid name for a certificate")))?;
-                let greeting = async {
-                    let greeted = TlsConnector::from(settings).connect(name, tcp).await;
-                    greeted.map_err(|error| refused(address, &error))
+                    .map_err(|_| ProbeError::prober(format!("{host} is not a valid name for a certificate")))?;
+                let handshake = async {
+                    let result = TlsConnector::from(settings).connect(name, tcp).await;
+                    result.map_err(|error| classify_handshake(address, &error))
                 };
-                let late = format!("{address} accepted a connection, but no TLS handshake was done");
-                Stream::Tls(Box::new(deadline.of_target(&late, greeting).await?), heard.clone())
+                let timeout_message = format!("{address} accepted a connection, but no TLS handshake was done");
+                Stream::Tls(Box::new(deadline.run_on_target(&timeout_message, handshake).await?), tls_error.clone())
             }
         };
-        Ok(Dialed { address, stream, heard })
+        Ok(DialedStream { address, stream, tls_error })
     }
 
     /// The first address that accepts.
@@ -126,38 +126,38 @@ impl Dialer {
         host: &str,
         port: u16,
         deadline: Deadline,
-    ) -> Result<(SocketAddr, TcpStream), Trouble> {
+    ) -> Result<(SocketAddr, TcpStream), ProbeError> {
         let resolving = self.resolver.addresses(host);
-        let found = deadline.of_another(&format!("no resolver answered for {host}"), resolving).await?;
-        let count = u32::try_from(found.len()).unwrap_or(u32::MAX);
+        let addresses = deadline.run_on_dependency(&format!("no resolver answered for {host}"), resolving).await?;
+        let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
         let mut worst = None;
-        for (left, ip) in (1..=count).rev().zip(found) {
+        for (left, ip) in (1..=count).rev().zip(addresses) {
             let address = SocketAddr::new(ip, port);
-            let share = (deadline.left() / left).max(ADDRESS_MIN.min(deadline.left()));
-            let trouble = match tokio::time::timeout(share, TcpStream::connect(address)).await {
+            let share = (deadline.remaining() / left).max(ADDRESS_TIMEOUT_MIN.min(deadline.remaining()));
+            let failure = match tokio::time::timeout(share, TcpStream::connect(address)).await {
                 Ok(Ok(tcp)) => {
                     // Only the delay of small packets depends on it.
                     let _ = tcp.set_nodelay(true);
                     return Ok((address, tcp));
                 }
-                Ok(Err(error)) => Trouble::io("connecting", address, &error),
-                Err(_) => Trouble::Target(format!("no connection to {address} within {} ms", share.as_millis())),
+                Ok(Err(error)) => ProbeError::io("connecting", address, &error),
+                Err(_) => ProbeError::Target(format!("no connection to {address} within {} ms", share.as_millis())),
             };
             // A failure that is evidence about the target takes precedence over an address that this agent cannot
             // probe.
-            if !matches!((&worst, &trouble), (Some(Trouble::Target(_)), Trouble::Own(_))) {
-                worst = Some(trouble);
+            if !matches!((&worst, &failure), (Some(ProbeError::Target(_)), ProbeError::Prober(_))) {
+                worst = Some(failure);
             }
         }
-        Err(worst.unwrap_or_else(|| Trouble::Target(format!("{host} has no address"))))
+        Err(worst.unwrap_or_else(|| ProbeError::Target(format!("{host} has no address"))))
     }
 }
 
 /// Classifies a failed TLS handshake.
-pub(crate) fn refused(address: SocketAddr, error: &std::io::Error) -> Trouble {
-    match of_tls(error) {
-        Some(error) => verdict::classify(address, error),
-        None => Trouble::io("TLS handshake", address, error),
+pub(crate) fn classify_handshake(address: SocketAddr, error: &std::io::Error) -> ProbeError {
+    match tls_cause(error) {
+        Some(error) => tls_errors::classify(address, error),
+        None => ProbeError::io("TLS handshake", address, error),
     }
 }
 
@@ -174,7 +174,7 @@ impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
-            Self::Tls(stream, heard) => heard.note(Pin::new(stream.as_mut()).poll_read(cx, buf)),
+            Self::Tls(stream, tls_error) => tls_error.record(Pin::new(stream.as_mut()).poll_read(cx, buf)),
         }
     }
 }
@@ -183,10 +183,10 @@ impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<std::io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_write(cx, buf),
-            Self::Tls(stream, heard) => {
+            Self::Tls(stream, tls_error) => {
                 let written = Pin::new(stream.as_mut()).poll_write(cx, buf);
                 if matches!(written, Poll::Ready(Err(_))) {
-                    heard.note_last_words(stream, cx);
+                    tls_error.record_final_alert(stream, cx);
                 }
                 written
             }
@@ -196,10 +196,10 @@ impl AsyncWrite for Stream {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Tls(stream, heard) => {
+            Self::Tls(stream, tls_error) => {
                 let flushed = Pin::new(stream.as_mut()).poll_flush(cx);
                 if matches!(flushed, Poll::Ready(Err(_))) {
-                    heard.note_last_words(stream, cx);
+                    tls_error.record_final_alert(stream, cx);
                 }
                 flushed
             }

@@ -9,25 +9,25 @@ use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use mesh_provider_api::probe::HttpQuestion;
+use mesh_provider_api::probe::HttpProbe;
 use tokio::task::JoinSet;
 
 use super::deadline::Deadline;
-use super::dial::{Dialed, Dialer, Wrap};
+use super::dial::{DialedStream, Dialer, Transport};
 use super::tls::Alpn;
-use crate::trouble::{Trouble, cause, chain};
+use crate::probe_error::{ProbeError, cause, chain};
 
 /// Maximum length of a body that is searched for the wanted text.
 pub(crate) const BODY_MAX: usize = 64 * 1024;
 /// Maximum length shown of an unexpected body.
-const SHOWN_MAX: usize = 120;
+const EXCERPT_MAX: usize = 120;
 /// Maximum size of the headers. No health endpoint sends more.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 const TOO_MANY_REQUESTS: u16 = 429;
 
 /// The options of a request besides its URL.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Manner<'a> {
+pub(crate) struct RequestOptions<'a> {
     pub ca_file: Option<&'a str>,
     pub token: Option<&'a str>,
     pub host: Option<&'a str>,
@@ -36,14 +36,14 @@ pub(crate) struct Manner<'a> {
 
 /// The result of an HTTP request.
 #[derive(Clone, Debug)]
-pub(crate) struct Met {
+pub(crate) struct HttpProbeResult {
     pub address: SocketAddr,
     pub status: u16,
     pub latency: Duration,
 }
 
 /// A URL, taken apart.
-pub(crate) struct Place {
+pub(crate) struct ParsedUrl {
     pub uri: Uri,
     pub host: String,
     pub port: u16,
@@ -60,75 +60,92 @@ pub(crate) struct Response {
 }
 
 impl Dialer {
-    pub(crate) async fn http(&self, question: &HttpQuestion, timeout: Duration) -> Result<Met, Trouble> {
-        let HttpQuestion { url, expect_status, body_contains, latency_max, ca_file, host, server_name } = question;
+    pub(crate) async fn http(&self, request: &HttpProbe, timeout: Duration) -> Result<HttpProbeResult, ProbeError> {
+        let HttpProbe { url, expect_status, body_contains, latency_max, ca_file, host, server_name } = question;
         let deadline = Deadline::after(timeout);
-        let manner = Manner {
+        let options = RequestOptions {
             ca_file: ca_file.as_deref(),
             token: None,
             host: host.as_deref(),
             server_name: server_name.as_deref().or(host.as_deref()),
         };
-        let response = self.get(url, manner, deadline).await?;
+        let response = self.get(url, options, deadline).await?;
         let (status, address) = (response.status, response.address);
         if status != *expect_status {
             let text = format!("status {status} from {address}, wanted {expect_status}");
             return Err(match status {
-                TOO_MANY_REQUESTS => Trouble::own(format!("{text}: asked too often")),
-                300..=399 => Trouble::Answered(format!("{text}; redirects are not followed")),
-                _ => Trouble::Answered(text),
+                TOO_MANY_REQUESTS => ProbeError::prober(format!("{text}: asked too often")),
+                300..=399 => ProbeError::Unhealthy(format!("{text}; redirects are not followed")),
+                _ => ProbeError::Unhealthy(text),
             });
         }
-        if let Some(wanted) = body_contains {
+        if let Some(expected) = body_contains {
             let body = response.body(BODY_MAX, deadline).await?;
             let body = String::from_utf8_lossy(&body);
-            if !body.contains(wanted.as_str()) {
-                let shown: String = body.chars().take(SHOWN_MAX).collect();
+            if !body.contains(expected.as_str()) {
+                let excerpt: String = body.chars().take(EXCERPT_MAX).collect();
                 let text =
-                    format!("status {status} from {address}, but its body does not contain {wanted:?}: {shown:?}");
-                return Err(Trouble::Answered(text));
+                    format!("status {status} from {address}, but its body does not contain {expected:?}: {excerpt:?}");
+                return Err(ProbeError::Unhealthy(text));
             }
         }
         let latency = deadline.elapsed();
-        within(latency, *latency_max, &format!("status {status} from {address}"))?;
-        Ok(Met { address, status, latency })
+        check_latency(latency, *latency_max, &format!("status {status} from {address}"))?;
+        Ok(HttpProbeResult { address, status, latency })
     }
 
     /// Sends a GET and waits for the head of the answer.
-    pub(crate) async fn get(&self, url: &str, manner: Manner<'_>, deadline: Deadline) -> Result<Response, Trouble> {
-        let place = Place::from_url(url)?;
-        let Manner { ca_file, server_name, .. } = manner;
-        let wrap = if place.is_https { Wrap::Tls { ca_file, alpn: Alpn::Http1, server_name } } else { Wrap::Plain };
-        let dialed = self.dial(&place.host, place.port, wrap, deadline).await?;
-        let late = format!("{} accepted a connection, but gave no answer", dialed.address);
-        deadline.of_target(&late, ask(dialed, &place, manner)).await
+    pub(crate) async fn get(
+        &self,
+        url: &str,
+        options: RequestOptions<'_>,
+        deadline: Deadline,
+    ) -> Result<Response, ProbeError> {
+        let parsed_url = ParsedUrl::from_url(url)?;
+        let RequestOptions { ca_file, server_name, .. } = manner;
+        let transport = if parsed_url.is_https {
+            Transport::Tls { ca_file, alpn: Alpn::Http1, server_name }
+        } else {
+            Transport::Plain
+        };
+        let dialed = self.dial(&parsed_url.host, parsed_url.port, transport, deadline).await?;
+        let timeout_message = format!("{} accepted a connection, but gave no answer", dialed.address);
+        deadline.run_on_target(&timeout_message, send_request(dialed, &parsed_url, manner)).await
     }
 }
 
 /// Fails if the latency exceeds `latency_max`.
-pub(crate) fn within(latency: Duration, latency_max: Option<Duration>, what: &str) -> Result<(), Trouble> {
+pub(crate) fn check_latency(
+    latency: Duration,
+    latency_max: Option<Duration>,
+    description: &str,
+) -> Result<(), ProbeError> {
     match latency_max.filter(|max| latency > *max) {
         Some(max) => {
             let (took, max) = (latency.as_millis(), max.as_millis());
-            Err(Trouble::Answered(format!("{what}, but only after {took} ms, more than {max} ms")))
+            Err(ProbeError::Unhealthy(format!("{description}, but only after {took} ms, more than {max} ms")))
         }
         None => Ok(()),
     }
 }
 
-async fn ask(dialed: Dialed, place: &Place, manner: Manner<'_>) -> Result<Response, Trouble> {
-    let Dialed { address, stream, heard } = dialed;
-    let failed = |error: hyper::Error| heard.trouble(address).unwrap_or_else(|| met(address, &error));
+async fn send_request(
+    dialed: DialedStream,
+    parsed_url: &ParsedUrl,
+    options: RequestOptions<'_>,
+) -> Result<Response, ProbeError> {
+    let DialedStream { address, stream, tls_error } = dialed;
+    let failed = |error: hyper::Error| tls_error.probe_error(address).unwrap_or_else(|| classify(address, &error));
     let handshake = http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream));
     let (mut sender, connection) = handshake.await.map_err(failed)?;
-    let mut driving = JoinSet::new();
-    driving.spawn(async move {
+    let mut connection_task = JoinSet::new();
+    connection_task.spawn(async move {
         // An error that ends the connection also fails the request, and is reported there.
         let _ = connection.await;
     });
     let path = place.uri.path_and_query().map_or("/", |path| path.as_str());
-    let own = place.uri.authority().map_or(place.host.as_str(), |authority| authority.as_str());
-    let host = manner.host.unwrap_or(own);
+    let url_host = place.uri.authority().map_or(place.host.as_str(), |authority| authority.as_str());
+    let host = manner.host.unwrap_or(url_host);
     let mut request = Request::get(path)
         .header("host", host)
         .header("user-agent", concat!("mesh-agent/", env!("CARGO_PKG_VERSION")))
@@ -139,58 +156,63 @@ async fn ask(dialed: Dialed, place: &Place, manner: Manner<'_>) -> Result<Respon
     }
     let request = request
         .body(Empty::<Bytes>::new())
-        .map_err(|error| Trouble::own(format!("the request cannot be written: {error}")))?;
+        .map_err(|error| ProbeError::prober(format!("the request cannot be written: {error}")))?;
     let response = sender.send_request(request).await.map_err(failed)?;
-    Ok(Response { address, status: response.status().as_u16(), body: response.into_body(), _connection: driving })
+    Ok(Response {
+        address,
+        status: response.status().as_u16(),
+        body: response.into_body(),
+        _connection: connection_task,
+    })
 }
 
 /// Classifies the error of a request that was in progress.
-fn met(address: SocketAddr, error: &hyper::Error) -> Trouble {
+fn classify(address: SocketAddr, error: &hyper::Error) -> ProbeError {
     if error.is_incomplete_message() {
-        return Trouble::Target(format!("{address} closed the connection before it answered"));
+        return ProbeError::Target(format!("{address} closed the connection before it answered"));
     }
     if error.is_parse() {
-        return Trouble::Target(format!("{address} does not speak HTTP: {}", chain(error)));
+        return ProbeError::Target(format!("{address} does not speak HTTP: {}", chain(error)));
     }
     match cause::<std::io::Error>(error) {
-        Some(io) => Trouble::io("waiting for the answer", address, io),
-        None => Trouble::Target(format!("{address}: {}", chain(error))),
+        Some(io) => ProbeError::io("waiting for the answer", address, io),
+        None => ProbeError::Target(format!("{address}: {}", chain(error))),
     }
 }
 
 impl Response {
     /// Reads up to `bytes_max` bytes of the body.
-    pub(crate) async fn body(mut self, bytes_max: usize, deadline: Deadline) -> Result<Vec<u8>, Trouble> {
+    pub(crate) async fn body(mut self, bytes_max: usize, deadline: Deadline) -> Result<Vec<u8>, ProbeError> {
         let address = self.address;
         let reading = async {
             let mut read = Vec::new();
             while let Some(frame) = self.body.frame().await {
                 let frame = frame.map_err(|error| {
-                    Trouble::Target(format!("the answer of {address} broke off: {}", chain(&error)))
+                    ProbeError::Target(format!("the answer of {address} broke off: {}", chain(&error)))
                 })?;
                 let data = frame.into_data().unwrap_or_default();
-                let room = bytes_max.saturating_sub(read.len());
-                read.extend(data.iter().take(room));
-                if room <= data.len() {
+                let remaining = bytes_max.saturating_sub(read.len());
+                read.extend(data.iter().take(remaining));
+                if remaining <= data.len() {
                     break;
                 }
             }
             Ok(read)
         };
-        deadline.of_target(&format!("{address} answered, but its body did not come"), reading).await
+        deadline.run_on_target(&format!("{address} answered, but its body did not come"), reading).await
     }
 }
 
-impl Place {
-    pub(crate) fn from_url(url: &str) -> Result<Self, Trouble> {
-        let wrong = |why: &str| Trouble::own(format!("{url:?} is not a URL that can be probed: {why}"));
-        let uri: Uri = url.parse().map_err(|error: http::uri::InvalidUri| wrong(&error.to_string()))?;
+impl ParsedUrl {
+    pub(crate) fn from_url(url: &str) -> Result<Self, ProbeError> {
+        let invalid = |reason: &str| ProbeError::prober(format!("{url:?} is not a URL that can be probed: {reason}"));
+        let uri: Uri = url.parse().map_err(|error: http::uri::InvalidUri| invalid(&error.to_string()))?;
         let is_https = match uri.scheme() {
             Some(scheme) if *scheme == Scheme::HTTPS => true,
             Some(scheme) if *scheme == Scheme::HTTP => false,
-            _ => return Err(wrong("it is neither http nor https")),
+            _ => return Err(invalid("it is neither http nor https")),
         };
-        let host = uri.host().filter(|host| !host.is_empty()).ok_or_else(|| wrong("it names no host"))?.to_owned();
+        let host = uri.host().filter(|host| !host.is_empty()).ok_or_else(|| invalid("it names no host"))?.to_owned();
         let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
         Ok(Self { uri, host, port, is_https })
     }

@@ -10,13 +10,13 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
-use super::files::Files;
-use crate::trouble::{Trouble, chain};
+use super::files::CredentialFiles;
+use crate::probe_error::{ProbeError, chain};
 
 /// Authorities are read again after this time, so that they can be replaced without a restart.
-const KEPT: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 /// Files of all manifests that are kept at once.
-const SETS_MAX: usize = 64;
+const CACHE_MAX: usize = 64;
 const AUTHORITIES_MAX: usize = 1024;
 
 /// The application protocol of the connection.
@@ -25,76 +25,76 @@ pub(crate) enum Alpn {
     Http1,
     Http2,
     /// No protocol is negotiated, as for SMTP.
-    Unnamed,
+    Disabled,
 }
 
 type Key = (Option<String>, Alpn);
 
 #[derive(Debug)]
-pub(crate) struct Trust {
-    pub files: Files,
-    kept: Mutex<BTreeMap<Key, (Instant, Arc<ClientConfig>)>>,
+pub(crate) struct TrustStore {
+    pub files: CredentialFiles,
+    cache: Mutex<BTreeMap<Key, (Instant, Arc<ClientConfig>)>>,
 }
 
-impl Trust {
-    pub(crate) fn new(files: Files) -> Self {
-        Self { files, kept: Mutex::default() }
+impl TrustStore {
+    pub(crate) fn new(files: CredentialFiles) -> Self {
+        Self { files, cache: Mutex::default() }
     }
 
-    pub(crate) async fn settings(&self, ca_file: Option<&str>, alpn: Alpn) -> Result<Arc<ClientConfig>, Trouble> {
+    pub(crate) async fn settings(&self, ca_file: Option<&str>, alpn: Alpn) -> Result<Arc<ClientConfig>, ProbeError> {
         let key = (ca_file.map(str::to_owned), alpn);
-        if let Some(settings) = self.fresh(&key) {
+        if let Some(settings) = self.cached(&key) {
             return Ok(settings);
         }
         let roots = match ca_file {
             Some(name) => from_pem(name, &self.files.read(name).await?)?,
             // A few hundred files, parsed.
-            None => tokio::task::spawn_blocking(of_system)
+            None => tokio::task::spawn_blocking(system_roots)
                 .await
-                .map_err(|error| Trouble::own(format!("reading the system's authorities: {error}")))??,
+                .map_err(|error| ProbeError::prober(format!("reading the system's authorities: {error}")))??,
         };
         let settings = Arc::new(client(roots, alpn)?);
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        if kept.len() >= SETS_MAX {
-            kept.clear();
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.len() >= CACHE_MAX {
+            cache.clear();
         }
-        kept.insert(key, (Instant::now(), Arc::clone(&settings)));
+        cache.insert(key, (Instant::now(), Arc::clone(&settings)));
         Ok(settings)
     }
 
-    fn fresh(&self, key: &Key) -> Option<Arc<ClientConfig>> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.get(key).filter(|(read_at, _)| read_at.elapsed() < KEPT).map(|(_, settings)| Arc::clone(settings))
+    fn cached(&self, key: &Key) -> Option<Arc<ClientConfig>> {
+        let cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.get(key).filter(|(read_at, _)| read_at.elapsed() < CACHE_TTL).map(|(_, settings)| Arc::clone(settings))
     }
 }
 
-fn from_pem(name: &str, pem: &[u8]) -> Result<RootCertStore, Trouble> {
+fn from_pem(name: &str, pem: &[u8]) -> Result<RootCertStore, ProbeError> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem).take(AUTHORITIES_MAX) {
-        let failed = |error: &dyn std::error::Error| Trouble::own(format!("{name}: {}", chain(error)));
+        let failed = |error: &dyn std::error::Error| ProbeError::prober(format!("{name}: {}", chain(error)));
         roots.add(certificate.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
     }
-    if roots.is_empty() { Err(Trouble::own(format!("{name} holds no certificate"))) } else { Ok(roots) }
+    if roots.is_empty() { Err(ProbeError::prober(format!("{name} holds no certificate"))) } else { Ok(roots) }
 }
 
-fn of_system() -> Result<RootCertStore, Trouble> {
+fn system_roots() -> Result<RootCertStore, ProbeError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {
-        return Err(Trouble::own("this host trusts no authority: install its ca-certificates"));
+        return Err(ProbeError::prober("this host trusts no authority: install its ca-certificates"));
     }
     Ok(roots)
 }
 
-fn client(roots: RootCertStore, alpn: Alpn) -> Result<ClientConfig, Trouble> {
+fn client(roots: RootCertStore, alpn: Alpn) -> Result<ClientConfig, ProbeError> {
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|error| Trouble::own(format!("TLS cannot be set up: {error}")))?;
+        .map_err(|error| ProbeError::prober(format!("TLS cannot be set up: {error}")))?;
     let mut settings = builder.with_root_certificates(roots).with_no_client_auth();
     settings.alpn_protocols = match alpn {
         Alpn::Http1 => vec![b"http/1.1".to_vec()],
         Alpn::Http2 => vec![b"h2".to_vec()],
-        Alpn::Unnamed => Vec::new(),
+        Alpn::Disabled => Vec::new(),
     };
     // A resumed session would not verify the certificate again.
     settings.resumption = rustls::client::Resumption::disabled();

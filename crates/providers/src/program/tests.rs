@@ -26,7 +26,7 @@ impl Host {
             programs: BTreeMap::from([("sh".to_owned(), shell)]),
             environment: environment(std::env::vars_os(), &region(), &configured()),
             supervisor: None,
-            turns: Semaphore::new(CHECKS_AT_ONCE),
+            check_permits: Semaphore::new(CONCURRENT_CHECKS_MAX),
         };
         Self { dir: tempfile::tempdir().expect("a directory"), programs }
     }
@@ -35,7 +35,7 @@ impl Host {
         self.dir.path().join(name)
     }
 
-    fn words(&self, script: &str) -> Vec<String> {
+    fn argv(&self, script: &str) -> Vec<String> {
         if script.is_empty() {
             return Vec::new();
         }
@@ -46,31 +46,31 @@ impl Host {
     fn program(&self, run: &str, check: &str, expect: Option<&str>) -> Program {
         Program {
             name: "own".to_owned(),
-            run: self.words(run),
-            check: self.words(check),
+            run: self.argv(run),
+            check: self.argv(check),
             expect: expect.map(str::to_owned),
             repeatable: false,
-            saves: false,
-            undoes: false,
+            saves_output: false,
+            is_undo: false,
             inputs: BTreeMap::new(),
-            on_failure: OnFailure::Hold,
-            again: None,
+            on_failure: OnFailure::Block,
+            repeat: None,
         }
     }
 
-    async fn observe(&self, program: &Program, accepted: Option<&str>) -> Observation {
-        self.programs.observe(&wanted(program), program, accepted).await
+    async fn observe(&self, program: &Program, accepted: Option<&str>) -> ResourceObservation {
+        self.programs.observe(&job_for(program), program, accepted).await
     }
 
     async fn call(&self, program: &Program) -> CallResult {
-        self.programs.call(&wanted(program), program).await
+        self.programs.call(&job_for(program), program).await
     }
 
     /// After an attempt that ended without a word, so many seconds ago.
-    async fn after_lost(&self, program: &Program, ago: u64) -> Observation {
+    async fn observe_after_lost_agent(&self, program: &Program, ago: u64) -> ResourceObservation {
         let lost = Some(Timestamp::from_millis(1_000_000));
         let now = Some(Timestamp::from_millis(1_000_000 + ago * 1000));
-        let job = Job { maybe_sent_since: lost, mesh_time: now, ..wanted(program) };
+        let job = Job { maybe_sent_since: lost, mesh_time: now, ..job_for(program) };
         self.programs.observe(&job, program, None).await
     }
 }
@@ -88,41 +88,48 @@ fn configured() -> AwsConfig {
     }
 }
 
-fn wanted(program: &Program) -> Job {
+fn job_for(program: &Program) -> Job {
     Job { time_left: Duration::from_secs(30), ..job("own", Action::RunProgram { program: program.clone() }) }
 }
 
 const STATE: &str = "cat DIR/state 2>/dev/null || echo Enabled";
 
 #[tokio::test]
-async fn the_check_is_asked_first_and_decides_when_it_is_done() {
+async fn the_check_runs_first_and_decides_when_it_is_done() {
     let host = Host::new(&[]);
     let program = host.program("echo Disabled > DIR/state", STATE, Some("Disabled"));
-    let Observation::Ready { before } = host.observe(&program, None).await else { panic!("not done yet") };
+    let ResourceObservation::Ready { before } = host.observe(&program, None).await else { panic!("not done yet") };
     assert!(before.contains("Enabled"), "{before}");
     let CallResult::Accepted { reference } = host.call(&program).await else { panic!("it ends well") };
-    let Observation::Satisfied { read_back } = host.observe(&program, Some(&reference)).await else { panic!("done") };
+    let ResourceObservation::Satisfied { read_back } = host.observe(&program, Some(&reference)).await else {
+        panic!("done")
+    };
     assert_eq!(read_back, r#"{"output":"Disabled"}"#);
-    assert!(matches!(host.observe(&program, None).await, Observation::Satisfied { .. }), "a second run is not needed");
+    assert!(
+        matches!(host.observe(&program, None).await, ResourceObservation::Satisfied { .. }),
+        "a second run is not needed"
+    );
 }
 
 #[tokio::test]
 async fn an_effect_that_takes_its_time_is_waited_for_and_not_caused_again() {
     let host = Host::new(&[]);
     let program = host.program("true", "echo Disabling", Some("Disabled"));
-    let Observation::Pending { note } = host.observe(&program, Some("{}")).await else { panic!("it takes its time") };
+    let ResourceObservation::Pending { note } = host.observe(&program, Some("{}")).await else {
+        panic!("it takes its time")
+    };
     assert!(note.contains("Disabling"), "{note}");
 }
 
 #[tokio::test]
-async fn a_run_s_check_does_not_wait_for_those_of_rehearsals() {
+async fn a_run_s_check_does_not_wait_for_those_of_dry_runs() {
     let host = Host::new(&[]);
     let program = host.program("true", "true", None);
-    let _rehearsals = host.programs.turns.acquire_many(2).await.expect("never closed");
-    let job = Job { mesh_time: Some(Timestamp::from_millis(1)), ..wanted(&program) };
-    assert!(matches!(host.programs.observe(&job, &program, None).await, Observation::Satisfied { .. }));
-    let rehearsed = tokio::time::timeout(Duration::from_millis(200), host.observe(&program, None)).await;
-    assert!(rehearsed.is_err(), "a third one waits for its turn");
+    let _dry_runs = host.programs.check_permits.acquire_many(2).await.expect("never closed");
+    let job = Job { mesh_time: Some(Timestamp::from_millis(1)), ..job_for(&program) };
+    assert!(matches!(host.programs.observe(&job, &program, None).await, ResourceObservation::Satisfied { .. }));
+    let dry_run = tokio::time::timeout(Duration::from_millis(200), host.observe(&program, None)).await;
+    assert!(dry_run.is_err(), "a third one waits for its turn");
 }
 
 #[tokio::test]
@@ -136,49 +143,60 @@ async fn a_command_that_failed_is_not_repeated_without_a_person_unless_it_may_be
 }
 
 #[tokio::test]
-async fn after_a_lost_agent_nothing_runs_blind() {
+async fn after_a_lost_agent_no_command_is_repeated_unchecked() {
     let host = Host::new(&[]);
-    let blind = host.program("true", "", None);
-    assert!(matches!(host.after_lost(&blind, 10).await, Observation::Pending { .. }), "it may still run");
-    let Observation::Ambiguous { reason } = host.after_lost(&blind, 61).await else { panic!("nobody can tell") };
+    let unchecked = host.program("true", "", None);
+    assert!(
+        matches!(host.observe_after_lost_agent(&unchecked, 10).await, ResourceObservation::Pending { .. }),
+        "it may still run"
+    );
+    let ResourceObservation::Ambiguous { reason } = host.observe_after_lost_agent(&unchecked, 61).await else {
+        panic!("nobody can tell")
+    };
     assert!(reason.contains("meshctl run retry"), "{reason}");
-    let repeatable = Program { repeatable: true, ..blind };
-    assert!(matches!(host.after_lost(&repeatable, 10).await, Observation::Ready { .. }));
+    let repeatable = Program { repeatable: true, ..unchecked };
+    assert!(matches!(host.observe_after_lost_agent(&repeatable, 10).await, ResourceObservation::Ready { .. }));
 
     let checked = host.program("true", STATE, Some("Disabled"));
-    assert!(matches!(host.after_lost(&checked, 10).await, Observation::Pending { .. }), "it may still run");
     assert!(
-        matches!(host.after_lost(&checked, 77).await, Observation::Ambiguous { .. }),
+        matches!(host.observe_after_lost_agent(&checked, 10).await, ResourceObservation::Pending { .. }),
+        "it may still run"
+    );
+    assert!(
+        matches!(host.observe_after_lost_agent(&checked, 77).await, ResourceObservation::Ambiguous { .. }),
         "its request may still be in progress at a server"
     );
-    let undo = Program { undoes: true, ..host.program("true", STATE, Some("Enabled")) };
-    assert!(matches!(host.after_lost(&undo, 77).await, Observation::Ambiguous { .. }), "so may that of an undo");
+    let undo = Program { is_undo: true, ..host.program("true", STATE, Some("Enabled")) };
+    assert!(
+        matches!(host.observe_after_lost_agent(&undo, 77).await, ResourceObservation::Ambiguous { .. }),
+        "so may that of an undo"
+    );
     let failing = host.program("true", "exit 1", None);
     assert!(
-        matches!(host.after_lost(&failing, 61).await, Observation::Ambiguous { .. }),
+        matches!(host.observe_after_lost_agent(&failing, 61).await, ResourceObservation::Ambiguous { .. }),
         "a check that fails proves nothing"
     );
     let done = host.program("true", "true", None);
-    assert!(matches!(host.after_lost(&done, 10).await, Observation::Satisfied { .. }));
+    assert!(matches!(host.observe_after_lost_agent(&done, 10).await, ResourceObservation::Satisfied { .. }));
 }
 
 #[tokio::test]
 async fn an_undo_runs_even_if_the_check_does_not_pass_yet() {
     let host = Host::new(&[]);
-    let undo = Program { undoes: true, ..host.program("echo Enabled > DIR/state", STATE, Some("Disabled")) };
+    let undo = Program { is_undo: true, ..host.program("echo Enabled > DIR/state", STATE, Some("Disabled")) };
     std::fs::write(host.file("state"), "Disabling").expect("writable");
-    assert!(matches!(host.observe(&undo, None).await, Observation::Ready { .. }));
+    assert!(matches!(host.observe(&undo, None).await, ResourceObservation::Ready { .. }));
     std::fs::write(host.file("state"), "Disabled").expect("writable");
-    assert!(matches!(host.observe(&undo, Some("{}")).await, Observation::Pending { .. }));
+    assert!(matches!(host.observe(&undo, Some("{}")).await, ResourceObservation::Pending { .. }));
     assert!(matches!(host.call(&undo).await, CallResult::Accepted { .. }));
-    assert!(matches!(host.observe(&undo, Some("{}")).await, Observation::Satisfied { .. }));
+    assert!(matches!(host.observe(&undo, Some("{}")).await, ResourceObservation::Satisfied { .. }));
 }
 
 #[tokio::test]
 async fn a_program_gets_what_aws_needs_and_nothing_else_of_the_agent() {
     let host = Host::new(&[]);
     assert!(matches!(host.call(&host.program("env > DIR/env", "", None)).await, CallResult::Accepted { .. }));
-    let seen = std::fs::read_to_string(host.file("env")).expect("it ran");
+    let observed = std::fs::read_to_string(host.file("env")).expect("it ran");
     for line in [
         "AWS_REGION=us-east-1",
         "AWS_ENDPOINT_URL=http://127.0.0.1:4566",
@@ -187,14 +205,14 @@ async fn a_program_gets_what_aws_needs_and_nothing_else_of_the_agent() {
         "KUBECONFIG=/etc/mesh/kubeconfig",
         "MESH_STEP=own",
     ] {
-        assert!(seen.lines().any(|known| known == line), "{line}: {seen}");
+        assert!(observed.lines().any(|actual| actual == line), "{line}: {observed}");
     }
-    assert!(!seen.contains("CARGO"), "{seen}");
+    assert!(!observed.contains("CARGO"), "{observed}");
 }
 
 #[test]
 fn a_program_inherits_proxies_and_aws_settings_unless_the_configuration_replaces_them() {
-    let own = [
+    let inherited = [
         ("HTTP_PROXY", "http://proxy:3128"),
         ("no_proxy", "169.254.170.2"),
         ("AWS_ENDPOINT_URL_DYNAMODB", "http://tables"),
@@ -203,7 +221,7 @@ fn a_program_inherits_proxies_and_aws_settings_unless_the_configuration_replaces
         ("AWS_REGION", "eu-west-1"),
         ("NOTIFY_SOCKET", "/run/notify"),
     ];
-    let of = |aws| environment(own.iter().map(|(name, value)| (name.into(), value.into())), &region(), &aws);
+    let of = |aws| environment(inherited.iter().map(|(name, value)| (name.into(), value.into())), &region(), &aws);
     let (standard, replaced) = (of(AwsConfig::default()), of(configured()));
     for (name, in_standard, in_replaced) in [
         ("HTTP_PROXY", Some("http://proxy:3128"), Some("http://proxy:3128")),
@@ -227,26 +245,26 @@ async fn aws_tools_retry_only_in_checks_and_repeatable_commands() {
     let attempts = |count: u32| format!("test $AWS_MAX_ATTEMPTS = {count}");
     let once = host.program(&attempts(1), &attempts(5), None);
     assert!(matches!(host.call(&once).await, CallResult::Accepted { .. }));
-    assert!(matches!(host.observe(&once, None).await, Observation::Satisfied { .. }));
+    assert!(matches!(host.observe(&once, None).await, ResourceObservation::Satisfied { .. }));
     let repeatable = Program { repeatable: true, ..host.program(&attempts(5), "", None) };
     assert!(matches!(host.call(&repeatable).await, CallResult::Accepted { .. }));
 }
 
 #[tokio::test]
-async fn a_saved_output_reaches_a_later_command_as_one_word() {
+async fn a_saved_output_reaches_a_later_command_as_one_argument() {
     let host = Host::new(&[]);
-    let zone = Program { saves: true, repeatable: true, ..host.program("echo 'Z1; touch DIR/no'", "", None) };
+    let zone = Program { saves_output: true, repeatable: true, ..host.program("echo 'Z1; touch DIR/no'", "", None) };
     let CallResult::Accepted { reference } = host.call(&zone).await else { panic!("it ends well") };
     let mut later = host.program("echo \"x\" > \"DIR/$1\"", "", None);
     later.run.extend(["sh".to_owned(), "${ZONE}".to_owned()]);
     later.inputs = BTreeMap::from([("ZONE".to_owned(), StepId::new("zone").expect("a name"))]);
-    let job = Job { evidence: BTreeMap::from([(StepId::new("zone").expect("a name"), reference)]), ..wanted(&later) };
+    let job = Job { evidence: BTreeMap::from([(StepId::new("zone").expect("a name"), reference)]), ..job_for(&later) };
     // The name has slashes, so that the file cannot be made: the text was one argument, and no command.
     assert!(matches!(host.programs.call(&job, &later).await, CallResult::Rejected { .. }));
     assert!(!host.file("no").exists());
     let CallResult::Rejected { reason } = host.call(&later).await else { panic!("there is no output") };
     assert_eq!(reason, "needs the output of zone as ZONE");
-    let long = Program { saves: true, ..host.program("head -c 2000 /dev/zero | tr '\\0' x", "", None) };
+    let long = Program { saves_output: true, ..host.program("head -c 2000 /dev/zero | tr '\\0' x", "", None) };
     let CallResult::Rejected { reason } = host.call(&long).await else { panic!("too long") };
     assert!(reason.contains("at most 1024"), "{reason}");
 }
@@ -257,7 +275,10 @@ async fn a_command_whose_check_lacks_an_output_does_not_run() {
     let mut program = host.program("echo ran >> DIR/ran", "test -n \"$1\"", None);
     program.check.extend(["sh".to_owned(), "${ZONE}".to_owned()]);
     program.inputs = BTreeMap::from([("ZONE".to_owned(), StepId::new("zone").expect("a name"))]);
-    assert!(matches!(host.observe(&program, None).await, Observation::Ready { .. }), "the call says what is wrong");
+    assert!(
+        matches!(host.observe(&program, None).await, ResourceObservation::Ready { .. }),
+        "the call says what is wrong"
+    );
     let CallResult::Rejected { reason } = host.call(&program).await else {
         panic!("nobody could tell that it is done")
     };
@@ -266,16 +287,16 @@ async fn a_command_whose_check_lacks_an_output_does_not_run() {
 }
 
 #[tokio::test]
-async fn nothing_runs_that_the_configuration_does_not_allow_and_the_refusal_says_what_to_add() {
+async fn nothing_runs_that_the_configuration_does_not_allow_and_the_refusal_names_what_to_add() {
     let host = Host::new(&["-c 'echo *'", "version"]);
     let refused = host.program("touch DIR/made", "", None);
-    let Observation::Blocked { reason } = host.observe(&refused, None).await else { panic!("refused") };
+    let ResourceObservation::Blocked { reason } = host.observe(&refused, None).await else { panic!("refused") };
     assert!(reason.to_string().contains("[programs.sh]") && reason.to_string().contains("`allow`"), "{reason}");
     assert!(matches!(host.call(&refused).await, CallResult::Rejected { .. }));
     assert!(!host.file("made").exists());
     assert!(matches!(host.call(&host.program("echo x", "", None)).await, CallResult::Accepted { .. }));
     let unknown = Program { run: vec!["aws".to_owned(), "s3".to_owned()], ..refused };
-    let Observation::Blocked { reason } = host.observe(&unknown, None).await else { panic!("refused") };
+    let ResourceObservation::Blocked { reason } = host.observe(&unknown, None).await else { panic!("refused") };
     assert!(reason.to_string().contains("add `[programs.aws]`"), "{reason}");
 }
 
@@ -288,16 +309,16 @@ async fn a_saved_output_must_match_the_pattern_too() {
     program.inputs = BTreeMap::from([("ZONE".to_owned(), step.clone())]);
     for (output, is_allowed) in [("Z1", true), ("file://zone", false), ("--debug", false), ("${ZONE}", false)] {
         let evidence = BTreeMap::from([(step.clone(), json!({ "output": output }).to_string())]);
-        let job = Job { evidence, ..wanted(&program) };
-        let (seen, called) =
+        let job = Job { evidence, ..job_for(&program) };
+        let (observed, called) =
             (host.programs.observe(&job, &program, None).await, host.programs.call(&job, &program).await);
-        assert_eq!(matches!(seen, Observation::Blocked { .. }), !is_allowed, "{output}: {seen:?}");
+        assert_eq!(matches!(observed, ResourceObservation::Blocked { .. }), !is_allowed, "{output}: {observed:?}");
         assert_eq!(matches!(called, CallResult::Accepted { .. }), is_allowed, "{output}: {called:?}");
     }
 }
 
 #[tokio::test]
-async fn a_program_without_a_path_is_looked_up_and_a_missing_one_blocks_its_step() {
+async fn a_program_without_a_path_is_searched_in_path_and_a_missing_one_blocks_its_step() {
     let mut host = Host::new(&[]);
     std::fs::write(host.file("text"), "").expect("writable");
     let any = |path: Option<PathBuf>| json!({ "path": path, "allow_any_arguments": true });
@@ -306,7 +327,9 @@ async fn a_program_without_a_path_is_looked_up_and_a_missing_one_blocks_its_step
     assert!(matches!(host.call(&host.program("true", "", None)).await, CallResult::Accepted { .. }));
     for name in ["not-a-program", "text"] {
         let program = Program { run: vec![name.to_owned()], ..host.program("", "", None) };
-        let Observation::Blocked { reason } = host.observe(&program, None).await else { panic!("{name} is missing") };
+        let ResourceObservation::Blocked { reason } = host.observe(&program, None).await else {
+            panic!("{name} is missing")
+        };
         assert!(
             reason.to_string().contains(&format!("{name} is not installed")) && reason.to_string().contains("`path`"),
             "{reason}"
@@ -316,15 +339,15 @@ async fn a_program_without_a_path_is_looked_up_and_a_missing_one_blocks_its_step
 
 #[test]
 fn a_wildcard_is_refused_unless_its_risk_is_accepted() {
-    let fault_of =
+    let validation_error =
         |table: Value| validate::programs(&serde_json::from_value(json!({ "echo": table })).expect("a table"));
     for pattern in ["--name *", "-n a-*", "a/*"] {
-        let reason = fault_of(json!({ "allow": ["a", pattern] })).expect("it is refused");
+        let reason = validation_error(json!({ "allow": ["a", pattern] })).expect("it is refused");
         assert!(reason.contains(WILDCARD_RISK), "{pattern}: {reason}");
         let accepted = json!({ "allow": [pattern], "accepted_risks": ["wildcard-can-select-server-or-program"] });
-        assert_eq!(fault_of(accepted), None, "{pattern}");
+        assert_eq!(validation_error(accepted), None, "{pattern}");
     }
-    assert_eq!(fault_of(json!({ "allow": ["--exclude **.tmp"] })), None, "an asterisk is no wildcard");
+    assert_eq!(validation_error(json!({ "allow": ["--exclude **.tmp"] })), None, "an asterisk is no wildcard");
 }
 
 #[test]
@@ -341,14 +364,14 @@ fn a_table_that_could_not_be_used_is_refused() {
         validate::programs(&serde_json::from_value(json!({ "aws": { "allow": ["s3 ls"] } })).expect("a table")),
         None
     );
-    for (table, says) in [
+    for (table, expected) in [
         (json!({ "allow": ["s3 ls"], "path": "aws" }), "absolute path"),
         (json!({ "allow": ["s3 ls"], "environment": { "MESH_KEY": "" } }), "MESH_KEY"),
         (json!({}), "set either"),
         (json!({ "allow": [] }), "set either"),
         (json!({ "allow": ["s3 ls"], "allow_any_arguments": true }), "set either"),
     ] {
-        let found = validate::programs(&serde_json::from_value(json!({ "aws": table })).expect("a table"));
-        assert!(found.is_some_and(|why| why.contains(says)), "{table}");
+        let error = validate::programs(&serde_json::from_value(json!({ "aws": table })).expect("a table"));
+        assert!(error.is_some_and(|reason| reason.contains(expected)), "{table}");
     }
 }

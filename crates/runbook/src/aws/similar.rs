@@ -15,25 +15,25 @@ const SHARED_PERCENT_MIN: usize = 33;
 const SUGGESTIONS_MAX: usize = 3;
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Meant {
+pub enum Suggestion {
     /// At most two letters are wrong.
     Typo(&'static str),
     /// The names that share the most words with it. May be empty.
     Similar(Vec<&'static str>),
 }
 
-impl Meant {
-    pub fn of(given: &str, names: &[&'static str]) -> Self {
-        let bare = given.replace('-', "");
-        let distances = names.iter().map(|name| (distance(&bare, &name.replace('-', "")), *name));
+impl Suggestion {
+    pub fn for_name(actual: &str, names: &[&'static str]) -> Self {
+        let bare = actual.replace('-', "");
+        let distances = names.iter().map(|name| (edit_distance(&bare, &name.replace('-', "")), *name));
         // Two letters turn one short word into another.
         let typos = distances.filter(|(distance, _)| *distance <= if bare.len() > 4 { 2 } else { 1 });
         if let Some((_, name)) = typos.min() {
             return Self::Typo(name);
         }
         let best =
-            names.iter().map(|name| shared_percent(given, name)).max().filter(|best| *best >= SHARED_PERCENT_MIN);
-        let similar = names.iter().copied().filter(|name| Some(shared_percent(given, name)) == best);
+            names.iter().map(|name| shared_percent(actual, name)).max().filter(|best| *best >= SHARED_PERCENT_MIN);
+        let similar = names.iter().copied().filter(|name| Some(shared_percent(actual, name)) == best);
         Self::Similar(similar.take(SUGGESTIONS_MAX).collect())
     }
 
@@ -46,10 +46,10 @@ impl Meant {
 }
 
 /// The share of all their words that both names have.
-fn shared_percent(one: &str, other: &str) -> usize {
-    let (one, other) = (words(one), words(other));
-    let shared: BTreeSet<_> = one.intersection(&other).collect();
-    if shared.iter().all(|word| **word == IDENTIFIER) { 0 } else { 100 * shared.len() / one.union(&other).count() }
+fn shared_percent(left: &str, right: &str) -> usize {
+    let (left, right) = (words(left), words(right));
+    let shared: BTreeSet<_> = left.intersection(&right).collect();
+    if shared.iter().all(|word| **word == IDENTIFIER) { 0 } else { 100 * shared.len() / left.union(&right).count() }
 }
 
 fn words(name: &str) -> BTreeSet<&str> {
@@ -58,16 +58,16 @@ fn words(name: &str) -> BTreeSet<&str> {
 }
 
 /// How many letters must be changed, added or removed.
-fn distance(one: &str, other: &str) -> usize {
-    if one.len().abs_diff(other.len()) > 2 {
+fn edit_distance(left: &str, right: &str) -> usize {
+    if left.len().abs_diff(right.len()) > 2 {
         return usize::MAX;
     }
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (line, letter) in one.bytes().enumerate() {
+    let mut row: Vec<usize> = (0..=right.len()).collect();
+    for (line, character) in left.bytes().enumerate() {
         let mut before = line;
         let mut last = line + 1;
-        for (cell, against) in row.iter_mut().skip(1).zip(other.bytes()) {
-            let new = (before + usize::from(letter != against)).min(last + 1).min(*cell + 1);
+        for (cell, against) in row.iter_mut().skip(1).zip(right.bytes()) {
+            let new = (before + usize::from(character != against)).min(last + 1).min(*cell + 1);
             before = *cell;
             *cell = new;
             last = new;

@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::Meant;
+use super::Suggestion;
 
 const COMMANDS: &str = include_str!("commands.txt");
-/// What `@page` stands for. The command line pages by itself; the services' own options for it are accepted, too.
-const PAGE: [&str; 7] =
+/// What `@page` stands for. The command line pages automatically; the services' own options for it are accepted, too.
+const PAGINATION_OPTIONS: [&str; 7] =
     ["max-items", "max-records", "max-results", "marker", "next-token", "page-size", "starting-token"];
 
 /// An option, or a value that has no name and is known by its place.
 #[derive(Clone, Copy, Debug)]
-pub struct Named {
+pub struct OptionSpec {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: OptionKind,
     pub is_required: bool,
-    pub is_place: bool,
+    pub is_positional: bool,
     /// A switch that also exists as `--no-NAME`.
     pub is_negatable: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum OptionKind {
     One,
     Many,
     Optional,
@@ -30,15 +30,15 @@ pub enum Kind {
     Binary,
 }
 
-pub enum Known {
-    Options(Vec<Named>),
+pub enum CommandLookup {
+    Options(Vec<OptionSpec>),
     /// There is such a command. Its options are not in the table.
     NameOnly,
     /// The service has no such command.
-    Nothing {
-        meant: Meant,
+    UnknownCommand {
+        suggestion: Suggestion,
     },
-    NoService,
+    UnknownService,
 }
 
 type Services = BTreeMap<&'static str, BTreeMap<&'static str, &'static str>>;
@@ -67,46 +67,46 @@ pub fn has_subcommands(service: &str, command: &str) -> bool {
 }
 
 /// `command` has a space between its words.
-pub fn find(service: &str, command: &str) -> Known {
-    let Some(commands) = SERVICES.get(service) else { return Known::NoService };
+pub fn find(service: &str, command: &str) -> CommandLookup {
+    let Some(commands) = SERVICES.get(service) else { return CommandLookup::UnknownService };
     let Some(row) = commands.get(command.replace(' ', ".").as_str()) else {
         let names: Vec<&str> = commands.keys().copied().collect();
-        return Known::Nothing { meant: Meant::of(&command.replace(' ', "."), &names) };
+        return CommandLookup::UnknownCommand { suggestion: Suggestion::for_name(&command.replace(' ', "."), &names) };
     };
     let row = row.strip_prefix("as ").and_then(|other| commands.get(other)).unwrap_or(row);
-    if *row == "..." { Known::NameOnly } else { Known::Options(options(row)) }
+    if *row == "..." { CommandLookup::NameOnly } else { CommandLookup::Options(options(row)) }
 }
 
-fn options(row: &'static str) -> Vec<Named> {
-    let mut named: Vec<Named> =
-        row.split(' ').filter(|mark| !mark.is_empty() && *mark != "@page").map(option).collect();
+fn options(row: &'static str) -> Vec<OptionSpec> {
+    let mut specs: Vec<OptionSpec> =
+        row.split(' ').filter(|token| !token.is_empty() && *token != "@page").map(option).collect();
     if row.ends_with("@page") {
-        named.extend(PAGE.map(|name| Named {
+        specs.extend(PAGINATION_OPTIONS.map(|name| OptionSpec {
             name,
-            kind: Kind::One,
+            kind: OptionKind::One,
             is_required: false,
-            is_place: false,
+            is_positional: false,
             is_negatable: false,
         }));
     }
-    named
+    specs
 }
 
-fn option(mark: &'static str) -> Named {
-    let bare = mark.trim_start_matches(['*', '=']).trim_end_matches(['+', '?', '/', '^', '%']);
-    let kind = match mark.chars().last() {
-        Some('+') => Kind::Many,
-        Some('?') => Kind::Optional,
-        Some('/' | '^') => Kind::Switch,
-        Some('%') => Kind::Binary,
-        _ => Kind::One,
+fn option(token: &'static str) -> OptionSpec {
+    let bare = token.trim_start_matches(['*', '=']).trim_end_matches(['+', '?', '/', '^', '%']);
+    let kind = match token.chars().last() {
+        Some('+') => OptionKind::Many,
+        Some('?') => OptionKind::Optional,
+        Some('/' | '^') => OptionKind::Switch,
+        Some('%') => OptionKind::Binary,
+        _ => OptionKind::One,
     };
-    Named {
+    OptionSpec {
         name: bare,
         kind,
-        is_required: mark.starts_with('*'),
-        is_place: mark.starts_with('='),
-        is_negatable: mark.ends_with('/'),
+        is_required: token.starts_with('*'),
+        is_positional: token.starts_with('='),
+        is_negatable: token.ends_with('/'),
     }
 }
 
@@ -121,11 +121,13 @@ mod tests {
             for (command, row) in commands {
                 count += 1;
                 match find(service, &command.replace('.', " ")) {
-                    Known::Options(named) => {
-                        assert!(named.iter().all(|one| !one.name.is_empty()), "{service} {command}")
+                    CommandLookup::Options(specs) => {
+                        assert!(specs.iter().all(|spec| !spec.name.is_empty()), "{service} {command}")
                     }
-                    Known::NameOnly => assert_eq!(*row, "..."),
-                    Known::Nothing { .. } | Known::NoService => panic!("{service} {command}"),
+                    CommandLookup::NameOnly => assert_eq!(*row, "..."),
+                    CommandLookup::UnknownCommand { .. } | CommandLookup::UnknownService => {
+                        panic!("{service} {command}")
+                    }
                 }
             }
         }

@@ -10,16 +10,16 @@ pub const LABEL_LEVEL: usize = 7;
 pub const COMMENT_LEVEL: usize = 8;
 
 /// The way back, after a failover or a failed change.
-pub const RETURNS: Phrases = "failback|fail back|failing back|move back|switch back|rollback|rollbacks|roll back|rolling back|\
+pub const FAILBACKS: Phrases = "failback|fail back|failing back|move back|switch back|rollback|rollbacks|roll back|rolling back|\
     revert|reverting|undo|return to primary|return to the primary|back to primary|back to the primary";
 const STEPS: Phrases = "step|phase|stage";
 /// They come before or after the procedure beside them.
-const FRAMES: Phrases =
+const PRE_POST_STEPS: Phrases =
     "pre|post|before|after|prerequisites|preparation|prepare|verify|verification|validate|validation";
 /// A title that begins with one of these is an action or an introduction, whatever incident it names.
 const NO_SCENARIO: Phrases = "verify|confirm|check|assess|declare|detect|isolate|notify|announce|when to use|when to run|\
     when to fail over|when to failover|when to invoke";
-const ASIDES: Phrases = "scenario|appendix|common error|common errors|common issue|common issues|example|examples|faq|\
+const APPENDICES: Phrases = "scenario|appendix|common error|common errors|common issue|common issues|example|examples|faq|\
     known issue|known issues|troubleshoot|troubleshooting|reference|cheat sheet|useful commands|cleanup|clean up";
 const INCIDENTS: Phrases = "outage|outages|failure|failures|fails|loss|lost|is down|goes down|region down|unavailable|\
     unreachable|degraded|degradation|corruption|corrupted|accidental|spike|spikes|surge|peak|sale|overload|high load|\
@@ -45,13 +45,13 @@ pub struct Section {
     pub title: String,
     /// From 1; 0 is the root.
     pub level: usize,
-    pub kind: Kind,
+    pub kind: SectionKind,
     /// The sections around this one, outermost first, and then itself.
     path: Vec<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Kind {
+pub enum SectionKind {
     #[default]
     Plain,
     /// Continues its siblings, also a procedure.
@@ -70,13 +70,14 @@ impl Outline {
     pub fn record_heading(&mut self, line: usize, level: usize, title: &str) {
         let parent = self.innermost_above(level);
         let words = Words::unnumbered(title);
-        let is_return = self.path(parent).any(|section| section.level > 1 && Words::of(&section.title).has(RETURNS));
-        let kind = kind_of(&words, level, is_return);
+        let is_failback =
+            self.path(parent).any(|section| section.level > 1 && Words::from_text(&section.title).has(FAILBACKS));
+        let kind = kind_of(&words, level, is_failback);
         let mut path = Vec::new();
         if let Some(parent) = self.sections.get_mut(parent) {
             path.clone_from(&parent.path);
-            if parent.kind == Kind::Plain && words.starts_with("step 1") {
-                parent.kind = Kind::Procedure;
+            if parent.kind == SectionKind::Plain && words.starts_with("step 1") {
+                parent.kind = SectionKind::Procedure;
             }
         }
         path.push(self.sections.len());
@@ -91,20 +92,22 @@ impl Outline {
         let is_numbered = words.all().get(1).is_some_and(|word| word.len() == 1 || word.parse::<u8>().is_ok());
         let is_short = text.split(':').next().is_some_and(|label| Words::unnumbered(label).all().len() <= 2);
         let is_label = (is_numbered && (words.starts_with("scenario|case") || words.starts_with(ALTERNATIVES)))
-            || (is_short && words.starts_with(RETURNS));
+            || (is_short && words.starts_with(FAILBACKS));
         let current = self.section_at(line);
         let ends_label = words.starts_with(STEPS) && self.get(current).is_some_and(|open| open.level == level);
-        if is_label || (is_bold && matches!(kind_of(&words, level, false), Kind::Scenario | Kind::Procedure)) {
+        if is_label
+            || (is_bold && matches!(kind_of(&words, level, false), SectionKind::Scenario | SectionKind::Procedure))
+        {
             self.record_heading(line, level, text);
-        } else if ends_label && is_bold && self.get(current).is_some_and(|open| open.kind == Kind::Procedure) {
+        } else if ends_label && is_bold && self.get(current).is_some_and(|open| open.kind == SectionKind::Procedure) {
             self.close(line, level);
         } else if let Some(section) = self.sections.get_mut(current).filter(|_| words.starts_with(TRIGGERS))
-            && matches!(section.kind, Kind::Plain | Kind::Procedure)
+            && matches!(section.kind, SectionKind::Plain | SectionKind::Procedure)
             && (2..LABEL_LEVEL).contains(&section.level)
             && level == LABEL_LEVEL
             && !Words::unnumbered(&section.title).starts_with("overview|purpose|scope|summary|introduction|when to")
         {
-            section.kind = Kind::Scenario;
+            section.kind = SectionKind::Scenario;
         }
     }
 
@@ -124,37 +127,38 @@ impl Outline {
 
     /// The sections around this one, outermost first, and then itself.
     pub fn path(&self, section: usize) -> impl DoubleEndedIterator<Item = &Section> {
-        self.numbers(section).iter().filter_map(|number| self.get(*number))
+        self.path_indexes(section).iter().filter_map(|number| self.get(*number))
     }
 
     pub fn contains(&self, outer: usize, inner: usize) -> bool {
-        self.numbers(inner).contains(&outer)
+        self.path_indexes(inner).contains(&outer)
     }
 
     /// Is one section certainly carried out with the other?
-    pub fn are_consecutive(&self, one: usize, other: usize) -> bool {
-        let (one, other) = self.below_common_parent(one, other);
+    pub fn are_consecutive(&self, left: usize, right: usize) -> bool {
+        let (left, right) = self.below_common_parent(left, right);
         // A chapter that contains a procedure counts as one.
         let kind = |path: &[usize]| {
             let mut kinds = path.iter().filter_map(|number| self.get(*number)).map(|section| section.kind);
             let first = kinds.next()?;
-            Some(if first == Kind::Plain && kinds.any(|kind| kind == Kind::Procedure) {
-                Kind::Procedure
+            Some(if first == SectionKind::Plain && kinds.any(|kind| kind == SectionKind::Procedure) {
+                SectionKind::Procedure
             } else {
                 first
             })
         };
         let are_apart = matches!(
-            (kind(one), kind(other)),
-            (Some(Kind::Procedure), Some(Kind::Procedure | Kind::Plain)) | (Some(Kind::Plain), Some(Kind::Procedure))
+            (kind(left), kind(right)),
+            (Some(SectionKind::Procedure), Some(SectionKind::Procedure | SectionKind::Plain))
+                | (Some(SectionKind::Plain), Some(SectionKind::Procedure))
         );
-        !are_apart && !self.has_scenario(one) && !self.has_scenario(other)
+        !are_apart && !self.has_scenario(left) && !self.has_scenario(right)
     }
 
     /// Can both be carried out in the same incident?
-    pub fn are_compatible(&self, one: usize, other: usize) -> bool {
-        let (one, other) = self.below_common_parent(one, other);
-        !self.has_scenario(one) || !self.has_scenario(other)
+    pub fn are_compatible(&self, left: usize, right: usize) -> bool {
+        let (left, right) = self.below_common_parent(left, right);
+        !self.has_scenario(left) || !self.has_scenario(right)
     }
 
     /// Does the text of `source` also apply to `reader`? That of a scenario applies only within it.
@@ -162,47 +166,47 @@ impl Outline {
         !self.has_scenario(self.below_common_parent(source, reader).0)
     }
 
-    fn numbers(&self, section: usize) -> &[usize] {
+    fn path_indexes(&self, section: usize) -> &[usize] {
         self.get(section).map_or(&[], |section| &section.path)
     }
 
-    fn below_common_parent(&self, one: usize, other: usize) -> (&[usize], &[usize]) {
-        let (one, other) = (self.numbers(one), self.numbers(other));
-        let common = one.iter().zip(other).take_while(|(one, other)| one == other).count();
-        (one.get(common..).unwrap_or_default(), other.get(common..).unwrap_or_default())
+    fn below_common_parent(&self, left: usize, right: usize) -> (&[usize], &[usize]) {
+        let (left, right) = (self.path_indexes(left), self.path_indexes(right));
+        let common = left.iter().zip(right).take_while(|(left, right)| left == right).count();
+        (left.get(common..).unwrap_or_default(), right.get(common..).unwrap_or_default())
     }
 
     fn has_scenario(&self, path: &[usize]) -> bool {
-        path.iter().filter_map(|number| self.get(*number)).any(|section| section.kind == Kind::Scenario)
+        path.iter().filter_map(|number| self.get(*number)).any(|section| section.kind == SectionKind::Scenario)
     }
 
     fn innermost_above(&self, level: usize) -> usize {
-        let mut open = self.numbers(self.section_at(usize::MAX)).iter().rev().copied();
+        let mut open = self.path_indexes(self.section_at(usize::MAX)).iter().rev().copied();
         open.find(|number| self.get(*number).is_some_and(|section| section.level < level)).unwrap_or(0)
     }
 }
 
 /// `is_return`: the section is already part of a failback or a rollback.
-fn kind_of(title: &Words, level: usize, is_return: bool) -> Kind {
+fn kind_of(title: &Words, level: usize, is_failback: bool) -> SectionKind {
     let is_only = |phrases| title.all().len() == 1 && title.starts_with(phrases);
-    if title.has(RETURNS) && !is_return {
-        Kind::Scenario
+    if title.has(FAILBACKS) && !is_failback {
+        SectionKind::Scenario
     } else if title.starts_with(STEPS) {
-        Kind::Step
+        SectionKind::Step
     } else if level == 1 {
         // A second document in the same file.
-        Kind::Scenario
+        SectionKind::Scenario
     } else if title.starts_with(ALTERNATIVES) {
-        Kind::Procedure
+        SectionKind::Procedure
     } else if is_only("scenario") || title.starts_with(NO_SCENARIO) {
-        if title.starts_with(FRAMES) { Kind::Step } else { Kind::Plain }
-    } else if title.has(ASIDES) || title.has(INCIDENTS) || title.starts_with(CONDITIONS) {
-        Kind::Scenario
-    } else if title.starts_with(FRAMES) {
-        Kind::Step
+        if title.starts_with(PRE_POST_STEPS) { SectionKind::Step } else { SectionKind::Plain }
+    } else if title.has(APPENDICES) || title.has(INCIDENTS) || title.starts_with(CONDITIONS) {
+        SectionKind::Scenario
+    } else if title.starts_with(PRE_POST_STEPS) {
+        SectionKind::Step
     } else if title.has(PROCEDURES) || is_only("failover") {
-        Kind::Procedure
+        SectionKind::Procedure
     } else {
-        Kind::Plain
+        SectionKind::Plain
     }
 }

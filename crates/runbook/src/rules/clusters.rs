@@ -5,31 +5,31 @@ use std::collections::BTreeSet;
 use super::order::replicas;
 use crate::finding::{Finding, Rule};
 use crate::runbook::{Runbook, Step};
-use crate::session::{Setting, Value};
+use crate::session::{Value, Variable};
 use crate::words::{Words, is_one_of, is_region};
 
 /// kubectl reads no AWS variable: its cluster is the current context of the kubeconfig.
 pub fn kubectl_regions(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut lines = Vec::new();
     let mut findings = Vec::new();
-    let regions = runbook.document.lines.iter().flat_map(|line| Words::of(line).all().to_vec());
+    let regions = runbook.document.lines.iter().flat_map(|line| Words::from_text(line).all().to_vec());
     let has_several_regions = regions.filter(|word| is_region(word)).collect::<BTreeSet<_>>().len() > 1;
     for step in runbook.steps.iter().filter(|step| uses_cluster(step)) {
         if step.kubectl().is_some_and(|kubectl| kubectl.has("--region")) {
             let problem = "kubectl has no flag `--region`".to_owned();
-            let instead = how_to_choose(step.flag(&["--region"]).unwrap_or("REGION"));
-            findings.push(step.finding(Rule::KubectlRegion, problem, "kubectl refuses the command", instead));
+            let suggestion = context_hint(step.flag(&["--region"]).unwrap_or("REGION"));
+            findings.push(step.finding(Rule::KubectlRegion, problem, "kubectl refuses the command", suggestion));
             continue;
         }
         let Some(setting) = step.call.region.as_ref().filter(|setting| !lines.contains(&setting.line)) else {
             continue;
         };
-        let Some(asked) = cluster_asked(runbook, step, setting, has_several_regions) else { continue };
+        let Some(actual) = targeted_cluster(runbook, step, setting, has_several_regions) else { continue };
         lines.push(setting.line);
-        let wanted = setting.value.shown();
-        let problem = format!("`AWS_REGION={wanted}` means nothing to {}: it asks {asked}", step.program());
+        let expected = setting.value.display();
+        let problem = format!("`AWS_REGION={expected}` means nothing to {}: it asks {actual}", step.program());
         let consequence = "the command can read or change the cluster of the wrong region";
-        findings.push(step.finding(Rule::KubectlRegion, problem, consequence, how_to_choose(&wanted)));
+        findings.push(step.finding(Rule::KubectlRegion, problem, consequence, context_hint(&expected)));
     }
     findings
 }
@@ -44,7 +44,12 @@ fn uses_cluster(step: &Step) -> bool {
 }
 
 /// The cluster that the step asks, if `AWS_REGION` was meant to select another one.
-fn cluster_asked(runbook: &Runbook<'_>, step: &Step, setting: &Setting, has_several_regions: bool) -> Option<String> {
+fn targeted_cluster(
+    runbook: &Runbook<'_>,
+    step: &Step,
+    setting: &Variable,
+    has_several_regions: bool,
+) -> Option<String> {
     let outline = &runbook.document.outline;
     if step.names_cluster() || !outline.applies_to(outline.section_at(setting.line), step.call.section) {
         return None;
@@ -54,15 +59,15 @@ fn cluster_asked(runbook: &Runbook<'_>, step: &Step, setting: &Setting, has_seve
             (other.aws.is_some() || is_one_of(other.program(), "eksctl|terraform|tofu"))
                 && other.call.region.as_ref() == Some(setting)
         };
-        let is_suspect = !step.call.place.is_detached && (has_several_regions || !runbook.steps.iter().any(reads));
+        let is_suspect = !step.call.context.is_uncalled && (has_several_regions || !runbook.steps.iter().any(reads));
         return is_suspect.then(|| "the cluster of the current context, which no earlier command chooses".to_owned());
     };
-    let asked = runbook.region(chosen).filter(|_| setting.since > chosen.number)?;
+    let actual = runbook.region(chosen).filter(|_| setting.since > chosen.number)?;
     let cluster = chosen.aws.as_ref().and_then(|aws| aws.text("name")).unwrap_or("the cluster");
-    (setting.value.known()? != asked).then(|| format!("{cluster} in {asked}, chosen in line {}", chosen.call.line))
+    (setting.value.literal()? != actual).then(|| format!("{cluster} in {actual}, chosen in line {}", chosen.call.line))
 }
 
-fn how_to_choose(region: &str) -> String {
+fn context_hint(region: &str) -> String {
     format!("`aws eks update-kubeconfig --region {region} --name CLUSTER` before it, or `kubectl --context CONTEXT`")
 }
 
@@ -80,13 +85,13 @@ pub fn names_and_selectors(runbook: &Runbook<'_>) -> Vec<Finding> {
             _ => return None,
         };
         // `key=value` and `key-` are changes, and an unquoted variable can be empty or a flag.
-        let is_name = |word: &&&Value| !word.is_open && !word.raw().contains('=') && !word.raw().ends_with('-');
+        let is_name = |word: &&&Value| !word.may_expand && !word.raw().contains('=') && !word.raw().ends_with('-');
         let rest = kubectl.arguments.get(skipped..).filter(|_| selects)?;
         let is_type = has_type && !rest.first()?.raw().contains('/');
-        let name = rest.iter().skip(usize::from(is_type)).find(is_name)?.clipped();
+        let name = rest.iter().skip(usize::from(is_type)).find(is_name)?.truncated();
         let problem = format!("`kubectl {verb}` has both the name `{name}` and a selector");
-        let instead = format!("either `{name}` or the selector");
-        Some(step.finding(Rule::NameAndSelector, problem, "kubectl refuses the command; nothing is done", instead))
+        let suggestion = format!("either `{name}` or the selector");
+        Some(step.finding(Rule::NameAndSelector, problem, "kubectl refuses the command; nothing is done", suggestion))
     };
     runbook.steps.iter().filter_map(describe).collect()
 }
@@ -97,9 +102,9 @@ pub fn scale_all(runbook: &Runbook<'_>) -> Vec<Finding> {
         let count = replicas(step).filter(|count| *count > 0)?;
         let problem = format!("every deployment gets {count} replicas, whatever it has");
         let consequence = "those with more are scaled down, those that are meant to have none are started, and the previous numbers are lost";
-        let instead =
+        let suggestion =
             "one `kubectl scale deployment/NAME --replicas=N` for each, with the number that it needs".to_owned();
-        Some(step.finding(Rule::ScaleAll, problem, consequence, instead))
+        Some(step.finding(Rule::ScaleAll, problem, consequence, suggestion))
     };
     all.filter_map(describe).collect()
 }
@@ -109,20 +114,20 @@ pub fn pods_before_nodes(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for nodes in runbook.steps.iter().filter(|step| step.is("eks", "update-nodegroup-config")) {
         for step in runbook.after(nodes) {
-            let asks = step.aws.as_ref().is_some_and(|aws| {
-                aws.service == "eks" && (aws.command.starts_with("wait ") || step.call.place.is_in_loop)
+            let polls = step.aws.as_ref().is_some_and(|aws| {
+                aws.service == "eks" && (aws.command.starts_with("wait ") || step.call.context.is_in_loop)
             });
-            let waits =
-                step.sleeps().is_some() || (step.program() == "kubectl" && (step.has("wait") || step.has("nodes")));
-            if asks || waits {
+            let waits = step.sleep_seconds().is_some()
+                || (step.program() == "kubectl" && (step.has("wait") || step.has("nodes")));
+            if polls || waits {
                 break;
             }
             if replicas(step).is_some_and(|count| count > 0) {
                 let problem = format!("the nodes of line {} are still being started", nodes.call.line);
                 let consequence = "until they are there, the new pods stay pending";
-                let instead =
+                let suggestion =
                     "`aws eks wait nodegroup-active` before it, with the names of the cluster and the group".to_owned();
-                findings.push(step.finding(Rule::PodsBeforeNodes, problem, consequence, instead));
+                findings.push(step.finding(Rule::PodsBeforeNodes, problem, consequence, suggestion));
                 break;
             }
         }

@@ -11,8 +11,9 @@ const PATH: &str = "path=/*/*/throttling";
 
 /// The first line that names an HTTP API, if the document has no REST API.
 pub fn http_api_line(runbook: &Runbook<'_>) -> Option<usize> {
-    let mentions =
-        |marks: &[&str]| runbook.document.lines.iter().position(|line| marks.iter().any(|mark| line.contains(mark)));
+    let mentions = |markers: &[&str]| {
+        runbook.document.lines.iter().position(|line| markers.iter().any(|marker| line.contains(marker)))
+    };
     mentions(&HTTP).filter(|_| mentions(&REST).is_none()).map(|at| at + 1)
 }
 
@@ -22,7 +23,7 @@ pub fn http_apis(runbook: &Runbook<'_>) -> Vec<Finding> {
         let aws = step.aws.as_ref().filter(|aws| aws.service == "apigateway" && aws.option("rest-api-id").is_some())?;
         let problem =
             format!("the API of this document is an HTTP API (line {http}), and `aws apigateway` is for REST APIs");
-        let instead = match aws.command.as_str() {
+        let suggestion = match aws.command.as_str() {
             "update-stage" => {
                 "aws apigatewayv2 update-stage --api-id ID --stage-name NAME --default-route-settings \
                  ThrottlingRateLimit=N,ThrottlingBurstLimit=N"
@@ -33,7 +34,7 @@ pub fn http_apis(runbook: &Runbook<'_>) -> Vec<Finding> {
             Rule::HttpApi,
             problem,
             "AWS finds no such REST API, and nothing is changed",
-            instead.to_owned(),
+            suggestion.to_owned(),
         ))
     });
     rest.collect()
@@ -47,18 +48,18 @@ fn throttle(step: &Step) -> Option<Finding> {
     let operations = step.aws.as_ref()?.options.get("patch-operations")?;
     let paths = operations.iter().filter_map(|operation| path_of(operation.raw()));
     let limits: Vec<&str> = paths.filter(|path| path.ends_with("rateLimit") || path.ends_with("burstLimit")).collect();
-    if let Some(wrong) = limits.iter().find(|path| !is_throttle(path)) {
-        let problem = format!("a stage of a REST API has no `{wrong}`");
-        let instead = format!("`{PATH}/rateLimit` and `{PATH}/burstLimit`, for all methods");
+    if let Some(invalid) = limits.iter().find(|path| !is_throttle(path)) {
+        let problem = format!("a stage of a REST API has no `{invalid}`");
+        let suggestion = format!("`{PATH}/rateLimit` and `{PATH}/burstLimit`, for all methods");
         return Some(step.finding(
             Rule::ThrottlePath,
             problem,
             "API Gateway refuses the change, and requests still pass",
-            instead,
+            suggestion,
         ));
     }
-    let is_closed = operations.iter().any(|operation| operation.raw().ends_with("rateLimit,value=0"));
-    if is_closed && !limits.iter().any(|path| path.ends_with("burstLimit")) {
+    let is_rate_zero = operations.iter().any(|operation| operation.raw().ends_with("rateLimit,value=0"));
+    if is_rate_zero && !limits.iter().any(|path| path.ends_with("burstLimit")) {
         let problem = "the rate is 0, and the burst stays as it is".to_owned();
         let consequence = "as many requests as the burst allows still pass";
         return Some(step.finding(

@@ -12,7 +12,7 @@ struct Pair {
     option: &'static str,
     /// A filter that converts the output has this key in its expression.
     key: &'static str,
-    instead: &'static str,
+    suggestion: &'static str,
 }
 
 const PAIRS: [Pair; 3] = [
@@ -22,7 +22,7 @@ const PAIRS: [Pair; 3] = [
         consumer: "change-resource-record-sets",
         option: "change-batch",
         key: "Changes",
-        instead: "the listing through `jq '{Changes: [.ResourceRecordSets[] | {Action: \"UPSERT\", ResourceRecordSet: .}]}'`, \
+        suggestion: "the listing through `jq '{Changes: [.ResourceRecordSets[] | {Action: \"UPSERT\", ResourceRecordSet: .}]}'`, \
                   limited to the records that shall change",
     },
     Pair {
@@ -31,7 +31,7 @@ const PAIRS: [Pair; 3] = [
         consumer: "update-distribution",
         option: "distribution-config",
         key: "DistributionConfig",
-        instead: "the output of `get-distribution-config --query DistributionConfig`, and its `ETag` in `--if-match`",
+        suggestion: "the output of `get-distribution-config --query DistributionConfig`, and its `ETag` in `--if-match`",
     },
     Pair {
         service: "ecs",
@@ -39,7 +39,7 @@ const PAIRS: [Pair; 3] = [
         consumer: "register-task-definition",
         option: "cli-input-json",
         key: "taskDefinition",
-        instead: "only the `taskDefinition` of the output, without its read-only fields such as `revision` and `status`",
+        suggestion: "only the `taskDefinition` of the output, without its read-only fields such as `revision` and `status`",
     },
 ];
 
@@ -54,7 +54,8 @@ pub fn outputs_as_inputs(runbook: &Runbook<'_>) -> Vec<Finding> {
         };
         let between =
             runbook.document.prose.iter().filter(|text| (producer.call.line..step.call.line).contains(&text.line));
-        let is_edited = between.into_iter().any(|text| Words::of(&text.text).has("convert|wrap|transform|reshape"));
+        let is_edited =
+            between.into_iter().any(|text| Words::from_text(&text.text).has("convert|wrap|transform|reshape"));
         if is_edited || chain.iter().any(converts) {
             return None;
         }
@@ -63,7 +64,7 @@ pub fn outputs_as_inputs(runbook: &Runbook<'_>) -> Vec<Finding> {
             pair.option, pair.producer, producer.call.line
         );
         let consequence = "the AWS command line refuses the command; nothing is done";
-        Some(step.finding(Rule::OutputAsInput, problem, consequence, pair.instead.to_owned()))
+        Some(step.finding(Rule::OutputAsInput, problem, consequence, pair.suggestion.to_owned()))
     };
     runbook.steps.iter().filter_map(describe).collect()
 }
@@ -71,8 +72,8 @@ pub fn outputs_as_inputs(runbook: &Runbook<'_>) -> Vec<Finding> {
 /// The commands that produce a value, or the file that it names. A backup is often restored in another scenario.
 fn origin<'r>(runbook: &'r Runbook<'_>, step: &Step, value: &Value) -> Option<Vec<&'r Step>> {
     let Some(file) = value.raw().strip_prefix("file://") else {
-        let sources = value.from.iter().filter_map(|number| runbook.steps.get(*number));
-        return value.beginning().is_empty().then(|| sources.collect());
+        let sources = value.source_calls.iter().filter_map(|number| runbook.steps.get(*number));
+        return value.literal_prefix().is_empty().then(|| sources.collect());
     };
     let is_file = |word: &Value| word.raw().trim_start_matches("./") == file.trim_start_matches("./");
     // An unknown program that gets the file may rewrite it.

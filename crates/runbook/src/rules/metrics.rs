@@ -6,11 +6,11 @@ use crate::runbook::{Runbook, Step};
 
 pub fn joined_statistics(runbook: &Runbook<'_>) -> Vec<Finding> {
     let check = |step: &Step| {
-        let mut statistics = step.aws.as_ref()?.options.get("statistics")?.iter().filter_map(|word| word.known());
+        let mut statistics = step.aws.as_ref()?.options.get("statistics")?.iter().filter_map(|word| word.literal());
         let joined = statistics.find(|word| word.contains(',') && !word.starts_with('['))?;
-        let (problem, instead) =
+        let (problem, suggestion) =
             (format!("`{joined}` is one word"), format!("--statistics {}", joined.replace(',', " ")));
-        Some(step.finding(Rule::JoinedStatistics, problem, "CloudWatch refuses the query", instead))
+        Some(step.finding(Rule::JoinedStatistics, problem, "CloudWatch refuses the query", suggestion))
     };
     queries(runbook).filter_map(check).collect()
 }
@@ -21,7 +21,7 @@ pub fn empty_metrics(runbook: &Runbook<'_>) -> Vec<Finding> {
         let aws = step.aws.as_ref()?;
         let dimensions = aws.options.get("dimensions")?;
         let has = |name: &str| dimensions.iter().any(|word| word.raw().starts_with(&format!("Name={name},")));
-        let (problem, instead) = match (aws.text("namespace")?, aws.text("metric-name")?, http_api) {
+        let (problem, suggestion) = match (aws.text("namespace")?, aws.text("metric-name")?, http_api) {
             ("AWS/DynamoDB", "UserErrors", _) if has("TableName") => (
                 "DynamoDB counts `UserErrors` for the account, not for a table".to_owned(),
                 "the query without `--dimensions`; for a table's throttles, `ReadThrottleEvents` and `WriteThrottleEvents`",
@@ -32,7 +32,7 @@ pub fn empty_metrics(runbook: &Runbook<'_>) -> Vec<Finding> {
             ),
             _ => return None,
         };
-        Some(step.finding(Rule::EmptyMetric, problem, "the answer is empty, whatever happens", instead.to_owned()))
+        Some(step.finding(Rule::EmptyMetric, problem, "the answer is empty, whatever happens", suggestion.to_owned()))
     };
     queries(runbook).filter_map(check).collect()
 }

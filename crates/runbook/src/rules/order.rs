@@ -2,13 +2,13 @@
 
 use super::outage::CLUSTER_SERVICES;
 use crate::finding::{Finding, Rule};
-use crate::records::Change;
+use crate::records::RecordChange;
 use crate::runbook::{Runbook, Step};
 use crate::situation::Situation;
 use crate::words::{Phrases, Words, is_one_of, region_within};
 
 /// A sentence with one of these says that the old primary is closed, by a command that is not in the document.
-const FENCED: [&str; 7] =
+const FENCE_PHRASES: [&str; 7] =
     ["block writes", "fence", "fencing", "isolate the", "no more writes", "stop all writes", "stop writes"];
 
 const POSTGRES_TOOLS: Phrases = "pg_ctl|pg_ctlcluster|repmgr";
@@ -16,7 +16,8 @@ const READ_ONLY: Phrases = "read_only on|read_only 1|read_only true|super_read_o
     super_read_only true|default_transaction_read_only on|default_transaction_read_only to on|\
     default_transaction_read_only true|default_transaction_read_only to true";
 /// The options that name what is scaled.
-const SCALED: [&str; 5] = ["auto-scaling-group-name", "function-name", "nodegroup-name", "resource-id", "service"];
+const SCALE_TARGET_OPTIONS: [&str; 5] =
+    ["auto-scaling-group-name", "function-name", "nodegroup-name", "resource-id", "service"];
 
 #[derive(Clone, Copy)]
 enum Database {
@@ -28,7 +29,7 @@ enum Database {
 }
 
 /// The database whose replica the step makes accept writes, without asking the old primary.
-fn promoted(step: &Step) -> Option<Database> {
+fn promoted_database(step: &Step) -> Option<Database> {
     if step.is("rds", "promote-read-replica") {
         Some(Database::RdsInstance)
     } else if is_cluster_command(step, "promote-read-replica-db-cluster|remove-from-global-cluster") {
@@ -44,7 +45,7 @@ fn promoted(step: &Step) -> Option<Database> {
 
 /// Also by a command with which AWS itself stops the writes of the old primary.
 pub fn promotes(step: &Step) -> bool {
-    promoted(step).is_some()
+    promoted_database(step).is_some()
         || is_cluster_command(step, "failover-global-cluster|switchover-global-cluster|switchover-read-replica")
 }
 
@@ -91,30 +92,30 @@ fn adds_capacity(step: &Step) -> bool {
             _ => false,
         };
     };
-    let is_more = |name: &str| aws.option(name).is_some_and(|count| !count.is("0"));
+    let is_nonzero = |name: &str| aws.option(name).is_some_and(|count| !count.is("0"));
     match (aws.service.as_str(), aws.command.as_str()) {
         ("eks", "update-nodegroup-config") => {
             aws.option("scaling-config").is_some() && !step.has_token("desiredsize 0")
         }
-        ("ecs", "update-service") => is_more("desired-count"),
+        ("ecs", "update-service") => is_nonzero("desired-count"),
         ("autoscaling", "set-desired-capacity" | "update-auto-scaling-group") => {
-            is_more("desired-capacity") || is_more("min-size")
+            is_nonzero("desired-capacity") || is_nonzero("min-size")
         }
-        ("application-autoscaling", "register-scalable-target") => is_more("min-capacity"),
+        ("application-autoscaling", "register-scalable-target") => is_nonzero("min-capacity"),
         ("lambda", "put-provisioned-concurrency-config") => true,
         _ => false,
     }
 }
 
 /// The name of what a step scales.
-fn scaled(step: &Step) -> Option<String> {
+fn scale_target(step: &Step) -> Option<String> {
     match (&step.aws, step.kubectl()) {
-        (Some(aws), _) => SCALED.iter().find_map(|name| aws.option(name)).map(|name| name.shown()),
-        (None, kubectl) => kubectl?.arguments.last().map(|name| name.shown()),
+        (Some(aws), _) => SCALE_TARGET_OPTIONS.iter().find_map(|name| aws.option(name)).map(|name| name.display()),
+        (None, kubectl) => kubectl?.arguments.last().map(|name| name.display()),
     }
 }
 
-fn moves(step: &Step) -> impl Iterator<Item = &Change> {
+fn traffic_changes(step: &Step) -> impl Iterator<Item = &RecordChange> {
     step.changes.iter().filter(|change| change.moves_traffic())
 }
 
@@ -124,10 +125,10 @@ fn moves_traffic(runbook: &Runbook<'_>, step: &Step) -> bool {
         // The document does not show the batch, so its file name and the text say what it is for.
         ("route53", "change-resource-record-sets") if step.changes.is_empty() => {
             let other = "ttl|txt|mx|acm|certificate|validation|delete|database|db";
-            let file = Words::of(aws.option("change-batch").map_or("", |batch| batch.raw()));
-            !file.has(other) && !runbook.lead_in(step).has("ttl|txt|mx|certificate")
+            let file = Words::from_text(aws.option("change-batch").map_or("", |batch| batch.raw()));
+            !file.has(other) && !runbook.preceding_text(step).has("ttl|txt|mx|certificate")
         }
-        ("route53", "change-resource-record-sets") => moves(step).next().is_some(),
+        ("route53", "change-resource-record-sets") => traffic_changes(step).next().is_some(),
         ("route53", "update-health-check") => aws.switch("inverted") == Some(true),
         ("route53-recovery-cluster", "update-routing-control-state" | "update-routing-control-states") => {
             step.has_token("on")
@@ -135,15 +136,15 @@ fn moves_traffic(runbook: &Runbook<'_>, step: &Step) -> bool {
         ("globalaccelerator", "update-endpoint-group") => {
             aws.option("traffic-dial-percentage").or(aws.option("endpoint-configurations")).is_some()
         }
-        ("cloudfront", "update-distribution") => runbook.lead_in(step).has("origin|traffic"),
+        ("cloudfront", "update-distribution") => runbook.preceding_text(step).has("origin|traffic"),
         _ => false,
     }
 }
 
 /// Can the traffic go to the region of the other step?
-fn is_for(runbook: &Runbook<'_>, traffic: &Step, other: &Step) -> bool {
+fn targets_region_of(runbook: &Runbook<'_>, traffic: &Step, other: &Step) -> bool {
     let Some(region) = runbook.region(other) else { return true };
-    let targets = moves(traffic).filter(|change| change.weight != Some(0)).flat_map(Change::targets);
+    let targets = traffic_changes(traffic).filter(|change| change.weight != Some(0)).flat_map(RecordChange::targets);
     let regions: Vec<String> = targets.filter_map(region_within).collect();
     if regions.is_empty() {
         return runbook.situations.primary != Some(region) || runbook.situation(traffic) == Situation::Planned;
@@ -153,20 +154,20 @@ fn is_for(runbook: &Runbook<'_>, traffic: &Step, other: &Step) -> bool {
 
 /// Is the traffic moved once more after this step? Then the first time was for something else.
 fn is_moved_after(runbook: &Runbook<'_>, traffic: &Step, step: &Step) -> bool {
-    runbook.after(step).any(|later| match moves(traffic).next() {
-        Some(_) => moves(later).any(|again| moves(traffic).any(|change| change.name == again.name)),
+    runbook.after(step).any(|later| match traffic_changes(traffic).next() {
+        Some(_) => traffic_changes(later).any(|again| traffic_changes(traffic).any(|change| change.name == again.name)),
         None => moves_traffic(runbook, later),
     })
 }
 
 pub fn promotions_without_fence(runbook: &Runbook<'_>) -> Vec<Finding> {
     let describe = |step: &Step| {
-        let database = promoted(step).filter(|_| !step.call.place.is_detached)?;
+        let database = promoted_database(step).filter(|_| !step.call.context.is_uncalled)?;
         let outline = &runbook.document.outline;
-        let lines = (1..=step.call.site.max(step.call.line)).zip(&runbook.document.lines);
+        let lines = (1..=step.call.call_site.max(step.call.line)).zip(&runbook.document.lines);
         let mut text = lines.filter(|(line, _)| outline.are_compatible(outline.section_at(*line), step.call.section));
-        let says_so = text.any(|(_, line)| FENCED.iter().any(|word| line.to_lowercase().contains(word)));
-        if says_so || runbook.possibly_before(step).any(fences) {
+        let mentions_fence = text.any(|(_, line)| FENCE_PHRASES.iter().any(|word| line.to_lowercase().contains(word)));
+        if mentions_fence || runbook.possibly_before(step).any(fences) {
             return None;
         }
         let problem = "nothing before this keeps writes from the old primary".to_owned();
@@ -179,14 +180,14 @@ pub fn promotions_without_fence(runbook: &Runbook<'_>) -> Vec<Finding> {
 
 fn fence_advice(step: &Step, database: Database) -> String {
     let service = step.aws.as_ref().map_or("rds", |aws| &aws.service);
-    let closed = "with `--apply-immediately` and a security group without inbound rules";
+    let fence_options = "with `--apply-immediately` and a security group without inbound rules";
     match database {
         Database::RdsInstance => format!(
-            "first, in the old region, `aws rds modify-db-instance` {closed}, then `aws rds reboot-db-instance`, which ends \
+            "first, in the old region, `aws rds modify-db-instance` {fence_options}, then `aws rds reboot-db-instance`, which ends \
              open connections"
         ),
         Database::Cluster => format!(
-            "first, in the old region, `aws {service} modify-db-cluster` {closed}, then a reboot of its writer, which ends \
+            "first, in the old region, `aws {service} modify-db-cluster` {fence_options}, then a reboot of its writer, which ends \
              open connections"
         ),
         Database::Postgres if step.program() == "kubectl" => {
@@ -203,8 +204,12 @@ fn fence_advice(step: &Step, database: Database) -> String {
 fn too_early<'r>(runbook: &'r Runbook<'_>, is_needed: &dyn Fn(&Step, &Step) -> bool) -> Vec<(&'r Step, &'r Step)> {
     let traffic = runbook.steps.iter().filter(|step| moves_traffic(runbook, step));
     let needed = |step: &'r Step| {
-        let later = runbook.after(step).find(|later| is_needed(step, later) && is_for(runbook, step, later))?;
-        let last = runbook.after(step).filter(|later| is_needed(step, later) && is_for(runbook, step, later)).last()?;
+        let later =
+            runbook.after(step).find(|later| is_needed(step, later) && targets_region_of(runbook, step, later))?;
+        let last = runbook
+            .after(step)
+            .filter(|later| is_needed(step, later) && targets_region_of(runbook, step, later))
+            .last()?;
         [later, last].into_iter().find(|later| !is_moved_after(runbook, step, later)).map(|later| (step, later))
     };
     traffic.filter_map(needed).collect()
@@ -214,9 +219,9 @@ pub fn traffic_before_promotion(runbook: &Runbook<'_>) -> Vec<Finding> {
     let describe = |(step, later): (&Step, &Step)| {
         let problem = format!("traffic moves here, and the database is promoted in line {}", later.call.line);
         let consequence = "until then every write in the new region fails";
-        let instead =
+        let suggestion =
             format!("this command after the one in line {}, when the new primary accepts writes", later.call.line);
-        step.finding(Rule::TrafficBeforePromotion, problem, consequence, instead)
+        step.finding(Rule::TrafficBeforePromotion, problem, consequence, suggestion)
     };
     too_early(runbook, &|_, later| promotes(later)).into_iter().map(describe).collect()
 }
@@ -225,21 +230,22 @@ pub fn traffic_before_capacity(runbook: &Runbook<'_>) -> Vec<Finding> {
     let describe = |(step, later): (&Step, &Step)| {
         let problem = format!("traffic moves here, and the new region is scaled up in line {}", later.call.line);
         let consequence = "all requests reach the few instances of a standby, which can fail under them";
-        let instead = format!("this command after the one in line {}, when the new capacity is ready", later.call.line);
-        step.finding(Rule::TrafficBeforeCapacity, problem, consequence, instead)
+        let suggestion =
+            format!("this command after the one in line {}, when the new capacity is ready", later.call.line);
+        step.finding(Rule::TrafficBeforeCapacity, problem, consequence, suggestion)
     };
     let is_needed = |traffic: &Step, later: &Step| {
         // Another section adjusts what was already scaled up for the move.
         let is_adjusted = || {
             let is_same = |earlier: &Step| {
                 adds_capacity(earlier)
-                    && scaled(earlier) == scaled(later)
+                    && scale_target(earlier) == scale_target(later)
                     && runbook.region(earlier) == runbook.region(later)
             };
             later.call.section != traffic.call.section && runbook.before(traffic).any(is_same)
         };
         adds_capacity(later)
-            && !runbook.lead_in(later).has("scale down|scale in|scale back|reduce|shrink")
+            && !runbook.preceding_text(later).has("scale down|scale in|scale back|reduce|shrink")
             && !is_adjusted()
     };
     too_early(runbook, &is_needed).into_iter().map(describe).collect()

@@ -32,10 +32,10 @@ pub fn disabled_health_checks(runbook: &Runbook<'_>) -> Vec<Finding> {
         };
         let (problem, consequence) = match aws.command.as_str() {
             "update-health-check" if aws.switch("disabled") == Some(true) && aws.switch("inverted") == Some(false) => {
-                let is_meant = runbook
-                    .lead_in(step)
+                let is_intended = runbook
+                    .preceding_text(step)
                     .has("maintenance|as healthy|always healthy|prevent a failover|prevent failover");
-                if is_meant || runbook.before(step).chain(runbook.after(step)).any(inverts) {
+                if is_intended || runbook.before(step).chain(runbook.after(step)).any(inverts) {
                     return None;
                 }
                 (
@@ -43,14 +43,14 @@ pub fn disabled_health_checks(runbook: &Runbook<'_>) -> Vec<Finding> {
                     "its record stays in the answers, so clients keep going to the region that has failed",
                 )
             }
-            "delete-health-check" if runbook.lead_in(step).has("force|trigger") => (
+            "delete-health-check" if runbook.preceding_text(step).has("force|trigger") => (
                 "the status of a deleted health check is unpredictable",
                 "Route 53 may keep sending clients to the region that has failed",
             ),
             _ => return None,
         };
-        let instead = "aws route53 update-health-check --health-check-id ID --disabled --inverted".to_owned();
-        Some(step.finding(Rule::DisabledHealthCheck, problem.to_owned(), consequence, instead))
+        let suggestion = "aws route53 update-health-check --health-check-id ID --disabled --inverted".to_owned();
+        Some(step.finding(Rule::DisabledHealthCheck, problem.to_owned(), consequence, suggestion))
     };
     runbook.steps.iter().filter_map(describe).collect()
 }
@@ -63,7 +63,7 @@ pub fn switchovers(runbook: &Runbook<'_>) -> Vec<Finding> {
 fn switchover(runbook: &Runbook<'_>, step: &Step) -> Option<Finding> {
     let aws = step.aws.as_ref().filter(|aws| is_one_of(&aws.service, CLUSTER_SERVICES))?;
     let failover = format!("aws {} failover-global-cluster --allow-data-loss …", aws.service);
-    let (is_explicit, instead) = match aws.command.as_str() {
+    let (is_explicit, suggestion) = match aws.command.as_str() {
         "failover-global-cluster" => match (aws.switch("allow-data-loss")?, aws.switch("switchover") == Some(true)) {
             (true, true) => {
                 let problem = "`--allow-data-loss` and `--switchover` exclude each other".to_owned();
@@ -80,18 +80,21 @@ fn switchover(runbook: &Runbook<'_>, step: &Step) -> Option<Finding> {
     let outline = &runbook.document.outline;
     let has_fallback =
         runbook.steps.iter().any(|other| forces(other) && outline.applies_to(other.call.section, step.call.section));
-    let lead_in = runbook.lead_in(step);
+    let lead_in = runbook.preceding_text(step);
     if has_fallback || lead_in.has(IF_REACHABLE) {
         return None;
     }
-    let what = if is_explicit { "this is a switchover" } else { "without `--allow-data-loss` this is a switchover" };
+    let description =
+        if is_explicit { "this is a switchover" } else { "without `--allow-data-loss` this is a switchover" };
     let problem = match runbook.situation(step) {
-        Situation::Outage { line, .. } => format!("{what}, and line {line} describes an outage"),
-        Situation::Unknown if !is_explicit && !lead_in.has("planned|switchover|switch over|healthy") => what.to_owned(),
+        Situation::Outage { line, .. } => format!("{description}, and line {line} describes an outage"),
+        Situation::Unknown if !is_explicit && !lead_in.has("planned|switchover|switch over|healthy") => {
+            description.to_owned()
+        }
         Situation::Unknown | Situation::Planned => return None,
     };
     let consequence = "a switchover needs the old primary: in an outage it fails, and no region accepts writes";
-    Some(step.finding(Rule::SwitchoverInOutage, problem, consequence, instead))
+    Some(step.finding(Rule::SwitchoverInOutage, problem, consequence, suggestion))
 }
 
 /// A fence is exempt: it is worth trying, in case the region is only partly lost.
@@ -102,7 +105,7 @@ pub fn lost_regions(runbook: &Runbook<'_>) -> Vec<Finding> {
         }
         let Situation::Outage { line, region: Some(lost) } = runbook.situation(step) else { return None };
         let is_target = target(runbook, step).is_some_and(|region| region == lost);
-        let (what, instead) = if is_target && is_needed(runbook, step) {
+        let (description, suggestion) = if is_target && is_needed(runbook, step) {
             (
                 "this command goes to",
                 "the same command in a region that works, with its resources deployed there beforehand",
@@ -116,15 +119,15 @@ pub fn lost_regions(runbook: &Runbook<'_>) -> Vec<Finding> {
             return None;
         };
         let is_fence = fences(step) || (step.is("rds", "reboot-db-instance") && runbook.before(step).any(fences));
-        if is_fence || runbook.lead_in(step).has(IF_REACHABLE) || may_fail(runbook, step) {
+        if is_fence || runbook.preceding_text(step).has(IF_REACHABLE) || may_fail(runbook, step) {
             return None;
         }
-        let problem = format!("{what} {lost}, which is lost according to line {line}");
+        let problem = format!("{description} {lost}, which is lost according to line {line}");
         Some(step.finding(
             Rule::LostRegion,
             problem,
             "it fails in the outage that it is written for",
-            instead.to_owned(),
+            suggestion.to_owned(),
         ))
     };
     runbook.steps.iter().filter_map(describe).collect()
@@ -171,13 +174,14 @@ fn is_needed(runbook: &Runbook<'_>, step: &Step) -> bool {
             program => !is_one_of(program, "mysqldump|pg_basebackup|pg_dump"),
         },
     };
-    let uses =
-        |later: &Step| later.aws.is_some() && later.call.words.iter().any(|word| word.from.contains(&step.number));
+    let uses = |later: &Step| {
+        later.aws.is_some() && later.call.words.iter().any(|word| word.source_calls.contains(&step.number))
+    };
     !is_status || runbook.after(step).any(uses)
 }
 
 /// `… || true`, or the condition of an `if`.
 fn may_fail(runbook: &Runbook<'_>, step: &Step) -> bool {
     let next = runbook.steps.get(step.number + 1);
-    step.call.place.has_fallback && !next.is_some_and(|next| is_one_of(next.program(), "die|exit|fail|return"))
+    step.call.context.has_fallback && !next.is_some_and(|next| is_one_of(next.program(), "die|exit|fail|return"))
 }

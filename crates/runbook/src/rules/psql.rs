@@ -1,6 +1,6 @@
 //! The options of `psql`.
 
-use crate::aws::Meant;
+use crate::aws::Suggestion;
 use crate::finding::{Finding, Rule};
 use crate::runbook::{Runbook, Step};
 use crate::session::Value;
@@ -14,7 +14,7 @@ const SWITCHES: &str = "csv echo-all echo-errors echo-hidden echo-queries expand
 const SHORT_WITH_VALUE: &str = "FLPRTUcdfhopv";
 const SHORT_SWITCHES: &str = "01?AEHSVWXabelnqstwxz";
 /// Options of other clients, and what `psql` has for them.
-const FOREIGN: [(&str, &str); 9] = [
+const OTHER_CLIENT_OPTIONS: [(&str, &str); 9] = [
     ("-u", "--username NAME"),
     ("-D", "--dbname NAME"),
     ("--database", "--dbname NAME"),
@@ -28,17 +28,17 @@ const FOREIGN: [(&str, &str); 9] = [
 const PASSWORD: &str = "the password in `~/.pgpass`, or in the variable `PGPASSWORD`";
 
 /// The problem, and the advice.
-type Mistake = (String, String);
+type UsageError = (String, String);
 
 pub fn options(runbook: &Runbook<'_>) -> Vec<Finding> {
     let describe = |step: &Step| {
-        let (problem, instead) = mistake(step.words_of("psql")?).err()?;
-        Some(step.finding(Rule::PsqlOption, problem, "psql refuses the command; nothing is done", instead))
+        let (problem, suggestion) = validate(step.arguments_of("psql")?).err()?;
+        Some(step.finding(Rule::PsqlOption, problem, "psql refuses the command; nothing is done", suggestion))
     };
     runbook.steps.iter().filter_map(describe).collect()
 }
 
-fn mistake(words: &[Value]) -> Result<(), Mistake> {
+fn validate(words: &[Value]) -> Result<(), UsageError> {
     let mut words = words.iter().take_while(|word| !word.is("--"));
     while let Some(word) = words.next() {
         let text = word.raw();
@@ -46,9 +46,10 @@ fn mistake(words: &[Value]) -> Result<(), Mistake> {
             Some(option) => long(option)?,
             None => text.strip_prefix('-').map_or(Ok(false), short)?,
         };
-        let value = if takes_next { words.next().and_then(Value::known) } else { None };
+        let value = if takes_next { words.next().and_then(Value::literal) } else { None };
         // `-p` is the password of the MySQL client. Capitals are a placeholder.
-        let is_no_port = |port: &&str| port.contains(|letter: char| letter.is_ascii_lowercase()) && *port != "port";
+        let is_no_port =
+            |port: &&str| port.contains(|character: char| character.is_ascii_lowercase()) && *port != "port";
         if text == "-p" && value.filter(is_no_port).is_some() {
             return Err(("`-p` is the port, and its value is not a number".to_owned(), PASSWORD.to_owned()));
         }
@@ -57,38 +58,38 @@ fn mistake(words: &[Value]) -> Result<(), Mistake> {
 }
 
 /// Does it take the next word as its value? A name may be cut short.
-fn long(option: &str) -> Result<bool, Mistake> {
+fn long(option: &str) -> Result<bool, UsageError> {
     let (name, has_value) = option.split_once('=').map_or((option, false), |(name, _)| (name, true));
-    let begins = |names: &str| names.split(' ').any(|known| known.starts_with(name));
-    if begins(WITH_VALUE) || !crate::session::is_known(name) {
+    let matches_prefix = |names: &str| names.split(' ').any(|candidate| candidate.starts_with(name));
+    if matches_prefix(WITH_VALUE) || !crate::session::is_literal(name) {
         Ok(!has_value)
-    } else if !begins(SWITCHES) {
+    } else if !matches_prefix(SWITCHES) {
         Err(unknown(&format!("--{name}")))
     } else if has_value && name != "help" {
-        let instead = if name == "password" { PASSWORD.to_owned() } else { format!("--{name}") };
-        Err((format!("`--{name}` of `psql` takes no value"), instead))
+        let suggestion = if name == "password" { PASSWORD.to_owned() } else { format!("--{name}") };
+        Err((format!("`--{name}` of `psql` takes no value"), suggestion))
     } else {
         Ok(false)
     }
 }
 
 /// The same for joined letters: `-tAc`.
-fn short(letters: &str) -> Result<bool, Mistake> {
-    let mut rest = letters.chars().skip_while(|letter| SHORT_SWITCHES.contains(*letter));
+fn short(letters: &str) -> Result<bool, UsageError> {
+    let mut rest = letters.chars().skip_while(|character| SHORT_SWITCHES.contains(*character));
     match rest.next() {
-        Some(letter) if SHORT_WITH_VALUE.contains(letter) => Ok(rest.next().is_none()),
-        Some(letter) if letter.is_ascii_alphanumeric() => Err(unknown(&format!("-{letter}"))),
+        Some(character) if SHORT_WITH_VALUE.contains(character) => Ok(rest.next().is_none()),
+        Some(character) if character.is_ascii_alphanumeric() => Err(unknown(&format!("-{character}"))),
         Some(_) | None => Ok(false),
     }
 }
 
-fn unknown(option: &str) -> Mistake {
+fn unknown(option: &str) -> UsageError {
     let names: Vec<&str> = WITH_VALUE.split(' ').chain(SWITCHES.split(' ')).collect();
-    let foreign = FOREIGN.iter().find(|(name, _)| *name == option);
-    let instead = match (foreign, Meant::of(option.trim_start_matches('-'), &names)) {
-        (Some((_, instead)), _) => (*instead).to_owned(),
-        (None, Meant::Typo(name)) => format!("--{name}"),
-        (None, Meant::Similar(_)) => "one of the options that `psql --help` lists".to_owned(),
+    let foreign = OTHER_CLIENT_OPTIONS.iter().find(|(name, _)| *name == option);
+    let suggestion = match (foreign, Suggestion::for_name(option.trim_start_matches('-'), &names)) {
+        (Some((_, suggestion)), _) => (*suggestion).to_owned(),
+        (None, Suggestion::Typo(name)) => format!("--{name}"),
+        (None, Suggestion::Similar(_)) => "one of the options that `psql --help` lists".to_owned(),
     };
-    (format!("`psql` has no option `{option}`"), instead)
+    (format!("`psql` has no option `{option}`"), suggestion)
 }

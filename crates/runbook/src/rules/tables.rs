@@ -5,27 +5,29 @@ use crate::runbook::{Runbook, Step};
 use crate::session::Value;
 
 /// Everybody on the host can read what is written there.
-const SHARED: [&str; 2] = ["/tmp/", "/var/tmp/"];
+const SHARED_DIRECTORIES: [&str; 2] = ["/tmp/", "/var/tmp/"];
 const TESTS: [&str; 3] = ["[", "[[", "test"];
 
 /// The steps whose output goes into one of this step's words.
 fn sources<'r>(runbook: &'r Runbook<'_>, step: &'r Step) -> impl Iterator<Item = &'r Step> {
-    let numbers = step.call.words.iter().flat_map(|word| word.from.iter());
+    let numbers = step.call.words.iter().flat_map(|word| word.source_calls.iter());
     numbers.filter_map(|number| runbook.steps.get(*number))
 }
 
 /// The DynamoDB developer guide: `ItemCount` is updated about every six hours.
 pub fn stale_counts(runbook: &Runbook<'_>) -> Vec<Finding> {
-    let decisions = runbook.steps.iter().filter(|step| TESTS.contains(&step.program()) && step.call.place.decides);
+    let decisions =
+        runbook.steps.iter().filter(|step| TESTS.contains(&step.program()) && step.call.context.is_condition);
     let describe = |step: &Step| {
-        let asks = |source: &&Step| source.is("dynamodb", "describe-table");
+        let describes_table = |source: &&Step| source.is("dynamodb", "describe-table");
         let counts =
             sources(runbook, step).any(|source| source.call.words.iter().any(|word| word.raw().contains("ItemCount")));
-        let source = sources(runbook, step).find(asks).filter(|_| counts)?;
+        let source = sources(runbook, step).find(describes_table).filter(|_| counts)?;
         let problem = format!("the `ItemCount` of line {} is up to six hours old", source.call.line);
         let consequence = "equal numbers do not prove a complete copy, and different ones do not prove a loss";
-        let instead = "the `Count` of `aws dynamodb scan --select COUNT --consistent-read`, in both regions".to_owned();
-        Some(step.finding(Rule::StaleCount, problem, consequence, instead))
+        let suggestion =
+            "the `Count` of `aws dynamodb scan --select COUNT --consistent-read`, in both regions".to_owned();
+        Some(step.finding(Rule::StaleCount, problem, consequence, suggestion))
     };
     decisions.filter_map(describe).collect()
 }
@@ -35,14 +37,20 @@ pub fn lag_regions(runbook: &Runbook<'_>) -> Vec<Finding> {
     let describe = |step: &Step| {
         let aws = step.aws.as_ref().filter(|aws| aws.is("cloudwatch", "get-metric-statistics"))?;
         aws.text("metric-name").filter(|name| *name == "ReplicationLatency")?;
-        let dimensions = aws.options.get("dimensions")?.iter().filter_map(Value::known);
-        let receiving = dimensions.filter_map(|one| one.strip_prefix("Name=ReceivingRegion,Value=")).next()?;
+        let dimensions = aws.options.get("dimensions")?.iter().filter_map(Value::literal);
+        let receiving =
+            dimensions.filter_map(|dimension| dimension.strip_prefix("Name=ReceivingRegion,Value=")).next()?;
         step.region().filter(|region| *region == receiving)?;
         let problem = format!(
             "the command goes to {receiving}, and the lag towards {receiving} is measured in the region that sends"
         );
-        let instead = "`--region` with the other region of the table".to_owned();
-        Some(step.finding(Rule::LagRegion, problem, "the command returns no data points, whatever the lag is", instead))
+        let suggestion = "`--region` with the other region of the table".to_owned();
+        Some(step.finding(
+            Rule::LagRegion,
+            problem,
+            "the command returns no data points, whatever the lag is",
+            suggestion,
+        ))
     };
     runbook.steps.iter().filter_map(describe).collect()
 }
@@ -53,9 +61,9 @@ pub fn legacy_global_tables(runbook: &Runbook<'_>) -> Vec<Finding> {
     let describe = |step: &Step| {
         let problem = "this makes a global table of version 2017.11.29, which AWS advises against".to_owned();
         let consequence = "it needs an empty table with a stream in each region, and fails without";
-        let instead =
+        let suggestion =
             "aws dynamodb update-table --table-name NAME --replica-updates 'Create={RegionName=REGION}'".to_owned();
-        step.finding(Rule::LegacyGlobalTable, problem, consequence, instead)
+        step.finding(Rule::LegacyGlobalTable, problem, consequence, suggestion)
     };
     steps.map(describe).collect()
 }
@@ -83,18 +91,18 @@ pub fn secrets_in_tmp(runbook: &Runbook<'_>) -> Vec<Finding> {
             last = next;
         }
         let chain = runbook.steps.get(secret.number..=last.number).unwrap_or_default();
-        let files = chain.iter().flat_map(|step| &step.call.writes).map(Value::shown);
-        let mut shared = files.filter(|file| SHARED.iter().any(|directory| file.starts_with(directory)));
+        let files = chain.iter().flat_map(|step| &step.call.writes).map(Value::display);
+        let mut shared = files.filter(|file| SHARED_DIRECTORIES.iter().any(|directory| file.starts_with(directory)));
         let Some(file) = shared.next().filter(|_| !is_private) else { continue };
         let problem = format!("the secret is written to `{file}`");
         let consequence =
             "everybody on this host can read it, and it stays there if the runbook stops before the file is removed";
-        let instead = if secret.is("secretsmanager", "get-secret-value") {
+        let suggestion = if secret.is("secretsmanager", "get-secret-value") {
             "`aws secretsmanager replicate-secret-to-regions`, which copies it without a file"
         } else {
             "a pipe to the command that needs it, or a file after `umask 077` in a directory of your own"
         };
-        findings.push(secret.finding(Rule::SecretInTmp, problem, consequence, instead.to_owned()));
+        findings.push(secret.finding(Rule::SecretInTmp, problem, consequence, suggestion.to_owned()));
     }
     findings
 }

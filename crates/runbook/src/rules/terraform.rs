@@ -20,34 +20,35 @@ const OPTIONS: [(&str, &str); 13] = [
     ("workspace select", "or-create"),
 ];
 /// Each command takes them.
-const EVERYWHERE: [&str; 5] = ["chdir", "compact-warnings", "h", "help", "no-color"];
+const GLOBAL_OPTIONS: [&str; 5] = ["chdir", "compact-warnings", "h", "help", "no-color"];
 
 /// The words of the command, and its options without their dashes.
-fn read(step: &Step) -> Option<(String, Vec<&str>)> {
+fn parse(step: &Step) -> Option<(String, Vec<&str>)> {
     let words = step.call.words.get(1..).filter(|_| matches!(step.program(), "terraform" | "tofu"))?;
     let (options, plain): (Vec<_>, Vec<_>) =
         words.iter().map(|word| word.raw()).partition(|word| word.starts_with('-'));
     let group = *plain.first()?;
     let command = match plain.get(1) {
-        Some(below) if matches!(group, "state" | "workspace") => format!("{group} {below}"),
+        Some(subcommand) if matches!(group, "state" | "workspace") => format!("{group} {subcommand}"),
         _ => group.to_owned(),
     };
     Some((command, options.into_iter().map(|option| option.trim_start_matches('-')).collect()))
 }
 
-fn is(step: &Step, command: &str) -> bool {
-    read(step).is_some_and(|(given, _)| given == command)
+fn is_command(step: &Step, command: &str) -> bool {
+    parse(step).is_some_and(|(actual, _)| actual == command)
 }
 
 pub fn options(runbook: &Runbook<'_>) -> Vec<Finding> {
     let describe = |step: &Step| {
-        let (command, options) = read(step)?;
-        let known = OPTIONS.iter().find(|(name, _)| *name == command)?.1;
+        let (command, options) = parse(step)?;
+        let supported = OPTIONS.iter().find(|(name, _)| *name == command)?.1;
         let mut names = options.iter().map(|option| option.split('=').next().unwrap_or_default());
-        let wrong = names.find(|name| !known.split(' ').any(|option| option == *name) && !EVERYWHERE.contains(name))?;
-        let problem = format!("`terraform {command}` has no option `-{wrong}`");
-        let instead = format!("terraform {command}");
-        Some(step.finding(Rule::TerraformOption, problem, "Terraform refuses the command; nothing is done", instead))
+        let invalid =
+            names.find(|name| !supported.split(' ').any(|option| option == *name) && !GLOBAL_OPTIONS.contains(name))?;
+        let problem = format!("`terraform {command}` has no option `-{invalid}`");
+        let suggestion = format!("terraform {command}");
+        Some(step.finding(Rule::TerraformOption, problem, "Terraform refuses the command; nothing is done", suggestion))
     };
     runbook.steps.iter().filter_map(describe).collect()
 }
@@ -55,24 +56,26 @@ pub fn options(runbook: &Runbook<'_>) -> Vec<Finding> {
 /// If the workspace cannot be selected, the next command destroys the one that was selected before.
 pub fn unchecked_workspaces(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for step in runbook
-        .steps
-        .iter()
-        .filter(|step| is(step, "destroy") && step.call.words.iter().any(|word| word.raw().ends_with("-auto-approve")))
-    {
-        let selects = |before: &&Step| is(before, "workspace select") || is(before, "workspace show");
-        let Some(select) = runbook.before(step).find(selects).filter(|before| is(before, "workspace select")) else {
+    for step in runbook.steps.iter().filter(|step| {
+        is_command(step, "destroy") && step.call.words.iter().any(|word| word.raw().ends_with("-auto-approve"))
+    }) {
+        let selects = |before: &&Step| is_command(before, "workspace select") || is_command(before, "workspace show");
+        let Some(select) = runbook.before(step).find(selects).filter(|before| is_command(before, "workspace select"))
+        else {
             continue;
         };
-        if select.call.place.decides || select.call.place.stops || select.call.section != step.call.section {
+        if select.call.context.is_condition
+            || select.call.context.exits_on_error
+            || select.call.section != step.call.section
+        {
             continue;
         }
         let problem = format!("nothing checks that the workspace of line {} was selected", select.call.line);
         let consequence =
             "if it was not, such as after a typing error, this destroys the workspace from before without asking";
-        let name = select.call.words.get(3).map(|word| word.shown()).unwrap_or_default();
-        let instead = format!("terraform workspace select {name} && terraform destroy");
-        findings.push(step.finding(Rule::UncheckedWorkspace, problem, consequence, instead));
+        let name = select.call.words.get(3).map(|word| word.display()).unwrap_or_default();
+        let suggestion = format!("terraform workspace select {name} && terraform destroy");
+        findings.push(step.finding(Rule::UncheckedWorkspace, problem, consequence, suggestion));
     }
     findings
 }
@@ -82,11 +85,11 @@ fn region(step: &Step) -> Option<&str> {
     let words = &step.call.words;
     let values = words.iter().enumerate().filter_map(|(number, word)| match word.raw() {
         "-var" => words.get(number + 1).map(|next| next.raw()),
-        whole => whole.strip_prefix("-var="),
+        argument => argument.strip_prefix("-var="),
     });
     let regions =
         values.filter_map(|value| value.split_once('=')).filter(|(name, _)| matches!(*name, "region" | "aws_region"));
-    regions.map(|(_, region)| region).find(|region| crate::session::is_known(region))
+    regions.map(|(_, region)| region).find(|region| crate::session::is_literal(region))
 }
 
 /// Does another state begin here?
@@ -97,14 +100,14 @@ fn changes_state(step: &Step) -> bool {
         })
     };
     step.program() == "cd"
-        || is(step, "workspace select")
-        || is(step, "workspace new")
-        || read(step).is_some_and(|(command, options)| command == "init" && configures(&options))
+        || is_command(step, "workspace select")
+        || is_command(step, "workspace new")
+        || parse(step).is_some_and(|(command, options)| command == "init" && configures(&options))
 }
 
 pub fn same_states(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for step in runbook.steps.iter().filter(|step| is(step, "plan") || is(step, "apply")) {
+    for step in runbook.steps.iter().filter(|step| is_command(step, "plan") || is_command(step, "apply")) {
         let Some(new) = region(step) else { continue };
         let steps = runbook.before(step).take_while(|before| !changes_state(before));
         let Some((before, old)) =
@@ -114,8 +117,9 @@ pub fn same_states(runbook: &Runbook<'_>) -> Vec<Finding> {
         };
         let problem = format!("line {} gave {old} as the region of the same state", before.call.line);
         let consequence = "unless the backend is another one, Terraform plans to destroy what is in the first region and to create it here";
-        let instead = format!("`terraform workspace select -or-create {new}` before it, or a backend with another key");
-        findings.push(step.finding(Rule::SameState, problem, consequence, instead));
+        let suggestion =
+            format!("`terraform workspace select -or-create {new}` before it, or a backend with another key");
+        findings.push(step.finding(Rule::SameState, problem, consequence, suggestion));
     }
     findings
 }

@@ -6,64 +6,64 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use mesh_core::model::aws::elb;
 
 use crate::finding::{Finding, Rule};
-use crate::records::{self, Alias, Change};
+use crate::records::{self, Alias, RecordChange};
 use crate::runbook::{Runbook, Step};
 use crate::words::{Words, region_within};
 
 /// Aliases to these name the same hosted zone everywhere. Route 53 API Reference, "AliasTarget".
-const EVERYWHERE: [(&str, &str); 2] =
+const GLOBAL_ALIAS_ZONES: [(&str, &str); 2] =
     [(".cloudfront.net", "Z2FDTNDATAQYW2"), (".awsglobalaccelerator.com", "Z2BJ6XQ5FK7U4H")];
 /// Route 53's servers have a change within 60 seconds, says its developer guide.
-const SPREAD_SECONDS: u64 = 60;
+const PROPAGATION_SECONDS: u64 = 60;
 /// Resolvers keep a record for as long as its old TTL says: usually five minutes.
 const OLD_TTL_SECONDS: u64 = 300;
 /// They look a name up.
 const LOOKUPS: [&str; 5] = ["curl", "dig", "host", "nslookup", "wget"];
 
-fn changes<'r>(runbook: &'r Runbook<'_>) -> impl Iterator<Item = (&'r Step, &'r Change)> {
+fn changes<'r>(runbook: &'r Runbook<'_>) -> impl Iterator<Item = (&'r Step, &'r RecordChange)> {
     runbook.steps.iter().flat_map(|step| step.changes.iter().map(move |change| (step, change)))
 }
 
 fn zone_of(name: &str) -> Option<&'static str> {
-    let everywhere = EVERYWHERE.iter().find(|(end, _)| name.ends_with(end)).map(|(_, zone)| *zone);
-    everywhere.or_else(|| elb::zone_of(name))
+    let global = GLOBAL_ALIAS_ZONES.iter().find(|(end, _)| name.ends_with(end)).map(|(_, zone)| *zone);
+    global.or_else(|| elb::zone_of(name))
 }
 
 pub fn alias_zones(runbook: &Runbook<'_>) -> Vec<Finding> {
     let aliases = changes(runbook).filter_map(|(step, change)| Some((step, change.alias.as_ref()?)));
     let describe = |(step, Alias { zone, name }): (&Step, &Alias)| {
-        let right = zone_of(name).filter(|right| right != zone && !is_made_up(zone))?;
+        let expected = zone_of(name).filter(|expected| expected != zone && !is_placeholder(zone))?;
         let belongs = elb::region_of_zone(zone).map(|region| format!("is the zone of load balancers in {region}"));
         let belongs = belongs.unwrap_or_else(|| "is another zone".to_owned());
         let target = elb::region_of(name).map_or_else(|| name.clone(), |region| format!("a load balancer in {region}"));
         let problem = format!("`{zone}` {belongs}, and the alias leads to {target}");
-        let found = step.finding(
+        let finding = step.finding(
             Rule::AliasZone,
             problem,
             "Route 53 refuses the whole batch",
-            format!("\"HostedZoneId\": \"{right}\""),
+            format!("\"HostedZoneId\": \"{expected}\""),
         );
-        Some(Finding { line: runbook.line_of(step, zone), ..found })
+        Some(Finding { line: runbook.line_of(step, zone), ..finding })
     };
     aliases.filter_map(describe).collect()
 }
 
 /// An example's id, which the reader replaces.
-fn is_made_up(zone: &str) -> bool {
+fn is_placeholder(zone: &str) -> bool {
     zone.is_empty()
-        || (elb::region_of_zone(zone).is_none() && ["123", "ABC", "EXAMPLE"].iter().any(|mark| zone.contains(mark)))
+        || (elb::region_of_zone(zone).is_none() && ["123", "ABC", "EXAMPLE"].iter().any(|marker| zone.contains(marker)))
 }
 
 pub fn record_sets(runbook: &Runbook<'_>) -> Vec<Finding> {
     let refused = changes(runbook).filter_map(|(step, change)| {
-        let (problem, instead) = why_refused(change)?;
+        let (problem, suggestion) = rejection_reason(change)?;
         let problem = format!("the record set `{}` {problem}", change.name);
-        Some(step.finding(Rule::RecordSet, problem, "Route 53 refuses the whole batch", instead.to_owned()))
+        Some(step.finding(Rule::RecordSet, problem, "Route 53 refuses the whole batch", suggestion.to_owned()))
     });
-    refused.chain(runbook.steps.iter().filter_map(|step| no_json(step).or_else(|| no_batch(step)))).collect()
+    refused.chain(runbook.steps.iter().filter_map(|step| invalid_json(step).or_else(|| invalid_batch(step)))).collect()
 }
 
-fn why_refused(change: &Change) -> Option<(String, &'static str)> {
+fn rejection_reason(change: &RecordChange) -> Option<(String, &'static str)> {
     let is_deleted = change.action == "DELETE";
     if !matches!(change.action.as_str(), "" | "CREATE" | "DELETE" | "UPSERT") {
         return Some((format!("has the action `{}`", change.action), "\"Action\": \"UPSERT\""));
@@ -98,25 +98,27 @@ fn why_refused(change: &Change) -> Option<(String, &'static str)> {
         }
         _ => {}
     }
-    let wrong = change.values.iter().find(|value| match change.kind.as_str() {
+    let invalid = change.values.iter().find(|value| match change.kind.as_str() {
         "A" => value.parse::<Ipv4Addr>().is_err(),
         "AAAA" => value.parse::<Ipv6Addr>().is_err(),
         "CNAME" => value.contains("://"),
         _ => false,
     })?;
-    let instead =
+    let suggestion =
         if change.kind == "CNAME" { "the host name alone" } else { "a CNAME or an `AliasTarget` for a host name" };
-    Some((format!("of type {} has the value `{wrong}`", change.kind), instead))
+    Some((format!("of type {} has the value `{invalid}`", change.kind), suggestion))
 }
 
 /// A batch that is not valid JSON. Where something is filled in later, nothing can be said.
-fn no_json(step: &Step) -> Option<Finding> {
+fn invalid_json(step: &Step) -> Option<Finding> {
     let aws = step.aws.as_ref()?;
-    let given = aws.option("change-batch").filter(|_| step.is("route53", "change-resource-record-sets"))?.content()?;
-    let is_whole =
-        given.trim_start().starts_with('{') && crate::session::is_known(given.trim().trim_matches(['{', '}']));
-    let error =
-        serde_json::from_str::<serde_json::Value>(given).err().filter(|_| is_whole && records::batch(aws).is_none())?;
+    let content =
+        aws.option("change-batch").filter(|_| step.is("route53", "change-resource-record-sets"))?.content()?;
+    let is_literal =
+        content.trim_start().starts_with('{') && crate::session::is_literal(content.trim().trim_matches(['{', '}']));
+    let error = serde_json::from_str::<serde_json::Value>(content)
+        .err()
+        .filter(|_| is_literal && records::batch(aws).is_none())?;
     let problem = format!("the batch is not valid JSON: {error}");
     Some(step.finding(
         Rule::RecordSet,
@@ -127,7 +129,7 @@ fn no_json(step: &Step) -> Option<Finding> {
 }
 
 /// JSON of another shape than `{"Changes": [{"Action": …, "ResourceRecordSet": …}]}`, such as a pasted listing.
-fn no_batch(step: &Step) -> Option<Finding> {
+fn invalid_batch(step: &Step) -> Option<Finding> {
     let batch = records::batch(step.aws.as_ref()?).filter(|batch| batch.is_object() || batch.is_array())?;
     let lacks = |key: &&str| match batch.get("Changes") {
         None => *key == "Changes",
@@ -137,28 +139,33 @@ fn no_batch(step: &Step) -> Option<Finding> {
         }
     };
     let key = ["Changes", "Action", "ResourceRecordSet"].into_iter().find(lacks)?;
-    let instead = r#"`{"Changes": [{"Action": "UPSERT", "ResourceRecordSet": {…}}]}`"#.to_owned();
-    Some(step.finding(Rule::RecordSet, format!("the batch lacks `{key}`"), "the AWS command line refuses it", instead))
+    let suggestion = r#"`{"Changes": [{"Action": "UPSERT", "ResourceRecordSet": {…}}]}`"#.to_owned();
+    Some(step.finding(
+        Rule::RecordSet,
+        format!("the batch lacks `{key}`"),
+        "the AWS command line refuses it",
+        suggestion,
+    ))
 }
 
 /// A name has one `PRIMARY` and one `SECONDARY` record set. Another `SetIdentifier` is another set, also for `UPSERT`.
 pub fn second_failover_records(runbook: &Runbook<'_>) -> Vec<Finding> {
-    let is_written = |change: &&Change| change.action != "DELETE" && !change.failover.is_empty();
+    let is_written = |change: &&RecordChange| change.action != "DELETE" && !change.failover.is_empty();
     let describe = |step: &Step| {
         let problem = step.changes.iter().filter(is_written).find_map(|change| second_record(runbook, step, change))?;
-        let instead =
+        let suggestion =
             "one batch that changes both record sets, or an `UPSERT` with the `SetIdentifier` of the existing one";
-        Some(step.finding(Rule::RecordSet, problem, "Route 53 refuses the whole batch", instead.to_owned()))
+        Some(step.finding(Rule::RecordSet, problem, "Route 53 refuses the whole batch", suggestion.to_owned()))
     };
     runbook.steps.iter().filter_map(describe).collect()
 }
 
-fn second_record(runbook: &Runbook<'_>, step: &Step, change: &Change) -> Option<String> {
-    let own = change.identifier.as_deref().filter(|own| !own.is_empty())?;
+fn second_record(runbook: &Runbook<'_>, step: &Step, change: &RecordChange) -> Option<String> {
+    let identifier = change.identifier.as_deref().filter(|identifier| !identifier.is_empty())?;
     let zone =
         |step: &Step| step.aws.as_ref().and_then(|aws| aws.option("hosted-zone-id")).map(|id| id.raw().to_owned());
     // The last change of each record set of this name.
-    let mut sets: BTreeMap<&str, (&Step, &Change)> = BTreeMap::new();
+    let mut sets: BTreeMap<&str, (&Step, &RecordChange)> = BTreeMap::new();
     for earlier in
         std::iter::once(step).chain(runbook.possibly_before(step)).filter(|earlier| zone(earlier) == zone(step))
     {
@@ -167,45 +174,47 @@ fn second_record(runbook: &Runbook<'_>, step: &Step, change: &Change) -> Option<
             sets.entry(other.identifier.as_deref().unwrap_or_default()).or_insert((earlier, other));
         }
     }
-    sets.remove(own);
-    let Change { name, failover, .. } = change;
-    let is_rival = |(earlier, other): &(&Step, &Change)| {
+    sets.remove(identifier);
+    let RecordChange { name, failover, .. } = change;
+    let conflicts = |(earlier, other): &(&Step, &RecordChange)| {
         other.action != "DELETE" && other.failover == *failover && (!name.is_empty() || earlier.number == step.number)
     };
-    if let Some((id, (earlier, _))) = sets.iter().find(|(id, set)| !id.is_empty() && is_rival(set)) {
+    if let Some((id, (earlier, _))) = sets.iter().find(|(id, set)| !id.is_empty() && conflicts(set)) {
         return Some(format!(
-            "`{own}` becomes a second {failover} record set of `{name}`, beside `{id}` of line {}",
+            "`{identifier}` becomes a second {failover} record set of `{name}`, beside `{id}` of line {}",
             earlier.call.line
         ));
     }
     // The document does not show the existing sets, but the identifier says that this one is the standby's.
-    let is_elsewhere =
-        region_within(own).zip(runbook.situations.primary.as_ref()).is_some_and(|(own, primary)| own != *primary);
-    let words = Words::of(own);
-    let is_standby = (is_elsewhere || words.has("secondary|standby|dr|backup")) && !words.has("primary");
-    (failover == "PRIMARY" && is_standby && sets.is_empty())
-        .then(|| format!("`{own}` becomes a second PRIMARY record set of `{name}`: nothing changes the existing one"))
+    let is_other_region = region_within(identifier)
+        .zip(runbook.situations.primary.as_ref())
+        .is_some_and(|(identifier, primary)| identifier != *primary);
+    let words = Words::from_text(identifier);
+    let is_standby = (is_other_region || words.has("secondary|standby|dr|backup")) && !words.has("primary");
+    (failover == "PRIMARY" && is_standby && sets.is_empty()).then(|| {
+        format!("`{identifier}` becomes a second PRIMARY record set of `{name}`: nothing changes the existing one")
+    })
 }
 
 /// The name of a record is asked before its change has reached the name servers.
 pub fn changes_not_awaited(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for step in runbook.steps.iter().filter(|step| step.changes.iter().any(Change::moves_traffic)) {
+    for step in runbook.steps.iter().filter(|step| step.changes.iter().any(RecordChange::moves_traffic)) {
         let mut slept = 0_u64;
         for after in runbook.after(step) {
-            slept = slept.saturating_add(after.sleeps().unwrap_or(0));
+            slept = slept.saturating_add(after.sleep_seconds().unwrap_or(0));
             let waits = after.is("route53", "wait resource-record-sets-changed") || after.is("route53", "get-change");
-            if waits || slept >= SPREAD_SECONDS || !after.changes.is_empty() {
+            if waits || slept >= PROPAGATION_SECONDS || !after.changes.is_empty() {
                 break;
             }
-            let Some(change) = step.changes.iter().find(|change| asks(after, &change.name)) else { continue };
+            let Some(change) = step.changes.iter().find(|change| resolves(after, &change.name)) else { continue };
             let problem = format!(
                 "line {} asks `{}` while Route 53's servers may still have the old record",
                 after.call.line, change.name
             );
             let consequence = "the answer can come from the old region, and resolvers keep the old record for its TTL";
-            let instead = "`aws route53 wait resource-record-sets-changed` before it, with the `ChangeInfo.Id` that the change returns";
-            findings.push(step.finding(Rule::ChangeNotAwaited, problem, consequence, instead.to_owned()));
+            let suggestion = "`aws route53 wait resource-record-sets-changed` before it, with the `ChangeInfo.Id` that the change returns";
+            findings.push(step.finding(Rule::ChangeNotAwaited, problem, consequence, suggestion.to_owned()));
             break;
         }
     }
@@ -213,7 +222,7 @@ pub fn changes_not_awaited(runbook: &Runbook<'_>) -> Vec<Finding> {
 }
 
 /// Does this command look the name up?
-pub fn asks(step: &Step, name: &str) -> bool {
+pub fn resolves(step: &Step, name: &str) -> bool {
     let is_lookup = LOOKUPS.contains(&step.program()) && !name.is_empty();
     is_lookup && step.call.words.iter().any(|word| host(word.raw()) == name)
 }
@@ -230,15 +239,15 @@ pub fn late_ttls(runbook: &Runbook<'_>) -> Vec<Finding> {
     for (step, change) in changes(runbook).filter(|(_, change)| change.moves_traffic() && change.ttl.is_some()) {
         let mut slept = 0_u64;
         for after in runbook.after(step).take_while(|after| is_soon(runbook, step, after)) {
-            slept = slept.saturating_add(after.sleeps().unwrap_or(0));
+            slept = slept.saturating_add(after.sleep_seconds().unwrap_or(0));
             let same = after.changes.iter().find(|later| later.name == change.name && later.kind == change.kind);
             let Some(later) = same.filter(|_| slept < OLD_TTL_SECONDS) else { continue };
-            if later.targets() != change.targets() && !later.targets().is_empty() && speaks_of_ttl(runbook, step) {
+            if later.targets() != change.targets() && !later.targets().is_empty() && mentions_ttl(runbook, step) {
                 let problem =
                     format!("the TTL of `{}` is lowered right before line {} moves it", change.name, after.call.line);
                 let consequence = "resolvers keep the old record for its old TTL: the low one does not help this move";
-                let instead = "this command at least one old TTL earlier, such as the day before".to_owned();
-                findings.push(step.finding(Rule::LateTtl, problem, consequence, instead));
+                let suggestion = "this command at least one old TTL earlier, such as the day before".to_owned();
+                findings.push(step.finding(Rule::LateTtl, problem, consequence, suggestion));
             }
             break;
         }
@@ -254,7 +263,7 @@ fn is_soon(runbook: &Runbook<'_>, step: &Step, after: &Step) -> bool {
 }
 
 /// Does the heading or the comment above a command name the TTL?
-fn speaks_of_ttl(runbook: &Runbook<'_>, step: &Step) -> bool {
+fn mentions_ttl(runbook: &Runbook<'_>, step: &Step) -> bool {
     let lines = runbook.document.lines.get(..step.call.line.saturating_sub(1)).unwrap_or_default();
     let comments = lines.iter().rev().take_while(|line| line.trim_start().starts_with('#')).copied();
     let title = runbook.document.outline.get(step.call.section).map(|section| section.title.as_str());

@@ -1,6 +1,6 @@
 //! `curl` as a check.
 
-use super::traffic::asks;
+use super::traffic::resolves;
 use crate::finding::{Finding, Rule};
 use crate::runbook::{Runbook, Step};
 
@@ -8,10 +8,10 @@ use crate::runbook::{Runbook, Step};
 const HEAD: [&str; 2] = ["--head", "-I"];
 
 /// One of the short options, which can be joined: `-sf`.
-fn has_short(step: &Step, letter: char) -> bool {
+fn has_short(step: &Step, character: char) -> bool {
     let joined =
         step.call.words.iter().map(|word| word.raw()).filter(|word| word.starts_with('-') && !word.starts_with("--"));
-    joined.into_iter().any(|word| word.contains(letter))
+    joined.into_iter().any(|word| word.contains(character))
 }
 
 fn has_any(step: &Step, names: &[&str]) -> bool {
@@ -20,13 +20,13 @@ fn has_any(step: &Step, names: &[&str]) -> bool {
 
 pub fn curls(runbook: &Runbook<'_>) -> Vec<Finding> {
     let curls = runbook.steps.iter().filter(|step| step.program() == "curl");
-    curls.flat_map(|step| [hides_errors(step), from_anywhere(runbook, step)]).flatten().collect()
+    curls.flat_map(|step| [hides_errors(step), region_not_verified(runbook, step)]).flatten().collect()
 }
 
 /// Without `--fail` it succeeds as soon as any server answers.
 fn hides_errors(step: &Step) -> Option<Finding> {
-    let place = step.call.place;
-    let is_check = place.decides && !place.is_captured && !place.is_piped;
+    let context = step.call.context;
+    let is_check = context.is_condition && !context.is_captured && !context.is_piped;
     if !is_check || has_short(step, 'f') || has_any(step, &["--fail", "--fail-with-body", "--fail-early"]) {
         return None;
     }
@@ -36,12 +36,13 @@ fn hides_errors(step: &Step) -> Option<Finding> {
 }
 
 /// After a move the old region may still answer.
-fn from_anywhere(runbook: &Runbook<'_>, step: &Step) -> Option<Finding> {
+fn region_not_verified(runbook: &Runbook<'_>, step: &Step) -> Option<Finding> {
     let is_silent = has_any(step, &HEAD) || step.flag(&["-o", "--output"]) == Some("/dev/null");
-    let names = |before: &Step| before.changes.iter().any(|change| change.moves_traffic() && asks(step, &change.name));
+    let names =
+        |before: &Step| before.changes.iter().any(|change| change.moves_traffic() && resolves(step, &change.name));
     let moved = runbook.before(step).find(|before| names(before)).filter(|_| is_silent)?;
     let problem = format!("the status does not say which region answered after the move of line {}", moved.call.line);
     let consequence = "the old region, if it lives or is cached, passes the check as well";
-    let instead = "a GET of a page that names its region, and a check of that name".to_owned();
-    Some(step.finding(Rule::AnswerFromAnywhere, problem, consequence, instead))
+    let suggestion = "a GET of a page that names its region, and a check of that name".to_owned();
+    Some(step.finding(Rule::AnswerFromAnywhere, problem, consequence, suggestion))
 }

@@ -3,31 +3,31 @@
 use std::collections::BTreeSet;
 
 /// Stands for a part that is not known.
-const HOLE: char = '\u{fffc}';
+const UNKNOWN_MARKER: char = '\u{fffc}';
 /// Variables that hold each other twice grow beyond all memory. What is longer is not known.
 const LENGTH_MAX: usize = 50_000;
 /// An unquoted variable with more letters is not taken apart.
 const SPLIT_MAX: usize = 500;
-const SHOWN_MAX: usize = 40;
+const EXCERPT_MAX: usize = 40;
 /// What people write where the reader puts in something of their own.
-const YOURS: [&str; 7] = ["YOUR_", "YOUR-", "your-", "your_", "...", "xxx", "XXX"];
+const PLACEHOLDERS: [&str; 7] = ["YOUR_", "YOUR-", "your-", "your_", "...", "xxx", "XXX"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Value {
     text: String,
     /// The calls whose output is in it.
-    pub from: BTreeSet<usize>,
+    pub source_calls: BTreeSet<usize>,
     /// It may be no word, one or several.
-    pub is_open: bool,
+    pub may_expand: bool,
     /// Unquoted, and with `*` or `?`: the names of the files that match.
-    pub is_pattern: bool,
+    pub is_glob: bool,
     /// What stands in the file that `file://` names, if the document writes it.
     pub file: Option<Box<Value>>,
 }
 
 impl Value {
-    pub fn unknown(from: BTreeSet<usize>) -> Self {
-        Self { text: HOLE.to_string(), from, ..Self::default() }
+    pub fn unknown(source_calls: BTreeSet<usize>) -> Self {
+        Self { text: UNKNOWN_MARKER.to_string(), source_calls, ..Self::default() }
     }
 
     pub fn push(&mut self, text: &str) {
@@ -38,19 +38,19 @@ impl Value {
     }
 
     pub fn push_unknown(&mut self) {
-        if !self.text.ends_with(HOLE) {
-            self.text.push(HOLE);
+        if !self.text.ends_with(UNKNOWN_MARKER) {
+            self.text.push(UNKNOWN_MARKER);
         }
     }
 
     pub fn push_value(&mut self, other: &Self) {
         self.push(&other.text);
-        self.from.extend(other.from.iter().copied());
+        self.source_calls.extend(other.source_calls.iter().copied());
     }
 
     /// The text, if nothing of it is for the shell, AWS or the reader to fill in.
-    pub fn known(&self) -> Option<&str> {
-        is_known(&self.text).then_some(&self.text)
+    pub fn literal(&self) -> Option<&str> {
+        is_literal(&self.text).then_some(&self.text)
     }
 
     /// The text, with a mark for each part that is not known.
@@ -59,13 +59,13 @@ impl Value {
     }
 
     /// The text up to the first part that is not known.
-    pub fn beginning(&self) -> &str {
-        self.text.split(HOLE).next().unwrap_or_default()
+    pub fn literal_prefix(&self) -> &str {
+        self.text.split(UNKNOWN_MARKER).next().unwrap_or_default()
     }
 
     /// The text, with `…` for what is not known.
-    pub fn shown(&self) -> String {
-        self.text.replace(HOLE, "…")
+    pub fn display(&self) -> String {
+        self.text.replace(UNKNOWN_MARKER, "…")
     }
 
     pub fn is(&self, text: &str) -> bool {
@@ -79,32 +79,35 @@ impl Value {
     }
 
     /// The same with only this part of the text.
-    pub fn cut(&self, part: &str) -> Self {
+    pub fn with_text(&self, part: &str) -> Self {
         Self { text: part.to_owned(), ..self.clone() }
     }
 
     /// The beginning of its first line, to be recognized by.
-    pub fn clipped(&self) -> String {
-        let shown = self.shown();
-        let start: String = shown.lines().next().unwrap_or_default().chars().take(SHOWN_MAX).collect();
-        if start.len() < shown.len() { format!("{start}…") } else { start }
+    pub fn truncated(&self) -> String {
+        let text = self.display();
+        let start: String = text.lines().next().unwrap_or_default().chars().take(EXCERPT_MAX).collect();
+        if start.len() < text.len() { format!("{start}…") } else { start }
     }
 
     /// The words that the shell makes of it where it is not quoted.
     pub fn split(self) -> Vec<Self> {
         if self.text.len() > SPLIT_MAX {
-            return vec![Self { is_open: true, ..Self::unknown(self.from) }];
+            return vec![Self { may_expand: true, ..Self::unknown(self.source_calls) }];
         }
         if !self.text.contains(char::is_whitespace) {
             return vec![self];
         }
-        self.text.split_whitespace().map(|part| self.cut(part)).collect()
+        self.text.split_whitespace().map(|part| self.with_text(part)).collect()
     }
 }
 
 /// Is there nothing in it for the shell, AWS or the reader to fill in?
-pub fn is_known(text: &str) -> bool {
+pub fn is_literal(text: &str) -> bool {
     let is_blank = text.starts_with(['[', '{']) && text.ends_with([']', '}']) && !text.contains([':', ',']);
     let has_angles = text.find('<').is_some_and(|at| text.get(at..).is_some_and(|rest| rest.contains('>')));
-    !text.contains(HOLE) && !is_blank && !has_angles && !YOURS.iter().any(|mark| text.contains(mark))
+    !text.contains(UNKNOWN_MARKER)
+        && !is_blank
+        && !has_angles
+        && !PLACEHOLDERS.iter().any(|marker| text.contains(marker))
 }

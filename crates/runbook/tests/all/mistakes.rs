@@ -355,21 +355,21 @@ const ALIAS_RIGHT: &str = r#"aws route53 change-resource-record-sets --hosted-zo
   "ResourceRecordSet": {"Name": "a.example.org", "Type": "A", "AliasTarget": {"EvaluateTargetHealth": false,
   "HostedZoneId": "Z1H1FL5HABSF5", "DNSName": "a-1.us-west-2.elb.amazonaws.com"}}}]}'"#;
 
-fn found(commands: &str) -> BTreeSet<Rule> {
+fn violated_rules(commands: &str) -> BTreeSet<Rule> {
     let report = lint(&format!("# Steps\n\n```bash\n{commands}\n```\n"));
-    assert!(report.unread.is_empty(), "{commands}\n{:?}", report.unread);
+    assert!(report.unparsed.is_empty(), "{commands}\n{:?}", report.unparsed);
     report.findings.iter().map(|finding| finding.rule).collect()
 }
 
 #[test]
-fn each_rule_finds_its_mistake_and_not_the_right_way() {
+fn each_rule_finds_its_mistake_and_not_the_correct_form() {
     let mut failed = Vec::new();
-    for (rule, wrong, right) in EXAMPLES {
-        if !found(wrong).contains(rule) {
-            failed.push(format!("{} is not found in:\n{wrong}", rule.id()));
+    for (rule, invalid, valid) in EXAMPLES {
+        if !violated_rules(invalid).contains(rule) {
+            failed.push(format!("{} is not found in:\n{invalid}", rule.id()));
         }
-        if found(right).contains(rule) {
-            failed.push(format!("{} is found in:\n{right}", rule.id()));
+        if violated_rules(valid).contains(rule) {
+            failed.push(format!("{} is found in:\n{valid}", rule.id()));
         }
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
@@ -377,7 +377,7 @@ fn each_rule_finds_its_mistake_and_not_the_right_way() {
 
 #[test]
 fn a_misspelt_option_is_one_mistake() {
-    let typo = found("aws rds reboot-db-instance --db-instance-identifer shop");
+    let typo = violated_rules("aws rds reboot-db-instance --db-instance-identifer shop");
     assert_eq!(typo, BTreeSet::from([Rule::UnknownOption]));
 }
 
@@ -399,13 +399,16 @@ fn the_advice_fits_the_command() {
         ("mysql -e 'STOP REPLICA; RESET REPLICA ALL'", "super_read_only"),
     ] {
         let findings = lint(&format!("```sh\n{command}\n```\n")).findings;
-        assert!(matches!(findings.as_slice(), [one] if one.instead.contains(advice)), "{command}\n{findings:?}");
+        assert!(
+            matches!(findings.as_slice(), [finding] if finding.suggestion.contains(advice)),
+            "{command}\n{findings:?}"
+        );
     }
 }
 
 #[test]
 fn each_rule_has_an_example() {
-    let shown: BTreeSet<Rule> = EXAMPLES.iter().map(|(rule, ..)| *rule).collect();
+    let covered: BTreeSet<Rule> = EXAMPLES.iter().map(|(rule, ..)| *rule).collect();
     let all: BTreeSet<Rule> = Rule::ALL.iter().copied().collect();
-    assert_eq!(shown, all);
+    assert_eq!(covered, all);
 }

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use mesh_runbook::{Report, Rule, lint, lint_script};
+use mesh_runbook::{LintReport, Rule, lint, lint_script};
 
 fn runbooks() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/runbooks");
@@ -16,12 +16,12 @@ fn runbooks() -> Vec<PathBuf> {
     runbooks
 }
 
-fn shown(report: &Report) -> String {
+fn render(report: &LintReport) -> String {
     let mut text = String::new();
     for finding in &report.findings {
         writeln!(text, "{} {}: {}", finding.line, finding.rule.id(), finding.problem).expect("written");
     }
-    for remark in &report.unread {
+    for remark in &report.unparsed {
         writeln!(text, "{} not read: {}", remark.line, remark.text).expect("written");
     }
     text
@@ -32,38 +32,38 @@ fn each_runbook_has_its_findings_and_no_others() {
     let runbooks = runbooks();
     assert!(runbooks.len() >= 10, "{runbooks:?}");
     for path in runbooks {
-        let found = shown(&lint(&std::fs::read_to_string(&path).expect("a runbook")));
+        let actual = render(&lint(&std::fs::read_to_string(&path).expect("a runbook")));
         let expected = path.with_extension("expected");
         if std::env::var_os("MESH_BLESS").is_some() {
-            std::fs::write(&expected, &found).expect("written");
+            std::fs::write(&expected, &actual).expect("written");
         }
-        assert_eq!(found, std::fs::read_to_string(&expected).unwrap_or_default(), "{}", path.display());
+        assert_eq!(actual, std::fs::read_to_string(&expected).unwrap_or_default(), "{}", path.display());
     }
 }
 
 #[test]
-fn what_is_no_shell_script_is_said_once_and_not_judged() {
+fn unparsable_code_is_reported_once_and_not_checked() {
     let report = lint("```\naws rds describe-db-instances ^\n  --db-instance-identifier a\n```\n");
-    assert!(report.findings.is_empty() && report.unread.len() == 1, "{report:?}");
+    assert!(report.findings.is_empty() && report.unparsed.len() == 1, "{report:?}");
     let report =
         lint("```\naws rds create-db-proxy --engine-family { MYSQL | POSTGRESQL }\n```\n\n```yaml\naws rds x\n```\n");
-    assert!(report.findings.is_empty() && report.unread.is_empty(), "{report:?}");
+    assert!(report.findings.is_empty() && report.unparsed.is_empty(), "{report:?}");
 }
 
 #[test]
 fn of_a_transcript_only_the_commands_are_read_with_all_their_lines() {
     let text = "```console\n$ cat <<EOF | kubectl apply -f -\nkind: Pod\nname: it's\nEOF\npod 'a created\n$ aws s3 ls --oops\n```\n";
     let report = lint(text);
-    assert!(report.unread.is_empty(), "{report:?}");
+    assert!(report.unparsed.is_empty(), "{report:?}");
     assert_eq!(report.findings.iter().map(|finding| finding.line).collect::<Vec<_>>(), [7], "{report:?}");
 }
 
 /// Pieces of the runbooks in any order, with letters that open and close something.
 #[test]
 fn no_input_ends_the_process_or_takes_long() {
-    let whole: String = runbooks().iter().map(|path| std::fs::read_to_string(path).expect("a runbook")).collect();
-    let letters: Vec<char> = whole.chars().collect();
-    let marks: Vec<char> = "`'\"$(){}[]<>|&;\\\n#=-~*\u{2013}\u{fffc}\r\t 0".chars().collect();
+    let corpus: String = runbooks().iter().map(|path| std::fs::read_to_string(path).expect("a runbook")).collect();
+    let letters: Vec<char> = corpus.chars().collect();
+    let markers: Vec<char> = "`'\"$(){}[]<>|&;\\\n#=-~*\u{2013}\u{fffc}\r\t 0".chars().collect();
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
     let mut random = |below: usize| {
         state ^= state << 13;
@@ -76,7 +76,7 @@ fn no_input_ends_the_process_or_takes_long() {
         for _ in 0..random(12) {
             let start = random(letters.len());
             text.extend(letters.iter().skip(start).take(random(120)));
-            text.extend((0..random(4)).filter_map(|_| marks.get(random(marks.len()))));
+            text.extend((0..random(4)).filter_map(|_| markers.get(random(markers.len()))));
         }
         let lines = text.lines().count() + 1;
         for report in [lint(&text), lint(text.trim_start_matches("```sh")), lint_script(text.trim_start_matches('`'))] {
@@ -108,8 +108,8 @@ fn the_documentation_lists_each_rule_and_shows_a_finding_as_it_is() {
         assert!(page.contains(&row), "docs/runbooks.md lacks the row {row}");
     }
     let report = lint(include_str!("../../../../examples/runbook.md"));
-    let shown = report.findings.iter().find(|finding| finding.rule == Rule::AliasZone).expect("the zone is wrong");
-    let line = format!("examples/runbook.md:{}: error: {} [alias-zone]", shown.line, shown.problem);
+    let example = report.findings.iter().find(|finding| finding.rule == Rule::AliasZone).expect("the zone is wrong");
+    let line = format!("examples/runbook.md:{}: error: {} [alias-zone]", example.line, example.problem);
     assert!(page.contains(&line), "docs/runbooks.md lacks the line {line}");
     for rule in report.findings.iter().map(|finding| finding.rule.id()) {
         assert!(page.matches(&format!("`{rule}`")).count() > 1, "docs/runbooks.md does not name {rule} at its step");

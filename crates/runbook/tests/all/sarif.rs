@@ -21,8 +21,8 @@ fn a_finding_names_its_rule_its_level_its_file_and_its_line() {
     let index = at(result, "/ruleIndex").as_u64().expect("a number");
     assert_eq!(at(&log, &format!("/runs/0/tool/driver/rules/{index}/id")), at(result, "/ruleId"));
     assert!(at(result, "/message/text").as_str().is_some_and(|text| text.contains("--dryrun")));
-    let unread = at(&log, "/runs/0/invocations/0/toolExecutionNotifications/0");
-    assert_eq!(at(unread, "/locations/0/physicalLocation/region/startLine"), 6);
+    let unparsed = at(&log, "/runs/0/invocations/0/toolExecutionNotifications/0");
+    assert_eq!(at(unparsed, "/locations/0/physicalLocation/region/startLine"), 6);
 }
 
 #[test]

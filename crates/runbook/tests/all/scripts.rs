@@ -1,10 +1,10 @@
 //! A shell script is read as a script, and a file without a checked command does not pass.
 
-use mesh_runbook::{Report, lint, lint_script};
+use mesh_runbook::{LintReport, lint, lint_script};
 
 const WRONG: &str = "aws s3 sync s3://a s3://b --dry-run";
 
-fn lines(report: &Report) -> Vec<usize> {
+fn lines(report: &LintReport) -> Vec<usize> {
     report.findings.iter().map(|finding| finding.line).collect()
 }
 

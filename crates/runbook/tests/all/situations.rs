@@ -19,7 +19,7 @@ fn document(parts: &[(&str, &str)]) -> String {
 #[track_caller]
 fn assert_found(rule: Rule, is_expected: bool, text: &str) {
     let report = lint(text);
-    assert!(report.unread.is_empty() && report.commands > 0, "{text}\n{report:?}");
+    assert!(report.unparsed.is_empty() && report.commands > 0, "{text}\n{report:?}");
     assert_eq!(report.findings.iter().any(|finding| finding.rule == rule), is_expected, "{text}\n{report:?}");
 }
 

@@ -23,21 +23,21 @@ use crate::tls::Identities;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A connection whose other end has shown a certificate of our mesh.
-pub(super) struct Verified {
+pub(super) struct VerifiedStream {
     stream: TlsStream<Box<dyn Socket>>,
     peer: Peer,
-    cut: Pin<Box<WaitForCancellationFutureOwned>>,
+    abort: Pin<Box<WaitForCancellationFutureOwned>>,
     _permit: OwnedSemaphorePermit,
 }
 
-pub(super) type Accepted = Result<Verified, io::Error>;
+pub(super) type AcceptResult = Result<VerifiedStream, io::Error>;
 
 /// Runs until the receiver of connections is dropped. Connections end with `cut` at the latest.
 pub(super) async fn accept(
     listener: impl Listener,
     identities: Arc<Identities>,
-    accepted: mpsc::Sender<Accepted>,
-    cut: CancellationToken,
+    accepted: mpsc::Sender<AcceptResult>,
+    abort: CancellationToken,
 ) {
     let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
@@ -59,14 +59,14 @@ pub(super) async fn accept(
             tracing::warn!(%address, max = CONNECTIONS_MAX, "connection refused: too many");
             continue;
         };
-        let (identities, accepted, cut) = (Arc::clone(&identities), accepted.clone(), cut.clone());
+        let (identities, accepted, abort) = (Arc::clone(&identities), accepted.clone(), cut.clone());
         tokio::spawn(async move {
             let verified = tokio::time::timeout(HANDSHAKE_TIMEOUT, verify(tcp, address, &identities)).await;
             drop(handshake);
             match verified.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok((stream, peer)) => {
-                    let cut = Box::pin(cut.cancelled_owned());
-                    let _ = accepted.send(Ok(Verified { stream, peer, cut, _permit: permit })).await;
+                    let abort = Box::pin(abort.cancelled_owned());
+                    let _ = accepted.send(Ok(VerifiedStream { stream, peer, abort, _permit: permit })).await;
                 }
                 // A client only checked whether the port is open.
                 Err(err) if err.kind() == io::ErrorKind::UnexpectedEof => {
@@ -91,7 +91,7 @@ async fn verify(
     Ok((stream, Peer { identity: subject.identity, names: subject.names, address }))
 }
 
-impl Connected for Verified {
+impl Connected for VerifiedStream {
     type ConnectInfo = Peer;
 
     fn connect_info(&self) -> Peer {
@@ -99,16 +99,16 @@ impl Connected for Verified {
     }
 }
 
-impl AsyncRead for Verified {
+impl AsyncRead for VerifiedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.cut.as_mut().poll(cx).is_ready() {
+        if self.abort.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
-impl AsyncWrite for Verified {
+impl AsyncWrite for VerifiedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }

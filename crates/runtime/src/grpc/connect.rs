@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use mesh_core::auth::Role;
+use mesh_core::auth::AccessRole;
 use mesh_core::model::ids::AgentId;
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncBufReadExt;
@@ -71,7 +71,7 @@ async fn open(
     identities: &Identities,
     server: ServerName<'static>,
 ) -> Result<TlsStream<Box<dyn Socket>>, ConnectError> {
-    still_valid(identities)?;
+    check_not_expired(identities)?;
     let material = identities.current();
     let failed = |err: io::Error| ConnectError::from_io(address, &err);
     let tcp = identities.net().connect(address).await.map_err(failed)?;
@@ -80,15 +80,15 @@ async fn open(
     await_acceptance(&mut stream).await.map_err(failed)?;
     let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     if let Some(subject) = leaf.and_then(|leaf| subject_of(leaf).ok())
-        && subject.identity.role == Role::Coordinator
+        && subject.identity.role == AccessRole::Coordinator
     {
-        identities.note_answered(address, subject.identity);
+        identities.record_server_identity(address, subject.identity);
     }
     Ok(stream)
 }
 
 /// No coordinator accepts an expired certificate.
-pub(crate) fn still_valid(identities: &Identities) -> Result<(), ConnectError> {
+pub(crate) fn check_not_expired(identities: &Identities) -> Result<(), ConnectError> {
     let (now, not_after) = (unix_now(), identities.current().subject.not_after);
     if not_after <= now {
         return Err(ConnectError::OwnCertificateExpired { since: now.since(not_after) });

@@ -23,7 +23,7 @@ use crate::tls::Identities;
 /// Verified connections that the server has not taken up yet.
 const ACCEPTED_MAX: usize = 64;
 /// How long to wait for cut connections to close.
-const CUT_TIMEOUT: Duration = Duration::from_secs(1);
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 #[error("serving gRPC")]
@@ -37,16 +37,17 @@ pub async fn serve(
     routes: Routes,
     shutdown: Shutdown,
 ) -> Result<(), ServeError> {
-    let cut = CancellationToken::new();
-    let _cut_on_drop = cut.clone().drop_guard();
+    let abort = CancellationToken::new();
+    let _abort_on_drop = abort.clone().drop_guard();
     let (sender, accepted) = mpsc::channel(ACCEPTED_MAX);
     let layer = AuthorizeLayer { denials: Arc::clone(identities.denials()) };
-    let _accepting = AbortOnDropHandle::new(tokio::spawn(accept(listener, identities, sender, cut.clone())));
-    let begun = shutdown.token().cancelled_owned();
-    let serving = server(layer).add_routes(routes).serve_with_incoming_shutdown(ReceiverStream::new(accepted), begun);
+    let _accepting = AbortOnDropHandle::new(tokio::spawn(accept(listener, identities, sender, abort.clone())));
+    let shutdown_signal = shutdown.token().cancelled_owned();
+    let serving =
+        server(layer).add_routes(routes).serve_with_incoming_shutdown(ReceiverStream::new(accepted), shutdown_signal);
     tokio::pin!(serving);
     let drained = async {
-        shutdown.begun().await;
+        shutdown.wait().await;
         tokio::time::sleep(shutdown.drain()).await;
     };
     tokio::select! {
@@ -54,8 +55,8 @@ pub async fn serve(
         () = drained => {}
     }
     tracing::info!(drain_ms = shutdown.drain().as_millis(), "calls still open after the drain time are cut");
-    cut.cancel();
-    match tokio::time::timeout(CUT_TIMEOUT, serving).await {
+    abort.cancel();
+    match tokio::time::timeout(ABORT_TIMEOUT, serving).await {
         Ok(served) => Ok(served?),
         Err(_) => Ok(()),
     }

@@ -61,23 +61,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_approval_holds_for_its_mesh_subject_and_expiry_alone() {
+    fn an_approval_is_valid_only_for_its_mesh_subject_and_expiry() {
         let (key, other) = (generate().expect("a key"), generate().expect("a key"));
         let at = Timestamp::from_millis(1_000);
         let signature = sign(&key.key_pem, "demo", "revoke-key ann", at).expect("signed");
-        let holds = |public: &[u8], mesh, subject, at, signature: &[u8]| verify(public, mesh, subject, at, signature);
-        assert!(holds(&key.public_key, "demo", "revoke-key ann", at, &signature));
-        assert!(!holds(&other.public_key, "demo", "revoke-key ann", at, &signature), "another key");
-        assert!(!holds(&key.public_key, "prod", "revoke-key ann", at, &signature), "another mesh");
-        assert!(!holds(&key.public_key, "demo", "revoke-key bob", at, &signature), "another subject");
+        let is_valid =
+            |public: &[u8], mesh, subject, at, signature: &[u8]| verify(public, mesh, subject, at, signature);
+        assert!(is_valid(&key.public_key, "demo", "revoke-key ann", at, &signature));
+        assert!(!is_valid(&other.public_key, "demo", "revoke-key ann", at, &signature), "another key");
+        assert!(!is_valid(&key.public_key, "prod", "revoke-key ann", at, &signature), "another mesh");
+        assert!(!is_valid(&key.public_key, "demo", "revoke-key bob", at, &signature), "another subject");
         let later = Timestamp::from_millis(1_001);
-        assert!(!holds(&key.public_key, "demo", "revoke-key ann", later, &signature), "another expiry");
-        assert!(!holds(&key.public_key[..31], "demo", "revoke-key ann", at, &signature), "a short key");
-        assert!(!holds(&key.public_key, "demo", "revoke-key ann", at, &[]), "no signature");
+        assert!(!is_valid(&key.public_key, "demo", "revoke-key ann", later, &signature), "another expiry");
+        assert!(!is_valid(&key.public_key[..31], "demo", "revoke-key ann", at, &signature), "a short key");
+        assert!(!is_valid(&key.public_key, "demo", "revoke-key ann", at, &[]), "no signature");
     }
 
     #[test]
-    fn a_key_file_gives_back_its_public_key() {
+    fn the_public_key_is_derived_from_a_key_file() {
         let key = generate().expect("a key");
         assert_eq!(public_key(&key.key_pem).expect("parsed"), key.public_key);
         let p256 = KeyPair::generate().expect("a key").serialize_pem();

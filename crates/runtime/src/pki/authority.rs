@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::model::time::Timestamp;
 use rcgen::string::Ia5String;
 use rcgen::{
@@ -27,7 +27,7 @@ const NAMES_MAX: usize = 16;
 
 /// A certificate with its key.
 #[derive(Clone, Debug)]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// Leaf first, without the root.
     pub chain_pem: String,
     /// PKCS#8.
@@ -73,8 +73,8 @@ impl Authority {
     }
 
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, PkiError> {
-        let read = |what, path: &Path| {
-            let refuse = |reason| PkiError::File { what, path: path.display().to_string(), reason };
+        let read = |description, path: &Path| {
+            let refuse = |reason| PkiError::File { description, path: path.display().to_string(), reason };
             let bytes = files::read_small(path).map_err(|err| refuse(err.to_string()))?;
             String::from_utf8(bytes).map_err(|_| refuse("not text".to_owned()))
         };
@@ -121,9 +121,14 @@ impl Authority {
     }
 
     /// A new key with a certificate. `names`: DNS names and IP addresses that it is reached by.
-    pub fn issue(&self, identity: &Identity, names: &[String], lifetime: Duration) -> Result<Issued, PkiError> {
+    pub fn issue(
+        &self,
+        identity: &Identity,
+        names: &[String],
+        lifetime: Duration,
+    ) -> Result<IssuedCertificate, PkiError> {
         let key = KeyPair::generate()?;
-        Ok(Issued { chain_pem: self.sign(&key, identity, names, lifetime)?, key_pem: key.serialize_pem() })
+        Ok(IssuedCertificate { chain_pem: self.sign(&key, identity, names, lifetime)?, key_pem: key.serialize_pem() })
     }
 
     /// Certifies the public key of a PKCS#10 request for `identity`; whatever else the request says is ignored.
@@ -184,7 +189,7 @@ fn leaf_params(identity: &Identity, names: &[String], lifetime: Duration) -> Res
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     // Agents are servers too: they give one another promises.
-    if matches!(identity.role, Role::Coordinator | Role::Agent) {
+    if matches!(identity.role, AccessRole::Coordinator | AccessRole::Agent) {
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
     }
     params.use_authority_key_identifier_extension = true;

@@ -15,17 +15,17 @@ pub fn inject(metadata: &mut MetadataMap) {
 
 /// Makes the caller's span the parent of `span`.
 pub fn extract(metadata: &MetadataMap, span: &Span) {
-    adopt(&metadata.clone().into_headers(), span);
+    set_remote_parent(&metadata.clone().into_headers(), span);
 }
 
 /// The span of an incoming call, below the caller's. [`crate::grpc::serve`] opens it for every call.
 pub fn span_of(request: &http::Request<()>) -> Span {
     let span = tracing::info_span!("rpc", path = request.uri().path());
-    adopt(request.headers(), &span);
+    set_remote_parent(request.headers(), &span);
     span
 }
 
-fn adopt(headers: &HeaderMap, span: &Span) {
+fn set_remote_parent(headers: &HeaderMap, span: &Span) {
     let parent: Context = TraceContextPropagator::new().extract(&Incoming(headers));
     // Fails when spans are not exported: then there is nothing to connect.
     let _ = span.set_parent(parent);

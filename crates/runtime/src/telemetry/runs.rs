@@ -30,7 +30,7 @@ thread_local! {
 
 /// A place in the trace of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place<'a> {
+pub enum SpanKey<'a> {
     Run(&'a RunId),
     Step(&'a RunId, &'a StepId),
     /// An attempt at a step. The agent's spans are its children.
@@ -39,19 +39,19 @@ pub enum Place<'a> {
 
 /// A finished span, built from the replicated state.
 #[derive(Clone, Debug)]
-pub struct Past<'a> {
-    pub place: Place<'a>,
-    pub below: Option<Place<'a>>,
+pub struct FinishedSpan<'a> {
+    pub key: SpanKey<'a>,
+    pub parent: Option<SpanKey<'a>>,
     pub name: String,
-    pub began: Timestamp,
-    pub ended: Timestamp,
+    pub started_at: Timestamp,
+    pub ended_at: Timestamp,
     pub attributes: Vec<KeyValue>,
     /// Why it did not succeed.
-    pub failed: Option<String>,
+    pub error: Option<String>,
 }
 
 /// Sets the mesh's name. Only the first call has an effect.
-pub fn of_mesh(mesh: &str) {
+pub fn set_mesh_name(mesh: &str) {
     let _ = MESH.set(mesh.to_owned());
 }
 
@@ -65,59 +65,61 @@ pub fn are_exported() -> bool {
 }
 
 /// Makes `place` the parent of a new span. Does nothing if spans are not exported.
-pub fn join(span: &Span, place: &Place<'_>) {
-    let _ = span.set_parent(context(place));
+pub fn set_parent(span: &Span, key: &SpanKey<'_>) {
+    let _ = span.set_parent(context(key));
 }
 
 /// Sends a span with the ids of its place.
-pub fn export(past: Past<'_>) {
+pub fn export(finished: FinishedSpan<'_>) {
     if let Some(provider) = PROVIDER.get() {
-        export_by(provider, past);
+        export_with(provider, finished);
     }
 }
 
-fn export_by(provider: &SdkTracerProvider, past: Past<'_>) {
+fn export_with(provider: &SdkTracerProvider, finished: FinishedSpan<'_>) {
     let at = |time: Timestamp| SystemTime::UNIX_EPOCH + Duration::from_millis(time.as_millis());
-    let builder = SpanBuilder::from_name(past.name).with_start_time(at(past.began)).with_attributes(past.attributes);
-    let parent = past.below.as_ref().map_or_else(Context::new, context);
-    NEXT.set(Some((trace_id(&past.place), span_id(&past.place))));
+    let builder = SpanBuilder::from_name(finished.name)
+        .with_start_time(at(finished.started_at))
+        .with_attributes(finished.attributes);
+    let parent = finished.parent.as_ref().map_or_else(Context::new, context);
+    NEXT.set(Some((trace_id(&finished.key), span_id(&finished.key))));
     let mut span = provider.tracer("mesh").build_with_context(builder, &parent);
     NEXT.set(None);
-    if let Some(reason) = past.failed {
+    if let Some(reason) = finished.error {
         span.set_status(Status::error(reason));
     }
-    span.end_with_timestamp(at(past.ended));
+    span.end_with_timestamp(at(finished.ended_at));
 }
 
-fn context(place: &Place<'_>) -> Context {
-    let span = SpanContext::new(trace_id(place), span_id(place), TraceFlags::SAMPLED, true, TraceState::NONE);
+fn context(key: &SpanKey<'_>) -> Context {
+    let span = SpanContext::new(trace_id(key), span_id(key), TraceFlags::SAMPLED, true, TraceState::NONE);
     Context::new().with_remote_span_context(span)
 }
 
-fn trace_id(place: &Place<'_>) -> TraceId {
-    let (Place::Run(run) | Place::Step(run, _) | Place::Intent(run, _)) = place;
+fn trace_id(key: &SpanKey<'_>) -> TraceId {
+    let (SpanKey::Run(run) | SpanKey::Step(run, _) | SpanKey::Intent(run, _)) = key;
     TraceId::from_bytes(id(&format!("trace/{run}")))
 }
 
-fn span_id(place: &Place<'_>) -> SpanId {
-    SpanId::from_bytes(id(&match place {
-        Place::Run(run) => format!("run/{run}"),
-        Place::Step(run, step) => format!("step/{run}/{step}"),
-        Place::Intent(run, intent) => format!("intent/{run}/{}", intent.0),
+fn span_id(key: &SpanKey<'_>) -> SpanId {
+    SpanId::from_bytes(id(&match key {
+        SpanKey::Run(run) => format!("run/{run}"),
+        SpanKey::Step(run, step) => format!("step/{run}/{step}"),
+        SpanKey::Intent(run, intent) => format!("intent/{run}/{}", intent.0),
     }))
 }
 
-fn id<const N: usize>(of: &str) -> [u8; N] {
+fn id<const N: usize>(name: &str) -> [u8; N] {
     let mesh = MESH.get().map_or("", String::as_str);
-    let hash = mesh_proto::sha256(format!("{mesh}/{of}").as_bytes()).0;
+    let hash = mesh_proto::sha256(format!("{mesh}/{name}").as_bytes()).0;
     hash.first_chunk().copied().unwrap_or([1; N])
 }
 
 /// Generates random ids, unless the next span has a place in a run's trace.
 #[derive(Debug, Default)]
-pub(super) struct Ids(RandomIdGenerator);
+pub(super) struct RunIdGenerator(RandomIdGenerator);
 
-impl IdGenerator for Ids {
+impl IdGenerator for RunIdGenerator {
     fn new_trace_id(&self) -> TraceId {
         NEXT.get().map_or_else(|| self.0.new_trace_id(), |(trace, _)| trace)
     }
@@ -138,9 +140,9 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Debug, Default)]
-    struct Kept(Arc<Mutex<Vec<SpanData>>>);
+    struct MemoryExporter(Arc<Mutex<Vec<SpanData>>>);
 
-    impl SpanExporter for Kept {
+    impl SpanExporter for MemoryExporter {
         async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
             self.0.lock().expect("no test panics while it holds this").extend(batch);
             Ok(())
@@ -148,38 +150,39 @@ mod tests {
     }
 
     #[test]
-    fn a_call_of_an_agent_and_what_the_coordinators_know_are_one_trace() {
-        let (run, step) = (RunId::new("maip-g7").expect("a name"), StepId::new("rds-promote-db").expect("a name"));
-        let kept = Kept::default();
-        let provider =
-            SdkTracerProvider::builder().with_id_generator(Ids::default()).with_simple_exporter(kept.clone());
+    fn agent_and_coordinator_spans_form_one_trace() {
+        let (run, step) = (RunId::new("shop-g7").expect("a name"), StepId::new("rds-promote-db").expect("a name"));
+        let exporter = MemoryExporter::default();
+        let provider = SdkTracerProvider::builder()
+            .with_id_generator(RunIdGenerator::default())
+            .with_simple_exporter(exporter.clone());
         let provider = provider.build();
         let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("agent"));
         tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
             let call = tracing::info_span!("call");
-            join(&call, &Place::Intent(&run, IntentSeq(5)));
+            set_parent(&call, &SpanKey::Intent(&run, IntentSeq(5)));
             call.in_scope(|| tracing::info_span!("aws").in_scope(|| ()));
         });
-        let past = |place, below| Past {
-            place,
-            below,
+        let finished = |key, parent_key| FinishedSpan {
+            key,
+            parent: parent_key,
             name: "past".to_owned(),
-            began: Timestamp::from_millis(1_000),
-            ended: Timestamp::from_millis(3_000),
+            started_at: Timestamp::from_millis(1_000),
+            ended_at: Timestamp::from_millis(3_000),
             attributes: Vec::new(),
-            failed: None,
+            error: None,
         };
-        export_by(&provider, past(Place::Intent(&run, IntentSeq(5)), Some(Place::Step(&run, &step))));
-        export_by(&provider, past(Place::Step(&run, &step), Some(Place::Run(&run))));
-        export_by(&provider, past(Place::Run(&run), None));
+        export_with(&provider, finished(SpanKey::Intent(&run, IntentSeq(5)), Some(SpanKey::Step(&run, &step))));
+        export_with(&provider, finished(SpanKey::Step(&run, &step), Some(SpanKey::Run(&run))));
+        export_with(&provider, finished(SpanKey::Run(&run), None));
 
-        let spans = kept.0.lock().expect("no test panics while it holds this");
-        let [aws, call, intent, step, whole] = spans.as_slice() else { panic!("five spans: {spans:?}") };
-        for (child, parent) in [(aws, call), (call, intent), (intent, step), (step, whole)] {
+        let spans = exporter.0.lock().expect("no test panics while it holds this");
+        let [aws, call, intent, step, root] = spans.as_slice() else { panic!("five spans: {spans:?}") };
+        for (child, parent) in [(aws, call), (call, intent), (intent, step), (step, root)] {
             assert_eq!(child.parent_span_id, parent.span_context.span_id(), "{} below {}", child.name, parent.name);
-            assert_eq!(child.span_context.trace_id(), whole.span_context.trace_id());
+            assert_eq!(child.span_context.trace_id(), root.span_context.trace_id());
         }
-        assert_eq!(whole.parent_span_id, SpanId::INVALID);
-        assert_eq!(whole.end_time.duration_since(whole.start_time).expect("forward"), Duration::from_secs(2));
+        assert_eq!(root.parent_span_id, SpanId::INVALID);
+        assert_eq!(root.end_time.duration_since(root.start_time).expect("forward"), Duration::from_secs(2));
     }
 }

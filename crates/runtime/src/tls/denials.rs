@@ -4,14 +4,14 @@
 use std::sync::{Arc, PoisonError, RwLock};
 
 use mesh_core::auth::Identity;
-use mesh_core::auth::denied::{Denied, refusal};
+use mesh_core::auth::denied::{DenyList, refusal};
 
 #[derive(Debug, Default)]
-pub struct Denials(RwLock<Arc<Denied>>);
+pub struct Denials(RwLock<Arc<DenyList>>);
 
 impl Denials {
     /// Replaces the former list. Each call and each new connection is checked against the newest.
-    pub fn set(&self, denied: Denied) {
+    pub fn set(&self, denied: DenyList) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(denied);
     }
 

@@ -15,7 +15,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::verify::{ClientVerifier, ServerVerifier};
-use super::{Denials, Material, TlsError, TlsFiles};
+use super::{Denials, TlsError, TlsFiles, TlsMaterial};
 use crate::files;
 use crate::identity::{IdentityError, Subject, not_after, subject_of};
 
@@ -49,7 +49,9 @@ pub(crate) fn pending_key(key: &Path) -> PathBuf {
 }
 
 pub(super) fn contents(files: &TlsFiles) -> Result<Contents, TlsError> {
-    let read = |what, path: &Path| files::read_small(path).map_err(|err| file_error(what, path, &err.to_string()));
+    let read = |description, path: &Path| {
+        files::read_small(path).map_err(|err| file_error(description, path, &err.to_string()))
+    };
     Ok(Contents {
         certificate: read("certificate", &files.certificate)?,
         key: read("key", &files.key)?,
@@ -58,7 +60,7 @@ pub(super) fn contents(files: &TlsFiles) -> Result<Contents, TlsError> {
     })
 }
 
-pub(super) fn read(files: &TlsFiles, mesh: &str, denials: &Arc<Denials>) -> Result<Material, TlsError> {
+pub(super) fn read(files: &TlsFiles, mesh: &str, denials: &Arc<Denials>) -> Result<TlsMaterial, TlsError> {
     let contents = contents(files)?;
     let chain = certificates("certificate", &files.certificate, &contents.certificate, CHAIN_MAX)?;
     let subject = own_subject(files, &chain, mesh)?;
@@ -68,16 +70,16 @@ pub(super) fn read(files: &TlsFiles, mesh: &str, denials: &Arc<Denials>) -> Resu
     let server = server_settings(&certified, &roots, mesh, &provider)?;
     let verifier = ServerVerifier::new(Arc::clone(&roots), mesh, &provider, Arc::clone(denials));
     let client = client_settings(&certified, verifier, &provider)?;
-    let authority_not_after = authority_end(&chain, &contents);
-    Ok(Material { subject, authority_not_after, server: Arc::new(server), client: Arc::new(client), contents })
+    let authority_not_after = authority_expiry(&chain, &contents);
+    Ok(TlsMaterial { subject, authority_not_after, server: Arc::new(server), client: Arc::new(client), contents })
 }
 
 /// When the authorities expire. In the chain the earliest expiry counts; among the trusted roots the latest, because
 /// several are listed while one is being replaced.
-fn authority_end(chain: &[CertificateDer<'_>], contents: &Contents) -> Timestamp {
-    let issuing = chain.iter().skip(1).filter_map(|one| not_after(one));
+fn authority_expiry(chain: &[CertificateDer<'_>], contents: &Contents) -> Timestamp {
+    let issuing = chain.iter().skip(1).filter_map(|certificate| not_after(certificate));
     let roots = CertificateDer::pem_slice_iter(&contents.authorities).filter_map(Result::ok);
-    let root = roots.take(AUTHORITIES_MAX).filter_map(|one| not_after(&one)).max();
+    let root = roots.take(AUTHORITIES_MAX).filter_map(|certificate| not_after(&certificate)).max();
     issuing.chain(root).min().unwrap_or_default()
 }
 
@@ -130,17 +132,17 @@ fn roots(files: &TlsFiles, contents: &Contents) -> Result<RootCertStore, TlsErro
 }
 
 fn certificates(
-    what: &'static str,
+    description: &'static str,
     path: &Path,
     pem: &[u8],
     max: usize,
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).take(max + 1).collect();
-    let found = found.map_err(|err| file_error(what, path, &format!("is not PEM: {err}")))?;
-    if found.len() > max {
-        return Err(file_error(what, path, &format!("holds more than {max} certificates")));
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).take(max + 1).collect();
+    let parsed = parsed.map_err(|err| file_error(description, path, &format!("is not PEM: {err}")))?;
+    if parsed.len() > max {
+        return Err(file_error(description, path, &format!("holds more than {max} certificates")));
     }
-    Ok(found)
+    Ok(parsed)
 }
 
 fn server_settings(
@@ -152,7 +154,7 @@ fn server_settings(
     let verifier = ClientVerifier::new(Arc::clone(roots), mesh, provider)?;
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(settings)?;
+        .map_err(settings_error)?;
     let resolver = rustls::sign::SingleCertAndKey::from(Arc::clone(certified));
     let mut config = builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = vec![ALPN.to_vec()];
@@ -171,7 +173,7 @@ pub(super) fn browser_settings(files: &TlsFiles, mesh: &str) -> Result<ServerCon
     let verifier = ClientVerifier::new(Arc::new(roots(files, &contents)?), mesh, &provider)?.optional();
     let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(settings)?;
+        .map_err(settings_error)?;
     let resolver = rustls::sign::SingleCertAndKey::from(certified);
     let mut config = builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = vec![ALPN_BROWSER.to_vec()];
@@ -187,7 +189,7 @@ fn client_settings(
 ) -> Result<ClientConfig, TlsError> {
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(settings)?;
+        .map_err(settings_error)?;
     let resolver = rustls::sign::SingleCertAndKey::from(Arc::clone(certified));
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = builder.with_client_cert_resolver(Arc::new(resolver));
@@ -196,11 +198,11 @@ fn client_settings(
     Ok(config)
 }
 
-fn file_error(what: &'static str, path: &Path, reason: &str) -> TlsError {
-    TlsError::File { what, path: path.to_owned(), reason: reason.to_owned() }
+fn file_error(description: &'static str, path: &Path, reason: &str) -> TlsError {
+    TlsError::File { description, path: path.to_owned(), reason: reason.to_owned() }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "used as the argument of map_err")]
-fn settings(err: rustls::Error) -> TlsError {
+fn settings_error(err: rustls::Error) -> TlsError {
     TlsError::Settings(err.to_string())
 }

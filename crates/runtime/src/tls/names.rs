@@ -32,9 +32,9 @@ mod tests {
     fn every_agent_has_a_name_of_its_own() {
         let longest = "a".repeat(63);
         let names = ["use1-a", "use1-b", "a_b", "a.", "coordinator", &longest].map(agent);
-        for (nth, name) in names.iter().enumerate() {
+        for (index, name) in names.iter().enumerate() {
             assert!(*name != coordinator());
-            assert!(names.iter().skip(nth + 1).all(|other| other != name), "{name:?}");
+            assert!(names.iter().skip(index + 1).all(|other| other != name), "{name:?}");
         }
     }
 }

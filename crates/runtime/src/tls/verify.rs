@@ -15,7 +15,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
 };
 
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 
 use super::{Denials, TlsError, names};
 use crate::identity::{IdentityError, identity_in_mesh};
@@ -24,25 +24,25 @@ use crate::identity::{IdentityError, identity_in_mesh};
 pub(super) struct ClientVerifier {
     chain: Arc<dyn ClientCertVerifier>,
     mesh: String,
-    is_needed: bool,
+    is_mandatory: bool,
 }
 
 impl ClientVerifier {
     pub fn new(roots: Arc<RootCertStore>, mesh: &str, provider: &Arc<CryptoProvider>) -> Result<Self, TlsError> {
         let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider));
         let chain = builder.build().map_err(|err| TlsError::Settings(err.to_string()))?;
-        Ok(Self { chain, mesh: mesh.to_owned(), is_needed: true })
+        Ok(Self { chain, mesh: mesh.to_owned(), is_mandatory: true })
     }
 
     /// Verifies a client's certificate if it presents one, and also admits clients without one.
     pub fn optional(self) -> Self {
-        Self { is_needed: false, ..self }
+        Self { is_mandatory: false, ..self }
     }
 }
 
 impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.is_needed
+        self.is_mandatory
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
@@ -113,7 +113,7 @@ impl ServerCertVerifier for ServerVerifier {
         if let Some(reason) = self.denials.refusal(&found) {
             return Err(refuse(IdentityError::Denied(reason)));
         }
-        wanted(found, server_name).map_err(refuse)?;
+        check_server_identity(found, server_name).map_err(refuse)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -142,13 +142,13 @@ impl ServerCertVerifier for ServerVerifier {
 
 /// Checks that the server is the one that was asked for. An agent's name is compared too, so that one agent cannot
 /// answer for two that advertise the same address.
-fn wanted(found: Identity, name: &ServerName<'_>) -> Result<(), IdentityError> {
-    let expected = if *name == names::coordinator() { Role::Coordinator } else { Role::Agent };
+fn check_server_identity(found: Identity, name: &ServerName<'_>) -> Result<(), IdentityError> {
+    let expected = if *name == names::coordinator() { AccessRole::Coordinator } else { AccessRole::Agent };
     if found.role != expected {
         return Err(IdentityError::WrongRole { found, expected });
     }
-    if expected == Role::Agent && *name != names::agent(&found.name) {
-        return Err(IdentityError::AnotherAgent { found });
+    if expected == AccessRole::Agent && *name != names::agent(&found.name) {
+        return Err(IdentityError::WrongAgent { found });
     }
     Ok(())
 }

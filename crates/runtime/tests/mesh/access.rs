@@ -1,6 +1,6 @@
 //! One table of role × call, enforced before any handler.
 
-use mesh_core::auth::{Role, TABLE, may_pass_on};
+use mesh_core::auth::{AccessRole, PERMISSIONS, may_forward};
 use mesh_runtime::identity;
 use tonic::{Code, Request};
 
@@ -9,12 +9,12 @@ use crate::support::{MESH, REACHED, TestMesh, TestServer, call_path, every_servi
 const START_RUN: &str = "/mesh.v1.Operator/StartRun";
 
 #[tokio::test]
-async fn every_cell_of_the_table_holds_on_the_wire() {
+async fn every_cell_of_the_table_is_enforced_on_the_wire() {
     let mesh = TestMesh::new(MESH);
-    let server = TestServer::start(&mesh.identities(Role::Coordinator, "c1"), every_service()).await;
-    for role in Role::ALL {
+    let server = TestServer::start(&mesh.identities(AccessRole::Coordinator, "c1"), every_service()).await;
+    for role in AccessRole::ALL {
         let channel = server.channel(&mesh.identities(role, &format!("x-{role}")));
-        for (path, roles) in TABLE {
+        for (path, roles) in PERMISSIONS {
             let status = call_path(&channel, path, None).await;
             let expected = if roles.contains(&role) { REACHED } else { Code::PermissionDenied };
             assert_eq!(status.code(), expected, "{role} calls {path}: {}", status.message());
@@ -25,8 +25,8 @@ async fn every_cell_of_the_table_holds_on_the_wire() {
 #[tokio::test]
 async fn a_call_that_the_table_does_not_list_is_refused_to_everyone() {
     let mesh = TestMesh::new(MESH);
-    let server = TestServer::start(&mesh.identities(Role::Coordinator, "c1"), every_service()).await;
-    for role in Role::ALL {
+    let server = TestServer::start(&mesh.identities(AccessRole::Coordinator, "c1"), every_service()).await;
+    for role in AccessRole::ALL {
         let channel = server.channel(&mesh.identities(role, &format!("x-{role}")));
         for path in ["/mesh.v1.Operator/DropEverything", "/other.Service/Method", "/"] {
             let status = call_path(&channel, path, None).await;
@@ -36,10 +36,10 @@ async fn a_call_that_the_table_does_not_list_is_refused_to_everyone() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_which_role_may() {
+async fn a_refusal_names_the_required_roles() {
     let mesh = TestMesh::new(MESH);
-    let server = TestServer::start(&mesh.identities(Role::Coordinator, "c1"), every_service()).await;
-    let viewer = server.channel(&mesh.identities(Role::Viewer, "vera"));
+    let server = TestServer::start(&mesh.identities(AccessRole::Coordinator, "c1"), every_service()).await;
+    let viewer = server.channel(&mesh.identities(AccessRole::Viewer, "vera"));
     let refusal = |path| call_path(&viewer, path, None);
     assert_eq!(
         refusal(START_RUN).await.message(),
@@ -56,12 +56,12 @@ async fn a_refusal_says_which_role_may() {
 }
 
 #[tokio::test]
-async fn a_coordinator_speaks_with_the_rights_of_the_one_who_asked() {
+async fn a_forwarded_call_has_the_permissions_of_the_original_caller() {
     let mesh = TestMesh::new(MESH);
-    let server = TestServer::start(&mesh.identities(Role::Coordinator, "c1"), every_service()).await;
-    let channel = server.channel(&mesh.identities(Role::Coordinator, "c2"));
-    let viewer = mesh.identity(Role::Viewer, "vera").to_string();
-    let operator = mesh.identity(Role::Operator, "otto").to_string();
+    let server = TestServer::start(&mesh.identities(AccessRole::Coordinator, "c1"), every_service()).await;
+    let channel = server.channel(&mesh.identities(AccessRole::Coordinator, "c2"));
+    let viewer = mesh.identity(AccessRole::Viewer, "vera").to_string();
+    let operator = mesh.identity(AccessRole::Operator, "otto").to_string();
 
     let denied = call_path(&channel, START_RUN, Some(&viewer)).await;
     assert_eq!(denied.code(), Code::PermissionDenied, "{}", denied.message());
@@ -75,26 +75,26 @@ async fn a_coordinator_speaks_with_the_rights_of_the_one_who_asked() {
 }
 
 #[tokio::test]
-async fn a_coordinator_speaks_for_another_only_in_what_is_passed_on() {
+async fn a_coordinator_impersonates_only_in_forwardable_calls() {
     let mesh = TestMesh::new(MESH);
-    let server = TestServer::start(&mesh.identities(Role::Coordinator, "c1"), every_service()).await;
-    let channel = server.channel(&mesh.identities(Role::Coordinator, "c2"));
-    for role in Role::ALL {
+    let server = TestServer::start(&mesh.identities(AccessRole::Coordinator, "c1"), every_service()).await;
+    let channel = server.channel(&mesh.identities(AccessRole::Coordinator, "c2"));
+    for role in AccessRole::ALL {
         let another = mesh.identity(role, &format!("x-{role}")).to_string();
-        for (path, _) in TABLE {
+        for (path, _) in PERMISSIONS {
             let status = call_path(&channel, path, Some(&another)).await;
-            let expected = if may_pass_on(role, path) { REACHED } else { Code::PermissionDenied };
+            let expected = if may_forward(role, path) { REACHED } else { Code::PermissionDenied };
             assert_eq!(status.code(), expected, "{path} for {role}: {}", status.message());
         }
     }
 }
 
 #[tokio::test]
-async fn only_a_coordinator_speaks_for_another() {
+async fn only_a_coordinator_may_impersonate() {
     let mesh = TestMesh::new(MESH);
-    let server = TestServer::start(&mesh.identities(Role::Coordinator, "c1"), every_service()).await;
-    let admin = mesh.identity(Role::Admin, "ada").to_string();
-    for role in Role::ALL.into_iter().filter(|role| *role != Role::Coordinator) {
+    let server = TestServer::start(&mesh.identities(AccessRole::Coordinator, "c1"), every_service()).await;
+    let admin = mesh.identity(AccessRole::Admin, "ada").to_string();
+    for role in AccessRole::ALL.into_iter().filter(|role| *role != AccessRole::Coordinator) {
         let channel = server.channel(&mesh.identities(role, &format!("x-{role}")));
         let status = call_path(&channel, START_RUN, Some(&admin)).await;
         assert_eq!(status.code(), Code::PermissionDenied, "{role}: {}", status.message());
@@ -103,10 +103,10 @@ async fn only_a_coordinator_speaks_for_another() {
 }
 
 #[tokio::test]
-async fn a_coordinator_speaks_for_nobody_outside_its_mesh() {
+async fn a_coordinator_cannot_impersonate_an_identity_of_another_mesh() {
     let mesh = TestMesh::new(MESH);
-    let server = TestServer::start(&mesh.identities(Role::Coordinator, "c1"), every_service()).await;
-    let channel = server.channel(&mesh.identities(Role::Coordinator, "c2"));
+    let server = TestServer::start(&mesh.identities(AccessRole::Coordinator, "c1"), every_service()).await;
+    let channel = server.channel(&mesh.identities(AccessRole::Coordinator, "c2"));
     let stranger = "spiffe://other/region/us-east-1/admin/ada";
     let denied = call_path(&channel, START_RUN, Some(stranger)).await;
     assert_eq!(denied.code(), Code::PermissionDenied);
@@ -116,10 +116,10 @@ async fn a_coordinator_speaks_for_nobody_outside_its_mesh() {
 }
 
 #[test]
-fn a_request_that_is_passed_on_carries_who_asked() {
+fn a_forwarded_request_carries_the_original_caller() {
     let mesh = TestMesh::new(MESH);
     let mut request = Request::new(());
-    identity::speak_for(&mut request, &mesh.identity(Role::Operator, "otto"));
+    identity::set_on_behalf_of(&mut request, &mesh.identity(AccessRole::Operator, "otto"));
     let value = request.metadata().get(identity::ON_BEHALF_OF).expect("set");
     assert_eq!(value.to_str().expect("ASCII"), "spiffe://demo/region/us-east-1/operator/otto");
 }

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use mesh_core::auth::Role;
+use mesh_core::auth::AccessRole;
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::pki::{self, Authority, BACKDATE, PkiError};
 use rcgen::{CertificateParams, KeyPair, SanType};
@@ -11,9 +11,9 @@ use rcgen::{CertificateParams, KeyPair, SanType};
 use crate::support::{HOUR, MESH, TestMesh};
 
 #[test]
-fn a_leaf_says_who_it_is_for_and_how_long() {
+fn a_leaf_contains_its_identity_and_lifetime() {
     let mesh = TestMesh::new(MESH);
-    let identity = mesh.identity(Role::Coordinator, "c1");
+    let identity = mesh.identity(AccessRole::Coordinator, "c1");
     let names = ["10.0.0.1".to_owned(), "c1.example.org".to_owned()];
     let issued = mesh.issuing.issue(&identity, &names, HOUR).expect("issued");
     let subject = pki::inspect(&issued.chain_pem).expect("readable");
@@ -30,11 +30,11 @@ fn of_a_request_only_the_public_key_is_used() {
     let mesh = TestMesh::new(MESH);
     let key = KeyPair::generate().expect("a key");
     let mut params = CertificateParams::default();
-    let admin = mesh.identity(Role::Admin, "mallory").to_string();
+    let admin = mesh.identity(AccessRole::Admin, "mallory").to_string();
     params.subject_alt_names = vec![SanType::URI(admin.as_str().try_into().expect("ASCII"))];
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let csr = params.serialize_request(&key).expect("a request");
-    let agent = mesh.identity(Role::Agent, "use1-a");
+    let agent = mesh.identity(AccessRole::Agent, "use1-a");
     let chain = mesh.issuing.sign_csr(csr.der(), &agent, &[], HOUR).expect("signed");
     assert_eq!(pki::inspect(&chain).expect("readable").identity, agent);
     assert!(pki::is_for_key(&chain, &key.serialize_pem()).expect("readable"));
@@ -42,9 +42,9 @@ fn of_a_request_only_the_public_key_is_used() {
 }
 
 #[test]
-fn a_request_that_is_no_request_is_refused() {
+fn a_malformed_request_is_refused() {
     let mesh = TestMesh::new(MESH);
-    let agent = mesh.identity(Role::Agent, "use1-a");
+    let agent = mesh.identity(AccessRole::Agent, "use1-a");
     let mut tampered = pki::request().expect("a request").csr_der;
     if let Some(last) = tampered.last_mut() {
         *last ^= 1;
@@ -58,7 +58,7 @@ fn a_request_that_is_no_request_is_refused() {
 #[test]
 fn an_authority_signs_for_its_own_mesh_alone() {
     let (mesh, other) = (TestMesh::new(MESH), TestMesh::new("other"));
-    let refused = mesh.issuing.issue(&other.identity(Role::Agent, "a"), &[], HOUR).expect_err("refused");
+    let refused = mesh.issuing.issue(&other.identity(AccessRole::Agent, "a"), &[], HOUR).expect_err("refused");
     assert!(matches!(refused, PkiError::WrongMesh { .. }), "{refused}");
 }
 
@@ -66,7 +66,7 @@ fn an_authority_signs_for_its_own_mesh_alone() {
 fn a_leaf_does_not_outlast_its_issuer() {
     let mesh = TestMesh::new(MESH);
     let long = Duration::from_secs(50 * 365 * 24 * 3600);
-    let issued = mesh.issuing.issue(&mesh.identity(Role::Viewer, "vera"), &[], long).expect("issued");
+    let issued = mesh.issuing.issue(&mesh.identity(AccessRole::Viewer, "vera"), &[], long).expect("issued");
     assert_eq!(pki::inspect(&issued.chain_pem).expect("readable").not_after, mesh.issuing.not_after());
 }
 
@@ -74,7 +74,7 @@ fn a_leaf_does_not_outlast_its_issuer() {
 fn names_that_are_neither_dns_nor_ip_are_refused() {
     let mesh = TestMesh::new(MESH);
     for bad in ["", "a b", "x/y", "*.example.org", "é.example.org"] {
-        let refused = mesh.issuing.issue(&mesh.identity(Role::Viewer, "v"), &[bad.to_owned()], HOUR);
+        let refused = mesh.issuing.issue(&mesh.identity(AccessRole::Viewer, "v"), &[bad.to_owned()], HOUR);
         assert!(refused.is_err(), "{bad:?} must be refused");
     }
 }
@@ -86,7 +86,7 @@ fn an_authority_is_loaded_as_it_was_saved_and_its_key_is_private() {
     mesh.issuing.save(&certificate, &key).expect("saved");
     let loaded = Authority::load(&certificate, &key).expect("loaded");
     assert_eq!((loaded.mesh(), loaded.not_after()), (MESH, mesh.issuing.not_after()));
-    loaded.issue(&mesh.identity(Role::Viewer, "vera"), &[], HOUR).expect("it signs");
+    loaded.issue(&mesh.identity(AccessRole::Viewer, "vera"), &[], HOUR).expect("it signs");
     let mode = std::fs::metadata(&key).expect("metadata").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     mesh.root.save(&mesh.dir.path().join("ca.pem"), &key).expect("saved");

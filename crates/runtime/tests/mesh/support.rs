@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::model::ids::RegionId;
 use mesh_proto::v1::pki_client::PkiClient;
 use mesh_proto::v1::pki_server::{Pki, PkiServer};
@@ -30,7 +30,7 @@ use tonic::{Code, Request, Response, Status};
 pub const MESH: &str = "demo";
 pub const HOUR: Duration = Duration::from_secs(3600);
 /// Longest wait for something that must happen.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Authorities of one mesh and a directory for everyone's files.
 pub struct TestMesh {
@@ -46,13 +46,13 @@ impl TestMesh {
         Self { dir: tempfile::tempdir().expect("a directory"), root, issuing }
     }
 
-    pub fn identity(&self, role: Role, name: &str) -> Identity {
+    pub fn identity(&self, role: AccessRole, name: &str) -> Identity {
         let region = RegionId::new("us-east-1").expect("a region");
         Identity { mesh: self.root.mesh().to_owned(), region, role, name: name.to_owned() }
     }
 
     /// Writes certificate, key and authorities; `trusted` are the roots.
-    pub fn files(&self, role: Role, name: &str, lifetime: Duration, trusted: &[&Authority]) -> TlsFiles {
+    pub fn files(&self, role: AccessRole, name: &str, lifetime: Duration, trusted: &[&Authority]) -> TlsFiles {
         let issued = self.issuing.issue(&self.identity(role, name), &["localhost".to_owned()], lifetime);
         let issued = issued.expect("issued");
         let files = self.paths(name);
@@ -66,13 +66,13 @@ impl TestMesh {
         TlsFiles { certificate: path("pem"), key: path("key"), authorities: path("ca.pem") }
     }
 
-    pub fn identities(&self, role: Role, name: &str) -> Arc<Identities> {
+    pub fn identities(&self, role: AccessRole, name: &str) -> Arc<Identities> {
         self.identities_for(role, name, HOUR, &[&self.root])
     }
 
     pub fn identities_for(
         &self,
-        role: Role,
+        role: AccessRole,
         name: &str,
         lifetime: Duration,
         trusted: &[&Authority],
@@ -108,8 +108,8 @@ impl TestServer {
     }
 
     pub fn channel(&self, identities: &Arc<Identities>) -> Channel {
-        let patient = grpc::connect_within(&self.address.to_string(), identities, PATIENCE);
-        patient.expect("an address")
+        let channel = grpc::connect_within(&self.address.to_string(), identities, WAIT_TIMEOUT);
+        channel.expect("an address")
     }
 }
 
@@ -123,7 +123,7 @@ impl Drop for TestServer {
 #[derive(Clone, Default)]
 pub struct WhoAmI {
     pub entered: Arc<Notify>,
-    pub leave: Arc<Notify>,
+    pub release: Arc<Notify>,
 }
 
 /// The request that waits for `leave`.
@@ -137,7 +137,7 @@ impl Pki for WhoAmI {
         let chain = format!("{caller} {} {}", peer.address, identity::peer_names(&request).join(","));
         if request.get_ref().csr == WAIT {
             self.entered.notify_one();
-            self.leave.notified().await;
+            self.release.notified().await;
         }
         Ok(Response::new(RenewResponse { chain }))
     }
@@ -148,11 +148,11 @@ pub fn who_am_i() -> Routes {
 }
 
 /// Asks [`WhoAmI`].
-pub async fn ask(channel: Channel) -> Result<String, Status> {
+pub async fn call_who_am_i(channel: Channel) -> Result<String, Status> {
     let mut client = PkiClient::new(channel);
-    let asked = client.renew(RenewRequest { csr: Vec::new() });
-    let answer = tokio::time::timeout(PATIENCE, asked).await.expect("an answer in time")?;
-    Ok(answer.into_inner().chain)
+    let call = client.renew(RenewRequest { csr: Vec::new() });
+    let response = tokio::time::timeout(WAIT_TIMEOUT, call).await.expect("an answer in time")?;
+    Ok(response.into_inner().chain)
 }
 
 macro_rules! echo {
@@ -212,6 +212,6 @@ pub async fn call_path(channel: &Channel, path: &str, on_behalf_of: Option<&str>
     }
     let codec = tonic_prost::ProstCodec::<RenewRequest, RenewResponse>::default();
     let path = path.parse().expect("a path");
-    let called = tokio::time::timeout(PATIENCE, client.unary(request, path, codec)).await;
+    let called = tokio::time::timeout(WAIT_TIMEOUT, client.unary(request, path, codec)).await;
     called.expect("an answer in time").expect_err("an echo is a status")
 }

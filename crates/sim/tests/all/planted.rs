@@ -1,10 +1,10 @@
 //! Every planted bug is found: a sample here, all with `MESH_SOAK_PLANTED=all` (`make soak`), each within so many seeds.
 
-use mesh_sim::plant::{Bug, Written, sought};
+use mesh_sim::plant::{Bug, BugOrigin, detectable_bugs};
 use mesh_sim::planted;
 
 const SEEDS: u64 = 24;
-const SEEDS_OF_ALL: u64 = 1_000;
+const SOAK_SEEDS: u64 = 1_000;
 const MINUTES: u64 = 30;
 
 /// Found by the first seeds, of as many rules as possible.
@@ -25,7 +25,7 @@ const SAMPLE: [Bug; 13] = [
 ];
 
 /// What goes wrong in the life of a fleet. `AbortClosesTheGivenUp` needs dozens of seeds, and is left to `make soak`.
-const OF_A_FLEET: [Bug; 12] = [
+const LIFECYCLE_BUGS: [Bug; 12] = [
     Bug::BackupNamesTheWriter,
     Bug::GoneAreWaitedFor,
     Bug::AnyGenerationIsPromised,
@@ -40,26 +40,26 @@ const OF_A_FLEET: [Bug; 12] = [
     Bug::LastPromiseIsKept,
 ];
 /// The search ends with the first seed that finds a bug. Some need a dozen, and the number changes with the core.
-const SEEDS_OF_A_FLEET: u64 = 150;
+const LIFECYCLE_SEEDS: u64 = 150;
 
 #[test]
-fn the_planted_bugs_of_a_fleet_s_life_are_found() {
-    let is_missed = |bug: &Bug| planted::find(*bug, SEEDS_OF_A_FLEET, MINUTES).is_none();
-    let missed: Vec<Bug> = OF_A_FLEET.into_iter().filter(is_missed).collect();
-    assert!(missed.is_empty(), "not found within {SEEDS_OF_A_FLEET} seeds: {missed:?}");
+fn the_planted_lifecycle_bugs_are_found() {
+    let is_missed = |bug: &Bug| planted::find(*bug, LIFECYCLE_SEEDS, MINUTES).is_none();
+    let missed: Vec<Bug> = LIFECYCLE_BUGS.into_iter().filter(is_missed).collect();
+    assert!(missed.is_empty(), "not found within {LIFECYCLE_SEEDS} seeds: {missed:?}");
 }
 
 #[test]
 fn every_planted_bug_is_found() {
     let all = std::env::var_os("MESH_SOAK_PLANTED").is_some();
     let (bugs, seeds): (Vec<Bug>, u64) =
-        if all { (sought().collect(), SEEDS_OF_ALL) } else { (SAMPLE.to_vec(), SEEDS) };
+        if all { (detectable_bugs().collect(), SOAK_SEEDS) } else { (SAMPLE.to_vec(), SEEDS) };
     let missed: Vec<Bug> = bugs.into_iter().filter(|bug| planted::find(*bug, seeds, MINUTES).is_none()).collect();
     assert!(missed.is_empty(), "not found within {seeds} seeds: {missed:?}");
 }
 
 #[test]
-fn each_of_the_26_rules_has_a_planted_bug_and_half_of_them_came_after_the_judges() {
+fn each_invariant_has_a_planted_bug_and_many_were_written_after_the_checkers() {
     const RULES: [&str; 26] = [
         "OneWriter",
         "FenceOnReturn",
@@ -89,8 +89,9 @@ fn each_of_the_26_rules_has_a_planted_bug_and_half_of_them_came_after_the_judges
         "PreflightComplete",
     ];
     for rule in RULES {
-        assert!(sought().any(|bug| bug.rule() == rule), "no planted bug breaks {rule}");
+        assert!(detectable_bugs().any(|bug| bug.rule() == rule), "no planted bug breaks {rule}");
     }
-    let (all, after) = (sought().count(), sought().filter(|bug| bug.written() == Written::AfterTheFreeze).count());
+    let (all, after) =
+        (detectable_bugs().count(), detectable_bugs().filter(|bug| bug.written() == BugOrigin::AfterCheckers).count());
     assert!(all >= 40 && after * 5 >= all * 2, "{after} of {all}");
 }

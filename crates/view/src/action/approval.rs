@@ -2,91 +2,101 @@
 
 use std::time::Duration;
 
-use mesh_core::auth::{Signed, discard_subject, loss_subject, proceed_subject, step_subject};
-use mesh_core::kinds::dns::Mechanism;
-use mesh_core::manifest::steps::Question;
+use mesh_core::auth::{ApprovalKind, discard_subject, loss_subject, proceed_subject, step_subject};
+use mesh_core::kinds::dns::RoutingMechanism;
+use mesh_core::manifest::steps::ApprovalPrompt;
 use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{PlanKind, Step};
-use mesh_core::policy::progress::fence::{closes_old_region, unanswered_fence};
-use mesh_core::policy::progress::questions;
-use mesh_core::state::run::{Need, Run, RunState, WorkState};
+use mesh_core::policy::progress::fence::{fences_source, unanswered_fence};
+use mesh_core::policy::progress::pending_prompts;
+use mesh_core::state::run::{ExecutionState, RequiredAction, Run, RunState};
 
-use super::{NotNow, Offer, way};
+use super::{ActionPrompt, ActionUnavailable, describe_move};
 use crate::text;
 
 /// The time allowed for the second signature. A region that is not known to be down keeps writing meanwhile, so without
 /// this margin the approvals would lapse before they count.
-const SECOND_PERSON_WITHIN: Duration = Duration::from_secs(120);
+const SECOND_APPROVAL_MARGIN: Duration = Duration::from_secs(120);
 
-impl Offer {
+impl ActionPrompt {
     /// The approval that `owner` can give now. `step` chooses among the questions of a procedure.
-    pub fn approve(run: &Run, step: Option<&StepId>, owner: &str) -> Result<Self, NotNow> {
-        if let (None, RunState::Held { reason, need: Need::Discard { step, region, since } }) = (step, &run.state) {
-            Ok(discard(run, step, region, *since, reason))
-        } else if step.is_some() || questions(run).next().is_some() {
-            answer(run, step, owner)
-        } else if is_release(run) {
-            release(run)
+    pub fn approve(run: &Run, step: Option<&StepId>, owner: &str) -> Result<Self, ActionUnavailable> {
+        if let (None, RunState::Blocked { reason, need: RequiredAction::Discard { step, region, since } }) =
+            (step, &run.state)
+        {
+            Ok(discard_prompt(run, step, region, *since, reason))
+        } else if step.is_some() || pending_prompts(run).next().is_some() {
+            step_prompt(run, step, owner)
+        } else if is_promotion_approval(run) {
+            promotion_prompt(run)
         } else {
-            consent(run)
+            loss_prompt(run)
         }
     }
 }
 
 /// How long a signature is valid unless the signer chooses. The second answer to a question may come tomorrow.
-pub fn valid_for(subject: &str) -> Duration {
-    Duration::from_secs(60 * if Signed::from_subject(subject) == Some(Signed::Step) { 24 * 60 } else { 15 })
+pub fn signature_lifetime(subject: &str) -> Duration {
+    Duration::from_secs(60 * if ApprovalKind::from_subject(subject) == Some(ApprovalKind::Step) { 24 * 60 } else { 15 })
 }
 
 /// Whether the run waits for an approval, or is expected to.
-pub fn wants_approval(run: &Run) -> bool {
+pub fn needs_approval(run: &Run) -> bool {
     let is_early = run.state == RunState::Running
         && run.plan.kind != PlanKind::Switchover
-        && (unanswered_fence(run).is_some() || awaiting(run).is_some());
+        && (unanswered_fence(run).is_some() || gated_step(run).is_some());
     is_early
-        || questions(run).next().is_some()
+        || pending_prompts(run).next().is_some()
         || matches!(
             run.state,
-            RunState::Held { need: Need::Consent { .. } | Need::Approval { .. } | Need::Discard { .. }, .. }
+            RunState::Blocked {
+                need: RequiredAction::LossApproval { .. }
+                    | RequiredAction::Approval { .. }
+                    | RequiredAction::Discard { .. },
+                ..
+            }
         )
 }
 
 /// Whether the run is still trying to prove that the old region is closed.
-pub fn closes_old_region_now(run: &Run) -> bool {
-    let is_open = |step: &Step| run.steps.get(&step.id).is_some_and(|work| !work.forward.state.is_settled());
+pub fn is_fencing_source(run: &Run) -> bool {
+    let is_pending =
+        |step: &Step| run.steps.get(&step.id).is_some_and(|execution| !execution.forward.state.is_settled());
     run.state == RunState::Running
-        && run.plan.steps.iter().any(|step| is_open(step) && closes_old_region(&run.plan, step))
+        && run.plan.steps.iter().any(|step| is_pending(step) && fences_source(&run.plan, step))
 }
 
 /// The procedure's question that was named, or else the first that this person may answer.
-fn answer(run: &Run, named: Option<&StepId>, owner: &str) -> Result<Offer, NotNow> {
-    let may_answer = |question: &Question| question.by.is_empty() || question.by.contains(owner);
-    let fits =
-        |(step, question): &(&StepId, &Question)| named.map_or_else(|| may_answer(question), |named| named == *step);
-    let Some((step, question)) = questions(run).find(fits) else {
-        let asked = questions(run).map(|(step, question)| format!("{step} needs an answer from {}", question.whom()));
-        let message = format!("{} does not need an answer from {owner} now", run.id);
-        return Err(NotNow { details: asked.collect(), ..NotNow::new(message) });
+fn step_prompt(run: &Run, requested: Option<&StepId>, owner: &str) -> Result<ActionPrompt, ActionUnavailable> {
+    let may_approve = |prompt: &ApprovalPrompt| prompt.by.is_empty() || prompt.by.contains(owner);
+    let is_match = |(step, prompt): &(&StepId, &ApprovalPrompt)| {
+        requested.map_or_else(|| may_approve(prompt), |requested| requested == *step)
     };
-    Ok(Offer {
+    let Some((step, prompt)) = pending_prompts(run).find(is_match) else {
+        let pending = pending_prompts(run)
+            .map(|(step, prompt)| format!("{step} needs an answer from {}", prompt.describe_approvers()));
+        let message = format!("{} does not need an answer from {owner} now", run.id);
+        return Err(ActionUnavailable { details: pending.collect(), ..ActionUnavailable::new(message) });
+    };
+    Ok(ActionPrompt {
         headline: format!("You are about to approve {step} of {}.", run.id),
-        facts: vec![
+        fields: vec![
             ("service", run.plan.service.to_string()),
             ("plan", run.plan_hash.to_string()),
-            ("asked", question.text.clone()),
+            ("asked", prompt.text.clone()),
         ],
         notes: Vec::new(),
         subject: step_subject(&run.id, step, &run.plan_hash),
     })
 }
 
-fn discard(run: &Run, step: &StepId, region: &RegionId, since: Timestamp, reason: &str) -> Offer {
-    Offer {
+fn discard_prompt(run: &Run, step: &StepId, region: &RegionId, since: Timestamp, reason: &str) -> ActionPrompt {
+    ActionPrompt {
         headline: format!("You are about to give up the writes that only {region} has."),
-        facts: vec![
+        fields: vec![
             ("run", run.id.to_string()),
-            ("service", way(run)),
+            ("service", describe_move(run)),
             ("plan", run.plan_hash.to_string()),
             ("next step", step.to_string()),
             ("held because", reason.to_owned()),
@@ -100,88 +110,88 @@ fn discard(run: &Run, step: &StepId, region: &RegionId, since: Timestamp, reason
     }
 }
 
-fn consent(run: &Run) -> Result<Offer, NotNow> {
+fn loss_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
     let (region, to) = (&run.plan.from, &run.plan.to);
-    let because = match &run.state {
-        RunState::Held { reason, need: Need::Consent { .. } } => ("held because", reason.clone()),
-        RunState::Running if closes_old_region_now(run) => match unanswered_fence(run) {
+    let reason_field = match &run.state {
+        RunState::Blocked { reason, need: RequiredAction::LossApproval { .. } } => ("held because", reason.clone()),
+        RunState::Running if is_fencing_source(run) => match unanswered_fence(run) {
             Some((_, stall)) => ("now", format!("{region} does not answer ({})", stall.reason)),
             None => ("now", format!("{region} is being closed; your signature is used only if that fails")),
         },
         state @ (RunState::Running
-        | RunState::Unwinding
-        | RunState::Held { .. }
+        | RunState::RollingBack
+        | RunState::Blocked { .. }
         | RunState::Done
         | RunState::Compensated
         | RunState::Refused { .. }) => {
             let message = format!("{} is {}: it does not wait for consent", run.id, state.name());
             let hint = Some(format!("`meshctl run show {}` shows what it waits for", run.id));
-            return Err(NotNow { hint, ..NotNow::new(message) });
+            return Err(ActionUnavailable { hint, ..ActionUnavailable::new(message) });
         }
     };
-    let missing = format!(
+    let loss_warning = format!(
         "Clients of {region} may still write there; what they write, and what was not replicated, will be missing in \
          {to}."
     );
     let margin = format!(
         "The loss may grow until the second person has signed: you accept up to {} more.",
-        text::duration(SECOND_PERSON_WITHIN)
+        text::duration(SECOND_APPROVAL_MARGIN)
     );
-    Ok(Offer {
+    Ok(ActionPrompt {
         headline: format!("You are about to accept that {region} is NOT proven closed."),
-        facts: vec![
+        fields: vec![
             ("run", run.id.to_string()),
-            ("service", way(run)),
+            ("service", describe_move(run)),
             ("plan", run.plan_hash.to_string()),
-            because,
+            reason_field,
             ("expected loss", text::loss(&run.loss)),
         ],
-        notes: [Some(missing), names_left(run), Some(margin)].into_iter().flatten().collect(),
-        subject: loss_subject(&run.id, &run.plan_hash, &run.loss.after(SECOND_PERSON_WITHIN)),
+        notes: [Some(loss_warning), stale_dns_note(run), Some(margin)].into_iter().flatten().collect(),
+        subject: loss_subject(&run.id, &run.plan_hash, &run.loss.after(SECOND_APPROVAL_MARGIN)),
     })
 }
 
 /// The names that could not be checked, because Route 53 or their server was lost with the region.
-fn names_left(run: &Run) -> Option<String> {
-    let unseen = run.plan.steps.iter().filter_map(|step| {
-        let name = step
-            .action
-            .record()
-            .filter(|name| step.action.looks_at_name() && name.steer.mechanism() == Mechanism::ZoneUpdate)?;
+fn stale_dns_note(run: &Run) -> Option<String> {
+    let skipped = run.plan.steps.iter().filter_map(|step| {
+        let name = step.action.record().filter(|name| {
+            step.action.is_dns_preflight() && name.routing.mechanism() == RoutingMechanism::ZoneUpdate
+        })?;
         let state = &run.steps.get(&step.id)?.forward.state;
-        matches!(state, WorkState::Skipped { .. }).then_some(name.record)
+        matches!(state, ExecutionState::Skipped { .. }).then_some(name.record)
     });
-    let names = unseen.collect::<Vec<&str>>().join(", ");
+    let names = skipped.collect::<Vec<&str>>().join(", ");
     (!names.is_empty())
         .then(|| format!("{names} cannot be changed now: clients stay at {} until DNS can be changed.", run.plan.from))
 }
 
 /// In mode `fence`: whether the signature is for the release rather than for accepting a loss.
-fn is_release(run: &Run) -> bool {
+fn is_promotion_approval(run: &Run) -> bool {
     match &run.state {
-        RunState::Held { need, .. } => matches!(need, Need::Approval { .. }),
-        RunState::Running => unanswered_fence(run).is_none() && awaiting(run).is_some(),
-        RunState::Unwinding | RunState::Done | RunState::Compensated | RunState::Refused { .. } => false,
+        RunState::Blocked { need, .. } => matches!(need, RequiredAction::Approval { .. }),
+        RunState::Running => unanswered_fence(run).is_none() && gated_step(run).is_some(),
+        RunState::RollingBack | RunState::Done | RunState::Compensated | RunState::Refused { .. } => false,
     }
 }
 
 /// The first step that a run of mode `fence` does not begin without an approval.
-fn awaiting(run: &Run) -> Option<&Step> {
-    run.plan.steps.iter().find(|step| run.awaits_release(step))
+fn gated_step(run: &Run) -> Option<&Step> {
+    run.plan.steps.iter().find(|step| run.awaits_promotion_approval(step))
 }
 
-fn release(run: &Run) -> Result<Offer, NotNow> {
-    let step = awaiting(run).ok_or_else(|| NotNow::new(format!("{} does not wait for an approval", run.id)))?;
-    let people = if let RunState::Held { need: Need::Approval { people, .. }, .. } = &run.state {
+fn promotion_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
+    let step =
+        gated_step(run).ok_or_else(|| ActionUnavailable::new(format!("{} does not wait for an approval", run.id)))?;
+    let people = if let RunState::Blocked { need: RequiredAction::Approval { people, .. }, .. } = &run.state {
         format!("{people} wanted")
     } else {
         "one is enough, unless more may be lost than the objective allows: then two".to_owned()
     };
-    Ok(Offer {
+    Ok(ActionPrompt {
         headline: format!("You are about to let {} do its first step that cannot be undone.", run.id),
-        facts: vec![
+        fields: vec![
             ("run", run.id.to_string()),
-            ("service", way(run)),
+            ("service", describe_move(run)),
             ("plan", run.plan_hash.to_string()),
             ("next step", format!("{}: {}", step.id, step.title)),
             ("expected loss", text::loss(&run.loss)),

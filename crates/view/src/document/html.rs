@@ -38,7 +38,7 @@ pub fn write(title: &str, blocks: &[Block]) -> String {
                 title { (printable(title)) }
                 style { (PreEscaped(STYLE)) }
             }
-            body { h1 { (printable(title)) } @for one in blocks { "\n" (block(one)) } }
+            body { h1 { (printable(title)) } @for item in blocks { "\n" (block(item)) } }
         }
     };
     page.into_string() + "\n"
@@ -54,14 +54,14 @@ fn block(block: &Block) -> Markup {
                     li {
                         @if let Some(label) = entry.label { strong { (label) } " " }
                         (line(&entry.line))
-                        @for it in &entry.remedies { br; (printable(&it.does)) ": " code { (printable(&it.command)) } }
+                        @for remediation in &entry.remediations { br; (printable(&remediation.description)) ": " code { (printable(&remediation.command)) } }
                     }
                 }
             }
         },
-        Block::Table { head, rows, .. } => html! {
+        Block::Table { header, rows, .. } => html! {
             table {
-                tr { @for name in *head { th { (name) } } }
+                tr { @for name in *header { th { (name) } } }
                 @for row in rows { tr { @for cell in row { td { (line(cell)) } } } }
             }
         },
@@ -76,7 +76,7 @@ fn line(line: &Line) -> Markup {
             @match part {
                 Span::Code(_) => { code { (text) } },
                 Span::Strong(_) => { strong { (text) } },
-                Span::State(mark, _) => { span class=(mark.class()) { (text) } },
+                Span::State(indicator, _) => { span class=(indicator.class()) { (text) } },
                 Span::Time(_) => { time { (text) } },
                 Span::Text(_) | Span::Quote(_) | Span::Detail(_) | Span::Since { .. } | Span::Volatile(_) => (text),
             }
@@ -98,7 +98,7 @@ fn chart(total: Duration, bars: &[Bar]) -> Markup {
                 @let (start, length) = bar.extent(total, 1000, 5);
                 text x="0" y=(top + 13) { (printable(&bar.name)) }
                 text x="100%" y=(top + 13) text-anchor="end" { (printable(&bar.caption)) }
-                rect class=(bar.mark.class()) x=(percent(start)) y=(top + 17) width=(percent(length)) height="8" rx="2" {}
+                rect class=(bar.indicator.class()) x=(percent(start)) y=(top + 17) width=(percent(length)) height="8" rx="2" {}
             }
         }
     }

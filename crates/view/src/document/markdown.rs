@@ -2,11 +2,11 @@
 //!
 //! External text is put in code spans, so that no renderer treats it as markup or a link.
 
-use super::{Block, Entry, Line, Span, chart};
+use super::{Block, Line, ListItem, Span, chart};
 use crate::text::printable;
 
 pub fn write(title: &str, blocks: &[Block]) -> String {
-    format!("# {}\n\n{}", plain(title), blocks.iter().map(block).collect::<Vec<_>>().join("\n"))
+    format!("# {}\n\n{}", escape(title), blocks.iter().map(block).collect::<Vec<_>>().join("\n"))
 }
 
 fn block(block: &Block) -> String {
@@ -14,26 +14,29 @@ fn block(block: &Block) -> String {
         Block::Heading(text) => format!("## {}\n", line(text)),
         Block::Paragraph(text) => line(text) + "\n",
         Block::List(entries) => entries.iter().map(entry).collect(),
-        Block::Table { head, rows, .. } => {
+        Block::Table { header, rows, .. } => {
             let row = |row: &Vec<Line>| format!("| {} |\n", row.iter().map(cell).collect::<Vec<_>>().join(" | "));
             let rows: String = rows.iter().map(row).collect();
-            format!("| {} |\n|{}\n{rows}", head.join(" | "), "---|".repeat(head.len()))
+            format!("| {} |\n|{}\n{rows}", header.join(" | "), "---|".repeat(header.len()))
         }
         Block::Chart { total, bars } => format!("```text\n{}```\n", chart(*total, bars)),
     }
 }
 
-fn entry(entry: &Entry) -> String {
+fn entry(entry: &ListItem) -> String {
     let label = entry.label.map(|label| format!("**{label}** ")).unwrap_or_default();
-    let remedies = entry.remedies.iter().map(|it| format!("  - {}: {}\n", plain(&it.does), code(&it.command)));
-    format!("- {label}{}\n{}", line(&entry.line), remedies.collect::<String>())
+    let remediations = entry
+        .remediations
+        .iter()
+        .map(|remediation| format!("  - {}: {}\n", escape(&remediation.description), code(&remediation.command)));
+    format!("- {label}{}\n{}", line(&entry.line), remediations.collect::<String>())
 }
 
 fn line(line: &Line) -> String {
     let span = |span: &Span| match span {
         Span::Quote(text) | Span::Code(text) => code(text),
-        Span::Strong(text) => format!("**{}**", plain(text)),
-        Span::Text(text) | Span::Detail(text) | Span::State(_, text) | Span::Volatile(text) => plain(text),
+        Span::Strong(text) => format!("**{}**", escape(text)),
+        Span::Text(text) | Span::Detail(text) | Span::State(_, text) | Span::Volatile(text) => escape(text),
         Span::Time(_) | Span::Since { .. } => span.to_string(),
     };
     line.0.iter().map(span).collect()
@@ -43,10 +46,10 @@ fn line(line: &Line) -> String {
 fn code(text: &str) -> String {
     let text = printable(text.trim());
     let mut longest = 0;
-    let mut row = 0;
+    let mut run_length = 0;
     for char in text.chars() {
-        row = if char == '`' { row + 1 } else { 0 };
-        longest = longest.max(row);
+        run_length = if char == '`' { run_length + 1 } else { 0 };
+        longest = longest.max(run_length);
     }
     let fence = "`".repeat(longest + 1);
     // A span that begins or ends with a backquote needs a space there, which readers drop.
@@ -60,7 +63,7 @@ fn cell(text: &Line) -> String {
 }
 
 /// Escapes a text of ours that contains an external name.
-fn plain(text: &str) -> String {
+fn escape(text: &str) -> String {
     let escaped = |char: char| {
         if char.is_ascii_punctuation() && !",.:;+-/()|'".contains(char) {
             format!("\\{char}")

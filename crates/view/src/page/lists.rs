@@ -1,21 +1,21 @@
-//! `/runs`, `/notices` and `/audit`.
+//! `/runs`, `/notifications` and `/audit`.
 
 use maud::{Markup, html};
 use mesh_core::model::time::Timestamp;
 use mesh_proto::v1::AuditRecord;
 
-use super::{clock, command, person, run_link, service_link};
-use crate::history::RunLine;
-use crate::mark::Mark;
-use crate::notifications::{Line, State};
+use super::{command, format_time, person, run_link, service_link};
+use crate::history::RunSummary;
+use crate::indicator::Indicator;
+use crate::notifications::{Delivery, DeliveryStatus};
 use crate::text;
 
-/// The newest notices; `meshctl alert list` lists all.
-const NOTICES_MAX: usize = 200;
+/// The newest notifications; `meshctl alert list` lists all.
+const NOTIFICATIONS_MAX: usize = 200;
 /// Longest text of one record.
 const TEXT_MAX: usize = 600;
 
-pub fn runs(runs: &[RunLine], now: Timestamp) -> Markup {
+pub fn runs(runs: &[RunSummary], now: Timestamp) -> Markup {
     html! {
         section {
             h1 { "Runs" }
@@ -24,17 +24,17 @@ pub fn runs(runs: &[RunLine], now: Timestamp) -> Markup {
     }
 }
 
-pub(super) fn runs_table(runs: &[RunLine], now: Timestamp) -> Markup {
+pub(super) fn runs_table(runs: &[RunSummary], now: Timestamp) -> Markup {
     html! {
         table.runs {
             thead { tr { th { "Run" } th { "What" } th { "State" } th { "Started" } th { "Took" } } }
             @for run in runs {
-                @let (mark, word) = state(run);
+                @let (indicator, label) = state(run);
                 tr {
                     th scope="row" { (run_link(&run.run)) }
                     td { (run.kind) " " (run.from) @if run.from != run.to { " → " (run.to) } }
-                    td { (mark.word(word)) @if run.paused { " (paused)" } }
-                    td { (clock(run.started_at, now)) }
+                    td { (indicator.label(label)) @if run.paused { " (paused)" } }
+                    td { (format_time(run.started_at, now)) }
                     td { @if let Some(ended) = run.ended_at { (text::duration(ended.since(run.started_at))) } @else { "–" } }
                 }
             }
@@ -42,42 +42,42 @@ pub(super) fn runs_table(runs: &[RunLine], now: Timestamp) -> Markup {
     }
 }
 
-fn state(run: &RunLine) -> (Mark, &str) {
+fn state(run: &RunSummary) -> (Indicator, &str) {
     match run.state.as_str() {
-        "done" => (Mark::Good, "done"),
-        "held" => (Mark::Bad, "HELD"),
-        "running" | "unwinding" => (Mark::Busy, &run.state),
-        other => (Mark::Watch, other),
+        "done" => (Indicator::Ok, "done"),
+        "held" => (Indicator::Critical, "HELD"),
+        "running" | "unwinding" => (Indicator::InProgress, &run.state),
+        other => (Indicator::Warning, other),
     }
 }
 
-pub fn notices(lines: &[Line], now: Timestamp) -> Markup {
-    let mark = |state: State| match state {
-        State::Sent => Mark::Good,
-        State::Waiting => Mark::Busy,
-        State::Partly | State::Unknown => Mark::Watch,
-        State::NotSent => Mark::Bad,
+pub fn notifications(deliveries: &[Delivery], now: Timestamp) -> Markup {
+    let indicator = |state: DeliveryStatus| match state {
+        DeliveryStatus::Sent => Indicator::Ok,
+        DeliveryStatus::Waiting => Indicator::InProgress,
+        DeliveryStatus::Partial | DeliveryStatus::Unknown => Indicator::Warning,
+        DeliveryStatus::NotSent => Indicator::Critical,
     };
     html! {
         section {
-            h1 { "Notices" }
-            @if lines.is_empty() {
+            h1 { "Notifications" }
+            @if deliveries.is_empty() {
                 p.quiet { "Nobody was notified of anything yet." }
                 (command("Try every channel", "meshctl alert test SERVICE"))
             } @else {
                 table {
-                    thead { tr { th { "When" } th { "Service" } th { "Notice" } th { "Channel" } th { "Result" } } }
-                    @for line in lines.iter().take(NOTICES_MAX) {
+                    thead { tr { th { "When" } th { "Service" } th { "Notification" } th { "Channel" } th { "Result" } } }
+                    @for delivery in deliveries.iter().take(NOTIFICATIONS_MAX) {
                         tr {
-                            td { (clock(line.at, now)) }
-                            th scope="row" { (service_link(line.service.as_str())) }
-                            td { (line.subject) }
-                            td { (line.channel) }
-                            td { (mark(line.state).word(line.state.shown())) " " small { (line.detail) } }
+                            td { (format_time(delivery.at, now)) }
+                            th scope="row" { (service_link(delivery.service.as_str())) }
+                            td { (delivery.subject) }
+                            td { (delivery.channel) }
+                            td { (indicator(delivery.state).label(delivery.state.label())) " " small { (delivery.detail) } }
                         }
                     }
                 }
-                (super::left_out(lines.len().saturating_sub(NOTICES_MAX), "meshctl alert list"))
+                (super::omitted(deliveries.len().saturating_sub(NOTIFICATIONS_MAX), "meshctl alert list"))
             }
         }
     }
@@ -94,12 +94,12 @@ pub fn audit(records: &[AuditRecord], older: Option<u64>, now: Timestamp) -> Mar
                 @for record in records {
                     tr {
                         td { (record.index) }
-                        td { (clock(Timestamp::from_millis(record.at), now)) }
+                        td { (format_time(Timestamp::from_millis(record.at), now)) }
                         td { (person(&record.actor)) }
                         td {
                             b { (record.kind) } " "
-                            @if record.refused { (Mark::Watch.word("refused")) " " }
-                            (text::clip(&record.text, TEXT_MAX))
+                            @if record.refused { (Indicator::Warning.label("refused")) " " }
+                            (text::truncate(&record.text, TEXT_MAX))
                         }
                     }
                 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 
 use crate::run::RunView;
-use crate::status::{RegionView, View};
+use crate::status::{MeshStatus, RegionView};
 use crate::text;
 
 /// The size of the drawing, in its own units. A unit is about one pixel on a phone.
@@ -19,10 +19,10 @@ const MARGIN: i32 = 42;
 /// Tenths of a unit per degree. The coasts are too rough for a closer view.
 const SCALE_MAX: i32 = 40;
 /// The height of a line of a label, and a generous width of a letter.
-const LINE: i32 = 12;
-const LETTER: i32 = 6;
+const LINE_HEIGHT: i32 = 12;
+const CHAR_WIDTH: i32 = 6;
 /// The distance that labels keep from the middle of a region's dot.
-const CLEAR: i32 = 7;
+const LABEL_CLEARANCE: i32 = 7;
 /// The distance between the places that are tried for a label.
 const GRID: usize = 6;
 /// Longest name on the map.
@@ -30,7 +30,7 @@ const NAME_MAX: usize = 18;
 
 /// Longitude and latitude of the AWS regions, to the degree.
 #[rustfmt::skip]
-const PLACES: &[(&str, i32, i32)] = &[
+const REGION_COORDINATES: &[(&str, i32, i32)] = &[
     ("af-south-1", 18, -34), ("ap-east-1", 114, 22), ("ap-east-2", 122, 25), ("ap-northeast-1", 140, 36),
     ("ap-northeast-2", 127, 38), ("ap-northeast-3", 136, 35), ("ap-south-1", 73, 19), ("ap-south-2", 78, 17),
     ("ap-southeast-1", 104, 1), ("ap-southeast-2", 151, -34), ("ap-southeast-3", 107, -6), ("ap-southeast-4", 145, -38),
@@ -65,32 +65,32 @@ type Point = (i32, i32);
 
 /// What runs there, then what is wrong.
 fn lines(region: &RegionView<'_>) -> Vec<String> {
-    let named = |services: &[&str]| match services {
-        [one] => text::clip(one, NAME_MAX),
+    let summarize = |services: &[&str]| match services {
+        [only] => text::truncate(only, NAME_MAX),
         many => format!("{} services", many.len()),
     };
-    let runs = match (region.active.is_empty(), region.standing_by) {
-        (false, _) => format!("runs {}", named(&region.active)),
+    let runs = match (region.active.is_empty(), region.standby_count) {
+        (false, _) => format!("runs {}", summarize(&region.active)),
         (true, 0) => "no service".to_owned(),
         (true, _) => "standby".to_owned(),
     };
-    let wrong = [
-        (!region.down.is_empty()).then(|| format!("down: {}", named(&region.down))),
-        (!region.suspect.is_empty()).then(|| format!("suspect: {}", named(&region.suspect))),
+    let problems = [
+        (!region.down.is_empty()).then(|| format!("down: {}", summarize(&region.down))),
+        (!region.suspect.is_empty()).then(|| format!("suspect: {}", summarize(&region.suspect))),
         (region.agents_missing > 0).then(|| format!("agents missing: {}", region.agents_missing)),
     ];
-    std::iter::once(runs).chain(wrong.into_iter().flatten().next()).collect()
+    std::iter::once(runs).chain(problems.into_iter().flatten().next()).collect()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Area {
+struct Rect {
     x: i32,
     y: i32,
     width: i32,
     height: i32,
 }
 
-impl Area {
+impl Rect {
     const fn overlaps(self, other: Self) -> bool {
         self.x < other.x + other.width
             && other.x < self.x + self.width
@@ -104,26 +104,27 @@ impl Area {
 }
 
 /// The part of the world that is shown.
-struct Window {
+struct Viewport {
     /// Tenths of a unit per degree.
     scale: i32,
     /// Where longitude 0 meets the equator.
     origin: Point,
 }
 
-impl Window {
-    fn around(places: &[Point]) -> Self {
-        let span = |of: fn(&Point) -> i32| {
-            let (low, high) = (places.iter().map(of).min().unwrap_or(0), places.iter().map(of).max().unwrap_or(0));
+impl Viewport {
+    fn around(locations: &[Point]) -> Self {
+        let span = |axis: fn(&Point) -> i32| {
+            let (low, high) =
+                (locations.iter().map(axis).min().unwrap_or(0), locations.iter().map(axis).max().unwrap_or(0));
             ((low + high) / 2, (high - low).max(1))
         };
-        let ((east, wide), (north, high)) = (span(|place| place.0), span(|place| place.1));
+        let ((longitude, wide), (latitude, high)) = (span(|location| location.0), span(|location| location.1));
         let scale = ((WIDTH - 2 * MARGIN) * 10 / wide).min((HEIGHT - 2 * MARGIN) * 10 / high).min(SCALE_MAX);
-        Self { scale, origin: (WIDTH / 2 - east * scale / 10, HEIGHT / 2 + north * scale / 10) }
+        Self { scale, origin: (WIDTH / 2 - longitude * scale / 10, HEIGHT / 2 + latitude * scale / 10) }
     }
 
-    const fn point(&self, (east, north): Point) -> Point {
-        (self.origin.0 + east * self.scale / 10, self.origin.1 - north * self.scale / 10)
+    const fn point(&self, (longitude, latitude): Point) -> Point {
+        (self.origin.0 + longitude * self.scale / 10, self.origin.1 - latitude * self.scale / 10)
     }
 
     fn transform(&self) -> String {
@@ -132,57 +133,63 @@ impl Window {
     }
 }
 
-pub(super) fn map(view: &View, going: &[RunView]) -> Markup {
+pub(super) fn map(view: &MeshStatus, active_runs: &[RunView]) -> Markup {
     let regions = RegionView::all(view);
     if regions.is_empty() {
         return html! {};
     }
-    let places: Vec<(&str, Point)> = regions.keys().filter_map(|name| Some((*name, place(name)?))).collect();
-    let window = Window::around(&places.iter().map(|(_, place)| *place).collect::<Vec<_>>());
-    let dots: BTreeMap<&str, Point> = places.iter().map(|(name, place)| (*name, window.point(*place))).collect();
+    let locations: Vec<(&str, Point)> = regions.keys().filter_map(|name| Some((*name, coordinates(name)?))).collect();
+    let viewport = Viewport::around(&locations.iter().map(|(_, location)| *location).collect::<Vec<_>>());
+    let dots: BTreeMap<&str, Point> =
+        locations.iter().map(|(name, location)| (*name, viewport.point(*location))).collect();
     let labels = labels(&regions, &dots);
-    let moves = going.iter().map(|going| &going.run.plan).filter(|plan| plan.from != plan.to);
+    let moves = active_runs.iter().map(|active| &active.run.plan).filter(|plan| plan.from != plan.to);
     let moves = moves.filter_map(|plan| Some((*dots.get(plan.from.as_str())?, *dots.get(plan.to.as_str())?)));
     html! {
         section.map {
             h2 { "Map" }
             @if !labels.is_empty() {
                 svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="group" aria-label="Regions on a map" {
-                    path.land transform=(window.transform()) d=(LAND) {}
+                    path.land transform=(viewport.transform()) d=(LAND) {}
                     marker #tip viewBox="0 0 6 6" refX="10" refY="3" markerWidth="5" markerHeight="5" orient="auto" {
                         path d="M0 0 6 3 0 6Z" {}
                     }
-                    @for (from, to) in moves { path.way d=(bow(from, to)) marker-end="url(#tip)" {} }
+                    @for (from, to) in moves { path.way d=(arc(from, to)) marker-end="url(#tip)" {} }
                     @for (name, region) in &regions {
                         @if let Some((dot, label)) = dots.get(name).zip(labels.get(name)) { (pin(name, region, *dot, *label)) }
                     }
                 }
             }
             @for (name, region) in regions.iter().filter(|(name, _)| !labels.contains_key(*name)) {
-                p { (region.mark().sign()) b { (name) } ": " (lines(region).join(", ")) small { " (not on the map)" } }
+                p { (region.indicator().icon()) b { (name) } ": " (lines(region).join(", ")) small { " (not on the map)" } }
             }
         }
     }
 }
 
-fn place(region: &str) -> Option<Point> {
-    PLACES.iter().find(|(name, ..)| *name == region).map(|(_, east, north)| (*east, *north))
+fn coordinates(region: &str) -> Option<Point> {
+    REGION_COORDINATES.iter().find(|(name, ..)| *name == region).map(|(_, longitude, latitude)| (*longitude, *latitude))
 }
 
 /// A free area near its dot for each label that fits. Regions in trouble choose first.
-fn labels<'v>(regions: &BTreeMap<&'v str, RegionView<'_>>, dots: &BTreeMap<&'v str, Point>) -> BTreeMap<&'v str, Area> {
-    let around = |(x, y): &Point| Area { x: x - CLEAR, y: y - CLEAR, width: 2 * CLEAR, height: 2 * CLEAR };
-    let mut taken: Vec<Area> = dots.values().map(around).collect();
+fn labels<'v>(regions: &BTreeMap<&'v str, RegionView<'_>>, dots: &BTreeMap<&'v str, Point>) -> BTreeMap<&'v str, Rect> {
+    let around = |(x, y): &Point| Rect {
+        x: x - LABEL_CLEARANCE,
+        y: y - LABEL_CLEARANCE,
+        width: 2 * LABEL_CLEARANCE,
+        height: 2 * LABEL_CLEARANCE,
+    };
+    let mut occupied: Vec<Rect> = dots.values().map(around).collect();
     let mut order: Vec<_> =
         regions.iter().filter_map(|(name, region)| Some((*name, region, *dots.get(name)?))).collect();
-    order.sort_by_key(|(_, region, _)| region.mark());
+    order.sort_by_key(|(_, region, _)| region.indicator());
     let mut labels = BTreeMap::new();
     for (name, region, dot) in order {
         let lines = lines(region);
         let letters = lines.iter().map(|line| line.chars().count()).fold(name.len() + 3, usize::max);
         let size = |count: usize, each: i32| i32::try_from(count).unwrap_or(0) * each + 2;
-        if let Some(area) = free_area(&taken, dot, size(letters, LETTER), size(lines.len() + 1, LINE)) {
-            taken.push(area);
+        if let Some(area) = free_area(&occupied, dot, size(letters, CHAR_WIDTH), size(lines.len() + 1, LINE_HEIGHT)) {
+            occupied.push(area);
             labels.insert(name, area);
         }
     }
@@ -190,27 +197,27 @@ fn labels<'v>(regions: &BTreeMap<&'v str, RegionView<'_>>, dots: &BTreeMap<&'v s
 }
 
 /// The free area whose top is closest to the point just below the dot: the arrows of moves pass above the dots.
-fn free_area(taken: &[Area], dot: Point, width: i32, height: i32) -> Option<Area> {
-    let row = |y| (0..=WIDTH - width).step_by(GRID).map(move |x| Area { x, y, width, height });
+fn free_area(occupied: &[Rect], dot: Point, width: i32, height: i32) -> Option<Rect> {
+    let row = |y| (0..=WIDTH - width).step_by(GRID).map(move |x| Rect { x, y, width, height });
     let areas = (0..=HEIGHT - height).step_by(GRID).flat_map(row);
-    let free = areas.filter(|area| !taken.iter().any(|other| area.overlaps(*other)));
-    free.min_by_key(|area| (area.x + width / 2 - dot.0).pow(2) + 2 * (area.y - CLEAR - dot.1).pow(2))
+    let free = areas.filter(|area| !occupied.iter().any(|other| area.overlaps(*other)));
+    free.min_by_key(|area| (area.x + width / 2 - dot.0).pow(2) + 2 * (area.y - LABEL_CLEARANCE - dot.1).pow(2))
 }
 
-fn pin(name: &str, region: &RegionView<'_>, dot: Point, label: Area) -> Markup {
-    let (mark, end, middle) = (region.mark(), label.nearest(dot), label.x + label.width / 2);
+fn pin(name: &str, region: &RegionView<'_>, dot: Point, label: Rect) -> Markup {
+    let (indicator, end, middle) = (region.indicator(), label.nearest(dot), label.x + label.width / 2);
     html! {
-        g class=(mark.class()) {
+        g class=(indicator.class()) {
             line x1=(dot.0) y1=(dot.1) x2=(end.0) y2=(end.1) {}
             circle cx=(dot.0) cy=(dot.1) r="4" .hollow[region.active.is_empty()] {}
-            text.name x=(middle) y=(label.y + LINE - 2) { (mark.shape()) "\u{fe0e} " (name) }
-            @for (nth, line) in (2..).zip(lines(region)) { text x=(middle) y=(label.y + nth * LINE - 2) { (line) } }
+            text.name x=(middle) y=(label.y + LINE_HEIGHT - 2) { (indicator.symbol()) "\u{fe0e} " (name) }
+            @for (nth, line) in (2..).zip(lines(region)) { text x=(middle) y=(label.y + nth * LINE_HEIGHT - 2) { (line) } }
         }
     }
 }
 
-fn bow(from: Point, to: Point) -> String {
-    let lift = (from.0 - to.0).abs() / 3 + LINE;
+fn arc(from: Point, to: Point) -> String {
+    let lift = (from.0 - to.0).abs() / 3 + LINE_HEIGHT;
     format!("M{} {}Q{} {} {} {}", from.0, from.1, (from.0 + to.0) / 2, from.1.min(to.1) - lift, to.0, to.1)
 }
 
@@ -220,17 +227,21 @@ mod tests {
 
     #[test]
     fn every_region_is_inside_the_drawing_and_no_label_covers_another() {
-        let window = Window::around(&PLACES.iter().map(|(_, east, north)| (*east, *north)).collect::<Vec<_>>());
-        let dots: BTreeMap<&str, Point> =
-            PLACES.iter().map(|(name, east, north)| (*name, window.point((*east, *north)))).collect();
+        let viewport = Viewport::around(
+            &REGION_COORDINATES.iter().map(|(_, longitude, latitude)| (*longitude, *latitude)).collect::<Vec<_>>(),
+        );
+        let dots: BTreeMap<&str, Point> = REGION_COORDINATES
+            .iter()
+            .map(|(name, longitude, latitude)| (*name, viewport.point((*longitude, *latitude))))
+            .collect();
         assert!(dots.values().all(|(x, y)| (0..WIDTH).contains(x) && (0..HEIGHT).contains(y)), "{dots:?}");
         let mut regions: BTreeMap<&str, RegionView<'_>> =
             dots.keys().map(|name| (*name, RegionView::default())).collect();
-        regions.insert("us-west-2", RegionView { down: vec!["maip"], ..RegionView::default() });
+        regions.insert("us-west-2", RegionView { down: vec!["shop"], ..RegionView::default() });
         let labels = labels(&regions, &dots);
         assert!(labels.contains_key("us-west-2"), "a region that is down has a label on a crowded map");
         for (name, area) in &labels {
-            assert!(labels.iter().all(|(other, there)| other == name || !area.overlaps(*there)), "{name}");
+            assert!(labels.iter().all(|(other, other_area)| other == name || !area.overlaps(*other_area)), "{name}");
         }
     }
 }

@@ -4,13 +4,13 @@ use maud::{Markup, html};
 use mesh_core::model::time::{Timestamp, countdown};
 use mesh_core::state::run::Run;
 
-use super::act::Rights;
-use super::flow::flow;
-use super::{clock, command, overview, person, run_link, sentence, service_link, words};
-use crate::mark::{self, Mark};
-use crate::pace::Left;
-use crate::run::{Progress, RunView, StepView, elapsed, reason, took, wait_reasons};
+use super::actions::Permissions;
+use super::dag::render_dag;
+use super::{capitalize, command, format_time, inline_code, overview, person, run_link, service_link};
+use crate::indicator::{self, Indicator};
+use crate::run::{RunProgress, RunView, StepView, duration, elapsed, reason, wait_reasons};
 use crate::text;
+use crate::timings::RemainingTime;
 
 /// Width of the graph, in its own units.
 const GRAPH_WIDTH: usize = 1000;
@@ -22,39 +22,39 @@ const REASON_MAX: usize = 400;
 const TIMELINE_MAX: usize = 300;
 
 /// On the first page and on that of its service: what the run does now.
-pub fn going(going: &RunView, now: Timestamp, rights: Rights) -> Markup {
+pub fn active(active: &RunView, now: Timestamp, permissions: Permissions) -> Markup {
     html! {
         section.going {
-            h2 { (mark::of_run(&going.run.state).sign()) (what(&going.run)) small { " " (run_link(going.run.id.as_str())) } }
-            (progress(going, now))
-            (rights.run_buttons(&going.run))
-            (graph(&going.run, now))
-            p.more { a href={ "/runs/" (going.run.id) } { "All " (going.run.plan.steps.len()) " steps" } }
+            h2 { (indicator::for_run(&active.run.state).icon()) (describe(&active.run)) small { " " (run_link(active.run.id.as_str())) } }
+            (progress(active, now))
+            (permissions.run_buttons(&active.run))
+            (graph(&active.run, now))
+            p.more { a href={ "/runs/" (active.run.id) } { "All " (active.run.plan.steps.len()) " steps" } }
         }
     }
 }
 
 /// `/runs/RUN`.
-pub fn page(seen: &RunView, now: Timestamp, rights: Rights) -> Markup {
-    let run = &seen.run;
-    let mark = mark::of_run(&run.state);
+pub fn page(view: &RunView, now: Timestamp, permissions: Permissions) -> Markup {
+    let run = &view.run;
+    let indicator = indicator::for_run(&run.state);
     html! {
-        section class={ "headline " (mark.class()) } {
-            h1 { (mark.sign()) (run.id) ": " (run.state.name()) }
+        section class={ "headline " (indicator.class()) } {
+            h1 { (indicator.icon()) (run.id) ": " (run.state.name()) }
             p {
-                (what(run)) ", of " (service_link(run.plan.service.as_str())) ". Started " (clock(run.started_at, now)) " by "
+                (describe(run)) ", of " (service_link(run.plan.service.as_str())) ". Started " (format_time(run.started_at, now)) " by "
                 (person(&run.requested_by)) "."
-                @if let Some(took) = took(run) { " Took " (text::duration(took)) "." }
+                @if let Some(took) = duration(run) { " Took " (text::duration(took)) "." }
             }
-            @if let Some(reason) = reason(&run.state) { p { (words(reason)) } }
-            (rights.run_buttons(run))
+            @if let Some(reason) = reason(&run.state) { p { (inline_code(reason)) } }
+            (permissions.run_buttons(run))
         }
-        @for item in &seen.attention { (overview::need(item, now, Rights::default())) }
-        section { h2 { "Steps" } (progress(seen, now)) (graph(run, now)) }
+        @for condition in &view.alert_conditions { (overview::alert_card(condition, now, Permissions::default())) }
+        section { h2 { "Steps" } (progress(view, now)) (graph(run, now)) }
         section {
             h2 { "Data" }
-            @match &run.measured {
-                Some(measured) => { p { "Lost: " (text::measured(measured)) "." } },
+            @match &run.measured_loss {
+                Some(measured) => { p { "Lost: " (text::measured_loss(measured)) "." } },
                 None => { p { "Expected loss: " (text::loss(&run.loss)) "." } },
             }
         }
@@ -63,7 +63,7 @@ pub fn page(seen: &RunView, now: Timestamp, rights: Rights) -> Markup {
             ol.timeline {
                 @for entry in run.timeline.iter().rev().take(TIMELINE_MAX) {
                     li {
-                        time { (clock(entry.at, now)) } " "
+                        time { (format_time(entry.at, now)) } " "
                         span.offset { (text::offset(entry.at.since(run.started_at))) } " "
                         @if let Some(step) = &entry.step { code { (step) } ": " }
                         (entry.text)
@@ -75,28 +75,28 @@ pub fn page(seen: &RunView, now: Timestamp, rights: Rights) -> Markup {
     }
 }
 
-fn what(run: &Run) -> String {
+fn describe(run: &Run) -> String {
     let plan = &run.plan;
     match &plan.procedure {
         Some(procedure) => format!("Procedure {procedure} in {}", plan.to),
-        None if plan.from == plan.to => format!("{} in {}", sentence(&plan.kind.to_string()), plan.to),
-        None => format!("{} from {} to {}", sentence(&plan.kind.to_string()), plan.from, plan.to),
+        None if plan.from == plan.to => format!("{} in {}", capitalize(&plan.kind.to_string()), plan.to),
+        None => format!("{} from {} to {}", capitalize(&plan.kind.to_string()), plan.from, plan.to),
     }
 }
 
-fn progress(seen: &RunView, now: Timestamp) -> Markup {
-    let run = &seen.run;
-    let count = Progress::of(run);
+fn progress(view: &RunView, now: Timestamp) -> Markup {
+    let run = &view.run;
+    let count = RunProgress::new(run);
     html! {
         p.progress {
             progress max=(count.total) value=(count.settled) {}
             " " b { (count) }
             @if run.ended_at.is_none() { ", " (countdown(now.since(run.started_at))) " so far" }
-            @match &seen.left {
-                Some(Left::Usually(left)) => {
-                    ", " b { "about " (countdown(*left)) " left" } small { " (by earlier runs)" }
+            @match &view.remaining {
+                Some(RemainingTime::Typical(remaining)) => {
+                    ", " b { "about " (countdown(*remaining)) " left" } small { " (by earlier runs)" }
                 },
-                Some(Left::AtMost(limit)) => {
+                Some(RemainingTime::AtMost(limit)) => {
                     ", at most " (countdown(*limit)) " left"
                     small { " (the steps' time limits: no earlier run had all of them)" }
                 },
@@ -105,14 +105,14 @@ fn progress(seen: &RunView, now: Timestamp) -> Markup {
             @if let Some(pause) = &run.paused { ". " b { "Paused" } " by " (person(&pause.by)) }
         }
         @if run.paused.is_some() { (command("Go on", &format!("meshctl run resume {}", run.id))) }
-        @for sentence in wait_reasons(run, &seen.waits, now) { p.wait { (Mark::Watch.sign()) (words(&sentence)) } }
+        @for sentence in wait_reasons(run, &view.waits, now) { p.wait { (Indicator::Warning.icon()) (inline_code(&sentence)) } }
     }
 }
 
 /// The order of the steps as a drawing. Then a row for each step, and the time that it took as a bar below its name.
 fn graph(run: &Run, now: Timestamp) -> Markup {
     html! {
-        (flow(run))
+        (render_dag(run))
         ol.steps {
             @for (number, step) in (1..).zip(&run.plan.steps) {
                 @if let Some(step) = StepView::current(run, step) { (row(run, number, step, now)) }
@@ -122,13 +122,13 @@ fn graph(run: &Run, now: Timestamp) -> Markup {
 }
 
 fn row(run: &Run, number: usize, view: StepView<'_>, now: Timestamp) -> Markup {
-    let (step, work, bar) = (view.step, view.work, view.bar(now));
-    let (mark, word) = mark::of_work(&work.state);
-    let agent = work.intents.last().map(|intent| &intent.agent);
+    let (step, execution, bar) = (view.step, view.execution, view.bar(now));
+    let (indicator, label) = indicator::for_step(&execution.state);
+    let agent = execution.intents.last().map(|intent| &intent.agent);
     html! {
-        li class=(mark.class()) {
-            span.state { (mark.word(word)) }
-            span.title { (number) ". " (sentence(&step.title)) small { " " (step.region) @if let Some(agent) = agent { ", " (agent) } } }
+        li class=(indicator.class()) {
+            span.state { (indicator.label(label)) }
+            span.title { (number) ". " (capitalize(&step.title)) small { " " (step.region) @if let Some(agent) = agent { ", " (agent) } } }
             span.took { @if let Some(bar) = &bar { (text::duration(bar.length)) } }
             @if let Some(bar) = &bar {
                 @let (from, width) = bar.extent(elapsed(run, now), GRAPH_WIDTH, BAR_MIN);
@@ -136,7 +136,7 @@ fn row(run: &Run, number: usize, view: StepView<'_>, now: Timestamp) -> Markup {
                     rect x=(from) y="0" width=(width) height="4" {}
                 }
             }
-            @if let Some(reason) = view.reason() { p { (words(&text::clip(reason, REASON_MAX))) } }
+            @if let Some(reason) = view.reason() { p { (inline_code(&text::truncate(reason, REASON_MAX))) } }
         }
     }
 }

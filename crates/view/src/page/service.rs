@@ -1,84 +1,84 @@
 //! `/services/ID`: verdicts, every rule, and who sees what.
 
 use maud::{Markup, html};
-use mesh_core::controller::evaluation::{JudgementRecord, RuleRecord, RuleState};
+use mesh_core::controller::evaluation::{EvaluationRecord, RuleRecord, RuleState};
 use mesh_core::health::signal::{Reading, Signal};
 use mesh_core::model::ids::ServiceId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Service;
 
-use super::act::Rights;
-use super::{command, left_out, line, lists, overview, run, run_link, words};
+use super::actions::Permissions;
+use super::{command, inline_code, line, lists, omitted, overview, run, run_link};
 use crate::action::OperatorAction;
-use crate::history::RunLine;
-use crate::mark::Mark;
+use crate::history::RunSummary;
+use crate::indicator::Indicator;
 use crate::run::RunView;
-use crate::status::{self, ServiceView, View};
+use crate::status::{self, MeshStatus, ServiceView};
 use crate::text;
 
 /// Observations of one service; `meshctl why` has all.
 const SIGNALS_MAX: usize = 200;
 const REASON_MAX: usize = 300;
 
-/// `evaluation` is the leader's current judgement, with every rule; `None` without a quorum.
+/// `evaluation` is the leader's current evaluation, with every rule; `None` without a quorum.
 pub fn service(
-    view: &View,
+    view: &MeshStatus,
     id: &ServiceId,
     service: &Service,
-    evaluation: Option<&JudgementRecord>,
-    going: &[RunView],
-    runs: &[RunLine],
-    rights: Rights,
+    evaluation: Option<&EvaluationRecord>,
+    active_runs: &[RunView],
+    runs: &[RunSummary],
+    permissions: Permissions,
 ) -> Markup {
-    let it = ServiceView::of(view, service);
-    let (mark, now) = (it.mark(), view.now);
+    let service_view = ServiceView::new(view, service);
+    let (indicator, now) = (service_view.indicator(), view.now);
     html! {
-        section class={ "headline " (mark.class()) } {
-            h1 { (mark.sign()) (id) }
+        section class={ "headline " (indicator.class()) } {
+            h1 { (indicator.icon()) (id) }
             @if !service.manifest.description.is_empty() { p { (service.manifest.description) } }
             p {
-                "Active in " b { (service.active) } ". " (it.objectives())
+                "Active in " b { (service.active) } ". " (service_view.objectives())
                 ". Automatic failover: " (service.manifest.policy.automatic.name()) "."
-                @if !service.armed { " Only observed: the mesh changes nothing for it." }
+                @if !service.enabled { " Only observed: the mesh changes nothing for it." }
             }
-            @if let Some(readiness) = it.readiness() { p { (line(&readiness.line(now), now)) } }
-            @if let Some(freeze) = it.freeze() {
-                p { (Mark::Watch.sign()) (line(&status::frozen(freeze), now)) }
+            @if let Some(readiness) = service_view.readiness() { p { (line(&readiness.line(now), now)) } }
+            @if let Some(freeze) = service_view.freeze() {
+                p { (Indicator::Warning.icon()) (line(&status::frozen(freeze), now)) }
                 (command("End the freeze", &format!("meshctl unfreeze {id}")))
             }
-            (rights.buttons([OperatorAction::freeze_or_unfreeze(view, Some(id))]))
+            (permissions.buttons([OperatorAction::freeze_or_unfreeze(view, Some(id))]))
         }
-        @for item in view.attention_of(id) { (overview::need(&item, now, rights)) }
-        @if let Some(move_it) = overview::move_it(it) { (move_it) }
-        @for going in going { (run::going(going, now, rights)) }
+        @for condition in view.alert_conditions_for(id) { (overview::alert_card(&condition, now, permissions)) }
+        @if let Some(card) = overview::manual_failover_card(service_view) { (card) }
+        @for active in active_runs { (run::active(active, now, permissions)) }
         section {
             h2 { "Regions" }
-            (overview::region_rows(ServiceView { evaluation: evaluation.or(it.evaluation), ..it }))
-            @for note in it.notes() { p { (Mark::Watch.sign()) (line(&note, now)) } }
+            (overview::region_rows(ServiceView { evaluation: evaluation.or(service_view.evaluation), ..service_view }))
+            @for note in service_view.notes() { p { (Indicator::Warning.icon()) (line(&note, now)) } }
         }
         @if let Some(evaluation) = evaluation { (rules(&evaluation.rules)) }
-        (seen(id, &it.signals(), now))
+        (signals_table(id, &service_view.signals(), now))
         @if !runs.is_empty() { section { h2 { "Runs" } (lists::runs_table(runs, now)) } }
-        @for run in service.unreconciled() {
-            p { (Mark::Watch.sign()) (text::left_behind(run)) ": see " (run_link(run.run.as_str())) }
+        @for run in service.unresolved_lost_writes() {
+            p { (Indicator::Warning.icon()) (text::lost_writes(run)) ": see " (run_link(run.run.as_str())) }
         }
     }
 }
 
 fn rules(rules: &[RuleRecord]) -> Markup {
     let state = |state: RuleState| match state {
-        RuleState::Held => (Mark::Good, "holds"),
-        RuleState::Blocks => (Mark::Bad, "blocks"),
-        RuleState::Missing => (Mark::Unknown, "not known"),
-        RuleState::NotApplicable => (Mark::Good, "does not apply"),
+        RuleState::Passed => (Indicator::Ok, "holds"),
+        RuleState::Blocking => (Indicator::Critical, "blocks"),
+        RuleState::Missing => (Indicator::Unknown, "not known"),
+        RuleState::NotApplicable => (Indicator::Ok, "does not apply"),
     };
     html! {
         section {
             h2 { "May the mesh move it?" }
             table {
                 @for rule in rules {
-                    @let (mark, word) = state(rule.state);
-                    tr { th scope="row" { (rule.rule) } td { (mark.word(word)) } td { (words(&rule.text)) } }
+                    @let (indicator, label) = state(rule.state);
+                    tr { th scope="row" { (rule.rule) } td { (indicator.label(label)) } td { (inline_code(&rule.text)) } }
                 }
             }
         }
@@ -86,7 +86,7 @@ fn rules(rules: &[RuleRecord]) -> Markup {
 }
 
 /// Who observed what; failures first.
-fn seen(id: &ServiceId, signals: &[&Signal], now: Timestamp) -> Markup {
+fn signals_table(id: &ServiceId, signals: &[&Signal], now: Timestamp) -> Markup {
     let mut sorted = signals.to_vec();
     let order = |signal: &Signal| match signal.reading {
         Reading::Failing { .. } | Reading::Drift { .. } => 0,
@@ -110,7 +110,7 @@ fn seen(id: &ServiceId, signals: &[&Signal], now: Timestamp) -> Markup {
                         }
                     }
                 }
-                (left_out(sorted.len().saturating_sub(SIGNALS_MAX), &format!("meshctl why {id}")))
+                (omitted(sorted.len().saturating_sub(SIGNALS_MAX), &format!("meshctl why {id}")))
             }
         }
     }

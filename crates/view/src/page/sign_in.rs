@@ -1,22 +1,22 @@
 //! The pages for a visitor who is not signed in, or who requested a page that does not exist.
 
 use maud::html;
-use mesh_core::auth::Role;
+use mesh_core::auth::AccessRole;
 
-use super::{command, document, words};
+use super::{command, document, inline_code};
 
 /// Metadata of `MakeWebLink` that asks for a link with the caller's role. A coordinator that does not know it makes a
 /// viewer's link.
-pub const LINK_ACTS: &str = "mesh-link-acts";
+pub const LINK_ALLOWS_ACTIONS: &str = "mesh-link-acts";
 
 /// Asks for a button to be pressed: a program that only looks at the link does not use it up.
-pub fn enter(mesh: &str, person: &str, role: Role, token: &str) -> String {
+pub fn sign_in_page(mesh: &str, person: &str, role: AccessRole, token: &str) -> String {
     let body = html! {
         main.alone-page {
             h1 { "mesh " (mesh) }
             p {
                 "This link signs you in as " b { (person) } ", once. "
-                @if role == Role::Viewer { "You can look at everything and change nothing." }
+                @if role == AccessRole::Viewer { "You can look at everything and change nothing." }
                 @else { "For one hour you can act with the role " b { (role) } ". After that you can only look." }
             }
             form method="post" action="/enter" {
@@ -43,7 +43,7 @@ pub fn signed_out(mesh: &str, reason: &str) -> String {
 
 pub fn failed(mesh: &str, reason: &str) -> String {
     let body = html! {
-        main.alone-page { h1 { "mesh " (mesh) } p { (words(reason)) } p { a href="/" { "What the mesh does now" } } }
+        main.alone-page { h1 { "mesh " (mesh) } p { (inline_code(reason)) } p { a href="/" { "What the mesh does now" } } }
     };
     document(&format!("mesh {mesh}"), false, &body)
 }

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 
 use mesh_proto::v1;
 
-use super::View;
-use crate::mark::Mark;
+use super::MeshStatus;
+use crate::indicator::Indicator;
 
 /// A coordinator that lives has answered a heartbeat within this time.
-const HEARD_WITHIN_MS: u64 = 5_000;
+const HEARTBEAT_TIMEOUT_MS: u64 = 5_000;
 
-pub type Marks<'v> = BTreeMap<&'v str, Mark>;
+pub type ServiceIndicators<'v> = BTreeMap<&'v str, Indicator>;
 
-pub fn marks(view: &View) -> Marks<'_> {
-    view.service_views().map(|it| (it.id.as_str(), it.mark())).collect()
+pub fn indicators(view: &MeshStatus) -> ServiceIndicators<'_> {
+    view.service_views().map(|service| (service.id.as_str(), service.indicator())).collect()
 }
 
 /// The answer to "is everything all right?", also of `meshctl top`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Headline {
-    pub mark: Mark,
+    pub indicator: Indicator,
     pub text: String,
     pub notes: Vec<String>,
     /// Agents and coordinators that are not as they should be.
@@ -27,44 +27,50 @@ pub struct Headline {
 }
 
 impl Headline {
-    pub fn new(view: &View, is_confirmed: bool, marks: &Marks<'_>) -> Self {
-        let of = |wanted: Mark| marks.iter().filter(|(_, mark)| **mark == wanted).map(|(id, _)| *id).collect();
-        let (bad, busy): (Vec<&str>, Vec<&str>) = (of(Mark::Bad), of(Mark::Busy));
-        let (watched, unknown): (Vec<&str>, Vec<&str>) = (of(Mark::Watch), of(Mark::Unknown));
-        let gone = view.agents.iter().filter(|agent| !agent.connected).count();
-        let silent = view.membership.members.iter().filter(|member| is_silent(member)).count();
-        let differing = view.membership.members.iter().filter(|member| member.state_differs).count();
-        let unhealthy = gone + silent + differing;
-        let (mark, text) = match (bad.as_slice(), busy.as_slice()) {
-            ([one], _) => (Mark::Bad, format!("{one} needs you")),
-            ([_, _, ..], _) => (Mark::Bad, format!("{} services need you", bad.len())),
-            _ if view.services.is_empty() => (Mark::Unknown, "No service is watched yet".to_owned()),
-            // Without a quorum no run goes on, whatever this coordinator last heard.
-            _ if !is_confirmed => (Mark::Unknown, "Not known whether all is well".to_owned()),
-            ([], [one]) => (Mark::Busy, format!("The mesh is working on {one}")),
-            ([], [_, _, ..]) => (Mark::Busy, format!("The mesh is working on {} services", busy.len())),
-            ([], []) if !unknown.is_empty() => (Mark::Unknown, "Not known whether all is well".to_owned()),
-            ([], []) if watched.is_empty() && unhealthy == 0 => (Mark::Good, "Everything is all right".to_owned()),
-            ([], []) => (Mark::Watch, "No service needs you".to_owned()),
+    pub fn new(view: &MeshStatus, is_confirmed: bool, indicators: &ServiceIndicators<'_>) -> Self {
+        let services_with = |filter: Indicator| {
+            indicators.iter().filter(|(_, indicator)| **indicator == filter).map(|(id, _)| *id).collect()
         };
-        let count = |count: usize, one: &str, many: &str| match count {
+        let (critical, in_progress): (Vec<&str>, Vec<&str>) =
+            (services_with(Indicator::Critical), services_with(Indicator::InProgress));
+        let (warning, unknown): (Vec<&str>, Vec<&str>) =
+            (services_with(Indicator::Warning), services_with(Indicator::Unknown));
+        let disconnected = view.agents.iter().filter(|agent| !agent.connected).count();
+        let unresponsive = view.membership.members.iter().filter(|member| is_unresponsive(member)).count();
+        let diverged = view.membership.members.iter().filter(|member| member.state_diverged).count();
+        let unhealthy = disconnected + unresponsive + diverged;
+        let (indicator, text) = match (critical.as_slice(), in_progress.as_slice()) {
+            ([singular], _) => (Indicator::Critical, format!("{singular} needs you")),
+            ([_, _, ..], _) => (Indicator::Critical, format!("{} services need you", critical.len())),
+            _ if view.services.is_empty() => (Indicator::Unknown, "No service is watched yet".to_owned()),
+            // Without a quorum no run goes on, whatever this coordinator last heard.
+            _ if !is_confirmed => (Indicator::Unknown, "Not known whether all is well".to_owned()),
+            ([], [singular]) => (Indicator::InProgress, format!("The mesh is working on {singular}")),
+            ([], [_, _, ..]) => {
+                (Indicator::InProgress, format!("The mesh is working on {} services", in_progress.len()))
+            }
+            ([], []) if !unknown.is_empty() => (Indicator::Unknown, "Not known whether all is well".to_owned()),
+            ([], []) if warning.is_empty() && unhealthy == 0 => (Indicator::Ok, "Everything is all right".to_owned()),
+            ([], []) => (Indicator::Warning, "No service needs you".to_owned()),
+        };
+        let count = |count: usize, singular: &str, plural: &str| match count {
             0 => None,
-            1 => Some(format!("1 {one}")),
-            count => Some(format!("{count} {many}")),
+            1 => Some(format!("1 {singular}")),
+            count => Some(format!("{count} {plural}")),
         };
         let notes = [
-            count(marks.len(), "service", "services"),
-            count(watched.len(), "has a region that is not healthy", "have a region that is not healthy"),
+            count(indicators.len(), "service", "services"),
+            count(warning.len(), "has a region that is not healthy", "have a region that is not healthy"),
             count(unknown.len(), "is not judged", "are not judged"),
-            count(gone, "agent is not connected", "agents are not connected"),
-            count(silent, "coordinator does not answer", "coordinators do not answer"),
-            count(differing, "coordinator holds a different state", "coordinators hold a different state"),
+            count(disconnected, "agent is not connected", "agents are not connected"),
+            count(unresponsive, "coordinator does not answer", "coordinators do not answer"),
+            count(diverged, "coordinator holds a different state", "coordinators hold a different state"),
         ];
-        Self { mark, text, notes: notes.into_iter().flatten().collect(), unhealthy }
+        Self { indicator, text, notes: notes.into_iter().flatten().collect(), unhealthy }
     }
 }
 
 /// Whether a member has missed its heartbeats. Only the leader has this information.
-pub fn is_silent(member: &v1::Member) -> bool {
-    member.last_heard_ms_ago.is_some_and(|ms| ms > HEARD_WITHIN_MS)
+pub fn is_unresponsive(member: &v1::Member) -> bool {
+    member.last_seen_ms_ago.is_some_and(|ms| ms > HEARTBEAT_TIMEOUT_MS)
 }

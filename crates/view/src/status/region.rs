@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::health::Verdict;
+use mesh_core::health::HealthStatus;
 
-use super::{View, is_silent};
-use crate::mark::Mark;
+use super::{MeshStatus, is_unresponsive};
+use crate::indicator::Indicator;
 
 #[derive(Default)]
 pub struct RegionView<'v> {
     pub active: Vec<&'v str>,
-    pub standing_by: usize,
+    pub standby_count: usize,
     pub down: Vec<&'v str>,
     pub suspect: Vec<&'v str>,
     pub is_unknown: bool,
@@ -20,18 +20,18 @@ pub struct RegionView<'v> {
 }
 
 impl<'v> RegionView<'v> {
-    pub fn all(view: &'v View) -> BTreeMap<&'v str, Self> {
+    pub fn all(view: &'v MeshStatus) -> BTreeMap<&'v str, Self> {
         let mut regions: BTreeMap<&str, Self> = BTreeMap::new();
-        for it in view.service_views() {
-            regions.entry(it.service.active.as_str()).or_default().active.push(it.id.as_str());
-            for name in it.service.manifest.regions.keys() {
+        for service_view in view.service_views() {
+            regions.entry(service_view.service.active.as_str()).or_default().active.push(service_view.id.as_str());
+            for name in service_view.service.manifest.regions.keys() {
                 let region = regions.entry(name.as_str()).or_default();
-                region.standing_by += usize::from(*name != it.service.active);
-                match it.health(name).map(|health| health.verdict) {
-                    Some(Verdict::Down) => region.down.push(it.id.as_str()),
-                    Some(Verdict::Suspect) => region.suspect.push(it.id.as_str()),
-                    Some(Verdict::Unknown) | None => region.is_unknown = true,
-                    Some(Verdict::Healthy) => {}
+                region.standby_count += usize::from(*name != service_view.service.active);
+                match service_view.health(name).map(|health| health.health) {
+                    Some(HealthStatus::Down) => region.down.push(service_view.id.as_str()),
+                    Some(HealthStatus::Suspect) => region.suspect.push(service_view.id.as_str()),
+                    Some(HealthStatus::Unknown) | None => region.is_unknown = true,
+                    Some(HealthStatus::Healthy) => {}
                 }
             }
         }
@@ -41,7 +41,7 @@ impl<'v> RegionView<'v> {
             region.agents_missing += usize::from(!agent.connected);
         }
         for member in &view.membership.members {
-            let state = match (member.id == view.membership.leader, is_silent(member)) {
+            let state = match (member.id == view.membership.leader, is_unresponsive(member)) {
                 (true, _) => "coordinator (leads)",
                 (false, true) => "its coordinator does not answer",
                 (false, false) => "coordinator",
@@ -51,15 +51,15 @@ impl<'v> RegionView<'v> {
         regions
     }
 
-    pub fn mark(&self) -> Mark {
+    pub fn indicator(&self) -> Indicator {
         if !self.down.is_empty() {
-            Mark::Bad
+            Indicator::Critical
         } else if !self.suspect.is_empty() || self.agents_missing > 0 {
-            Mark::Watch
+            Indicator::Warning
         } else if self.is_unknown {
-            Mark::Unknown
+            Indicator::Unknown
         } else {
-            Mark::Good
+            Indicator::Ok
         }
     }
 }

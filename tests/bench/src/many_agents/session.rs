@@ -21,42 +21,42 @@ use v1::to_agent::Message as Hear;
 pub const SERVICE: &str = "bench";
 pub const CHECK: &str = "app";
 /// The region that fails.
-pub const ABOUT: &str = "us-east-1";
-pub const ELSEWHERE: &str = "us-west-2";
+pub const FAILING_REGION: &str = "us-east-1";
+pub const HEALTHY_REGION: &str = "us-west-2";
 /// Between two probes of the second: the fourth failure completes it, whatever the timers' jitter.
 pub const SUSTAINED: Duration = Duration::from_millis(2500);
 
-const TOLD_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const OUTBOUND: usize = 16;
 
 /// What happens to the service, and what the agents told of it.
-pub struct Scene {
+pub struct Scenario {
     failing: Mutex<Option<Instant>>,
     /// Agents outside the failing region.
     pub outside: AtomicU64,
     /// When they told of a failure that had lasted.
-    ripe: Mutex<Vec<Instant>>,
+    sustained_at: Mutex<Vec<Instant>>,
     pongs: Mutex<Vec<Duration>>,
     started: (Instant, SystemTime),
 }
 
-impl Default for Scene {
+impl Default for Scenario {
     fn default() -> Self {
         Self {
             failing: Mutex::default(),
             outside: AtomicU64::new(0),
-            ripe: Mutex::default(),
+            sustained_at: Mutex::default(),
             pongs: Mutex::default(),
             started: (Instant::now(), SystemTime::now()),
         }
     }
 }
 
-impl Scene {
+impl Scenario {
     /// The check fails from now on. Times since the Unix epoch.
     pub fn fail(&self) -> Duration {
         let now = Instant::now();
-        lock(&self.ripe).clear();
+        lock(&self.sustained_at).clear();
         *lock(&self.failing) = Some(now);
         self.unix(now)
     }
@@ -66,11 +66,11 @@ impl Scene {
     }
 
     /// When the observer told that completes the majority.
-    pub fn floor(&self) -> Option<Duration> {
-        let mut ripe = lock(&self.ripe).clone();
-        ripe.sort_unstable();
+    pub fn quorum_at(&self) -> Option<Duration> {
+        let mut sustained_at = lock(&self.sustained_at).clone();
+        sustained_at.sort_unstable();
         let needed = usize::try_from(self.outside.load(Ordering::Relaxed) / 2).ok()?.max(1);
-        ripe.get(needed).map(|at| self.unix(*at))
+        sustained_at.get(needed).map(|at| self.unix(*at))
     }
 
     pub fn take_pongs(&self) -> Vec<Duration> {
@@ -92,106 +92,106 @@ pub struct Agent {
 }
 
 /// What an agent is answered.
-pub enum Opened<'a> {
+pub enum OpenOutcome<'a> {
     Welcome(Box<Session<'a>>),
     /// The leader, if it is known.
-    Elsewhere(Option<String>),
+    NotLeader(Option<String>),
 }
 
 /// How a session ended that no error did.
-pub enum Ended {
-    Elsewhere(Option<String>),
+pub enum SessionEnd {
+    NotLeader(Option<String>),
 }
 
 /// A session that was welcomed.
 pub struct Session<'a> {
     agent: &'a Agent,
-    say: mpsc::Sender<v1::FromAgent>,
-    heard: Streaming<v1::ToAgent>,
+    outbound: mpsc::Sender<v1::FromAgent>,
+    inbound: Streaming<v1::ToAgent>,
 }
 
 impl<'a> Session<'a> {
-    pub async fn open(agent: &'a Agent, address: &str) -> anyhow::Result<Opened<'a>> {
+    pub async fn open(agent: &'a Agent, address: &str) -> anyhow::Result<OpenOutcome<'a>> {
         let channel = grpc::connect(address, &agent.identities)?;
-        let (say, messages) = mpsc::channel(OUTBOUND);
+        let (outbound, messages) = mpsc::channel(OUTBOUND);
         let hello = Say::Hello(v1::Hello {
             agent: agent.name.clone(),
             region: agent.region.clone(),
             version: "bench".to_owned(),
             ..Default::default()
         });
-        say.send(v1::FromAgent { message: Some(hello) }).await?;
-        let heard = AgentSessionClient::new(channel).open(ReceiverStream::new(messages)).await?.into_inner();
-        let mut session = Self { agent, say, heard };
-        match session.heard.message().await?.and_then(|message| message.message) {
-            Some(Hear::Welcome(_)) => Ok(Opened::Welcome(Box::new(session))),
-            Some(Hear::NotLeader(told)) => Ok(Opened::Elsewhere(told.leader)),
+        outbound.send(v1::FromAgent { message: Some(hello) }).await?;
+        let inbound = AgentSessionClient::new(channel).open(ReceiverStream::new(messages)).await?.into_inner();
+        let mut session = Self { agent, outbound, inbound };
+        match session.inbound.message().await?.and_then(|message| message.message) {
+            Some(Hear::Welcome(_)) => Ok(OpenOutcome::Welcome(Box::new(session))),
+            Some(Hear::NotLeader(redirect)) => Ok(OpenOutcome::NotLeader(redirect.leader)),
             other => bail!("{other:?} instead of a welcome"),
         }
     }
 
     /// Until the session ends.
-    pub async fn run(mut self, scene: &Scene) -> anyhow::Result<Ended> {
-        let mut ticks = interval_at(tokio::time::Instant::now() + self.agent.phase, TOLD_EVERY);
+    pub async fn run(mut self, scenario: &Scenario) -> anyhow::Result<SessionEnd> {
+        let mut ticks = interval_at(tokio::time::Instant::now() + self.agent.phase, REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut nonce, mut pinged) = (0, BTreeMap::new());
-        let mut row = None;
+        let mut failing_since = None;
         loop {
             tokio::select! {
-                heard = self.heard.message() => match heard?.context("the coordinator ended it")?.message {
+                received = self.inbound.message() => match received?.context("the coordinator ended it")?.message {
                     Some(Hear::Pong(pong)) => if let Some(at) = pinged.remove(&pong.nonce) {
                         pinged.retain(|nonce, _| *nonce > pong.nonce);
                         lock(&scene.pongs).push(Instant::now().saturating_duration_since(at));
                     },
-                    Some(Hear::NotLeader(told)) => return Ok(Ended::Elsewhere(told.leader)),
+                    Some(Hear::NotLeader(redirect)) => return Ok(SessionEnd::NotLeader(redirect.leader)),
                     _ => {}
                 },
                 _ = ticks.tick() => {
                     nonce += 1;
                     let now = Instant::now();
                     pinged.insert(nonce, now);
-                    let self_report = Some(v1::SelfReport { timer_slip_ms: 0, peers: 2, peers_dead: 0 });
-                    self.say(Say::Ping(v1::Ping { nonce, self_report, ..Default::default() })).await?;
-                    row = lock(&scene.failing).map(|_| row.unwrap_or(now));
-                    self.say(Say::Signals(self.signals(row.map(|since| now.saturating_duration_since(since))))).await?;
-                    scene.note(self.agent, row, now);
+                    let self_report = Some(v1::SelfReport { timer_delay_ms: 0, peers: 2, peers_dead: 0 });
+                    self.send(Say::Ping(v1::Ping { nonce, self_report, ..Default::default() })).await?;
+                    failing_since = lock(&scene.failing).map(|_| failing_since.unwrap_or(now));
+                    self.send(Say::Signals(self.signals(failing_since.map(|since| now.saturating_duration_since(since))))).await?;
+                    scene.record(self.agent, failing_since, now);
                 }
             }
         }
     }
 
-    async fn say(&self, message: Say) -> anyhow::Result<()> {
-        Ok(self.say.send(v1::FromAgent { message: Some(message) }).await?)
+    async fn send(&self, message: Say) -> anyhow::Result<()> {
+        Ok(self.outbound.send(v1::FromAgent { message: Some(message) }).await?)
     }
 
     fn signals(&self, fails_for: Option<Duration>) -> v1::Signals {
-        let signal = |about: &str, reading, failing_for_ms| v1::Signal {
+        let signal = |region: &str, reading, failing_for_ms| v1::Signal {
             observer: self.agent.name.clone(),
             observer_region: self.agent.region.clone(),
             service: SERVICE.to_owned(),
-            region: about.to_owned(),
+            region: region.to_owned(),
             subject: CHECK.to_owned(),
             reading: Some(reading),
             at: 1,
             failing_for_ms,
             ..Default::default()
         };
-        let lasting = fails_for.map(|lasting| u64::try_from(lasting.as_millis()).unwrap_or(u64::MAX));
+        let duration = fails_for.map(|duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
         let failing = |_| Reading::Failing(v1::Failing { reason: "no answer".to_owned(), since: 1 });
-        let about = signal(ABOUT, lasting.map_or(Reading::PassingMs(5), failing), lasting);
-        v1::Signals { signals: vec![about, signal(ELSEWHERE, Reading::PassingMs(5), None)] }
+        let failing_signal = signal(FAILING_REGION, duration.map_or(Reading::PassingMs(5), failing), duration);
+        v1::Signals { signals: vec![failing_signal, signal(HEALTHY_REGION, Reading::PassingMs(5), None)] }
     }
 }
 
-impl Scene {
-    fn note(&self, agent: &Agent, row: Option<Instant>, now: Instant) {
-        let lasted = |since: Instant| {
-            let lasting = now.saturating_duration_since(since);
+impl Scenario {
+    fn record(&self, agent: &Agent, failing_since: Option<Instant>, now: Instant) {
+        let is_sustained = |since: Instant| {
+            let duration = now.saturating_duration_since(since);
             // The first time.
-            lasting >= SUSTAINED && lasting < SUSTAINED + TOLD_EVERY
+            duration >= SUSTAINED && duration < SUSTAINED + REPORT_INTERVAL
         };
-        if agent.region != ABOUT && row.is_some_and(lasted) {
-            lock(&self.ripe).push(now);
+        if agent.region != FAILING_REGION && failing_since.is_some_and(is_sustained) {
+            lock(&self.sustained_at).push(now);
         }
     }
 }

@@ -7,7 +7,7 @@ use super::{metric, page};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
-use rule::Rule;
+use rule::AlarmRule;
 
 const ALARMS_MAX: usize = 5_000;
 const NAMES_MAX: usize = 100;
@@ -21,16 +21,16 @@ pub struct Alarm {
     pub reason: String,
     pub updated_ms: u64,
     evaluated_ms: u64,
-    rule: Rule,
+    rule: AlarmRule,
 }
 
 /// A new alarm has seen no data yet; one that is put again keeps its state.
 pub fn put(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let known = ["AlarmName", "AlarmDescription", "ActionsEnabled", "MetricName", "Namespace", "Statistic", "Unit"];
+    let supported = ["AlarmName", "AlarmDescription", "ActionsEnabled", "MetricName", "Namespace", "Statistic", "Unit"];
     let more = ["Dimensions", "Period", "EvaluationPeriods", "DatapointsToAlarm", "Threshold", "ComparisonOperator"];
-    super::allow(input, &[&known[..], &more, &["TreatMissingData"]].concat())?;
-    let name = input.need("AlarmName")?;
-    let rule = Rule::read(region, input)?;
+    super::check_supported(input, &[&supported[..], &more, &["TreatMissingData"]].concat())?;
+    let name = input.required("AlarmName")?;
+    let rule = AlarmRule::read(region, input)?;
     let now_ms = world.now_ms;
     let key = (region.to_owned(), name);
     let alarms = &mut world.cloudwatch.alarms;
@@ -56,28 +56,29 @@ pub fn put(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErr
 pub fn evaluate(world: &mut World) {
     let (now_ms, every_ms) = (world.now_ms, world.settings.alarm_evaluation_ms);
     let due = |alarm: &Alarm| alarm.evaluated_ms.saturating_add(every_ms) <= now_ms;
-    let mut judged = Vec::new();
+    let mut evaluations = Vec::new();
     for (key, alarm) in world.cloudwatch.alarms.iter().filter(|(_, alarm)| due(alarm)) {
         if world.is_alive(&key.0) {
-            let values = alarm.rule.seen(world);
-            judged.push((key.clone(), alarm.rule.judge(&values), values));
+            let values = alarm.rule.recent_values(world);
+            evaluations.push((key.clone(), alarm.rule.evaluate(&values), values));
         }
     }
-    for (key, state, values) in judged {
+    for (key, state, values) in evaluations {
         let Some(alarm) = world.cloudwatch.alarms.get_mut(&key) else { continue };
         alarm.evaluated_ms = now_ms;
         let Some(state) = state.filter(|state| *state != alarm.state) else { continue };
-        let shown = values.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let rendered = values.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let (count, threshold) = (values.len(), alarm.rule.threshold);
-        alarm.reason = format!("Threshold Crossed: {count} datapoints [{shown}] against the threshold ({threshold}).");
+        alarm.reason =
+            format!("Threshold Crossed: {count} datapoints [{rendered}] against the threshold ({threshold}).");
         alarm.updated_ms = now_ms;
         state.clone_into(&mut alarm.state);
     }
 }
 
 pub fn describe(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let known = ["AlarmNames", "AlarmNamePrefix", "AlarmTypes", "StateValue", "MaxRecords", "NextToken"];
-    super::allow(input, &known)?;
+    let supported = ["AlarmNames", "AlarmNamePrefix", "AlarmTypes", "StateValue", "MaxRecords", "NextToken"];
+    super::check_supported(input, &supported)?;
     let (names, prefix, state) = (input.str_list("AlarmNames"), input.str("AlarmNamePrefix"), input.str("StateValue"));
     if prefix.is_some() && !names.is_empty() {
         let text = "AlarmNamePrefix and AlarmNames cannot be specified together.";
@@ -94,17 +95,21 @@ pub fn describe(world: &World, region: &str, input: &Node) -> Result<Node, ApiEr
     if !(1..=PAGE_MAX).contains(&size) {
         return Err(invalid(format!("MaxRecords must be between 1 and {PAGE_MAX}")));
     }
-    let wanted = |name: &str, alarm: &Alarm| {
-        (types.is_empty() || types.iter().any(|one| one == "MetricAlarm"))
-            && (names.is_empty() || names.iter().any(|one| one == name))
+    let is_requested = |name: &str, alarm: &Alarm| {
+        (types.is_empty() || types.iter().any(|item| item == "MetricAlarm"))
+            && (names.is_empty() || names.iter().any(|item| item == name))
             && prefix.as_ref().is_none_or(|prefix| name.starts_with(prefix.as_str()))
             && state.as_ref().is_none_or(|state| *state == alarm.state)
     };
-    let here = world.cloudwatch.alarms.iter().filter(|((of, name), alarm)| of == region && wanted(name, alarm));
-    let (found, next) = page::cut(here.collect(), input, usize::try_from(size).unwrap_or(usize::MAX))?;
+    let in_region = world
+        .cloudwatch
+        .alarms
+        .iter()
+        .filter(|((alarm_region, name), alarm)| alarm_region == region && is_requested(name, alarm));
+    let (matching, next) = page::paginate(in_region.collect(), input, usize::try_from(size).unwrap_or(usize::MAX))?;
     let render = |((_, name), alarm): (&(String, String), &Alarm)| render(&world.account, region, name, alarm);
-    let found = Node::List("member", found.into_iter().map(render).collect());
-    Ok(Node::map().with("MetricAlarms", found).with_some("NextToken", next))
+    let matching = Node::List("member", matching.into_iter().map(render).collect());
+    Ok(Node::map().with("MetricAlarms", matching).with_some("NextToken", next))
 }
 
 fn render(account: &str, region: &str, name: &str, alarm: &Alarm) -> Node {
@@ -132,8 +137,9 @@ fn render(account: &str, region: &str, name: &str, alarm: &Alarm) -> Node {
 
 /// Until the next evaluation.
 pub fn set_state(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    super::allow(input, &["AlarmName", "StateValue", "StateReason"])?;
-    let (name, state, reason) = (input.need("AlarmName")?, input.need("StateValue")?, input.need("StateReason")?);
+    super::check_supported(input, &["AlarmName", "StateValue", "StateReason"])?;
+    let (name, state, reason) =
+        (input.required("AlarmName")?, input.required("StateValue")?, input.required("StateReason")?);
     if !STATES.contains(&state.as_str()) {
         return Err(invalid(format!("{state} is no state of an alarm")));
     }
@@ -145,7 +151,7 @@ pub fn set_state(world: &mut World, region: &str, input: &Node) -> Result<Node, 
 
 /// All of them or none.
 pub fn delete(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    super::allow(input, &["AlarmNames"])?;
+    super::check_supported(input, &["AlarmNames"])?;
     let names = input.str_list("AlarmNames");
     if names.is_empty() || names.len() > NAMES_MAX {
         return Err(invalid("AlarmNames must hold 1 to 100 names"));

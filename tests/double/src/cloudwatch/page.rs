@@ -9,7 +9,7 @@ pub fn start(input: &Node) -> Result<usize, ApiError> {
     }
 }
 
-pub fn cut<T>(all: Vec<T>, input: &Node, size: usize) -> Result<(Vec<T>, Option<String>), ApiError> {
+pub fn paginate<T>(all: Vec<T>, input: &Node, size: usize) -> Result<(Vec<T>, Option<String>), ApiError> {
     let start = start(input)?;
     let end = start.saturating_add(size);
     let next = (end < all.len()).then(|| end.to_string());

@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::{Answer, bad};
+use super::{ControlResult, bad};
 use crate::double::Double;
-use crate::eks::nodegroup::{self, Order};
+use crate::eks::nodegroup::{self, NodeGroupPatch};
 use crate::eks::{Cluster, ClusterKey};
 use crate::kubernetes::access::Access;
 use crate::kubernetes::workload::quota::{self, Quota};
-use crate::kubernetes::workload::{Counts, counts};
+use crate::kubernetes::workload::{PodCounts, counts};
 use crate::world::World;
 use crate::{iam, kafka};
 
-pub fn order_node_group(double: &Double, region: &str, cluster: &str, group: &str, body: &[u8]) -> Answer {
-    let order: Order = serde_json::from_slice(body).map_err(bad)?;
+pub fn patch_node_group(double: &Double, region: &str, cluster: &str, group: &str, body: &[u8]) -> ControlResult {
+    let patch: NodeGroupPatch = serde_json::from_slice(body).map_err(bad)?;
     let key = ClusterKey { region: region.to_owned(), name: cluster.to_owned() };
-    double.world(|world| nodegroup::order(world, &key, group, order)).map_err(bad)?;
+    double.world(|world| nodegroup::patch(world, &key, group, patch)).map_err(bad)?;
     Ok(json!({ "node_group": format!("{key}/{group}") }))
 }
 
 /// What callers may do in a cluster, by name, as in the world file; null lets all of them edit.
-pub fn set_access(double: &Double, region: &str, cluster: &str, body: &[u8]) -> Answer {
+pub fn set_access(double: &Double, region: &str, cluster: &str, body: &[u8]) -> ControlResult {
     let access: Option<BTreeMap<String, Access>> = serde_json::from_slice(body).map_err(bad)?;
     let key = ClusterKey { region: region.to_owned(), name: cluster.to_owned() };
     double.world(|world| {
@@ -33,10 +33,10 @@ pub fn set_access(double: &Double, region: &str, cluster: &str, body: &[u8]) -> 
 }
 
 /// `pods_max` or `cpu_milli_max` of a namespace; -1 takes the quota away.
-pub fn set_quota(double: &Double, region: &str, cluster: &str, namespace: &str, body: &[u8]) -> Answer {
+pub fn set_quota(double: &Double, region: &str, cluster: &str, namespace: &str, body: &[u8]) -> ControlResult {
     let body: Value = serde_json::from_slice(body).map_err(bad)?;
-    let given = |name: &str| body.get(name).and_then(Value::as_i64);
-    let quota = match (given("pods_max"), given("cpu_milli_max")) {
+    let provided = |name: &str| body.get(name).and_then(Value::as_i64);
+    let quota = match (provided("pods_max"), provided("cpu_milli_max")) {
         (Some(pods), None) => usize::try_from(pods).ok().map(Quota::Pods),
         (None, Some(milli)) => usize::try_from(milli).ok().map(Quota::CpuMilli),
         _ => return Err(bad("the body needs pods_max or cpu_milli_max")),
@@ -46,7 +46,7 @@ pub fn set_quota(double: &Double, region: &str, cluster: &str, namespace: &str, 
     Ok(json!({ "namespace": format!("{key}/{namespace}"), "hard": quota.map(Quota::hard) }))
 }
 
-pub fn set_msk_state(double: &Double, region: &str, name: &str, body: &[u8]) -> Answer {
+pub fn set_msk_state(double: &Double, region: &str, name: &str, body: &[u8]) -> ControlResult {
     let body: Value = serde_json::from_slice(body).map_err(bad)?;
     let state = body.get("state").and_then(Value::as_str).ok_or_else(|| bad("the body needs state"))?;
     double.world(|world| kafka::set_state(world, region, name, state)).map_err(bad)?;
@@ -54,7 +54,7 @@ pub fn set_msk_state(double: &Double, region: &str, name: &str, body: &[u8]) -> 
 }
 
 /// Of all keys with that name; null takes the policy away.
-pub fn set_policy(double: &Double, name: &str, body: &[u8]) -> Answer {
+pub fn set_policy(double: &Double, name: &str, body: &[u8]) -> ControlResult {
     let document: Value = serde_json::from_slice(body).map_err(bad)?;
     let policy = if document.is_null() {
         None
@@ -73,10 +73,10 @@ pub fn set_policy(double: &Double, name: &str, body: &[u8]) -> Answer {
 }
 
 pub fn eks(world: &World) -> Value {
-    world.eks.clusters.iter().map(|(key, cluster)| one_cluster(key, cluster)).collect()
+    world.eks.clusters.iter().map(|(key, cluster)| render_cluster(key, cluster)).collect()
 }
 
-fn one_cluster(key: &ClusterKey, cluster: &Cluster) -> Value {
+fn render_cluster(key: &ClusterKey, cluster: &Cluster) -> Value {
     let groups: Vec<Value> = cluster
         .groups
         .iter()
@@ -99,7 +99,7 @@ fn one_cluster(key: &ClusterKey, cluster: &Cluster) -> Value {
         .iter()
         .flat_map(|(namespace, all)| all.iter().map(move |(name, deployment)| (namespace, name, deployment)))
         .map(|(namespace, name, deployment)| {
-            let Counts { all, ready } = counts(cluster, namespace, name);
+            let PodCounts { all, ready } = counts(cluster, namespace, name);
             json!({
                 "namespace": namespace,
                 "name": name,
@@ -116,7 +116,7 @@ fn one_cluster(key: &ClusterKey, cluster: &Cluster) -> Value {
 }
 
 pub fn ecs(world: &World) -> Value {
-    let one = world.ecs.services.iter().map(|(key, service)| {
+    let entries = world.ecs.services.iter().map(|(key, service)| {
         json!({
             "region": key.region,
             "cluster": key.cluster,
@@ -126,12 +126,12 @@ pub fn ecs(world: &World) -> Value {
             "pending": service.pending(),
         })
     });
-    one.collect()
+    entries.collect()
 }
 
 pub fn apis(world: &World) -> Value {
     let each = world.apigateway.apis.iter().flat_map(|(key, api)| api.stages.iter().map(move |stage| (key, stage)));
-    let one = each.map(|((region, id), (name, stage))| {
+    let entries = each.map(|((region, id), (name, stage))| {
         json!({
             "region": region,
             "api": id,
@@ -141,12 +141,12 @@ pub fn apis(world: &World) -> Value {
             "variables": stage.variables,
         })
     });
-    one.collect()
+    entries.collect()
 }
 
 pub fn msk(world: &World) -> Value {
-    let one = world.kafka.clusters.iter().map(
+    let entries = world.kafka.clusters.iter().map(
         |cluster| json!({ "region": cluster.region, "name": cluster.name, "arn": cluster.arn, "state": cluster.state }),
     );
-    one.collect()
+    entries.collect()
 }

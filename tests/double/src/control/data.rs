@@ -7,41 +7,41 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Answer, bad};
+use super::{ControlResult, bad};
 use crate::double::Double;
-use crate::dynamodb::item::{Stored, Version as Written};
+use crate::dynamodb::item::{ItemVersion as Written, StoredItem};
 use crate::dynamodb::key as table_key;
 use crate::dynamodb::value::{Item, Value as Attribute};
-use crate::s3::{Object, Version};
+use crate::s3::{Object, ObjectVersion};
 use crate::wire::digest;
 use crate::world::World;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Keys that a comparison names.
-const NAMED_MAX: usize = 20;
+const LISTED_KEYS_MAX: usize = 20;
 
 /// How many, and how large each of them about is.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Fill {
+pub struct FillSpec {
     pub count: usize,
     pub bytes: usize,
 }
 
-pub fn table(double: &Double, region: &str, name: &str, body: &[u8]) -> Answer {
-    let fill: Fill = serde_json::from_slice(body).map_err(bad)?;
+pub fn table(double: &Double, region: &str, name: &str, body: &[u8]) -> ControlResult {
+    let fill: FillSpec = serde_json::from_slice(body).map_err(bad)?;
     let filled = double.world(|world| fill_table(world, region, name, fill));
-    filled.map(|()| json!({ "items": fill.count })).map_err(|why| (StatusCode::NOT_FOUND, why))
+    filled.map(|()| json!({ "items": fill.count })).map_err(|reason| (StatusCode::NOT_FOUND, reason))
 }
 
-pub fn bucket(double: &Double, name: &str, body: &[u8]) -> Answer {
-    let fill: Fill = serde_json::from_slice(body).map_err(bad)?;
+pub fn bucket(double: &Double, name: &str, body: &[u8]) -> ControlResult {
+    let fill: FillSpec = serde_json::from_slice(body).map_err(bad)?;
     let filled = double.world(|world| fill_bucket(world, name, fill));
-    filled.map(|()| json!({ "objects": fill.count })).map_err(|why| (StatusCode::NOT_FOUND, why))
+    filled.map(|()| json!({ "objects": fill.count })).map_err(|reason| (StatusCode::NOT_FOUND, reason))
 }
 
 /// Items `item-0` and so on, with attributes of several kinds. They are older than what a stream keeps.
-pub fn fill_table(world: &mut World, region: &str, name: &str, fill: Fill) -> Result<(), String> {
+pub fn fill_table(world: &mut World, region: &str, name: &str, fill: FillSpec) -> Result<(), String> {
     let at_ms = world.now_ms.saturating_sub(DAY_MS);
     for at in 0..fill.count {
         let number = world.next_number();
@@ -57,7 +57,7 @@ pub fn fill_table(world: &mut World, region: &str, name: &str, fill: Fill) -> Re
         ]);
         item.insert(table.schema.hash.name.clone(), Attribute::Text(format!("item-{at}")));
         let key = table.schema.key_of(&item).map_err(|error| error.message)?;
-        table.items.insert(key, Stored { item: Some(item), version: Written { at_ms, number } });
+        table.items.insert(key, StoredItem { item: Some(item), version: Written { at_ms, number } });
     }
     // DescribeTable tells how many there are.
     world.dynamodb.table_mut(region, name).map_err(|error| error.message)?.count_now();
@@ -65,7 +65,7 @@ pub fn fill_table(world: &mut World, region: &str, name: &str, fill: Fill) -> Re
 }
 
 /// Objects `folder-0/object-0` and so on.
-pub fn fill_bucket(world: &mut World, name: &str, fill: Fill) -> Result<(), String> {
+pub fn fill_bucket(world: &mut World, name: &str, fill: FillSpec) -> Result<(), String> {
     let modified_ms = world.now_ms;
     let bucket = world.s3.buckets.get_mut(name).ok_or_else(|| format!("no bucket {name}"))?;
     for at in 0..fill.count {
@@ -79,43 +79,47 @@ pub fn fill_bucket(world: &mut World, name: &str, fill: Fill) -> Result<(), Stri
             storage_class: "STANDARD".to_owned(),
             kms_key: None,
         };
-        let version = Version { id: "null".to_owned(), modified_ms, object: Some(object) };
+        let version = ObjectVersion { id: "null".to_owned(), modified_ms, object: Some(object) };
         bucket.objects.insert(format!("folder-{}/object-{at}", at % 10), vec![version]);
     }
     Ok(())
 }
 
-pub fn compare_tables(double: &Double, name: &str, one: &str, other: &str) -> Answer {
-    let differing = double.world(|world| differing_items(world, name, one, other));
-    differing.map(|keys| json!({ "equal": keys.is_empty(), "keys": keys })).map_err(|why| (StatusCode::NOT_FOUND, why))
+pub fn compare_tables(double: &Double, name: &str, first: &str, other: &str) -> ControlResult {
+    let differing = double.world(|world| differing_items(world, name, first, other));
+    differing
+        .map(|keys| json!({ "equal": keys.is_empty(), "keys": keys }))
+        .map_err(|reason| (StatusCode::NOT_FOUND, reason))
 }
 
-pub fn compare_buckets(double: &Double, one: &str, other: &str) -> Answer {
-    let differing = double.world(|world| differing_objects(world, one, other));
-    differing.map(|keys| json!({ "equal": keys.is_empty(), "keys": keys })).map_err(|why| (StatusCode::NOT_FOUND, why))
+pub fn compare_buckets(double: &Double, first: &str, other: &str) -> ControlResult {
+    let differing = double.world(|world| differing_objects(world, first, other));
+    differing
+        .map(|keys| json!({ "equal": keys.is_empty(), "keys": keys }))
+        .map_err(|reason| (StatusCode::NOT_FOUND, reason))
 }
 
 /// Some keys of the items that are not the same in both regions; none if all are.
-pub fn differing_items(world: &World, name: &str, one: &str, other: &str) -> Result<Vec<String>, String> {
+pub fn differing_items(world: &World, name: &str, first: &str, other: &str) -> Result<Vec<String>, String> {
     let table =
         |region: &str| world.dynamodb.tables.get(&table_key(region, name)).ok_or_else(|| format!("no table {name}"));
-    let (one, other) = (table(one)?, table(other)?);
-    let lacking = one.live().filter(|(key, item)| other.get(key) != Some(*item)).map(|(key, _)| key);
-    let added = other.live().filter(|(key, _)| one.get(key).is_none()).map(|(key, _)| key);
-    Ok(lacking.chain(added).take(NAMED_MAX).map(|key| format!("{key:?}")).collect())
+    let (first, other) = (table(first)?, table(other)?);
+    let missing = first.live().filter(|(key, item)| other.get(key) != Some(*item)).map(|(key, _)| key);
+    let added = other.live().filter(|(key, _)| first.get(key).is_none()).map(|(key, _)| key);
+    Ok(missing.chain(added).take(LISTED_KEYS_MAX).map(|key| format!("{key:?}")).collect())
 }
 
 /// The same for objects, with their metadata and tags.
-pub fn differing_objects(world: &World, one: &str, other: &str) -> Result<Vec<String>, String> {
+pub fn differing_objects(world: &World, first: &str, other: &str) -> Result<Vec<String>, String> {
     let bucket = |name: &str| world.s3.buckets.get(name).ok_or_else(|| format!("no bucket {name}"));
-    let (one, other) = (bucket(one)?, bucket(other)?);
-    let what = |object: &Object| (object.content.clone(), object.metadata.clone(), object.tags.clone());
-    let keys: BTreeSet<&String> = one.objects.keys().chain(other.objects.keys()).collect();
+    let (first, other) = (bucket(first)?, bucket(other)?);
+    let contents = |object: &Object| (object.content.clone(), object.metadata.clone(), object.tags.clone());
+    let keys: BTreeSet<&String> = first.objects.keys().chain(other.objects.keys()).collect();
     let differs = |key: &&String| {
-        let [one, other] = [one, other].map(|bucket| bucket.current(key).map(|(_, object)| what(object)));
-        one != other
+        let [first, other] = [first, other].map(|bucket| bucket.current(key).map(|(_, object)| contents(object)));
+        first != other
     };
-    Ok(keys.into_iter().filter(differs).take(NAMED_MAX).cloned().collect())
+    Ok(keys.into_iter().filter(differs).take(LISTED_KEYS_MAX).cloned().collect())
 }
 
 /// `/_double/state`, of buckets.

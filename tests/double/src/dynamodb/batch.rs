@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::capacity::{self, Kind};
-use super::expression::{Context, Projection};
-use super::write::{Action, Write, plain};
-use super::{allow, invalid, key, no_collections, no_metrics, schema, value};
+use super::capacity::{self, CapacityKind};
+use super::expression::{ExpressionContext, Projection};
+use super::write::{Action, ItemWrite, unconditional};
+use super::{check_supported, invalid, key, no_collections, no_metrics, schema, value};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
@@ -14,28 +14,28 @@ const WRITES_MAX: usize = 25;
 const READS_MAX: usize = 100;
 
 pub fn write(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["RequestItems", "ReturnConsumedCapacity", "ReturnItemCollectionMetrics"])?;
+    check_supported(input, &["RequestItems", "ReturnConsumedCapacity", "ReturnItemCollectionMetrics"])?;
     no_collections(input)?;
     let tables = tables(input)?;
     let requests: Vec<(&str, &Node)> =
-        tables.iter().flat_map(|(table, node)| items(node).iter().map(move |one| (table.as_str(), one))).collect();
+        tables.iter().flat_map(|(table, node)| items(node).iter().map(move |entry| (table.as_str(), entry))).collect();
     if requests.is_empty() || requests.len() > WRITES_MAX || tables.iter().any(|(_, node)| items(node).is_empty()) {
         return Err(invalid(format!(
             "1 validation error detected: 'requestItems' failed to satisfy constraint: Member must have length less than or equal to {WRITES_MAX}, greater than or equal to 1"
         )));
     }
-    let mut writes: Vec<Write> = Vec::new();
-    let given: Vec<Node> = requests.iter().map(|(_, request)| (*request).clone()).collect();
+    let mut writes: Vec<ItemWrite> = Vec::new();
+    let provided: Vec<Node> = requests.iter().map(|(_, request)| (*request).clone()).collect();
     for (table, request) in requests {
         let Node::Map(entries) = request else { return Err(invalid("a write request is a structure")) };
         let write = match entries.as_slice() {
-            [(kind, what)] if kind == "PutRequest" => {
-                let item = what.get("Item").ok_or_else(|| invalid("PutRequest must hold an Item"))?;
-                plain(world, region, table, Action::Put(value::parse_item(item)?), item)?
+            [(kind, body)] if kind == "PutRequest" => {
+                let item = body.get("Item").ok_or_else(|| invalid("PutRequest must hold an Item"))?;
+                unconditional(world, region, table, Action::Put(value::parse_item(item)?), item)?
             }
-            [(kind, what)] if kind == "DeleteRequest" => {
-                let key = what.get("Key").ok_or_else(|| invalid("DeleteRequest must hold a Key"))?;
-                plain(world, region, table, Action::Delete, key)?
+            [(kind, body)] if kind == "DeleteRequest" => {
+                let key = body.get("Key").ok_or_else(|| invalid("DeleteRequest must hold a Key"))?;
+                unconditional(world, region, table, Action::Delete, key)?
             }
             _ => {
                 return Err(invalid(
@@ -55,8 +55,8 @@ pub fn write(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
     let mut used: BTreeMap<String, f64> = BTreeMap::new();
     let mut unprocessed: BTreeMap<String, Vec<Node>> = BTreeMap::new();
     let count = writes.len();
-    for (write, request) in writes.into_iter().zip(given) {
-        if !capacity::has_left(world, &write.table, Kind::Write)? {
+    for (write, request) in writes.into_iter().zip(provided) {
+        if !capacity::has_capacity(world, &write.table, CapacityKind::Write)? {
             unprocessed.entry(write.table.name).or_default().push(request);
             continue;
         }
@@ -66,42 +66,47 @@ pub fn write(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
     }
     if unprocessed.values().map(Vec::len).sum::<usize>() == count {
         // None went through: that is an error, and no answer with everything in it.
-        return capacity::admit(world, &key(region, tables.first().map_or("", |(name, _)| name.as_str())), Kind::Write)
-            .map(|()| Node::map());
+        return capacity::admit(
+            world,
+            &key(region, tables.first().map_or("", |(name, _)| name.as_str())),
+            CapacityKind::Write,
+        )
+        .map(|()| Node::map());
     }
     let mut consumed = Vec::new();
     for (table, units) in &used {
-        consumed.extend(capacity::shown(input, table, *units)?);
+        consumed.extend(capacity::render(input, table, *units)?);
     }
     let unprocessed = unprocessed.into_iter().map(|(table, requests)| (table, Node::List("member", requests)));
-    let answer = Node::map().with("UnprocessedItems", Node::Map(unprocessed.collect()));
-    Ok(if consumed.is_empty() { answer } else { answer.with("ConsumedCapacity", Node::List("member", consumed)) })
+    let response = Node::map().with("UnprocessedItems", Node::Map(unprocessed.collect()));
+    Ok(if consumed.is_empty() { response } else { response.with("ConsumedCapacity", Node::List("member", consumed)) })
 }
 
 pub fn get(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["RequestItems", "ReturnConsumedCapacity"])?;
+    check_supported(input, &["RequestItems", "ReturnConsumedCapacity"])?;
     no_metrics(input)?;
     let mut responses = Node::map();
     let mut count = 0;
     for (name, request) in tables(input)? {
-        allow(request, &["Keys", "ConsistentRead", "ProjectionExpression", "ExpressionAttributeNames"])?;
-        let mut context = Context::read(request)?;
+        check_supported(request, &["Keys", "ConsistentRead", "ProjectionExpression", "ExpressionAttributeNames"])?;
+        let mut context = ExpressionContext::read(request)?;
         let projection = request.str("ProjectionExpression");
         let projection = projection.map(|text| Projection::read(&text, &mut context)).transpose()?;
         context.finish()?;
         let table = world.dynamodb.open(region, name)?;
-        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+        let (mut matching, mut keys) = (Vec::new(), BTreeSet::new());
         for node in request.list("Keys") {
             count += 1;
             let key = table.schema.parse_key(node)?;
             if let Some(item) = table.get(&key) {
-                found.push(value::render(&projection.as_ref().map_or_else(|| item.clone(), |only| only.of(item))));
+                matching
+                    .push(value::render(&projection.as_ref().map_or_else(|| item.clone(), |paths| paths.apply(item))));
             }
-            if !seen.insert(key) {
+            if !keys.insert(key) {
                 return Err(invalid("Provided list of item keys contains duplicates"));
             }
         }
-        responses = responses.with(name, Node::List("member", found));
+        responses = responses.with(name, Node::List("member", matching));
     }
     if count == 0 || count > READS_MAX {
         return Err(invalid("Too many items requested for the BatchGetItem call"));

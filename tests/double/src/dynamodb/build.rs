@@ -2,8 +2,8 @@ use super::capacity::Meter;
 use super::item::{KeyPart, Schema};
 use super::key;
 use super::manage::stream_label;
-use super::stream::{Records, View};
-use super::table::{Billing, Count, Peer, Status, Table};
+use super::stream::{StreamViewType, TableStream};
+use super::table::{Billing, Count, Peer, Table, TableStatus};
 use crate::world::World;
 use crate::world::file::TableEntry;
 
@@ -16,7 +16,9 @@ pub fn add(world: &mut World, entry: &TableEntry) -> Result<(), String> {
     let schema = Schema { hash: part(&entry.hash_key), range: entry.range_key.as_ref().map(part) };
     let view = match &entry.stream {
         None => None,
-        Some(name) => Some(View::named(name).ok_or_else(|| format!("table {}: no stream is {name}", entry.table))?),
+        Some(name) => {
+            Some(StreamViewType::named(name).ok_or_else(|| format!("table {}: no stream is {name}", entry.table))?)
+        }
     };
     let billing = entry.capacity.map_or(Billing::OnDemand, |(reads, writes)| Billing::Provisioned { reads, writes });
     for region in &entry.regions {
@@ -26,17 +28,17 @@ pub fn add(world: &mut World, entry: &TableEntry) -> Result<(), String> {
             id: world.uuid(),
             schema: schema.clone(),
             billing,
-            status: Status::Active,
+            status: TableStatus::Active,
             created_ms: world.now_ms,
             stream: (entry.regions.len() > 1 || view.is_some()).then(|| stream_label(world.now_ms)),
-            records: Records::new(&world.settings, view.unwrap_or_default()),
+            records: TableStream::new(&world.settings, view.unwrap_or_default()),
             meter: Meter::default(),
-            peers: others.map(|other| (other.clone(), Peer::new(Status::Active))).collect(),
+            peers: others.map(|other| (other.clone(), Peer::new(TableStatus::Active))).collect(),
             strong: entry.strong,
             items: std::collections::BTreeMap::new(),
             count: Count::default(),
             sourced_ms: None,
-            expires_by: None,
+            ttl_attribute: None,
         };
         if world.dynamodb.tables.insert(table.key.clone(), table).is_some() {
             return Err(format!("table {}: twice in {region}", entry.table));

@@ -11,7 +11,7 @@ const READ_BYTES: usize = 4096;
 const WRITE_BYTES: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum CapacityKind {
     Read,
     Write,
 }
@@ -28,8 +28,8 @@ pub struct Meter {
 }
 
 /// Refuses where nothing is left. What is left may be less than the request costs, as on AWS.
-pub fn admit(world: &mut World, key: &TableKey, kind: Kind) -> Result<(), ApiError> {
-    if has_left(world, key, kind)? {
+pub fn admit(world: &mut World, key: &TableKey, kind: CapacityKind) -> Result<(), ApiError> {
+    if has_capacity(world, key, kind)? {
         return Ok(());
     }
     world.dynamodb.table_mut(&key.region, &key.name)?.meter.throttled += 1;
@@ -37,11 +37,11 @@ pub fn admit(world: &mut World, key: &TableKey, kind: Kind) -> Result<(), ApiErr
     Err(ApiError::bad("ProvisionedThroughputExceededException", text))
 }
 
-pub fn has_left(world: &mut World, key: &TableKey, kind: Kind) -> Result<bool, ApiError> {
+pub fn has_capacity(world: &mut World, key: &TableKey, kind: CapacityKind) -> Result<bool, ApiError> {
     let (now_ms, burst_s) = (world.now_ms, world.settings.dynamodb_burst_s.max(1));
     let table = world.dynamodb.table_mut(&key.region, &key.name)?;
     let Billing::Provisioned { reads, writes } = table.billing else { return Ok(true) };
-    let units = |a_second: i64| clock::millis_as_f64(u64::try_from(a_second).unwrap_or(0));
+    let units = |per_second: i64| clock::millis_as_f64(u64::try_from(per_second).unwrap_or(0));
     let (reads, writes, burst) = (units(reads), units(writes), clock::millis_as_f64(burst_s));
     let (at_ms, left_reads, left_writes) = table.meter.left.unwrap_or((now_ms, reads * burst, writes * burst));
     let seconds = clock::to_seconds(now_ms.saturating_sub(at_ms));
@@ -51,15 +51,15 @@ pub fn has_left(world: &mut World, key: &TableKey, kind: Kind) -> Result<bool, A
         (left_writes + writes * seconds).min(writes * burst),
     );
     table.meter.left = Some(left);
-    Ok(if kind == Kind::Read { left.1 > 0.0 } else { left.2 > 0.0 })
+    Ok(if kind == CapacityKind::Read { left.1 > 0.0 } else { left.2 > 0.0 })
 }
 
-pub fn charge(world: &mut World, key: &TableKey, kind: Kind, units: f64) {
+pub fn charge(world: &mut World, key: &TableKey, kind: CapacityKind, units: f64) {
     let Ok(table) = world.dynamodb.table_mut(&key.region, &key.name) else { return };
     let meter = &mut table.meter;
     let (used, left) = match kind {
-        Kind::Read => (&mut meter.reads, meter.left.as_mut().map(|left| &mut left.1)),
-        Kind::Write => (&mut meter.writes, meter.left.as_mut().map(|left| &mut left.2)),
+        CapacityKind::Read => (&mut meter.reads, meter.left.as_mut().map(|left| &mut left.1)),
+        CapacityKind::Write => (&mut meter.writes, meter.left.as_mut().map(|left| &mut left.2)),
     };
     *used += units;
     if let Some(left) = left {
@@ -67,13 +67,13 @@ pub fn charge(world: &mut World, key: &TableKey, kind: Kind, units: f64) {
     }
 }
 
-pub fn of_write(before: Option<&Item>, after: Option<&Item>) -> f64 {
+pub fn write_units(before: Option<&Item>, after: Option<&Item>) -> f64 {
     let bytes = [before, after].map(|item| item.map_or(0, value::size));
     units(bytes.into_iter().max().unwrap_or(0), WRITE_BYTES)
 }
 
 /// Consistent reads cost twice as much as others.
-pub fn of_read(bytes: usize, input: &Node) -> Result<f64, ApiError> {
+pub fn read_units(bytes: usize, input: &Node) -> Result<f64, ApiError> {
     let is_consistent = input.bool("ConsistentRead")?.unwrap_or(false);
     Ok(units(bytes, READ_BYTES) * if is_consistent { 1.0 } else { 0.5 })
 }
@@ -83,7 +83,7 @@ fn units(bytes: usize, each: usize) -> f64 {
 }
 
 /// `ConsumedCapacity`, if the call asks for it.
-pub fn shown(input: &Node, table: &str, units: f64) -> Result<Option<Node>, ApiError> {
+pub fn render(input: &Node, table: &str, units: f64) -> Result<Option<Node>, ApiError> {
     let whole = Node::map().with("TableName", table).with("CapacityUnits", units);
     match input.str("ReturnConsumedCapacity").as_deref() {
         None | Some("NONE") => Ok(None),

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::table::{Billing, Table};
-use super::{TableKey, allow, invalid, key, table_name};
+use super::{TableKey, check_supported, invalid, key, table_name};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
@@ -9,18 +9,18 @@ use crate::world::World;
 const PAGE_MAX: i64 = 100;
 
 pub fn table(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["TableName"])?;
-    one(world, "Table", &key(region, &table_name(input)?))
+    check_supported(input, &["TableName"])?;
+    response(world, "Table", &key(region, &table_name(input)?))
 }
 
 pub fn time_to_live(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["TableName"])?;
-    let attribute = world.dynamodb.table(region, &table_name(input)?)?.expires_by.clone();
+    check_supported(input, &["TableName"])?;
+    let attribute = world.dynamodb.table(region, &table_name(input)?)?.ttl_attribute.clone();
     let status = Node::map().with("TimeToLiveStatus", if attribute.is_some() { "ENABLED" } else { "DISABLED" });
     Ok(Node::map().with("TimeToLiveDescription", status.with_some("AttributeName", attribute)))
 }
 
-pub fn one(world: &mut World, member: &str, key: &TableKey) -> Result<Node, ApiError> {
+pub fn response(world: &mut World, member: &str, key: &TableKey) -> Result<Node, ApiError> {
     let (now_ms, every_ms) = (world.now_ms, world.settings.dynamodb_item_count_ms);
     let table = world.dynamodb.table_mut(&key.region, &key.name)?;
     table.count(now_ms, every_ms);
@@ -83,7 +83,7 @@ fn replicas(table: &Table) -> Node {
 }
 
 pub fn list(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["ExclusiveStartTableName", "Limit"])?;
+    check_supported(input, &["ExclusiveStartTableName", "Limit"])?;
     let size = input.int("Limit")?.unwrap_or(PAGE_MAX);
     if !(1..=PAGE_MAX).contains(&size) {
         return Err(invalid(format!(

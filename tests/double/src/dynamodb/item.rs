@@ -30,7 +30,7 @@ pub struct ItemKey {
 
 /// The moment of a write. Of two writes to one item, in whichever regions, the later one stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Version {
+pub struct ItemVersion {
     pub at_ms: u64,
     /// Tells apart what was written in one millisecond.
     pub number: u64,
@@ -38,9 +38,9 @@ pub struct Version {
 
 /// None is an item that was deleted then.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Stored {
+pub struct StoredItem {
     pub item: Option<Item>,
-    pub version: Version,
+    pub version: ItemVersion,
 }
 
 impl Schema {
@@ -54,7 +54,7 @@ impl Schema {
 
     /// The key of a whole item.
     pub fn key_of(&self, item: &Item) -> Result<ItemKey, ApiError> {
-        self.take(item, |part, found| match found {
+        self.take(item, |part, actual| match actual {
             None => format!("One or more parameter values were invalid: Missing the key {} in the item", part.name),
             Some(value) => format!(
                 "One or more parameter values were invalid: Type mismatch for key {} expected: {} actual: {}",
@@ -68,11 +68,11 @@ impl Schema {
     /// A key that stands alone: these attributes and no others.
     pub fn parse_key(&self, node: &Node) -> Result<ItemKey, ApiError> {
         let item = value::parse_item(node)?;
-        let wrong = || "The provided key element does not match the schema".to_owned();
+        let message = || "The provided key element does not match the schema".to_owned();
         if item.len() != self.parts().count() {
-            return Err(invalid(wrong()));
+            return Err(invalid(message()));
         }
-        self.take(&item, |_, _| wrong())
+        self.take(&item, |_, _| message())
     }
 
     pub fn item_of(&self, key: &ItemKey) -> Item {
@@ -83,11 +83,11 @@ impl Schema {
         item
     }
 
-    fn take(&self, item: &Item, wrong: impl Fn(&KeyPart, Option<&Value>) -> String) -> Result<ItemKey, ApiError> {
-        let take = |part: &KeyPart, most: usize| {
+    fn take(&self, item: &Item, message: impl Fn(&KeyPart, Option<&Value>) -> String) -> Result<ItemKey, ApiError> {
+        let take = |part: &KeyPart, bytes_max: usize| {
             let value = item.get(&part.name).filter(|value| value.kind() == part.kind);
-            let value = value.cloned().ok_or_else(|| invalid(wrong(part, item.get(&part.name))))?;
-            check_key(part, &value, most)?;
+            let value = value.cloned().ok_or_else(|| invalid(message(part, item.get(&part.name))))?;
+            check_key(part, &value, bytes_max)?;
             Ok(value)
         };
         let hash = take(&self.hash, HASH_BYTES_MAX)?;
@@ -96,17 +96,17 @@ impl Schema {
     }
 }
 
-fn check_key(part: &KeyPart, value: &Value, most: usize) -> Result<(), ApiError> {
+fn check_key(part: &KeyPart, value: &Value, bytes_max: usize) -> Result<(), ApiError> {
     if matches!(value, Value::Text(_) | Value::Bytes(_)) && value.size() == 0 {
         return Err(invalid(format!(
             "One or more parameter values are not valid. The AttributeValue for a key attribute cannot contain an empty string value. Key: {}",
             part.name
         )));
     }
-    if value.size() > most {
-        let which = if most == HASH_BYTES_MAX { "hashkey" } else { "rangekey" };
+    if value.size() > bytes_max {
+        let key_kind = if bytes_max == HASH_BYTES_MAX { "hashkey" } else { "rangekey" };
         return Err(invalid(format!(
-            "One or more parameter values were invalid: Size of {which} has exceeded the maximum size limit of {most} bytes"
+            "One or more parameter values were invalid: Size of {key_kind} has exceeded the maximum size limit of {bytes_max} bytes"
         )));
     }
     Ok(())

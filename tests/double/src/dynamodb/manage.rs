@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::capacity::Meter;
-use super::stream::Records;
-use super::table::{Billing, Count, Status, Table};
-use super::{TableKey, allow, describe, invalid, key, replica, schema, table_name};
+use super::stream::TableStream;
+use super::table::{Billing, Count, Table, TableStatus};
+use super::{TableKey, check_supported, describe, invalid, key, replica, schema, table_name};
 use crate::error::ApiError;
 use crate::wire::{Node, clock};
 use crate::world::World;
@@ -19,8 +19,8 @@ pub const CHANGE: &str = "table-change";
 pub const DELETION: &str = "table-deletion";
 
 pub fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let known = ["TableName", "AttributeDefinitions", "KeySchema", "BillingMode", "ProvisionedThroughput"];
-    allow(input, &[&known[..], &["StreamSpecification"]].concat())?;
+    let supported = ["TableName", "AttributeDefinitions", "KeySchema", "BillingMode", "ProvisionedThroughput"];
+    check_supported(input, &[&supported[..], &["StreamSpecification"]].concat())?;
     let key = key(region, &table_name(input)?);
     let (schema, billing, stream) = (schema::keys(input)?, schema::billing(input)?, schema::stream(input)?);
     if world.dynamodb.tables.contains_key(&key) {
@@ -34,34 +34,37 @@ pub fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, Api
         id: world.uuid(),
         schema,
         billing,
-        status: Status::Creating,
+        status: TableStatus::Creating,
         created_ms: world.now_ms,
         stream: stream.unwrap_or(false).then(|| stream_label(world.now_ms)),
-        records: Records::new(&world.settings, schema::view(input)),
+        records: TableStream::new(&world.settings, schema::view(input)),
         meter: Meter::default(),
         peers: BTreeMap::new(),
         strong: false,
         items: BTreeMap::new(),
         count: Count::default(),
         sourced_ms: None,
-        expires_by: None,
+        ttl_attribute: None,
     };
     world.dynamodb.tables.insert(key.clone(), table);
-    later(world, &key, CREATION);
-    describe::one(world, "TableDescription", &key)
+    schedule(world, &key, CREATION);
+    describe::response(world, "TableDescription", &key)
 }
 
 pub fn update(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["TableName", "ReplicaUpdates", "StreamSpecification", "BillingMode", "ProvisionedThroughput"])?;
+    check_supported(
+        input,
+        &["TableName", "ReplicaUpdates", "StreamSpecification", "BillingMode", "ProvisionedThroughput"],
+    )?;
     let key = key(region, &table_name(input)?);
     let rebilled = input.get("BillingMode").is_some() || input.get("ProvisionedThroughput").is_some();
     let changes = [input.get("ReplicaUpdates").is_some(), input.get("StreamSpecification").is_some(), rebilled];
-    if changes.iter().filter(|given| **given).count() != 1 {
+    if changes.iter().filter(|provided| **provided).count() != 1 {
         return Err(invalid(
             "Exactly one of the replicas, the stream and the throughput of a table is changed at a time",
         ));
     }
-    settled_table(world, &key)?;
+    active_table(world, &key)?;
     if !input.list("ReplicaUpdates").is_empty() {
         return replica::update(world, &key, input);
     }
@@ -70,9 +73,9 @@ pub fn update(world: &mut World, region: &str, input: &Node) -> Result<Node, Api
     } else {
         change_stream(world, &key, input)?;
     }
-    world.dynamodb.table_mut(region, &key.name)?.status = Status::Updating;
-    later(world, &key, CHANGE);
-    describe::one(world, "TableDescription", &key)
+    world.dynamodb.table_mut(region, &key.name)?.status = TableStatus::Updating;
+    schedule(world, &key, CHANGE);
+    describe::response(world, "TableDescription", &key)
 }
 
 fn rebill(world: &mut World, key: &TableKey, input: &Node) -> Result<(), ApiError> {
@@ -89,11 +92,11 @@ fn rebill(world: &mut World, key: &TableKey, input: &Node) -> Result<(), ApiErro
 }
 
 fn change_stream(world: &mut World, key: &TableKey, input: &Node) -> Result<(), ApiError> {
-    let wanted = schema::stream(input)?.unwrap_or(false);
+    let requested = schema::stream(input)?.unwrap_or(false);
     let now_ms = world.now_ms;
-    let records = Records::new(&world.settings, schema::view(input));
+    let records = TableStream::new(&world.settings, schema::view(input));
     let table = world.dynamodb.table_mut(&key.region, &key.name)?;
-    match (wanted, table.stream.is_some()) {
+    match (requested, table.stream.is_some()) {
         (true, true) => return Err(invalid("Table already has an enabled stream")),
         (false, false) => return Err(invalid("Table has no stream to disable")),
         (false, true) if table.is_global() => {
@@ -106,43 +109,43 @@ fn change_stream(world: &mut World, key: &TableKey, input: &Node) -> Result<(), 
 }
 
 pub fn delete(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["TableName"])?;
+    check_supported(input, &["TableName"])?;
     let key = key(region, &table_name(input)?);
-    settled_table(world, &key)?;
+    active_table(world, &key)?;
     if world.dynamodb.table(region, &key.name)?.is_global() {
         return replica::remove(world, &key, &key);
     }
-    world.dynamodb.table_mut(region, &key.name)?.status = Status::Deleting;
-    later(world, &key, DELETION);
-    describe::one(world, "TableDescription", &key)
+    world.dynamodb.table_mut(region, &key.name)?.status = TableStatus::Deleting;
+    schedule(world, &key, DELETION);
+    describe::response(world, "TableDescription", &key)
 }
 
 /// Neither under change nor about to go.
-fn settled_table<'a>(world: &'a World, key: &TableKey) -> Result<&'a Table, ApiError> {
+fn active_table<'a>(world: &'a World, key: &TableKey) -> Result<&'a Table, ApiError> {
     let table = world.dynamodb.table(&key.region, &key.name)?;
-    let doing = match table.status {
-        Status::Active => return Ok(table),
-        Status::Creating => "created",
-        Status::Updating => "updated",
-        Status::Deleting => "deleted",
+    let operation = match table.status {
+        TableStatus::Active => return Ok(table),
+        TableStatus::Creating => "created",
+        TableStatus::Updating => "updated",
+        TableStatus::Deleting => "deleted",
     };
-    let text = format!("Attempt to change a resource which is still in use: Table is being {doing}: {}", key.name);
+    let text = format!("Attempt to change a resource which is still in use: Table is being {operation}: {}", key.name);
     Err(ApiError::bad("ResourceInUseException", text))
 }
 
-fn later(world: &mut World, key: &TableKey, activity: &str) {
+fn schedule(world: &mut World, key: &TableKey, activity: &str) {
     let (now_ms, delay) = (world.now_ms, world.settings.dynamodb_table_ms);
     world.activities.start(key.to_string(), activity, now_ms);
     world.timers.set(now_ms + delay, Timer::TableSettled { table: key.clone() });
 }
 
-pub fn settled(world: &mut World, key: &TableKey) {
+pub fn finish_change(world: &mut World, key: &TableKey) {
     let now_ms = world.now_ms;
     let Some(table) = world.dynamodb.tables.get_mut(key) else { return };
-    let activity = match std::mem::replace(&mut table.status, Status::Active) {
-        Status::Creating => CREATION,
-        Status::Updating | Status::Active => CHANGE,
-        Status::Deleting => {
+    let activity = match std::mem::replace(&mut table.status, TableStatus::Active) {
+        TableStatus::Creating => CREATION,
+        TableStatus::Updating | TableStatus::Active => CHANGE,
+        TableStatus::Deleting => {
             world.dynamodb.tables.remove(key);
             DELETION
         }

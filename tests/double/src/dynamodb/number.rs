@@ -19,21 +19,21 @@ pub struct Number {
 
 impl Number {
     pub fn parse(text: &str) -> Result<Self, ApiError> {
-        let wrong = || invalid(format!("The parameter cannot be converted to a numeric value: {text}"));
+        let invalid_value = || invalid(format!("The parameter cannot be converted to a numeric value: {text}"));
         let (negative, rest) = match text.strip_prefix('-') {
             Some(rest) => (true, rest),
             None => (false, text.strip_prefix('+').unwrap_or(text)),
         };
         let (mantissa, exponent) = match rest.split_once(['e', 'E']) {
-            Some((mantissa, exponent)) => (mantissa, exponent.parse::<i16>().map_err(|_| wrong())?),
+            Some((mantissa, exponent)) => (mantissa, exponent.parse::<i16>().map_err(|_| invalid_value())?),
             None => (rest, 0),
         };
         let (whole, part) = mantissa.split_once('.').unwrap_or((mantissa, ""));
         let all: Vec<u8> = whole.bytes().chain(part.bytes()).collect();
         if all.is_empty() || !all.iter().all(u8::is_ascii_digit) {
-            return Err(wrong());
+            return Err(invalid_value());
         }
-        let point = i32::try_from(whole.len()).map_err(|_| wrong())? + i32::from(exponent);
+        let point = i32::try_from(whole.len()).map_err(|_| invalid_value())? + i32::from(exponent);
         Self::normal(negative, all.into_iter().map(|byte| byte - b'0').collect(), point)
     }
 
@@ -148,10 +148,10 @@ mod tests {
 
     #[test]
     fn one_value_has_one_form() {
-        for (text, shown) in
+        for (text, expected) in
             [("1.50", "1.5"), ("-0", "0"), ("007", "7"), ("12e2", "1200"), ("0.0012", "0.0012"), ("-5E-3", "-0.005")]
         {
-            assert_eq!(number(text).text(), shown);
+            assert_eq!(number(text).text(), expected);
         }
         assert_eq!(number("100"), number("1e2"));
     }
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_or_too_long_is_refused() {
+    fn invalid_or_oversized_numbers_are_refused() {
         for text in ["", "a", "1.2.3", "--1", "1e", &"1".repeat(39), "1e200", "1e-200"] {
             assert_eq!(Number::parse(text).expect_err("refused").code, "ValidationException", "{text}");
         }

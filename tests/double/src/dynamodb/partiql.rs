@@ -1,9 +1,9 @@
 //! `INSERT INTO "table" VALUE {'name': ?, …}`, up to 25 in a call, each for itself. Other statements are not modelled.
 
-use super::capacity::{self, Kind};
+use super::capacity::{self, CapacityKind};
 use super::value::{Item, Value};
-use super::write::{Action, plain};
-use super::{allow, invalid};
+use super::write::{Action, unconditional};
+use super::{check_supported, invalid};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
@@ -12,7 +12,7 @@ const STATEMENTS_MAX: usize = 25;
 const STATEMENT_LENGTH_MAX: usize = 8192;
 
 pub fn batch(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &["Statements", "ReturnConsumedCapacity"])?;
+    check_supported(input, &["Statements", "ReturnConsumedCapacity"])?;
     let statements = input.list("Statements");
     if statements.is_empty() || statements.len() > STATEMENTS_MAX {
         return Err(invalid(format!(
@@ -23,7 +23,7 @@ pub fn batch(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
     for statement in statements {
         let response = match insert(world, region, statement) {
             Ok((table, units)) => {
-                consumed.extend(capacity::shown(input, &table, units)?);
+                consumed.extend(capacity::render(input, &table, units)?);
                 Node::map().with("TableName", table)
             }
             Err(error) if error.code == "UnsupportedByDouble" => return Err(error),
@@ -34,10 +34,10 @@ pub fn batch(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
         };
         responses.push(response);
     }
-    let answer = Node::map().with("Responses", Node::List("member", responses));
+    let output = Node::map().with("Responses", Node::List("member", responses));
     Ok(match consumed.is_empty() {
-        true => answer,
-        false => answer.with("ConsumedCapacity", Node::List("member", consumed)),
+        true => output,
+        false => output.with("ConsumedCapacity", Node::List("member", consumed)),
     })
 }
 
@@ -52,8 +52,8 @@ fn code(name: &str) -> &'static str {
 }
 
 fn insert(world: &mut World, region: &str, input: &Node) -> Result<(String, f64), ApiError> {
-    allow(input, &["Statement", "Parameters"])?;
-    let text = input.need("Statement")?;
+    check_supported(input, &["Statement", "Parameters"])?;
+    let text = input.required("Statement")?;
     if text.chars().count() > STATEMENT_LENGTH_MAX {
         return Err(invalid("Statement must have length less than or equal to 8192"));
     }
@@ -68,37 +68,37 @@ fn insert(world: &mut World, region: &str, input: &Node) -> Result<(String, f64)
             return Err(invalid("Statement has an attribute twice"));
         }
     }
-    let write = plain(world, region, &table, Action::Put(item), &Node::Null)?;
-    capacity::admit(world, &write.table, Kind::Write)?;
+    let write = unconditional(world, region, &table, Action::Put(item), &Node::Null)?;
+    capacity::admit(world, &write.table, CapacityKind::Write)?;
     let effect = write.check(world)?;
     if effect.before.is_some() {
         return Err(ApiError::bad("DuplicateItemException", "Duplicate primary key exists in table"));
     }
     write.commit(world, &effect)?;
-    Ok((table, capacity::of_write(None, effect.after.as_ref())))
+    Ok((table, capacity::write_units(None, effect.after.as_ref())))
 }
 
 /// The table and the names of the attributes.
 fn parse(text: &str) -> Result<(String, Vec<String>), ApiError> {
-    let wrong = || invalid("Statement wasn't well formed, can't be processed: Unexpected token");
+    let invalid_value = || invalid("Statement wasn't well formed, can't be processed: Unexpected token");
     let mut rest = text;
     for word in ["INSERT", "INTO"] {
         rest = keyword(rest, word).ok_or_else(|| ApiError::unsupported(format!("the statement {text}")))?;
     }
-    let (table, after) = quoted(rest, '"').ok_or_else(wrong)?;
-    let after = keyword(after, "VALUE").ok_or_else(wrong)?;
-    let mut rest = after.trim_start().strip_prefix('{').ok_or_else(wrong)?;
+    let (table, after) = quoted(rest, '"').ok_or_else(invalid_value)?;
+    let after = keyword(after, "VALUE").ok_or_else(invalid_value)?;
+    let mut rest = after.trim_start().strip_prefix('{').ok_or_else(invalid_value)?;
     let mut names = Vec::new();
     loop {
-        let (name, after) = quoted(rest, '\'').ok_or_else(wrong)?;
-        let after = after.trim_start().strip_prefix(':').ok_or_else(wrong)?.trim_start();
+        let (name, after) = quoted(rest, '\'').ok_or_else(invalid_value)?;
+        let after = after.trim_start().strip_prefix(':').ok_or_else(invalid_value)?.trim_start();
         let after = after.strip_prefix('?').ok_or_else(|| ApiError::unsupported("values in statements"))?.trim_start();
         names.push(name);
         match after.strip_prefix(',') {
             Some(more) => rest = more,
             None => {
-                let end = after.strip_prefix('}').ok_or_else(wrong)?;
-                return if end.trim().is_empty() { Ok((table, names)) } else { Err(wrong()) };
+                let end = after.strip_prefix('}').ok_or_else(invalid_value)?;
+                return if end.trim().is_empty() { Ok((table, names)) } else { Err(invalid_value()) };
             }
         }
     }
@@ -113,16 +113,16 @@ fn keyword<'a>(text: &'a str, word: &str) -> Option<&'a str> {
 /// A text between quotes, in which a doubled quote is one; and what follows.
 fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let mut rest = text.trim_start().strip_prefix(quote)?;
-    let mut found = String::new();
+    let mut unquoted = String::new();
     loop {
         let (part, after) = rest.split_once(quote)?;
-        found.push_str(part);
+        unquoted.push_str(part);
         match after.strip_prefix(quote) {
             Some(more) => {
-                found.push(quote);
+                unquoted.push(quote);
                 rest = more;
             }
-            None => return Some((found, after)),
+            None => return Some((unquoted, after)),
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use std::ops::Bound;
 
-use super::capacity::{self, Kind};
+use super::capacity::{self, CapacityKind};
 use super::expression::condition::Operand;
-use super::expression::{self, Condition, Context, Projection};
+use super::expression::{self, Condition, ExpressionContext, Projection};
 use super::item::{ItemKey, Schema};
-use super::stream::part_of;
+use super::stream::partition_of;
 use super::table::Table;
 use super::value::{self, Item, Value};
-use super::{allow, invalid, key, no_collections, table_name};
+use super::{check_supported, invalid, key, no_collections, table_name};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
@@ -37,8 +37,8 @@ struct Page {
 }
 
 pub fn query(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &[&COMMON[..], &["KeyConditionExpression", "ScanIndexForward"]].concat())?;
-    let mut context = Context::read(input)?;
+    check_supported(input, &[&COMMON[..], &["KeyConditionExpression", "ScanIndexForward"]].concat())?;
+    let mut context = ExpressionContext::read(input)?;
     let condition = expression::condition(input, "KeyConditionExpression", &mut context)?;
     let page = Page::read(input, &mut context)?;
     let table = world.dynamodb.open(region, &table_name(input)?)?;
@@ -49,25 +49,25 @@ pub fn query(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
     if page.filter.as_ref().is_some_and(|filter| names_key(filter, &table.schema)) {
         return Err(invalid("Filter Expression can only contain non-primary key attributes"));
     }
-    let mut found: Vec<(&ItemKey, &Item)> = table.live().filter(|(key, item)| keys.holds(key, item)).collect();
+    let mut matching: Vec<(&ItemKey, &Item)> = table.live().filter(|(key, item)| keys.matches(key, item)).collect();
     let forward = input.bool("ScanIndexForward")?.unwrap_or(true);
     if !forward {
-        found.reverse();
+        matching.reverse();
     }
     let after = after(table, input)?;
     let is_after = |key: &ItemKey| after.as_ref().is_none_or(|after| if forward { key > after } else { key < after });
-    let (answer, bytes) = page.cut(table, found.into_iter().filter(|(key, _)| is_after(key)));
-    charged(world, region, input, answer, bytes)
+    let (response, bytes) = page.paginate(table, matching.into_iter().filter(|(key, _)| is_after(key)));
+    charge_read(world, region, input, response, bytes)
 }
 
 /// The whole table, or one of several parts of it.
 pub fn scan(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    allow(input, &[&COMMON[..], &["Segment", "TotalSegments"]].concat())?;
-    let mut context = Context::read(input)?;
+    check_supported(input, &[&COMMON[..], &["Segment", "TotalSegments"]].concat())?;
+    let mut context = ExpressionContext::read(input)?;
     let page = Page::read(input, &mut context)?;
     let name = table_name(input)?;
     world.dynamodb.open(region, &name)?;
-    capacity::admit(world, &key(region, &name), Kind::Read)?;
+    capacity::admit(world, &key(region, &name), CapacityKind::Read)?;
     let (segment, segments) = match (input.int("Segment")?, input.int("TotalSegments")?) {
         (None, None) => (0, 1),
         (Some(segment), Some(segments)) if segment >= 0 && segment < segments && segments <= SEGMENTS_MAX => {
@@ -78,9 +78,9 @@ pub fn scan(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiEr
     let table = world.dynamodb.open(region, &name)?;
     let start = after(table, input)?.map_or(Bound::Unbounded, Bound::Excluded);
     let stored = table.items.range((start, Bound::Unbounded));
-    let own = stored.filter(|(key, _)| segments == 1 || part_of(key, segments) == segment);
-    let (answer, bytes) = page.cut(table, own.filter_map(|(key, stored)| Some((key, stored.item.as_ref()?))));
-    charged(world, region, input, answer, bytes)
+    let own = stored.filter(|(key, _)| segments == 1 || partition_of(key, segments) == segment);
+    let (response, bytes) = page.paginate(table, own.filter_map(|(key, stored)| Some((key, stored.item.as_ref()?))));
+    charge_read(world, region, input, response, bytes)
 }
 
 fn after(table: &Table, input: &Node) -> Result<Option<ItemKey>, ApiError> {
@@ -88,14 +88,14 @@ fn after(table: &Table, input: &Node) -> Result<Option<ItemKey>, ApiError> {
     after.map_err(|_| invalid("The provided starting key is invalid"))
 }
 
-fn charged(world: &mut World, region: &str, input: &Node, answer: Node, bytes: usize) -> Result<Node, ApiError> {
-    let (name, units) = (table_name(input)?, capacity::of_read(bytes, input)?);
-    capacity::charge(world, &key(region, &name), Kind::Read, units);
-    Ok(answer.with_some("ConsumedCapacity", capacity::shown(input, &name, units)?))
+fn charge_read(world: &mut World, region: &str, input: &Node, response: Node, bytes: usize) -> Result<Node, ApiError> {
+    let (name, units) = (table_name(input)?, capacity::read_units(bytes, input)?);
+    capacity::charge(world, &key(region, &name), CapacityKind::Read, units);
+    Ok(response.with_some("ConsumedCapacity", capacity::render(input, &name, units)?))
 }
 
 impl Page {
-    fn read(input: &Node, context: &mut Context) -> Result<Self, ApiError> {
+    fn read(input: &Node, context: &mut ExpressionContext) -> Result<Self, ApiError> {
         no_collections(input)?;
         let filter = expression::condition(input, "FilterExpression", context)?;
         let projection = input.str("ProjectionExpression");
@@ -116,32 +116,32 @@ impl Page {
     }
 
     /// What is read counts towards the limit, also where the filter then drops it.
-    fn cut<'a>(&self, table: &Table, rest: impl Iterator<Item = (&'a ItemKey, &'a Item)>) -> (Node, usize) {
+    fn paginate<'a>(&self, table: &Table, rest: impl Iterator<Item = (&'a ItemKey, &'a Item)>) -> (Node, usize) {
         let rendered = |key: &ItemKey| value::render(&table.schema.item_of(key));
-        let (mut read, mut bytes, mut shown, mut last) = (0usize, 0usize, Vec::new(), None);
+        let (mut read, mut bytes, mut items, mut last) = (0usize, 0usize, Vec::new(), None);
         for (key, item) in rest {
             if read >= self.limit || bytes >= PAGE_BYTES_MAX {
-                return (self.render(read, shown).with_some("LastEvaluatedKey", last.map(rendered)), bytes);
+                return (self.render(read, items).with_some("LastEvaluatedKey", last.map(rendered)), bytes);
             }
             read += 1;
             bytes += value::size(item);
             last = Some(key);
-            if self.filter.as_ref().is_none_or(|filter| filter.holds(item)) {
-                shown.push(self.projection.as_ref().map_or_else(|| item.clone(), |only| only.of(item)));
+            if self.filter.as_ref().is_none_or(|filter| filter.matches(item)) {
+                items.push(self.projection.as_ref().map_or_else(|| item.clone(), |projection| projection.apply(item)));
             }
         }
         // A page that is full to its limit says that there may be more, even where there is not.
         let full = read == self.limit;
         let last = last.filter(|_| full);
-        (self.render(read, shown).with_some("LastEvaluatedKey", last.map(rendered)), bytes)
+        (self.render(read, items).with_some("LastEvaluatedKey", last.map(rendered)), bytes)
     }
 
-    fn render(&self, read: usize, shown: Vec<Item>) -> Node {
-        let node = Node::map().with("Count", shown.len()).with("ScannedCount", read);
+    fn render(&self, read: usize, items: Vec<Item>) -> Node {
+        let node = Node::map().with("Count", items.len()).with("ScannedCount", read);
         if self.counts_only {
             return node;
         }
-        node.with("Items", Node::List("member", shown.iter().map(value::render).collect()))
+        node.with("Items", Node::List("member", items.iter().map(value::render).collect()))
     }
 }
 
@@ -153,12 +153,12 @@ struct KeyCondition<'a> {
 
 impl<'a> KeyCondition<'a> {
     fn check(condition: &'a Condition, schema: &Schema) -> Result<Self, ApiError> {
-        let unfit = || invalid("Query key condition not supported");
+        let unsupported = || invalid("Query key condition not supported");
         let (first, second) = match condition {
             Condition::And(left, right) => (left.as_ref(), Some(right.as_ref())),
             other => (other, None),
         };
-        let hash_of = |one: &'a Condition| match one {
+        let hash_of = |clause: &'a Condition| match clause {
             Condition::Compare(Operand::Path(path), "=", Operand::Value(value))
                 if path.top == schema.hash.name && path.rest.is_empty() =>
             {
@@ -168,7 +168,7 @@ impl<'a> KeyCondition<'a> {
         };
         let (hash, range) = match (hash_of(first), second) {
             (Some(hash), range) => (hash, range),
-            (None, Some(second)) => (hash_of(second).ok_or_else(unfit)?, Some(first)),
+            (None, Some(second)) => (hash_of(second).ok_or_else(unsupported)?, Some(first)),
             (None, None) => {
                 return Err(invalid(format!("Query condition missed key schema element: {}", schema.hash.name)));
             }
@@ -179,13 +179,13 @@ impl<'a> KeyCondition<'a> {
             ));
         }
         if !range.is_none_or(|range| is_of_range(range, schema)) {
-            return Err(unfit());
+            return Err(unsupported());
         }
         Ok(Self { hash, range })
     }
 
-    fn holds(&self, key: &ItemKey, item: &Item) -> bool {
-        key.hash == *self.hash && self.range.is_none_or(|range| range.holds(item))
+    fn matches(&self, key: &ItemKey, item: &Item) -> bool {
+        key.hash == *self.hash && self.range.is_none_or(|range| range.matches(item))
     }
 }
 

@@ -2,9 +2,9 @@
 //! What cannot be sent waits: a region that comes back is late, and nothing is lost.
 
 use super::key;
-use super::table::{Change, Status, Table};
+use super::table::{ItemChange, Table, TableStatus};
 use crate::cloudwatch::{Datum, MetricKey};
-use crate::rds::replication::reached;
+use crate::rds::replication::is_reachable;
 use crate::wire::clock;
 use crate::world::World;
 
@@ -21,7 +21,7 @@ pub fn replicate(world: &mut World) {
         .map(|(table, region, _)| (table.key.clone(), region.clone(), table.strong))
         .collect();
     for (from, to, strong) in waiting {
-        if !strong && !reached(world, &from.region, &to) {
+        if !strong && !is_reachable(world, &from.region, &to) {
             continue;
         }
         let lag_ms = if strong { 0 } else { world.settings.dynamodb_replication_lag_ms };
@@ -35,21 +35,21 @@ pub fn replicate(world: &mut World) {
 }
 
 /// What has had its lag's time to get there.
-fn take(world: &mut World, from: &super::TableKey, to: &str, lag_ms: u64) -> Vec<Change> {
+fn take(world: &mut World, from: &super::TableKey, to: &str, lag_ms: u64) -> Vec<ItemChange> {
     let now_ms = world.now_ms;
     let table = world.dynamodb.tables.get_mut(from);
     let Some(peer) = table.and_then(|table| table.peers.get_mut(to)) else { return Vec::new() };
-    let due = |change: &Change| change.stored.version.at_ms.saturating_add(lag_ms) <= now_ms;
+    let due = |change: &ItemChange| change.stored.version.at_ms.saturating_add(lag_ms) <= now_ms;
     let count = peer.outbox.iter().take_while(|change| due(change)).count();
-    let arrived: Vec<Change> = peer.outbox.drain(..count).collect();
+    let arrived: Vec<ItemChange> = peer.outbox.drain(..count).collect();
     let slowest = arrived.iter().map(|change| now_ms.saturating_sub(change.stored.version.at_ms)).max();
     peer.slowest_ms = peer.slowest_ms.max(slowest);
     arrived
 }
 
 /// The later of two writes to an item stays, whichever arrives last.
-pub fn merge(table: &mut Table, change: Change) {
-    let older = table.items.get(&change.key).is_none_or(|there| there.version < change.stored.version);
+pub fn merge(table: &mut Table, change: ItemChange) {
+    let older = table.items.get(&change.key).is_none_or(|existing| existing.version < change.stored.version);
     if older {
         table.store(change);
     }
@@ -62,12 +62,12 @@ pub fn latencies(world: &mut World) -> Vec<(MetricKey, Datum)> {
     let idle_ms = settings.dynamodb_idle_latency.then_some(settings.dynamodb_replication_lag_ms);
     let mut pairs: Vec<(super::TableKey, String)> = Vec::new();
     for table in world.dynamodb.tables.values().filter(|table| !table.strong && world.is_alive(&table.key.region)) {
-        let settled = table.peers.iter().filter(|(_, peer)| peer.status == Status::Active);
+        let settled = table.peers.iter().filter(|(_, peer)| peer.status == TableStatus::Active);
         pairs.extend(settled.map(|(region, _)| (table.key.clone(), region.clone())));
     }
-    let mut found = Vec::new();
+    let mut samples = Vec::new();
     for (from, to) in pairs {
-        let idle = idle_ms.filter(|_| reached(world, &from.region, &to));
+        let idle = idle_ms.filter(|_| is_reachable(world, &from.region, &to));
         let table = world.dynamodb.tables.get_mut(&from);
         let slowest = table.and_then(|table| table.peers.get_mut(&to)).and_then(|peer| peer.slowest_ms.take());
         let Some(ms) = slowest.max(idle) else { continue };
@@ -78,7 +78,7 @@ pub fn latencies(world: &mut World) -> Vec<(MetricKey, Datum)> {
             name: "ReplicationLatency".to_owned(),
             dimensions: dimensions.map(|(name, value)| (name.to_owned(), value.clone())).to_vec(),
         };
-        found.push((key, Datum::one(now_ms, clock::millis_as_f64(ms))));
+        samples.push((key, Datum::single(now_ms, clock::millis_as_f64(ms))));
     }
-    found
+    samples
 }

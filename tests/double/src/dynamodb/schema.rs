@@ -2,7 +2,7 @@
 
 use super::invalid;
 use super::item::{KeyPart, Schema};
-use super::stream::View;
+use super::stream::StreamViewType;
 use super::table::Billing;
 use crate::error::ApiError;
 use crate::wire::Node;
@@ -10,8 +10,8 @@ use crate::wire::Node;
 const NAME_LENGTHS: std::ops::RangeInclusive<usize> = 3..=255;
 
 pub fn check_name(name: &str) -> Result<(), ApiError> {
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    if !name.bytes().all(fits) {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    if !name.bytes().all(is_valid) {
         return Err(invalid(format!(
             "1 validation error detected: Value '{name}' at 'tableName' failed to satisfy constraint: Member must satisfy regular expression pattern: [a-zA-Z0-9_.-]+"
         )));
@@ -25,7 +25,7 @@ pub fn check_name(name: &str) -> Result<(), ApiError> {
 pub fn keys(input: &Node) -> Result<Schema, ApiError> {
     let mut defined = Vec::new();
     for attribute in input.list("AttributeDefinitions") {
-        let part = KeyPart { name: attribute.need("AttributeName")?, kind: attribute.need("AttributeType")? };
+        let part = KeyPart { name: attribute.required("AttributeName")?, kind: attribute.required("AttributeType")? };
         if !["S", "N", "B"].contains(&part.kind.as_str()) {
             return Err(invalid("AttributeType must be one of S, N and B"));
         }
@@ -33,11 +33,11 @@ pub fn keys(input: &Node) -> Result<Schema, ApiError> {
     }
     let mut parts = Vec::new();
     for entry in input.list("KeySchema") {
-        parts.push((entry.need("AttributeName")?, entry.need("KeyType")?));
+        parts.push((entry.required("AttributeName")?, entry.required("KeyType")?));
     }
     let part = |name: &String| {
-        let found = defined.iter().find(|part| part.name == *name).cloned();
-        found.ok_or_else(|| {
+        let matching = defined.iter().find(|part| part.name == *name).cloned();
+        matching.ok_or_else(|| {
             invalid(format!("One or more parameter values were invalid: Some index key attributes are not defined in AttributeDefinitions. Keys: [{name}]"))
         })
     };
@@ -57,14 +57,14 @@ pub fn keys(input: &Node) -> Result<Schema, ApiError> {
 }
 
 pub fn billing(input: &Node) -> Result<Billing, ApiError> {
-    let given = input.get("ProvisionedThroughput");
-    match (input.str("BillingMode").as_deref(), given) {
+    let provided = input.get("ProvisionedThroughput");
+    match (input.str("BillingMode").as_deref(), provided) {
         (Some("PAY_PER_REQUEST"), None) => Ok(Billing::OnDemand),
         (Some("PAY_PER_REQUEST"), Some(_)) => Err(invalid(
             "One or more parameter values were invalid: Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is PAY_PER_REQUEST",
         )),
-        (None | Some("PROVISIONED"), Some(given)) => {
-            let units = |name: &str| match given.int(name)? {
+        (None | Some("PROVISIONED"), Some(provided)) => {
+            let units = |name: &str| match provided.int(name)? {
                 Some(units) if units >= 1 => Ok(units),
                 _ => Err(invalid(format!("{name} must be at least 1"))),
             };
@@ -78,17 +78,17 @@ pub fn billing(input: &Node) -> Result<Billing, ApiError> {
 }
 
 /// What the records of the stream are to hold.
-pub fn view(input: &Node) -> View {
-    let name = input.get("StreamSpecification").and_then(|given| given.str("StreamViewType"));
-    name.and_then(|name| View::named(&name)).unwrap_or_default()
+pub fn view(input: &Node) -> StreamViewType {
+    let name = input.get("StreamSpecification").and_then(|provided| provided.str("StreamViewType"));
+    name.and_then(|name| StreamViewType::named(&name)).unwrap_or_default()
 }
 
 /// Whether a stream is asked for.
 pub fn stream(input: &Node) -> Result<Option<bool>, ApiError> {
-    let Some(given) = input.get("StreamSpecification") else { return Ok(None) };
-    let enabled = given.bool("StreamEnabled")?.ok_or_else(|| invalid("StreamEnabled is required"))?;
-    match given.str("StreamViewType").as_deref() {
-        Some(name) if enabled && View::named(name).is_some() => Ok(Some(true)),
+    let Some(provided) = input.get("StreamSpecification") else { return Ok(None) };
+    let enabled = provided.bool("StreamEnabled")?.ok_or_else(|| invalid("StreamEnabled is required"))?;
+    match provided.str("StreamViewType").as_deref() {
+        Some(name) if enabled && StreamViewType::named(name).is_some() => Ok(Some(true)),
         None if !enabled => Ok(Some(false)),
         _ => Err(invalid(
             "One or more parameter values were invalid: StreamViewType is required when StreamEnabled is true, and only then",

@@ -9,7 +9,7 @@ use crate::world::settings::Settings;
 const RECORDS_MAX: usize = 2_000_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum View {
+pub enum StreamViewType {
     Keys,
     New,
     Old,
@@ -17,7 +17,7 @@ pub enum View {
     Both,
 }
 
-impl View {
+impl StreamViewType {
     pub fn named(name: &str) -> Option<Self> {
         [Self::Keys, Self::New, Self::Old, Self::Both].into_iter().find(|view| view.name() == name)
     }
@@ -33,7 +33,7 @@ impl View {
 }
 
 #[derive(Clone, Debug)]
-pub struct Record {
+pub struct StreamRecord {
     /// Of the stream: later ones have higher numbers.
     pub number: u64,
     pub at_ms: u64,
@@ -49,32 +49,33 @@ pub struct Shard {
     /// Which part of the keys it has.
     slot: usize,
     pub is_open: bool,
-    pub records: Vec<Record>,
+    pub records: Vec<StreamRecord>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Records {
-    pub view: View,
+pub struct TableStream {
+    pub view: StreamViewType,
     pub shards: Vec<Shard>,
     slots: usize,
     shard_records: usize,
-    made: u64,
+    shards_created: u64,
     count: u64,
     /// How many answers of its shards there were.
-    pub answers: u64,
+    pub responses: u64,
 }
 
-impl Records {
-    pub fn new(settings: &Settings, view: View) -> Self {
+impl TableStream {
+    pub fn new(settings: &Settings, view: StreamViewType) -> Self {
         let (slots, shard_records) = (settings.dynamodb_shards.max(1), settings.dynamodb_shard_records.max(1));
-        let mut records = Self { view, shards: Vec::new(), slots, shard_records, made: 0, count: 0, answers: 0 };
+        let mut records =
+            Self { view, shards: Vec::new(), slots, shard_records, shards_created: 0, count: 0, responses: 0 };
         (0..slots).for_each(|slot| records.open(slot, None));
         records
     }
 
     fn open(&mut self, slot: usize, parent: Option<String>) {
-        self.made += 1;
-        let id = format!("shardId-{:020}-{slot:08}", self.made);
+        self.shards_created += 1;
+        let id = format!("shardId-{:020}-{slot:08}", self.shards_created);
         self.shards.push(Shard { id, parent, slot, is_open: true, records: Vec::new() });
     }
 
@@ -89,8 +90,8 @@ impl Records {
             return;
         }
         self.count += 1;
-        let record = Record { number: self.count, at_ms, key: key.clone(), before, after };
-        let slot = part_of(key, self.slots);
+        let record = StreamRecord { number: self.count, at_ms, key: key.clone(), before, after };
+        let slot = partition_of(key, self.slots);
         let Some(shard) = self.shards.iter_mut().rev().find(|shard| shard.slot == slot && shard.is_open) else {
             return;
         };
@@ -111,7 +112,7 @@ impl Records {
 }
 
 /// Of so many parts, the one that has the partition key. Scans use it for their segments, too.
-pub fn part_of(key: &ItemKey, parts: usize) -> usize {
+pub fn partition_of(key: &ItemKey, parts: usize) -> usize {
     let number;
     let bytes = match &key.hash {
         Value::Text(text) => text.as_bytes(),

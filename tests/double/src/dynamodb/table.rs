@@ -1,19 +1,19 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::capacity::Meter;
-use super::item::{ItemKey, Schema, Stored};
-use super::stream::Records;
+use super::item::{ItemKey, Schema, StoredItem};
+use super::stream::TableStream;
 use super::{TableKey, value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
+pub enum TableStatus {
     Creating,
     Updating,
     Deleting,
     Active,
 }
 
-impl Status {
+impl TableStatus {
     pub fn name(self) -> &'static str {
         match self {
             Self::Creating => "CREATING",
@@ -32,23 +32,23 @@ pub enum Billing {
 
 /// A write on its way to another replica.
 #[derive(Clone, Debug)]
-pub struct Change {
+pub struct ItemChange {
     pub key: ItemKey,
-    pub stored: Stored,
+    pub stored: StoredItem,
 }
 
 /// What a table knows of another replica of the same global table.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    pub status: Status,
+    pub status: TableStatus,
     /// Not there yet, in the order of writing. It waits for as long as either end is gone.
-    pub outbox: VecDeque<Change>,
+    pub outbox: VecDeque<ItemChange>,
     /// The longest way of those that arrived since the last sample.
     pub slowest_ms: Option<u64>,
 }
 
 impl Peer {
-    pub fn new(status: Status) -> Self {
+    pub fn new(status: TableStatus) -> Self {
         Self { status, outbox: VecDeque::new(), slowest_ms: None }
     }
 }
@@ -60,24 +60,24 @@ pub struct Table {
     pub id: String,
     pub schema: Schema,
     pub billing: Billing,
-    pub status: Status,
+    pub status: TableStatus,
     pub created_ms: u64,
     /// Its label, where there is one: global tables replicate by it.
     pub stream: Option<String>,
     /// Of the stream.
-    pub records: Records,
+    pub records: TableStream,
     pub meter: Meter,
     /// The other replicas, by region.
     pub peers: BTreeMap<String, Peer>,
     /// Strongly consistent: every replica has each write at once.
     pub strong: bool,
     /// Deleted items stay as marks of when, so that an older write that arrives late does not bring them back.
-    pub items: BTreeMap<ItemKey, Stored>,
+    pub items: BTreeMap<ItemKey, StoredItem>,
     pub count: Count,
     /// When it was last the source of a new replica.
     pub sourced_ms: Option<u64>,
     /// The attribute of the time to live. Tests set it; no item expires.
-    pub expires_by: Option<String>,
+    pub ttl_attribute: Option<String>,
 }
 
 /// `ItemCount` and `TableSizeBytes`, as of the last counting.
@@ -102,8 +102,8 @@ impl Table {
     }
 
     /// Takes a write in, and tells the stream.
-    pub fn store(&mut self, change: Change) {
-        let Change { key, stored } = change;
+    pub fn store(&mut self, change: ItemChange) {
+        let ItemChange { key, stored } = change;
         if self.stream.is_some() {
             let before = self.get(&key).cloned();
             self.records.add(stored.version.at_ms, &key, before, stored.item.clone());

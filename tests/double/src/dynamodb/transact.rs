@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::write::{Effect, Write};
-use super::{allow, invalid, no_metrics};
+use super::write::{ItemWrite, WriteEffect};
+use super::{check_supported, invalid, no_metrics};
 use crate::error::ApiError;
 use crate::wire::{Node, digest, json};
 use crate::world::World;
@@ -18,8 +18,8 @@ const TOKEN_MS: u64 = 10 * 60 * 1000;
 pub struct Tokens(BTreeMap<(String, String), (u64, [u8; 32])>);
 
 pub fn write(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let known = ["TransactItems", "ClientRequestToken", "ReturnConsumedCapacity", "ReturnItemCollectionMetrics"];
-    allow(input, &known)?;
+    let supported = ["TransactItems", "ClientRequestToken", "ReturnConsumedCapacity", "ReturnItemCollectionMetrics"];
+    check_supported(input, &supported)?;
     no_metrics(input)?;
     let items = input.list("TransactItems");
     if items.is_empty() || items.len() > WRITES_MAX {
@@ -33,10 +33,10 @@ pub fn write(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
     {
         return Ok(Node::map());
     }
-    let mut writes: Vec<Write> = Vec::new();
+    let mut writes: Vec<ItemWrite> = Vec::new();
     for item in items {
         let Node::Map(entries) = item else { return Err(invalid("a transaction's item is a structure")) };
-        let [(kind, what)] = entries.as_slice() else {
+        let [(kind, body)] = entries.as_slice() else {
             return Err(invalid("TransactItems can only contain one of Check, Put, Update or Delete"));
         };
         let operation = match kind.as_str() {
@@ -46,7 +46,7 @@ pub fn write(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
             "ConditionCheck" => "ConditionCheck",
             other => return Err(invalid(format!("{other} is no part of a transaction"))),
         };
-        let write = Write::read(world, region, operation, what)?;
+        let write = ItemWrite::read(world, region, operation, body)?;
         if writes.iter().any(|other| other.table == write.table && other.key == write.key) {
             return Err(invalid("Transaction request cannot include multiple operations on one item"));
         }
@@ -64,8 +64,8 @@ pub fn write(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
 }
 
 /// All of them, or the reasons of each.
-fn check(world: &World, writes: &[Write]) -> Result<Vec<Effect>, ApiError> {
-    let results: Vec<Result<Effect, ApiError>> = writes.iter().map(|write| write.check(world)).collect();
+fn check(world: &World, writes: &[ItemWrite]) -> Result<Vec<WriteEffect>, ApiError> {
+    let results: Vec<Result<WriteEffect, ApiError>> = writes.iter().map(|write| write.check(world)).collect();
     if results.iter().all(Result::is_ok) {
         return Ok(results.into_iter().flatten().collect());
     }
@@ -75,11 +75,11 @@ fn check(world: &World, writes: &[Write]) -> Result<Vec<Effect>, ApiError> {
         "TransactionCanceledException",
         format!("Transaction cancelled, please refer cancellation reasons for specific reasons [{}]", codes.join(", ")),
     );
-    error.more.push(("CancellationReasons".to_owned(), Node::List("member", reasons)));
+    error.details.push(("CancellationReasons".to_owned(), Node::List("member", reasons)));
     Err(error)
 }
 
-fn code(result: &Result<Effect, ApiError>) -> String {
+fn code(result: &Result<WriteEffect, ApiError>) -> String {
     match result {
         Ok(_) => "None".to_owned(),
         Err(error) if error.code == "ConditionalCheckFailedException" => "ConditionalCheckFailed".to_owned(),
@@ -88,12 +88,12 @@ fn code(result: &Result<Effect, ApiError>) -> String {
     }
 }
 
-fn reason(result: &Result<Effect, ApiError>, code: &str) -> Node {
+fn reason(result: &Result<WriteEffect, ApiError>, code: &str) -> Node {
     let node = Node::map().with("Code", code);
     match result {
         Ok(_) => node,
         Err(error) => error
-            .more
+            .details
             .iter()
             .fold(node.with("Message", &error.message), |node, (name, value)| node.with(name, value.clone())),
     }

@@ -101,9 +101,9 @@ fn parse(node: &Node, depth: usize) -> Result<Value, ApiError> {
     let depth = depth.checked_sub(1).ok_or_else(|| invalid("Nesting Levels have exceeded supported limits"))?;
     let Node::Map(entries) = node else { return Err(serialization("an attribute value")) };
     let [(kind, content)] = entries.as_slice() else {
-        let one = "Supplied AttributeValue has more than one datatypes set, must contain exactly one of the supported datatypes";
+        let several = "Supplied AttributeValue has more than one datatypes set, must contain exactly one of the supported datatypes";
         let none = "Supplied AttributeValue is empty, must contain exactly one of the supported datatypes";
-        return Err(invalid(if entries.is_empty() { none } else { one }));
+        return Err(invalid(if entries.is_empty() { none } else { several }));
     };
     let text = || match content {
         Node::Text(text) => Ok(text.clone()),
@@ -119,7 +119,7 @@ fn parse(node: &Node, depth: usize) -> Result<Value, ApiError> {
             "One or more parameter values were invalid: Null attribute value types must have the value of true",
         )),
         ("L", Node::List(_, items)) => {
-            Ok(Value::List(items.iter().map(|one| parse(one, depth)).collect::<Result<_, _>>()?))
+            Ok(Value::List(items.iter().map(|member| parse(member, depth)).collect::<Result<_, _>>()?))
         }
         ("M", _) => Ok(Value::Map(item(content, depth)?)),
         ("SS", _) => Ok(Value::Texts(set(content, |text| Ok(text.to_owned()))?)),
@@ -135,20 +135,20 @@ fn set<T: Ord>(node: &Node, parse: impl Fn(&str) -> Result<T, ApiError>) -> Resu
     if items.is_empty() {
         return Err(invalid("One or more parameter values were invalid: An string set  may not be empty"));
     }
-    let mut found = BTreeSet::new();
-    for one in items {
-        let Node::Text(text) = one else { return Err(serialization("a set of strings")) };
-        if !found.insert(parse(text)?) {
+    let mut members = BTreeSet::new();
+    for member in items {
+        let Node::Text(text) = member else { return Err(serialization("a set of strings")) };
+        if !members.insert(parse(text)?) {
             return Err(invalid("One or more parameter values were invalid: Input collection contains duplicates."));
         }
     }
-    Ok(found)
+    Ok(members)
 }
 
 fn bytes(text: &str) -> Result<Vec<u8>, ApiError> {
     STANDARD.decode(text).map_err(|_| ApiError::bad("SerializationException", "a blob must be base64"))
 }
 
-fn serialization(wanted: &str) -> ApiError {
-    ApiError::bad("SerializationException", format!("Unexpected value where {wanted} was expected"))
+fn serialization(expected: &str) -> ApiError {
+    ApiError::bad("SerializationException", format!("Unexpected value where {expected} was expected"))
 }

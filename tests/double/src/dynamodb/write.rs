@@ -1,18 +1,18 @@
 //! One write: its key, its condition, and what it makes of the item.
 
-use super::capacity::{self, Kind};
-use super::expression::{self, Condition, Context, Update};
-use super::item::{BYTES_MAX, ItemKey, Stored, Version};
-use super::table::{Change, Status, Table};
+use super::capacity::{self, CapacityKind};
+use super::expression::{self, Condition, ExpressionContext, Update};
+use super::item::{BYTES_MAX, ItemKey, ItemVersion, StoredItem};
+use super::table::{ItemChange, Table, TableStatus};
 use super::value::{self, Item};
-use super::{TableKey, allow, invalid, key, no_collections, replication, table_name};
+use super::{TableKey, check_supported, invalid, key, no_collections, replication, table_name};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
 
 /// More than any test leaves in a table of the double.
 const ITEMS_MAX: usize = 2_500_000;
-const OF_A_WRITE: [&str; 7] = [
+const WRITE_PARAMETERS: [&str; 7] = [
     "TableName",
     "ConditionExpression",
     "ExpressionAttributeNames",
@@ -31,40 +31,42 @@ pub enum Action {
 }
 
 #[derive(Clone, Debug)]
-pub struct Write {
+pub struct ItemWrite {
     pub table: TableKey,
     pub key: ItemKey,
     pub action: Action,
     pub condition: Option<Condition>,
     /// Whether a refused condition shows the item that it was refused for.
-    shows_old: bool,
+    returns_old: bool,
 }
 
 /// What a write would do: the item before and after it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Effect {
+pub struct WriteEffect {
     pub before: Option<Item>,
     pub after: Option<Item>,
 }
 
-pub fn one(world: &mut World, region: &str, operation: &str, input: &Node) -> Result<Node, ApiError> {
+pub fn execute(world: &mut World, region: &str, operation: &str, input: &Node) -> Result<Node, ApiError> {
     let returns = returns(operation, input)?;
-    let write = Write::read(world, region, operation, input)?;
-    capacity::admit(world, &write.table, Kind::Write)?;
+    let write = ItemWrite::read(world, region, operation, input)?;
+    capacity::admit(world, &write.table, CapacityKind::Write)?;
     let effect = write.check(world)?;
     write.commit(world, &effect)?;
-    let consumed = capacity::shown(input, &write.table.name, effect.units())?;
-    Ok(Node::map().with_some("Attributes", shown(&returns, &write, &effect)?).with_some("ConsumedCapacity", consumed))
+    let consumed = capacity::render(input, &write.table.name, effect.units())?;
+    Ok(Node::map()
+        .with_some("Attributes", returned_attributes(&returns, &write, &effect)?)
+        .with_some("ConsumedCapacity", consumed))
 }
 
-impl Effect {
+impl WriteEffect {
     /// What it costs.
     pub fn units(&self) -> f64 {
-        capacity::of_write(self.before.as_ref(), self.after.as_ref())
+        capacity::write_units(self.before.as_ref(), self.after.as_ref())
     }
 }
 
-impl Write {
+impl ItemWrite {
     /// From the call of that name, or from its part in a transaction.
     pub fn read(world: &World, region: &str, operation: &str, input: &Node) -> Result<Self, ApiError> {
         let own: &[&str] = match operation {
@@ -73,14 +75,14 @@ impl Write {
             "DeleteItem" => &["Key", "ReturnValues"],
             _ => &["Key"],
         };
-        allow(input, &[&OF_A_WRITE[..], own].concat())?;
+        check_supported(input, &[&WRITE_PARAMETERS[..], own].concat())?;
         no_collections(input)?;
         let name = table_name(input)?;
-        let mut context = Context::read(input)?;
+        let mut context = ExpressionContext::read(input)?;
         let condition = expression::condition(input, "ConditionExpression", &mut context)?;
         let update = input.str("UpdateExpression").map(|text| Update::read(&text, &mut context)).transpose()?;
         context.finish()?;
-        let shows_old = match input.str("ReturnValuesOnConditionCheckFailure").as_deref() {
+        let returns_old = match input.str("ReturnValuesOnConditionCheckFailure").as_deref() {
             None | Some("NONE") => false,
             Some("ALL_OLD") => true,
             Some(other) => return Err(invalid(format!("ReturnValuesOnConditionCheckFailure cannot be {other}"))),
@@ -89,14 +91,14 @@ impl Write {
         if let Some(update) = &update {
             update.check_keys(&table.schema)?;
         }
-        let given = |member: &str| {
+        let provided = |member: &str| {
             let text = format!(
                 "1 validation error detected: Value null at '{member}' failed to satisfy constraint: Member must not be null"
             );
             input.get(member).ok_or_else(|| invalid(text))
         };
         let (key, action) = if operation == "PutItem" {
-            let item = value::parse_item(given("Item")?)?;
+            let item = value::parse_item(provided("Item")?)?;
             (table.schema.key_of(&item)?, Action::Put(item))
         } else {
             let action = match operation {
@@ -104,19 +106,19 @@ impl Write {
                 "DeleteItem" => Action::Delete,
                 _ => Action::Check,
             };
-            (table.schema.parse_key(given("Key")?)?, action)
+            (table.schema.parse_key(provided("Key")?)?, action)
         };
-        Ok(Self { table: table.key.clone(), key, action, condition, shows_old })
+        Ok(Self { table: table.key.clone(), key, action, condition, returns_old })
     }
 
-    pub fn check(&self, world: &World) -> Result<Effect, ApiError> {
+    pub fn check(&self, world: &World) -> Result<WriteEffect, ApiError> {
         let table = world.dynamodb.open(&self.table.region, &self.table.name)?;
         let before = table.get(&self.key).cloned();
-        let holds = |condition: &Condition| condition.holds(before.as_ref().unwrap_or(&Item::new()));
-        if !self.condition.as_ref().is_none_or(holds) {
+        let matches = |condition: &Condition| condition.matches(before.as_ref().unwrap_or(&Item::new()));
+        if !self.condition.as_ref().is_none_or(matches) {
             let mut error = ApiError::bad("ConditionalCheckFailedException", "The conditional request failed");
-            let old = before.filter(|_| self.shows_old).map(|item| ("Item".to_owned(), value::render(&item)));
-            error.more.extend(old);
+            let old = before.filter(|_| self.returns_old).map(|item| ("Item".to_owned(), value::render(&item)));
+            error.details.extend(old);
             return Err(error);
         }
         let after = match &self.action {
@@ -129,26 +131,27 @@ impl Write {
             }
         };
         if after.as_ref().is_some_and(|item| value::size(item) > BYTES_MAX) {
-            let what = if matches!(self.action, Action::Update(_)) { "Item size to update" } else { "Item size" };
-            return Err(invalid(format!("{what} has exceeded the maximum allowed size")));
+            let description =
+                if matches!(self.action, Action::Update(_)) { "Item size to update" } else { "Item size" };
+            return Err(invalid(format!("{description} has exceeded the maximum allowed size")));
         }
-        check_room(table)?;
-        Ok(Effect { before, after })
+        check_limits(table)?;
+        Ok(WriteEffect { before, after })
     }
 
     /// The write happens, and is on its way to the other replicas.
-    pub fn commit(&self, world: &mut World, effect: &Effect) -> Result<(), ApiError> {
-        capacity::charge(world, &self.table, Kind::Write, effect.units());
+    pub fn commit(&self, world: &mut World, effect: &WriteEffect) -> Result<(), ApiError> {
+        capacity::charge(world, &self.table, CapacityKind::Write, effect.units());
         let nothing = effect.before.is_none() && effect.after.is_none();
         if nothing || matches!(self.action, Action::Check) {
             return Ok(());
         }
         let (now_ms, every_ms) = (world.now_ms, world.settings.dynamodb_item_count_ms);
-        let version = Version { at_ms: now_ms, number: world.next_number() };
+        let version = ItemVersion { at_ms: now_ms, number: world.next_number() };
         let table = world.dynamodb.table_mut(&self.table.region, &self.table.name)?;
         table.count(now_ms, every_ms);
-        let change = Change { key: self.key.clone(), stored: Stored { item: effect.after.clone(), version } };
-        for peer in table.peers.values_mut().filter(|peer| peer.status != Status::Deleting) {
+        let change = ItemChange { key: self.key.clone(), stored: StoredItem { item: effect.after.clone(), version } };
+        for peer in table.peers.values_mut().filter(|peer| peer.status != TableStatus::Deleting) {
             peer.outbox.push_back(change.clone());
         }
         table.store(change);
@@ -156,7 +159,7 @@ impl Write {
     }
 }
 
-fn check_room(table: &Table) -> Result<(), ApiError> {
+fn check_limits(table: &Table) -> Result<(), ApiError> {
     let waiting = table.peers.values().map(|peer| peer.outbox.len()).max().unwrap_or(0);
     if table.items.len() < ITEMS_MAX && waiting < replication::OUTBOX_MAX {
         return Ok(());
@@ -166,14 +169,14 @@ fn check_room(table: &Table) -> Result<(), ApiError> {
 
 fn returns(operation: &str, input: &Node) -> Result<String, ApiError> {
     let returns = input.str("ReturnValues").unwrap_or_else(|| "NONE".to_owned());
-    let known: &[&str] = match operation {
+    let supported: &[&str] = match operation {
         "UpdateItem" => &["NONE", "ALL_OLD", "ALL_NEW", "UPDATED_OLD", "UPDATED_NEW"],
         _ => &["NONE", "ALL_OLD"],
     };
-    if known.contains(&returns.as_str()) { Ok(returns) } else { Err(invalid("Return values set to invalid value")) }
+    if supported.contains(&returns.as_str()) { Ok(returns) } else { Err(invalid("Return values set to invalid value")) }
 }
 
-fn shown(returns: &str, write: &Write, effect: &Effect) -> Result<Option<Node>, ApiError> {
+fn returned_attributes(returns: &str, write: &ItemWrite, effect: &WriteEffect) -> Result<Option<Node>, ApiError> {
     let item = if returns.ends_with("_NEW") { &effect.after } else { &effect.before };
     let Some(item) = item.as_ref().filter(|_| returns != "NONE") else { return Ok(None) };
     if returns.starts_with("ALL") {
@@ -188,11 +191,17 @@ fn shown(returns: &str, write: &Write, effect: &Effect) -> Result<Option<Node>, 
 }
 
 /// A write without a condition, as batches are made of.
-pub fn plain(world: &World, region: &str, table: &str, action: Action, node: &Node) -> Result<Write, ApiError> {
+pub fn unconditional(
+    world: &World,
+    region: &str,
+    table: &str,
+    action: Action,
+    node: &Node,
+) -> Result<ItemWrite, ApiError> {
     let schema = &world.dynamodb.open(region, table)?.schema;
     let item_key = match &action {
         Action::Put(item) => schema.key_of(item)?,
         Action::Delete | Action::Update(_) | Action::Check => schema.parse_key(node)?,
     };
-    Ok(Write { table: key(region, table), key: item_key, action, condition: None, shows_old: false })
+    Ok(ItemWrite { table: key(region, table), key: item_key, action, condition: None, returns_old: false })
 }

@@ -1,4 +1,4 @@
-use super::{Service, ServiceKey, cluster_of, invalid, short};
+use super::{EcsService, ServiceKey, cluster_of, invalid, short_name};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
@@ -8,39 +8,39 @@ const PAGE_MAX: usize = 100;
 const DESCRIBED_MAX: usize = 10;
 
 pub fn list_clusters(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let here = world.ecs.clusters.keys().filter(|(of, _)| of == region);
-    let arns = here.map(|(_, name)| cluster_arn(world, region, name)).collect();
+    let in_region = world.ecs.clusters.keys().filter(|(cluster_region, _)| cluster_region == region);
+    let arns = in_region.map(|(_, name)| cluster_arn(world, region, name)).collect();
     page(arns, input, "clusterArns", PAGE_MAX)
 }
 
 pub fn clusters(world: &World, region: &str, input: &Node) -> Node {
-    let mut asked = input.str_list("clusters");
-    if asked.is_empty() {
-        asked.push("default".to_owned());
+    let mut requested = input.str_list("clusters");
+    if requested.is_empty() {
+        requested.push("default".to_owned());
     }
-    let (mut found, mut failures) = (Vec::new(), Vec::new());
-    for text in asked {
-        let name = short(&text);
+    let (mut matching, mut failures) = (Vec::new(), Vec::new());
+    for text in requested {
+        let name = short_name(&text);
         let arn = cluster_arn(world, region, name);
         if world.ecs.clusters.contains_key(&(region.to_owned(), name.to_owned())) {
-            found.push(cluster(world, region, name));
+            matching.push(cluster(world, region, name));
         } else {
             failures.push(Node::map().with("arn", arn).with("reason", "MISSING"));
         }
     }
-    Node::map().with("clusters", Node::List("member", found)).with("failures", Node::List("member", failures))
+    Node::map().with("clusters", Node::List("member", matching)).with("failures", Node::List("member", failures))
 }
 
 fn cluster(world: &World, region: &str, name: &str) -> Node {
     let services = of_cluster(world, region, name);
-    let count = |of: fn(&Service) -> usize| services.iter().map(|(_, service)| of(service)).sum::<usize>();
+    let count = |counter: fn(&EcsService) -> usize| services.iter().map(|(_, service)| counter(service)).sum::<usize>();
     Node::map()
         .with("clusterArn", cluster_arn(world, region, name))
         .with("clusterName", name)
         .with("status", "ACTIVE")
         .with("registeredContainerInstancesCount", 0u32)
-        .with("runningTasksCount", count(Service::running))
-        .with("pendingTasksCount", count(Service::pending))
+        .with("runningTasksCount", count(EcsService::running))
+        .with("pendingTasksCount", count(EcsService::pending))
         .with("activeServicesCount", services.len())
 }
 
@@ -52,45 +52,46 @@ pub fn list_services(world: &World, region: &str, input: &Node) -> Result<Node, 
 
 pub fn services(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let cluster = cluster_of(world, region, input)?;
-    let asked = input.str_list("services");
-    if asked.is_empty() {
+    let requested = input.str_list("services");
+    if requested.is_empty() {
         return Err(invalid("Services cannot be empty."));
     }
-    if asked.len() > DESCRIBED_MAX {
+    if requested.len() > DESCRIBED_MAX {
         return Err(invalid("Services cannot have more than 10 elements."));
     }
-    let (mut found, mut failures) = (Vec::new(), Vec::new());
-    for text in asked {
-        let key = ServiceKey { region: region.to_owned(), cluster: cluster.clone(), service: short(&text).to_owned() };
+    let (mut matching, mut failures) = (Vec::new(), Vec::new());
+    for text in requested {
+        let key =
+            ServiceKey { region: region.to_owned(), cluster: cluster.clone(), service: short_name(&text).to_owned() };
         match world.ecs.services.get(&key) {
-            Some(one) => found.push(service(world, &key, one)),
+            Some(existing) => matching.push(service(world, &key, existing)),
             None => failures.push(Node::map().with("arn", service_arn(world, &key)).with("reason", "MISSING")),
         }
     }
-    Ok(Node::map().with("services", Node::List("member", found)).with("failures", Node::List("member", failures)))
+    Ok(Node::map().with("services", Node::List("member", matching)).with("failures", Node::List("member", failures)))
 }
 
 /// Of a service here: each has the first revision of the family that is named after it.
 pub fn task_definition(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let asked = input.str("taskDefinition").ok_or_else(|| invalid("taskDefinition cannot be null or empty."))?;
-    let (family, revision) = short(&asked).split_once(':').unwrap_or((short(&asked), "1"));
-    let is_there = world.ecs.services.keys().any(|key| key.region == region && key.service == family);
-    if !is_there || revision != "1" {
+    let requested = input.str("taskDefinition").ok_or_else(|| invalid("taskDefinition cannot be null or empty."))?;
+    let (family, revision) = short_name(&requested).split_once(':').unwrap_or((short_name(&requested), "1"));
+    let exists = world.ecs.services.keys().any(|key| key.region == region && key.service == family);
+    if !exists || revision != "1" {
         return Err(ApiError::bad("ClientException", "Unable to describe task definition."));
     }
     let image = format!("{}.dkr.ecr.{region}.amazonaws.com/{family}:1", world.account);
     let container = Node::map().with("name", family).with("image", image).with("essential", true);
     let arn = format!("arn:aws:ecs:{region}:{}:task-definition/{family}:1", world.account);
-    let found = Node::map()
+    let definition = Node::map()
         .with("taskDefinitionArn", arn)
         .with("family", family)
         .with("revision", 1u32)
         .with("status", "ACTIVE")
         .with("containerDefinitions", Node::List("member", vec![container]));
-    Ok(Node::map().with("taskDefinition", found))
+    Ok(Node::map().with("taskDefinition", definition))
 }
 
-pub fn service(world: &World, key: &ServiceKey, service: &Service) -> Node {
+pub fn service(world: &World, key: &ServiceKey, service: &EcsService) -> Node {
     let state = if service.completed { "COMPLETED" } else { "IN_PROGRESS" };
     let task_definition = format!("arn:aws:ecs:{}:{}:task-definition/{}:1", key.region, world.account, key.service);
     let deployment = with_counts(Node::map(), service)
@@ -120,7 +121,7 @@ pub fn service(world: &World, key: &ServiceKey, service: &Service) -> Node {
 }
 
 /// No closure: rustc 1.95 lets two calls of one share their argument (docs/decisions, release builds).
-fn with_counts(node: Node, service: &Service) -> Node {
+fn with_counts(node: Node, service: &EcsService) -> Node {
     node.with("desiredCount", service.desired)
         .with("runningCount", service.running())
         .with("pendingCount", service.pending())
@@ -129,21 +130,22 @@ fn with_counts(node: Node, service: &Service) -> Node {
 pub fn list_tasks(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let cluster = cluster_of(world, region, input)?;
     let stopped = input.str("desiredStatus").is_some_and(|status| status == "STOPPED");
-    let only = input.str("serviceName").map(|name| short(&name).to_owned());
+    let only = input.str("serviceName").map(|name| short_name(&name).to_owned());
     let services = of_cluster(world, region, &cluster);
     if let Some(name) = &only
         && !services.iter().any(|(key, _)| key.service == *name)
     {
         return Err(ApiError::bad("ServiceNotFoundException", "Service not found."));
     }
-    let wanted = services.iter().filter(|(key, _)| !stopped && only.as_ref().is_none_or(|name| key.service == *name));
-    let arns = wanted
+    let requested =
+        services.iter().filter(|(key, _)| !stopped && only.as_ref().is_none_or(|name| key.service == *name));
+    let arns = requested
         .flat_map(|(_, service)| &service.tasks)
         .map(|task| format!("arn:aws:ecs:{region}:{}:task/{cluster}/{}", world.account, task.id));
     page(arns.collect(), input, "taskArns", PAGE_MAX)
 }
 
-fn of_cluster<'a>(world: &'a World, region: &str, cluster: &str) -> Vec<(&'a ServiceKey, &'a Service)> {
+fn of_cluster<'a>(world: &'a World, region: &str, cluster: &str) -> Vec<(&'a ServiceKey, &'a EcsService)> {
     world.ecs.services.iter().filter(|(key, _)| key.region == region && key.cluster == cluster).collect()
 }
 
@@ -156,8 +158,8 @@ pub fn service_arn(world: &World, key: &ServiceKey) -> String {
 }
 
 fn page(all: Vec<String>, input: &Node, member: &str, default: usize) -> Result<Node, ApiError> {
-    let wanted = input.int("maxResults").map_err(|_| invalid("maxResults must be an integer."))?;
-    let size = match wanted {
+    let requested = input.int("maxResults").map_err(|_| invalid("maxResults must be an integer."))?;
+    let size = match requested {
         None => default,
         Some(number) => usize::try_from(number)
             .ok()
@@ -169,6 +171,6 @@ fn page(all: Vec<String>, input: &Node, member: &str, default: usize) -> Result<
         Some(text) => text.parse().map_err(|_| invalid("Invalid token"))?,
     };
     let next = (all.len() > from.saturating_add(size)).then(|| (from + size).to_string());
-    let shown: Vec<String> = all.into_iter().skip(from).take(size).collect();
-    Ok(Node::map().with(member, Node::texts("member", shown)).with_some("nextToken", next))
+    let rendered: Vec<String> = all.into_iter().skip(from).take(size).collect();
+    Ok(Node::map().with(member, Node::texts("member", rendered)).with_some("nextToken", next))
 }

@@ -1,7 +1,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::nodegroup::{NodeGroup, Sizes, Update, missing};
+use super::nodegroup::{NodeGroup, NodeGroupUpdate, Sizes, missing};
 use super::{Cluster, ClusterKey, find, invalid, not_found};
 use crate::error::ApiError;
 use crate::wire::Node;
@@ -11,15 +11,15 @@ const PAGE_MAX: usize = 100;
 pub const VERSION: &str = "1.33";
 
 pub fn list_clusters(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let here = world.eks.clusters.keys().filter(|key| key.region == region);
-    page(here.map(|key| key.name.clone()).collect(), input, "clusters")
+    let in_region = world.eks.clusters.keys().filter(|key| key.region == region);
+    page(in_region.map(|key| key.name.clone()).collect(), input, "clusters")
 }
 
 pub fn cluster(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let (key, cluster) = find(world, region, &input.str("name").unwrap_or_default())?;
     let authority = Node::map().with("data", STANDARD.encode(&cluster.authority_pem));
     let network = Node::map().with("endpointPublicAccess", true).with("endpointPrivateAccess", true);
-    let described = Node::map()
+    let description = Node::map()
         .with("name", &key.name)
         .with("arn", arn(world, &key))
         .with("createdAt", Node::Time(cluster.created_ms))
@@ -33,7 +33,7 @@ pub fn cluster(world: &World, region: &str, input: &Node) -> Result<Node, ApiErr
         .with("health", Node::map().with("issues", Node::List("member", Vec::new())))
         .with("accessConfig", Node::map().with("authenticationMode", "API"))
         .with("tags", Node::map());
-    Ok(Node::map().with("cluster", described))
+    Ok(Node::map().with("cluster", description))
 }
 
 pub fn arn(world: &World, key: &ClusterKey) -> String {
@@ -106,7 +106,7 @@ pub fn update(world: &World, region: &str, input: &Node) -> Result<Node, ApiErro
     }
 }
 
-pub fn known_update(cluster: &Cluster, id: &str) -> Result<Node, ApiError> {
+pub fn update_response(cluster: &Cluster, id: &str) -> Result<Node, ApiError> {
     let update = cluster.updates.iter().find(|update| update.id == id).ok_or_else(|| no_update(id))?;
     Ok(Node::map().with("update", render_update(update)))
 }
@@ -115,7 +115,7 @@ fn no_update(id: &str) -> ApiError {
     not_found(format!("No update found for ID: {id}"))
 }
 
-fn render_update(update: &Update) -> Node {
+fn render_update(update: &NodeGroupUpdate) -> Node {
     let params =
         update.params.iter().map(|(name, value)| Node::map().with("type", *name).with("value", value.to_string()));
     Node::map()
@@ -128,8 +128,8 @@ fn render_update(update: &Update) -> Node {
 }
 
 fn page(all: Vec<String>, input: &Node, member: &str) -> Result<Node, ApiError> {
-    let wanted = input.int("maxResults").map_err(|_| invalid("maxResults must be an integer."))?;
-    let size = match wanted {
+    let requested = input.int("maxResults").map_err(|_| invalid("maxResults must be an integer."))?;
+    let size = match requested {
         None => PAGE_MAX,
         Some(number) => usize::try_from(number)
             .ok()
@@ -141,6 +141,6 @@ fn page(all: Vec<String>, input: &Node, member: &str) -> Result<Node, ApiError> 
         Some(text) => text.parse().map_err(|_| invalid("nextToken is not valid."))?,
     };
     let next = (all.len() > from.saturating_add(size)).then(|| (from + size).to_string());
-    let shown: Vec<String> = all.into_iter().skip(from).take(size).collect();
-    Ok(Node::map().with(member, Node::texts("member", shown)).with_some("nextToken", next))
+    let rendered: Vec<String> = all.into_iter().skip(from).take(size).collect();
+    Ok(Node::map().with(member, Node::texts("member", rendered)).with_some("nextToken", next))
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterKey, Due, NodeGroupEntry, What, describe, find, invalid, not_found};
+use super::{ClusterEvent, ClusterKey, ClusterTimer, NodeGroupEntry, describe, find, invalid, not_found};
 use crate::error::ApiError;
 use crate::kubernetes::workload::scheduler;
 use crate::wire::Node;
@@ -51,7 +51,7 @@ pub struct NodeGroup {
 }
 
 #[derive(Clone, Debug)]
-pub struct Update {
+pub struct NodeGroupUpdate {
     pub id: String,
     pub group: String,
     pub status: &'static str,
@@ -63,7 +63,7 @@ pub struct Update {
 /// What the control API sets; what it leaves out stays.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Order {
+pub struct NodeGroupPatch {
     #[serde(default)]
     pub status: Option<String>,
     #[serde(default)]
@@ -104,13 +104,13 @@ pub fn update_config(world: &mut World, region: &str, input: &Node) -> Result<No
     let name = input.str("nodegroupName").unwrap_or_default();
     let (key, cluster) = find(world, region, &cluster_name)?;
     let group = cluster.groups.get(&name).ok_or_else(|| missing(&name))?;
-    let (sizes, params) = wanted(group.sizes, input)?;
+    let (sizes, params) = requested_sizes(group.sizes, input)?;
     let token = input.str("clientRequestToken").filter(|token| !token.is_empty());
     if let Some((earlier, update)) = token.as_ref().and_then(|token| group.tokens.get(token)) {
         if *earlier != params {
             return Err(invalid("The clientRequestToken was used before, with other parameters."));
         }
-        return describe::known_update(cluster, update);
+        return describe::update_response(cluster, update);
     }
     check(sizes)?;
     if !matches!(group.status.as_str(), "ACTIVE" | "DEGRADED") {
@@ -128,7 +128,7 @@ pub fn update_config(world: &mut World, region: &str, input: &Node) -> Result<No
     if let (Some(token), Some(group)) = (token, cluster.groups.get_mut(&name)) {
         group.tokens.insert(token, (params, update.clone()));
     }
-    describe::known_update(cluster, &update)
+    describe::update_response(cluster, &update)
 }
 
 pub fn missing(name: &str) -> ApiError {
@@ -136,18 +136,18 @@ pub fn missing(name: &str) -> ApiError {
 }
 
 /// What the call asks for, where sizes that it leaves out stay as they are.
-fn wanted(now: Sizes, input: &Node) -> Result<(Sizes, Params), ApiError> {
+fn requested_sizes(now: Sizes, input: &Node) -> Result<(Sizes, Params), ApiError> {
     let config = input.get("scalingConfig").ok_or_else(|| ApiError::unsupported("an update that names no size"))?;
-    let known = ["minSize", "maxSize", "desiredSize"];
-    if let Some(name) = config.keys().into_iter().find(|name| !known.contains(name)) {
+    let supported = ["minSize", "maxSize", "desiredSize"];
+    if let Some(name) = config.keys().into_iter().find(|name| !supported.contains(name)) {
         return Err(ApiError::unsupported(format!("scalingConfig.{name}")));
     }
     let mut params = Vec::new();
-    let mut size = |name: &'static str, shown: &'static str, now: u32| -> Result<u32, ApiError> {
-        let wrong = || invalid(format!("{name} is not valid"));
-        let Some(number) = config.int(name).map_err(|_| wrong())? else { return Ok(now) };
-        let number = u32::try_from(number).map_err(|_| wrong())?;
-        params.push((shown, number));
+    let mut size = |name: &'static str, label: &'static str, now: u32| -> Result<u32, ApiError> {
+        let invalid_value = || invalid(format!("{name} is not valid"));
+        let Some(number) = config.int(name).map_err(|_| invalid_value())? else { return Ok(now) };
+        let number = u32::try_from(number).map_err(|_| invalid_value())?;
+        params.push((label, number));
         Ok(number)
     };
     let sizes = Sizes {
@@ -182,7 +182,7 @@ fn begin(world: &mut World, key: &ClusterKey, name: &str, sizes: Sizes, params: 
         if let Some(group) = cluster.groups.get_mut(name) {
             "UPDATING".clone_into(&mut group.status);
         }
-        cluster.updates.push(Update {
+        cluster.updates.push(NodeGroupUpdate {
             id: id.clone(),
             group: name.to_owned(),
             status: "InProgress",
@@ -193,9 +193,9 @@ fn begin(world: &mut World, key: &ClusterKey, name: &str, sizes: Sizes, params: 
     }
     world.activities.start(format!("{key}/{name}"), UPDATE, now_ms);
     machines::launch(world, key, name, sizes.desired);
-    let what = What::GroupUpdated { group: name.to_owned(), update: id.clone() };
+    let event = ClusterEvent::GroupUpdated { group: name.to_owned(), update: id.clone() };
     let at_ms = now_ms + world.settings.nodegroup_update_ms;
-    world.timers.set(at_ms, Timer::Eks(Due { cluster: key.clone(), what }));
+    world.timers.set(at_ms, Timer::Eks(ClusterTimer { cluster: key.clone(), event }));
     id
 }
 
@@ -211,26 +211,26 @@ pub fn updated(world: &mut World, key: &ClusterKey, name: &str, id: &str) {
         group.sizes = sizes;
         group.modified_ms = now_ms;
     }
-    let gone = machines::remove_surplus(cluster, name, sizes.desired);
+    let removed = machines::remove_surplus(cluster, name, sizes.desired);
     machines::end_of_joining(world, key, name);
     machines::settle(world, key, name);
-    scheduler::evict(world, key, &gone);
+    scheduler::evict(world, key, &removed);
 }
 
 /// What the control API does to a group.
-pub fn order(world: &mut World, key: &ClusterKey, name: &str, order: Order) -> Result<(), String> {
+pub fn patch(world: &mut World, key: &ClusterKey, name: &str, patch: NodeGroupPatch) -> Result<(), String> {
     let unknown = || format!("no node group {key}/{name}");
     let cluster = world.eks.clusters.get_mut(key).ok_or_else(unknown)?;
     let group = cluster.groups.get_mut(name).ok_or_else(unknown)?;
-    if let Some(issues) = order.issues {
+    if let Some(issues) = patch.issues {
         group.issues = issues;
         let status = if group.issues.is_empty() { "ACTIVE" } else { "DEGRADED" };
         status.clone_into(&mut group.status);
     }
-    if let Some(status) = order.status {
+    if let Some(status) = patch.status {
         group.status = status;
     }
-    if let Some(limit) = order.machines_max {
+    if let Some(limit) = patch.machines_max {
         group.machines_max = usize::try_from(limit).ok();
         let (desired, updating) = (group.sizes.desired, group.status == "UPDATING");
         if !updating {

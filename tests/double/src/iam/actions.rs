@@ -3,7 +3,7 @@
 use crate::wire::Node;
 use crate::wire::request::{Call, Service};
 
-pub fn of(call: &Call) -> Vec<String> {
+pub fn for_call(call: &Call) -> Vec<String> {
     let named = |name: &str| format!("{}:{name}", call.service.name());
     let own = vec![named(&call.operation)];
     // Its actions are the methods of HTTP.

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use condition::Condition;
+use condition::PolicyCondition;
 
 /// What is known of a request beyond action and resource; a key may have several values.
-pub type Context = BTreeMap<String, Vec<String>>;
+pub type RequestContext = BTreeMap<String, Vec<String>>;
 
 const DOCUMENT_BYTES_MAX: usize = 10_240;
 const VERSION: &str = "2012-10-17";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Denial {
     NotAllowed,
     Denied,
 }
@@ -29,7 +29,7 @@ struct Statement {
     allows: bool,
     actions: Patterns,
     resources: Patterns,
-    conditions: Vec<Condition>,
+    conditions: Vec<PolicyCondition>,
 }
 
 /// `Action` or `NotAction`, `Resource` or `NotResource`.
@@ -54,30 +54,30 @@ impl Policy {
         }
         let statements = match document.get("Statement") {
             Some(Value::Array(all)) => all.iter().map(statement).collect::<Result<Vec<_>, _>>()?,
-            Some(one @ Value::Object(_)) => vec![statement(one)?],
+            Some(item @ Value::Object(_)) => vec![statement(item)?],
             _ => return Err("a policy needs Statement".to_owned()),
         };
         Ok(Self { statements })
     }
 
-    pub fn check(&self, action: &str, resource: &str, context: &Context) -> Result<(), Refusal> {
-        let fits = |statement: &&Statement| {
-            statement.actions.fit(action, true)
-                && statement.resources.fit(resource, false)
-                && statement.conditions.iter().all(|condition| condition.holds(context))
+    pub fn check(&self, action: &str, resource: &str, context: &RequestContext) -> Result<(), Denial> {
+        let matches = |statement: &&Statement| {
+            statement.actions.matches(action, true)
+                && statement.resources.matches(resource, false)
+                && statement.conditions.iter().all(|condition| condition.matches(context))
         };
-        let mut fitting = self.statements.iter().filter(fits).peekable();
-        if fitting.peek().is_none() {
-            return Err(Refusal::NotAllowed);
+        let mut matching = self.statements.iter().filter(matches).peekable();
+        if matching.peek().is_none() {
+            return Err(Denial::NotAllowed);
         }
-        if fitting.all(|statement| statement.allows) { Ok(()) } else { Err(Refusal::Denied) }
+        if matching.all(|statement| statement.allows) { Ok(()) } else { Err(Denial::Denied) }
     }
 }
 
 fn statement(value: &Value) -> Result<Statement, String> {
     let fields = value.as_object().ok_or("a statement is a JSON object")?;
-    let known = ["Sid", "Effect", "Action", "NotAction", "Resource", "NotResource", "Condition"];
-    if let Some(name) = fields.keys().find(|name| !known.contains(&name.as_str())) {
+    let supported = ["Sid", "Effect", "Action", "NotAction", "Resource", "NotResource", "Condition"];
+    if let Some(name) = fields.keys().find(|name| !supported.contains(&name.as_str())) {
         return Err(format!("an identity policy's statement has no {name}"));
     }
     if let Some(sid) = value.get("Sid") {
@@ -96,14 +96,14 @@ fn statement(value: &Value) -> Result<Statement, String> {
         return Err(format!("{action} is no action: it names no service"));
     }
     let resources = patterns(value, "Resource", "NotResource")?;
-    if let Some(resource) = resources.patterns.iter().find(|one| *one != "*" && !is_arn(one)) {
+    if let Some(resource) = resources.patterns.iter().find(|item| *item != "*" && !is_arn(item)) {
         return Err(format!("{resource} is no ARN"));
     }
     let mut conditions = Vec::new();
     if let Some(all) = value.get("Condition") {
         for (operator, keys) in all.as_object().ok_or("Condition is a JSON object")? {
             for (key, values) in keys.as_object().ok_or("a condition's operator has a JSON object")? {
-                conditions.push(Condition::read(operator, key, values)?);
+                conditions.push(PolicyCondition::read(operator, key, values)?);
             }
         }
     }
@@ -115,12 +115,12 @@ fn is_arn(text: &str) -> bool {
 }
 
 fn patterns(value: &Value, name: &str, negated: &str) -> Result<Patterns, String> {
-    let (given, negated) = match (value.get(name), value.get(negated)) {
-        (Some(given), None) => (given, false),
-        (None, Some(given)) => (given, true),
+    let (provided, negated) = match (value.get(name), value.get(negated)) {
+        (Some(provided), None) => (provided, false),
+        (None, Some(provided)) => (provided, true),
         _ => return Err(format!("a statement needs one of {name} and {negated}")),
     };
-    let patterns = texts(given)?;
+    let patterns = texts(provided)?;
     if patterns.is_empty() {
         return Err(format!("{name} is empty"));
     }
@@ -138,12 +138,12 @@ fn texts(value: &Value) -> Result<Vec<String>, String> {
     };
     match value {
         Value::Array(all) => all.iter().map(text).collect(),
-        one => Ok(vec![text(one)?]),
+        item => Ok(vec![text(item)?]),
     }
 }
 
 impl Patterns {
-    fn fit(&self, text: &str, ignores_case: bool) -> bool {
+    fn matches(&self, text: &str, ignores_case: bool) -> bool {
         self.patterns.iter().any(|pattern| like(pattern, text, ignores_case)) != self.negated
     }
 }
@@ -154,17 +154,17 @@ pub fn like(pattern: &str, text: &str, ignores_case: bool) -> bool {
     let (pattern, text): (Vec<char>, Vec<char>) = (fold(pattern).chars().collect(), fold(text).chars().collect());
     // The rows of a table: which beginnings of the text the pattern so far can match.
     let mut reach: Vec<bool> = std::iter::once(true).chain(text.iter().map(|_| false)).collect();
-    for wanted in pattern {
+    for symbol in pattern {
         let mut next = Vec::with_capacity(reach.len());
         let mut any = false;
         for at in 0..reach.len() {
-            let here = reach.get(at).copied().unwrap_or(false);
-            any |= here;
+            let matched = reach.get(at).copied().unwrap_or(false);
+            any |= matched;
             let before = at.checked_sub(1).and_then(|at| Some((reach.get(at).copied()?, *text.get(at)?)));
-            next.push(match wanted {
+            next.push(match symbol {
                 '*' => any,
                 '?' => before.is_some_and(|(reached, _)| reached),
-                letter => before.is_some_and(|(reached, found)| reached && found == letter),
+                letter => before.is_some_and(|(reached, actual)| reached && actual == letter),
             });
         }
         reach = next;
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn wildcards_match_any_text_and_any_letter() {
-        for (pattern, text, fits) in [
+        for (pattern, text, matches) in [
             ("*", "", true),
             ("a*c", "abbc", true),
             ("a*c", "abbd", false),
@@ -189,7 +189,7 @@ mod tests {
             ("arn:aws:rds:*:1:db:*", "*", false),
             ("", "", true),
         ] {
-            assert_eq!(like(pattern, text, false), fits, "{pattern} {text}");
+            assert_eq!(like(pattern, text, false), matches, "{pattern} {text}");
         }
         assert!(like("RDS:describe*", "rds:DescribeDBInstances", true));
     }
@@ -199,33 +199,34 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_allowed_is_refused_and_a_denial_outweighs() {
+    fn the_default_is_deny_and_an_explicit_deny_wins() {
         let policy = policy(json!([
             { "Effect": "Allow", "Action": "rds:*", "Resource": "*" },
             { "Effect": "Deny", "Action": "rds:Promote*", "Resource": "arn:aws:rds:*:1:db:kept" },
         ]))
         .expect("a policy");
-        let check = |action: &str, resource: &str| policy.check(action, resource, &Context::new());
+        let check = |action: &str, resource: &str| policy.check(action, resource, &RequestContext::new());
         assert_eq!(check("rds:PromoteReadReplica", "arn:aws:rds:r:1:db:other"), Ok(()));
-        assert_eq!(check("rds:PromoteReadReplica", "arn:aws:rds:r:1:db:kept"), Err(Refusal::Denied));
-        assert_eq!(check("sns:Publish", "arn:aws:sns:r:1:t"), Err(Refusal::NotAllowed));
+        assert_eq!(check("rds:PromoteReadReplica", "arn:aws:rds:r:1:db:kept"), Err(Denial::Denied));
+        assert_eq!(check("sns:Publish", "arn:aws:sns:r:1:t"), Err(Denial::NotAllowed));
     }
 
     #[test]
-    fn a_condition_on_the_region_holds_there_only() {
+    fn a_region_condition_matches_only_that_region() {
         let policy = policy(json!({
             "Effect": "Allow", "Action": ["eks:*"], "Resource": "*",
             "Condition": { "StringEquals": { "aws:RequestedRegion": "us-west-2" } },
         }))
         .expect("a policy");
-        let there = |region: &str| Context::from([("aws:requestedregion".to_owned(), vec![region.to_owned()])]);
-        assert_eq!(policy.check("eks:DescribeCluster", "*", &there("us-west-2")), Ok(()));
-        assert_eq!(policy.check("eks:DescribeCluster", "*", &there("us-east-1")), Err(Refusal::NotAllowed));
-        assert_eq!(policy.check("eks:DescribeCluster", "*", &Context::new()), Err(Refusal::NotAllowed));
+        let in_region =
+            |region: &str| RequestContext::from([("aws:requestedregion".to_owned(), vec![region.to_owned()])]);
+        assert_eq!(policy.check("eks:DescribeCluster", "*", &in_region("us-west-2")), Ok(()));
+        assert_eq!(policy.check("eks:DescribeCluster", "*", &in_region("us-east-1")), Err(Denial::NotAllowed));
+        assert_eq!(policy.check("eks:DescribeCluster", "*", &RequestContext::new()), Err(Denial::NotAllowed));
     }
 
     #[test]
-    fn for_all_values_holds_when_each_value_is_listed() {
+    fn for_all_values_matches_when_each_value_is_listed() {
         let key = "route53:ChangeResourceRecordSetsRecordTypes";
         let policy = policy(json!({
             "Effect": "Allow", "Action": "route53:*", "Resource": "*",
@@ -233,14 +234,14 @@ mod tests {
         }))
         .expect("a policy");
         let with = |types: &[&str]| {
-            Context::from([(key.to_lowercase(), types.iter().map(|kind| (*kind).to_owned()).collect())])
+            RequestContext::from([(key.to_lowercase(), types.iter().map(|kind| (*kind).to_owned()).collect())])
         };
         assert_eq!(policy.check("route53:X", "*", &with(&["A", "TXT"])), Ok(()));
-        assert_eq!(policy.check("route53:X", "*", &with(&["A", "NS"])), Err(Refusal::NotAllowed));
+        assert_eq!(policy.check("route53:X", "*", &with(&["A", "NS"])), Err(Denial::NotAllowed));
     }
 
     #[test]
-    fn what_cannot_be_evaluated_is_no_policy_here() {
+    fn an_unsupported_policy_is_refused() {
         for statement in [
             json!({ "Effect": "Allow", "Action": "rds:*" }),
             json!({ "Effect": "Perhaps", "Action": "rds:*", "Resource": "*" }),

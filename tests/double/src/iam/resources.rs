@@ -1,7 +1,7 @@
 //! Which resources a call touches, as AWS's service authorization reference has it. Where it names none, that is `*`,
 //! which only a policy for all resources allows.
 
-use super::policy::Context;
+use super::policy::RequestContext;
 use crate::eks::ClusterKey;
 use crate::eks::describe as eks;
 use crate::wire::Node;
@@ -9,8 +9,8 @@ use crate::wire::request::{Call, Service};
 use crate::world::World;
 use crate::{ecs, route53};
 
-pub fn of(world: &World, call: &Call) -> Vec<String> {
-    let found = match call.service {
+pub fn for_call(world: &World, call: &Call) -> Vec<String> {
+    let arns = match call.service {
         Service::Route53 => route53_of(call),
         Service::Rds => rds_of(world, call),
         Service::Sns => call.input.str("TopicArn").into_iter().collect(),
@@ -51,7 +51,7 @@ pub fn of(world: &World, call: &Call) -> Vec<String> {
         Service::Sts => call.input.str("RoleArn").into_iter().collect(),
         Service::Account | Service::Kubernetes => Vec::new(),
     };
-    if found.is_empty() { vec!["*".to_owned()] } else { found }
+    if arns.is_empty() { vec!["*".to_owned()] } else { arns }
 }
 
 fn arn(world: &World, call: &Call, service: &str, rest: &str) -> String {
@@ -80,7 +80,7 @@ fn route53_of(call: &Call) -> Vec<String> {
         _ => return Vec::new(),
     };
     let id = call.input.str("Id").unwrap_or_default();
-    vec![format!("arn:aws:route53:::{kind}/{}", route53::bare(&id))]
+    vec![format!("arn:aws:route53:::{kind}/{}", route53::bare_id(&id))]
 }
 
 fn rds_of(world: &World, call: &Call) -> Vec<String> {
@@ -171,7 +171,7 @@ fn s3_of(call: &Call) -> Vec<String> {
 }
 
 /// What a copy reads, beside what it writes.
-pub fn copied(call: &Call) -> Option<String> {
+pub fn copy_source(call: &Call) -> Option<String> {
     let source = call.input.str("x-amz-copy-source").filter(|_| call.service == Service::S3)?;
     Some(format!("arn:aws:s3:::{}", crate::wire::s3::decoded(source.trim_start_matches('/'))))
 }
@@ -179,7 +179,7 @@ pub fn copied(call: &Call) -> Option<String> {
 /// Each table once, of a batch or transaction, too. A stream is a resource of its own.
 fn dynamodb_of(world: &World, call: &Call) -> Vec<String> {
     let iterator = call.input.str("ShardIterator");
-    let stream = iterator.as_ref().and_then(|given| given.split('|').next().map(str::to_owned));
+    let stream = iterator.as_ref().and_then(|provided| provided.split('|').next().map(str::to_owned));
     if let Some(stream) = call.input.str("StreamArn").or(stream) {
         return vec![stream];
     }
@@ -187,12 +187,12 @@ fn dynamodb_of(world: &World, call: &Call) -> Vec<String> {
     let inserted = statements.filter_map(|text| text.split('"').nth(1).map(str::to_owned));
     let batch = call.input.get("RequestItems").map(Node::keys).unwrap_or_default();
     let transaction = call.input.list("TransactItems").into_iter().flat_map(|item| {
-        let of = |action: &str| item.get(action).and_then(|inner| inner.str("TableName"));
-        item.keys().into_iter().filter_map(of).collect::<Vec<_>>()
+        let extract = |action: &str| item.get(action).and_then(|inner| inner.str("TableName"));
+        item.keys().into_iter().filter_map(extract).collect::<Vec<_>>()
     });
-    let one = call.input.str("TableName");
+    let single = call.input.str("TableName");
     let mut names: Vec<String> =
-        one.into_iter().chain(batch.into_iter().map(str::to_owned)).chain(transaction).chain(inserted).collect();
+        single.into_iter().chain(batch.into_iter().map(str::to_owned)).chain(transaction).chain(inserted).collect();
     names.sort();
     names.dedup();
     let table = |name: String| match name.starts_with("arn:") {
@@ -223,12 +223,12 @@ fn api_of(call: &Call) -> String {
 
 fn ecs_of(world: &World, call: &Call) -> Vec<String> {
     let cluster = call.input.str("cluster").unwrap_or_else(|| "default".to_owned());
-    let cluster = ecs::short(&cluster);
-    let service = |name: &str| arn(world, call, "ecs", &format!("service/{cluster}/{}", ecs::short(name)));
+    let cluster = ecs::short_name(&cluster);
+    let service = |name: &str| arn(world, call, "ecs", &format!("service/{cluster}/{}", ecs::short_name(name)));
     match call.operation.as_str() {
         "DescribeClusters" => {
             let names = call.input.str_list("clusters");
-            names.iter().map(|name| arn(world, call, "ecs", &format!("cluster/{}", ecs::short(name)))).collect()
+            names.iter().map(|name| arn(world, call, "ecs", &format!("cluster/{}", ecs::short_name(name)))).collect()
         }
         "DescribeServices" => call.input.str_list("services").iter().map(|name| service(name)).collect(),
         "UpdateService" => call.input.str("service").iter().map(|name| service(name)).collect(),
@@ -236,9 +236,9 @@ fn ecs_of(world: &World, call: &Call) -> Vec<String> {
     }
 }
 
-pub fn context(world: &World, call: &Call, user: &str) -> Context {
+pub fn context(world: &World, call: &Call, user: &str) -> RequestContext {
     let region = if call.service == Service::Route53 { "us-east-1" } else { call.region.as_str() };
-    let mut context = Context::new();
+    let mut context = RequestContext::new();
     let mut set = |key: &str, values: Vec<String>| context.insert(key.to_owned(), values);
     set("aws:requestedregion", vec![region.to_owned()]);
     set("aws:principalarn", vec![user.to_owned()]);
@@ -248,19 +248,22 @@ pub fn context(world: &World, call: &Call, user: &str) -> Context {
         set("cloudwatch:namespace", call.input.str("Namespace").into_iter().collect());
     }
     if let (Service::Ecs, Some(cluster)) = (call.service, call.input.str("cluster")) {
-        set("ecs:cluster", vec![arn(world, call, "ecs", &format!("cluster/{}", ecs::short(&cluster)))]);
+        set("ecs:cluster", vec![arn(world, call, "ecs", &format!("cluster/{}", ecs::short_name(&cluster)))]);
     }
     if call.operation == "ChangeResourceRecordSets" {
         let batch = call.input.get("ChangeBatch");
         let changes = batch.map(|batch| batch.list("Changes")).unwrap_or_default();
-        let of = |read: &dyn Fn(&Node) -> Option<String>| -> Vec<String> {
+        let extract = |read: &dyn Fn(&Node) -> Option<String>| -> Vec<String> {
             changes.iter().filter_map(|change| read(change)).collect()
         };
         let set_of = |change: &Node, name: &str| change.get("ResourceRecordSet").and_then(|set| set.str(name));
         let normal = |name: String| name.trim_end_matches('.').to_lowercase().replace('*', "\\052");
-        set("route53:changeresourcerecordsetsactions", of(&|change| change.str("Action")));
-        set("route53:changeresourcerecordsetsrecordtypes", of(&|change| set_of(change, "Type")));
-        set("route53:changeresourcerecordsetsnormalizedrecordnames", of(&|change| set_of(change, "Name").map(normal)));
+        set("route53:changeresourcerecordsetsactions", extract(&|change| change.str("Action")));
+        set("route53:changeresourcerecordsetsrecordtypes", extract(&|change| set_of(change, "Type")));
+        set(
+            "route53:changeresourcerecordsetsnormalizedrecordnames",
+            extract(&|change| set_of(change, "Name").map(normal)),
+        );
     }
     context
 }

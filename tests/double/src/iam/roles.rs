@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::wire::request::Call;
 use crate::wire::{Node, query};
 use crate::world::World;
@@ -16,8 +16,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     let missing = |name: &str| ApiError::new(404, "NoSuchEntity", format!("{name} cannot be found."));
     match call.operation.as_str() {
         "CreateRole" => {
-            allow(input, &["RoleName", "AssumeRolePolicyDocument"])?;
-            let name = input.need("RoleName")?;
+            check_supported(input, &["RoleName", "AssumeRolePolicyDocument"])?;
+            let name = input.required("RoleName")?;
             if world.roles.contains_key(&name) {
                 return Err(ApiError::new(
                     409,
@@ -35,17 +35,17 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
             Ok(Node::map().with("Role", role))
         }
         "PutRolePolicy" => {
-            allow(input, &["RoleName", "PolicyName", "PolicyDocument"])?;
-            let (role, document) = (input.need("RoleName")?, input.need("PolicyDocument")?);
+            check_supported(input, &["RoleName", "PolicyName", "PolicyDocument"])?;
+            let (role, document) = (input.required("RoleName")?, input.required("PolicyDocument")?);
             if serde_json::from_str::<serde_json::Value>(&document).is_err() {
                 return Err(ApiError::bad("MalformedPolicyDocument", "Syntax errors in policy."));
             }
-            world.roles.get_mut(&role).ok_or_else(|| missing(&role))?.insert(input.need("PolicyName")?, document);
+            world.roles.get_mut(&role).ok_or_else(|| missing(&role))?.insert(input.required("PolicyName")?, document);
             Ok(Node::map())
         }
         "GetRolePolicy" => {
-            allow(input, &["RoleName", "PolicyName"])?;
-            let (role, name) = (input.need("RoleName")?, input.need("PolicyName")?);
+            check_supported(input, &["RoleName", "PolicyName"])?;
+            let (role, name) = (input.required("RoleName")?, input.required("PolicyName")?);
             let policies = world.roles.get(&role).ok_or_else(|| missing(&role))?;
             let document = query::encode(policies.get(&name).ok_or_else(|| missing(&name))?, false);
             Ok(Node::map().with("RoleName", role).with("PolicyName", name).with("PolicyDocument", document))

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::request::{Ask, Target, Verb};
+use super::request::{ApiRequest, Target, Verb};
 use super::status::Status;
 use crate::eks::Cluster;
 
@@ -10,13 +10,13 @@ use crate::eks::Cluster;
 #[serde(untagged)]
 pub enum Access {
     Role(Role),
-    Rules(Vec<Rule>),
+    Rules(Vec<RbacRule>),
 }
 
 /// A rule of a Role in one namespace or, without one, of a ClusterRole. `*` stands for all.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Rule {
+pub struct RbacRule {
     #[serde(default)]
     pub namespace: Option<String>,
     pub api_groups: Vec<String>,
@@ -24,16 +24,17 @@ pub struct Rule {
     pub verbs: Vec<String>,
 }
 
-impl Rule {
-    fn allows(&self, ask: &Ask) -> bool {
-        let (group, resource) = ask.target.resource();
+impl RbacRule {
+    fn allows(&self, request: &ApiRequest) -> bool {
+        let (group, resource) = request.target.resource();
         // Of a namespace itself, the request is one in that namespace.
-        let namespace = if ask.target == Target::Namespaces { &ask.scope.name } else { &ask.scope.namespace };
-        let lists = |all: &[String], one: &str| all.iter().any(|listed| listed == "*" || listed == one);
-        self.namespace.as_ref().is_none_or(|of| of == namespace)
+        let namespace =
+            if request.target == Target::Namespaces { &request.scope.name } else { &request.scope.namespace };
+        let lists = |all: &[String], value: &str| all.iter().any(|listed| listed == "*" || listed == value);
+        self.namespace.as_ref().is_none_or(|rule_namespace| rule_namespace == namespace)
             && lists(&self.api_groups, group)
             && lists(&self.resources, resource)
-            && lists(&self.verbs, ask.verb.name())
+            && lists(&self.verbs, request.verb.name())
     }
 }
 
@@ -47,12 +48,12 @@ pub enum Role {
 }
 
 impl Access {
-    fn allows(&self, ask: &Ask) -> bool {
+    fn allows(&self, request: &ApiRequest) -> bool {
         match self {
             Self::Role(Role::None) => false,
-            Self::Role(Role::View) => matches!(ask.verb, Verb::Get | Verb::List),
+            Self::Role(Role::View) => matches!(request.verb, Verb::Get | Verb::List),
             Self::Role(Role::Edit) => true,
-            Self::Rules(rules) => rules.iter().any(|rule| rule.allows(ask)),
+            Self::Rules(rules) => rules.iter().any(|rule| rule.allows(request)),
         }
     }
 }
@@ -65,35 +66,35 @@ pub enum Identity {
 }
 
 /// A caller without an access entry is no user of the cluster (401); one whose role lacks the verb is refused (403).
-pub fn authorize(cluster: &Cluster, identity: &Identity, ask: &Ask) -> Result<(), Status> {
-    if ask.target == Target::Version {
+pub fn authorize(cluster: &Cluster, identity: &Identity, request: &ApiRequest) -> Result<(), Status> {
+    if request.target == Target::Version {
         return Ok(());
     }
     let (user, allowed) = match identity {
         Identity::Anonymous => ("system:anonymous", false),
         Identity::User { name, arn } => match &cluster.access {
             None => (arn.as_str(), true),
-            Some(entries) => (arn.as_str(), entries.get(name).ok_or_else(Status::unauthorized)?.allows(ask)),
+            Some(entries) => (arn.as_str(), entries.get(name).ok_or_else(Status::unauthorized)?.allows(request)),
         },
     };
-    if allowed { Ok(()) } else { Err(forbidden(user, ask)) }
+    if allowed { Ok(()) } else { Err(forbidden(user, request)) }
 }
 
-fn forbidden(user: &str, ask: &Ask) -> Status {
-    let (group, resource) = ask.target.resource();
-    let named = if ask.scope.name.is_empty() { String::new() } else { format!(" \"{}\"", ask.scope.name) };
-    let place = if ask.scope.namespace.is_empty() {
+fn forbidden(user: &str, request: &ApiRequest) -> Status {
+    let (group, resource) = request.target.resource();
+    let named = if request.scope.name.is_empty() { String::new() } else { format!(" \"{}\"", request.scope.name) };
+    let scope = if request.scope.namespace.is_empty() {
         " at the cluster scope".to_owned()
     } else {
-        format!(" in the namespace \"{}\"", ask.scope.namespace)
+        format!(" in the namespace \"{}\"", request.scope.namespace)
     };
     let qualified = if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") };
-    let verb = ask.verb.name();
+    let verb = request.verb.name();
     let message = format!(
-        "{qualified}{named} is forbidden: User \"{user}\" cannot {verb} resource \"{resource}\" in API group \"{group}\"{place}"
+        "{qualified}{named} is forbidden: User \"{user}\" cannot {verb} resource \"{resource}\" in API group \"{group}\"{scope}"
     );
     Status {
-        about: Some(Box::new((group.to_owned(), resource.to_owned(), ask.scope.name.clone()))),
+        subject: Some(Box::new((group.to_owned(), resource.to_owned(), request.scope.name.clone()))),
         ..Status::new(403, "Forbidden", message)
     }
 }

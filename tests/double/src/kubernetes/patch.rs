@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::objects::deployments;
-use super::request::{Ask, Scope, Target, Verb};
+use super::request::{ApiRequest, Scope, Target, Verb};
 use super::status::Status;
 use super::workload::{self, Deployment};
 use crate::eks::ClusterKey;
@@ -12,42 +12,42 @@ use crate::world::World;
 const MERGE: &str = "application/merge-patch+json";
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 
-pub fn apply(world: &mut World, key: &ClusterKey, ask: &Ask) -> Result<Value, Status> {
-    let Scope { namespace, name } = &ask.scope;
-    let shown = |world: &World| match ask.target {
+pub fn apply(world: &mut World, key: &ClusterKey, request: &ApiRequest) -> Result<Value, Status> {
+    let Scope { namespace, name } = &request.scope;
+    let render = |world: &World| match request.target {
         Target::Scale => deployments::scale(world, key, namespace, name),
         _ => deployments::deployment(world, key, namespace, name),
     };
-    let before = shown(world)?;
-    let after = wanted(ask, &before)?;
+    let before = render(world)?;
+    let after = patched_object(request, &before)?;
     check_identity(&before, &after, name)?;
     let mut next = current(world, key, namespace, name)?.clone();
     let replicas = next.replicas();
-    next.spec = replicas_of(ask.target, &before, &after, &next, name)?;
+    next.spec = replicas_of(request.target, &before, &after, &next, name)?;
     // Who changes a field owns it from then on.
     if next.replicas() != replicas {
-        next.replicas_by.clone_from(&ask.manager);
+        next.replicas_manager.clone_from(&request.manager);
     }
-    if ask.target == Target::Deployments {
+    if request.target == Target::Deployments {
         next.labels = strings(&after, "labels")?;
         next.annotations = strings(&after, "annotations")?;
     }
-    store(world, key, ask, next)?;
-    shown(world)
+    store(world, key, request, next)?;
+    render(world)
 }
 
-fn wanted(ask: &Ask, before: &Value) -> Result<Value, Status> {
-    if !ask.body.is_object() {
+fn patched_object(request: &ApiRequest, before: &Value) -> Result<Value, Status> {
+    if !request.body.is_object() {
         return Err(Status::bad_request("the body of the request must be a JSON object"));
     }
-    if ask.verb == Verb::Update {
-        return Ok(ask.body.clone());
+    if request.verb == Verb::Update {
+        return Ok(request.body.clone());
     }
-    match ask.content_type.as_str() {
-        MERGE => Ok(merged(before.clone(), &ask.body)),
+    match request.content_type.as_str() {
+        MERGE => Ok(merged(before.clone(), &request.body)),
         STRATEGIC => {
-            check_strategic(&ask.body)?;
-            Ok(merged(before.clone(), &ask.body))
+            check_strategic(&request.body)?;
+            Ok(merged(before.clone(), &request.body))
         }
         _ => Err(Status::new(
             415,
@@ -121,8 +121,8 @@ fn replicas_of(target: Target, before: &Value, after: &Value, now: &Deployment, 
                 Status::bad_request(format!("the field spec.replicas cannot be read as an int32: {value}"))
             })?;
             u32::try_from(decoded).map_err(|_| {
-                let why = format!("spec.replicas: Invalid value: {decoded}: must be greater than or equal to 0");
-                Status::invalid(name, &why)
+                let reason = format!("spec.replicas: Invalid value: {decoded}: must be greater than or equal to 0");
+                Status::invalid(name, &reason)
             })?
         }
     };
@@ -155,27 +155,27 @@ fn replicas_of(target: Target, before: &Value, after: &Value, now: &Deployment, 
 }
 
 fn strings(after: &Value, field: &str) -> Result<Value, Status> {
-    let wrong = || Status::bad_request(format!("metadata.{field} must be a map of strings"));
+    let invalid_value = || Status::bad_request(format!("metadata.{field} must be a map of strings"));
     match after.pointer(&format!("/metadata/{field}")) {
         None => Ok(Value::Object(Map::new())),
         Some(Value::Object(fields)) if fields.values().all(Value::is_string) => Ok(Value::Object(fields.clone())),
-        Some(_) => Err(wrong()),
+        Some(_) => Err(invalid_value()),
     }
 }
 
 fn current<'a>(world: &'a World, key: &ClusterKey, namespace: &str, name: &str) -> Result<&'a Deployment, Status> {
     let cluster = world.eks.clusters.get(key);
-    let found = cluster.and_then(|cluster| cluster.namespaces.get(namespace)).and_then(|all| all.get(name));
-    found.ok_or_else(|| Status::not_found("apps", "deployments", name))
+    let matching = cluster.and_then(|cluster| cluster.namespaces.get(namespace)).and_then(|all| all.get(name));
+    matching.ok_or_else(|| Status::not_found("apps", "deployments", name))
 }
 
 /// A write that changes nothing leaves the version as it is.
-fn store(world: &mut World, key: &ClusterKey, ask: &Ask, mut next: Deployment) -> Result<(), Status> {
-    let Scope { namespace, name } = &ask.scope;
+fn store(world: &mut World, key: &ClusterKey, request: &ApiRequest, mut next: Deployment) -> Result<(), Status> {
+    let Scope { namespace, name } = &request.scope;
     let now = current(world, key, namespace, name)?;
     let rescaled = now.spec != next.spec;
     let annotated = now.labels != next.labels || now.annotations != next.annotations;
-    if ask.dry_run || !(rescaled || annotated) {
+    if request.dry_run || !(rescaled || annotated) {
         return Ok(());
     }
     if let Some(cluster) = world.eks.clusters.get_mut(key) {

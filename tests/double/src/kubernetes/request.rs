@@ -73,7 +73,7 @@ pub struct Page {
 }
 
 #[derive(Clone, Debug)]
-pub struct Ask {
+pub struct ApiRequest {
     pub verb: Verb,
     pub target: Target,
     pub scope: Scope,
@@ -86,7 +86,7 @@ pub struct Ask {
     pub body: Value,
 }
 
-impl Ask {
+impl ApiRequest {
     pub fn read(
         method: &Method,
         path: &str,
@@ -94,7 +94,7 @@ impl Ask {
         content_type: &str,
         body: &[u8],
     ) -> Result<Self, Status> {
-        let (target, scope) = place(path)?;
+        let (target, scope) = parse_path(path)?;
         let verb = verb(method, &scope, target)?;
         let content_type = content_type.split(';').next().unwrap_or_default().trim().to_owned();
         let body = match verb {
@@ -102,7 +102,7 @@ impl Ask {
             Verb::Patch | Verb::Update => serde_json::from_slice(body)
                 .map_err(|error| Status::bad_request(format!("the body of the request is not JSON: {error}")))?,
         };
-        let mut ask = Self {
+        let mut request = Self {
             verb,
             target,
             scope,
@@ -113,8 +113,8 @@ impl Ask {
             content_type,
             body,
         };
-        query::pairs(query_text).iter().try_for_each(|(key, value)| ask.option(key, value))?;
-        Ok(ask)
+        query::pairs(query_text).iter().try_for_each(|(key, value)| request.option(key, value))?;
+        Ok(request)
     }
 
     fn option(&mut self, key: &str, value: &str) -> Result<(), Status> {
@@ -169,11 +169,11 @@ impl Ask {
     }
 }
 
-fn place(path: &str) -> Result<(Target, Scope), Status> {
+fn parse_path(path: &str) -> Result<(Target, Scope), Status> {
     let parts: Vec<String> = path.split('/').filter(|part| !part.is_empty()).map(query::decode).collect();
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
     let scope = |namespace: &str, name: &str| Scope { namespace: namespace.to_owned(), name: name.to_owned() };
-    let found = match parts.as_slice() {
+    let route = match parts.as_slice() {
         ["version"] => (Target::Version, scope("", "")),
         ["api", "v1", "nodes"] => (Target::Nodes, scope("", "")),
         ["api", "v1", "nodes", name] => (Target::Nodes, scope("", name)),
@@ -201,7 +201,7 @@ fn place(path: &str) -> Result<(Target, Scope), Status> {
         }
         _ => return Err(Status::no_such_path()),
     };
-    Ok(found)
+    Ok(route)
 }
 
 fn verb(method: &Method, scope: &Scope, target: Target) -> Result<Verb, Status> {

@@ -12,7 +12,7 @@ pub struct Selector {
 struct Rule {
     /// A JSON pointer to the value.
     at: String,
-    wanted: Option<String>,
+    expected: Option<String>,
     equal: bool,
 }
 
@@ -36,24 +36,24 @@ impl Selector {
             if part.contains(['(', ')', ' ']) || part.starts_with('!') {
                 return Err(Status::unsupported(&format!("the selector {part}")));
             }
-            let (key, wanted, equal) = match part.split_once("!=") {
+            let (key, expected, equal) = match part.split_once("!=") {
                 Some((key, value)) => (key, Some(value), false),
                 None => match part.split_once('=') {
                     Some((key, value)) => (key, Some(value.trim_start_matches('=')), true),
                     None => (part, None, true),
                 },
             };
-            self.rules.push(Rule { at: at(key)?, wanted: wanted.map(str::to_owned), equal });
+            self.rules.push(Rule { at: at(key)?, expected: expected.map(str::to_owned), equal });
         }
         Ok(())
     }
 
     pub fn matches(&self, object: &Value) -> bool {
         self.rules.iter().all(|rule| {
-            let found = object.pointer(&rule.at).and_then(Value::as_str);
-            match &rule.wanted {
-                None => found.is_some(),
-                Some(wanted) => (found == Some(wanted.as_str())) == rule.equal,
+            let actual = object.pointer(&rule.at).and_then(Value::as_str);
+            match &rule.expected {
+                None => actual.is_some(),
+                Some(expected) => (actual == Some(expected.as_str())) == rule.equal,
             }
         })
     }
@@ -65,9 +65,9 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn every_part_of_a_selector_must_hold() {
+    fn every_part_of_a_selector_must_match() {
         let pod = json!({ "metadata": { "labels": { "app": "api", "a/b": "c" } }, "status": { "phase": "Pending" } });
-        for (labels, fields, held) in [
+        for (labels, fields, expected) in [
             ("app=api", "", true),
             ("app==api,a/b=c", "status.phase=Pending", true),
             ("app!=api", "", false),
@@ -78,7 +78,7 @@ mod tests {
             let mut selector = Selector::default();
             selector.read_labels(labels).expect("understood");
             selector.read_fields(fields).expect("understood");
-            assert_eq!(selector.matches(&pod), held, "{labels} {fields}");
+            assert_eq!(selector.matches(&pod), expected, "{labels} {fields}");
         }
         assert!(Selector::default().read_labels("app in (a)").is_err());
         assert!(Selector::default().read_fields("spec.secret=1").is_err());

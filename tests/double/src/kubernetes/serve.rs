@@ -16,9 +16,9 @@ use tokio_rustls::TlsAcceptor;
 use super::status::Status;
 use crate::double::Double;
 use crate::eks::ClusterKey;
-use crate::http::{self as web, Lost};
+use crate::http::{self as web, ReplyLost};
 use crate::port::Port;
-use attempt::{Attempt, Ending, silence};
+use attempt::{Attempt, Completion, blackhole_duration};
 
 const CONNECTIONS_MAX: usize = 1024;
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -31,21 +31,21 @@ pub async fn serve(double: Arc<Double>, mut port: Port, acceptor: TlsAcceptor, c
         let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
         let (double, acceptor, cluster) = (double.clone(), acceptor.clone(), cluster.clone());
         tokio::spawn(async move {
-            converse(double, stream, acceptor, cluster).await;
+            serve_connection(double, stream, acceptor, cluster).await;
             drop(slot);
         });
     }
 }
 
-async fn converse(double: Arc<Double>, stream: TcpStream, acceptor: TlsAcceptor, cluster: ClusterKey) {
+async fn serve_connection(double: Arc<Double>, stream: TcpStream, acceptor: TlsAcceptor, cluster: ClusterKey) {
     // A dead region does not even shake hands.
     if !double.world(|world| world.is_alive(&cluster.region)) {
-        sleep(silence(&double)).await;
+        sleep(blackhole_duration(&double)).await;
         return;
     }
     match timeout(HANDSHAKE, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => {
-            web::converse(stream, move |request| handle(double.clone(), cluster.clone(), request)).await;
+            web::serve_connection(stream, move |request| handle(double.clone(), cluster.clone(), request)).await;
         }
         Ok(Err(error)) => tracing::debug!(%error, "no handshake"),
         Err(_) => tracing::debug!("a handshake took too long"),
@@ -53,26 +53,30 @@ async fn converse(double: Arc<Double>, stream: TcpStream, acceptor: TlsAcceptor,
 }
 
 /// In a task of its own: what was sent is carried out even if its sender gives up.
-async fn handle(double: Arc<Double>, cluster: ClusterKey, request: Request<Bytes>) -> Result<Response<Body>, Lost> {
+async fn handle(
+    double: Arc<Double>,
+    cluster: ClusterKey,
+    request: Request<Bytes>,
+) -> Result<Response<Body>, ReplyLost> {
     let (sender, receiver) = oneshot::channel();
     tokio::spawn(async move {
         let mut attempt = Attempt::new(double, cluster, request);
-        let ending = attempt.run().await;
-        let lost = matches!(ending, Ending::Lost(_));
-        let unheard = sender.send(ending).is_err();
-        if (lost || unheard)
+        let completion = attempt.run().await;
+        let lost = matches!(completion, Completion::Lost(_));
+        let undelivered = sender.send(completion).is_err();
+        if (lost || undelivered)
             && let Some(seq) = attempt.logged
         {
             attempt.double.log(|log| log.reply_was_lost(seq));
         }
     });
     match receiver.await {
-        Ok(Ending::Reply(result)) => Ok(respond(result)),
-        Ok(Ending::Lost(after)) => {
+        Ok(Completion::Reply(result)) => Ok(respond(result)),
+        Ok(Completion::Lost(after)) => {
             sleep(after).await;
-            Err(Lost)
+            Err(ReplyLost)
         }
-        Err(_) => Err(Lost),
+        Err(_) => Err(ReplyLost),
     }
 }
 

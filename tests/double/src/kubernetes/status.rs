@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 /// API group, kind or resource, and name.
-pub type About = (String, String, String);
+pub type StatusDetails = (String, String, String);
 
 /// What the API server answers instead of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,16 +9,16 @@ pub struct Status {
     pub code: u16,
     pub reason: String,
     pub message: String,
-    pub about: Option<Box<About>>,
+    pub subject: Option<Box<StatusDetails>>,
 }
 
 impl Status {
     pub fn new(code: u16, reason: &str, message: impl Into<String>) -> Self {
-        Self { code, reason: reason.to_owned(), message: message.into(), about: None }
+        Self { code, reason: reason.to_owned(), message: message.into(), subject: None }
     }
 
-    fn about(mut self, group: &str, resource: &str, name: &str) -> Self {
-        self.about = Some(Box::new((group.to_owned(), resource.to_owned(), name.to_owned())));
+    fn with_details(mut self, group: &str, resource: &str, name: &str) -> Self {
+        self.subject = Some(Box::new((group.to_owned(), resource.to_owned(), name.to_owned())));
         self
     }
 
@@ -40,7 +40,7 @@ impl Status {
 
     pub fn not_found(group: &str, resource: &str, name: &str) -> Self {
         let message = format!("{} \"{name}\" not found", qualified(group, resource));
-        Self::new(404, "NotFound", message).about(group, resource, name)
+        Self::new(404, "NotFound", message).with_details(group, resource, name)
     }
 
     pub fn conflict(group: &str, resource: &str, name: &str) -> Self {
@@ -48,17 +48,17 @@ impl Status {
             "Operation cannot be fulfilled on {} \"{name}\": the object has been modified; please apply your changes to the latest version and try again",
             qualified(group, resource)
         );
-        Self::new(409, "Conflict", message).about(group, resource, name)
+        Self::new(409, "Conflict", message).with_details(group, resource, name)
     }
 
-    pub fn invalid(name: &str, why: &str) -> Self {
-        let message = format!("Deployment.apps \"{name}\" is invalid: {why}");
-        Self::new(422, "Invalid", message).about("apps", "Deployment", name)
+    pub fn invalid(name: &str, cause: &str) -> Self {
+        let message = format!("Deployment.apps \"{name}\" is invalid: {cause}");
+        Self::new(422, "Invalid", message).with_details("apps", "Deployment", name)
     }
 
     /// What Kubernetes has and the double does not: said aloud, so that no test passes by its being ignored.
-    pub fn unsupported(what: &str) -> Self {
-        Self::new(501, "UnsupportedByDouble", format!("the AWS double does not implement {what}"))
+    pub fn unsupported(feature: &str) -> Self {
+        Self::new(501, "UnsupportedByDouble", format!("the AWS double does not implement {feature}"))
     }
 
     pub fn to_json(&self) -> Value {
@@ -71,8 +71,8 @@ impl Status {
             "reason": self.reason,
             "code": self.code,
         });
-        if let (Some(about), Some(fields)) = (&self.about, body.as_object_mut()) {
-            let (group, kind, name) = about.as_ref();
+        if let (Some(subject), Some(fields)) = (&self.subject, body.as_object_mut()) {
+            let (group, kind, name) = subject.as_ref();
             let details = if group.is_empty() {
                 json!({ "name": name, "kind": kind })
             } else {

@@ -10,12 +10,12 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
-pub struct Identity {
+pub struct ServerIdentity {
     pub authority_pem: String,
     pub acceptor: TlsAcceptor,
 }
 
-pub fn identity(cluster: &str, ip: IpAddr) -> anyhow::Result<Identity> {
+pub fn identity(cluster: &str, ip: IpAddr) -> anyhow::Result<ServerIdentity> {
     let mut authority = CertificateParams::new(Vec::new()).context("an authority")?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -37,5 +37,5 @@ pub fn identity(cluster: &str, ip: IpAddr) -> anyhow::Result<Identity> {
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], private)
         .context("a server's certificate")?;
-    Ok(Identity { authority_pem: authority_certificate.pem(), acceptor: TlsAcceptor::from(Arc::new(config)) })
+    Ok(ServerIdentity { authority_pem: authority_certificate.pem(), acceptor: TlsAcceptor::from(Arc::new(config)) })
 }

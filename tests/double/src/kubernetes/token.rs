@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
 use super::access::Identity;
 use crate::eks::ClusterKey;
-use crate::wire::sigv4::{Received, Signature};
+use crate::wire::sigv4::{Signature, SignedRequest};
 use crate::wire::{clock, query};
 use crate::world::World;
 
@@ -16,7 +16,7 @@ const PREFIX: &str = "k8s-aws-v1.";
 const BYTES_MAX: usize = 4096;
 const EXPIRES_SECONDS_MAX: u64 = 900;
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const KNOWN: [&str; 9] = [
+const SUPPORTED_PARAMETERS: [&str; 9] = [
     "Action",
     "Version",
     "X-Amz-Algorithm",
@@ -28,15 +28,15 @@ const KNOWN: [&str; 9] = [
     "x-id",
 ];
 
-/// A token as it claims to be; believed only after [`Token::verify`].
+/// A token as it claims to be; believed only after [`BearerToken::verify`].
 #[derive(Clone, Debug)]
-pub struct Token {
+pub struct BearerToken {
     host: String,
     query: String,
     signature: Signature,
 }
 
-impl Token {
+impl BearerToken {
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.len() > BYTES_MAX {
             return Err("the token is too long".to_owned());
@@ -51,7 +51,9 @@ impl Token {
             return Err(format!("unexpected path /{path}"));
         }
         let value = |name: &str| find(query_text, name);
-        if let Some((name, _)) = query::pairs(query_text).iter().find(|(name, _)| !KNOWN.contains(&name.as_str())) {
+        if let Some((name, _)) =
+            query::pairs(query_text).iter().find(|(name, _)| !SUPPORTED_PARAMETERS.contains(&name.as_str()))
+        {
             return Err(format!("unexpected parameter {name}"));
         }
         if value("Action").as_deref() != Some("GetCallerIdentity") || value("Version").is_none() {
@@ -90,7 +92,8 @@ impl Token {
         headers.insert(HeaderName::from_static(CLUSTER_HEADER), value(&cluster.name)?);
         let signed: Vec<&str> = self.query.split('&').filter(|part| !part.starts_with("X-Amz-Signature=")).collect();
         let query_text = signed.join("&");
-        let received = Received { method: &Method::GET, path: "/", query: &query_text, headers: &headers, body: b"" };
+        let received =
+            SignedRequest { method: &Method::GET, path: "/", query: &query_text, headers: &headers, body: b"" };
         self.signature.verify_presigned(&key.secret, &received).map_err(|error| error.message)?;
         let arn = format!("arn:aws:iam::{}:user/{}", world.account, key.name);
         Ok(Identity::User { name: key.name.clone(), arn })
@@ -102,24 +105,24 @@ fn find(query_text: &str, name: &str) -> Option<String> {
 }
 
 fn signature(query_text: &str) -> Result<Signature, String> {
-    let need = |name: &str| find(query_text, name).ok_or_else(|| format!("the URL has no {name}"));
-    if need("X-Amz-Algorithm")? != ALGORITHM {
+    let required = |name: &str| find(query_text, name).ok_or_else(|| format!("the URL has no {name}"));
+    if required("X-Amz-Algorithm")? != ALGORITHM {
         return Err(format!("the algorithm is not {ALGORITHM}"));
     }
-    let credential = need("X-Amz-Credential")?;
+    let credential = required("X-Amz-Credential")?;
     let scope: Vec<&str> = credential.split('/').collect();
     let [access_key, date, region, "sts", "aws4_request"] = scope.as_slice() else {
         return Err("the credential's scope is not that of STS".to_owned());
     };
-    let timestamp = need("X-Amz-Date")?;
+    let timestamp = required("X-Amz-Date")?;
     let signed_at_ms = clock::parse_basic(&timestamp).ok_or("X-Amz-Date is no time")?;
     Ok(Signature {
         access_key: (*access_key).to_owned(),
         date: (*date).to_owned(),
         region: (*region).to_owned(),
         service: "sts".to_owned(),
-        signed_headers: need("X-Amz-SignedHeaders")?.split(';').map(str::to_owned).collect(),
-        signature: need("X-Amz-Signature")?,
+        signed_headers: required("X-Amz-SignedHeaders")?.split(';').map(str::to_owned).collect(),
+        signature: required("X-Amz-Signature")?,
         timestamp,
         signed_at_ms,
     })

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::eks::{Cluster, ClusterKey, Due, What};
+use crate::eks::{Cluster, ClusterEvent, ClusterKey, ClusterTimer};
 use crate::wire::digest;
 use crate::world::World;
 use crate::world::timers::Timer;
@@ -20,7 +20,7 @@ const REPLICAS_MAX: usize = 10_000;
 
 /// A node of the cluster.
 #[derive(Clone, Debug)]
-pub struct Machine {
+pub struct WorkerNode {
     pub name: String,
     pub instance: String,
     pub uid: String,
@@ -64,7 +64,7 @@ pub struct Deployment {
     /// Why pods cannot be made, while that is so.
     pub failure: Option<String>,
     /// Who set the number of replicas last, if it said who it is.
-    pub replicas_by: Option<String>,
+    pub replicas_manager: Option<String>,
 }
 
 impl Deployment {
@@ -79,11 +79,11 @@ pub fn add(world: &mut World, key: &ClusterKey, namespace: &str, deployments: &B
         cluster.namespaces.entry(namespace.to_owned()).or_default();
     }
     for (name, replicas) in deployments {
-        let deployment = fresh(world, key, name, *replicas);
+        let deployment = new_deployment(world, key, name, *replicas);
         if let Some(cluster) = world.eks.clusters.get_mut(key) {
             cluster.namespaces.entry(namespace.to_owned()).or_default().insert(name.clone(), deployment);
         }
-        fill(world, key, namespace, name);
+        reconcile_pods(world, key, namespace, name);
     }
     let (now_ms, bound) = (world.now_ms, scheduler::bind(world, key));
     let Some(cluster) = world.eks.clusters.get_mut(key) else { return };
@@ -92,7 +92,7 @@ pub fn add(world: &mut World, key: &ClusterKey, namespace: &str, deployments: &B
     }
 }
 
-fn fresh(world: &mut World, key: &ClusterKey, name: &str, replicas: u32) -> Deployment {
+fn new_deployment(world: &mut World, key: &ClusterKey, name: &str, replicas: u32) -> Deployment {
     let image = format!("{}.dkr.ecr.{}.amazonaws.com/{name}:1", world.account, key.region);
     let requests = json!({ "cpu": format!("{}m", quota::CPU_MILLI_EACH), "memory": "256Mi" });
     let container = json!({ "name": name, "image": image, "resources": { "requests": requests } });
@@ -120,7 +120,7 @@ fn fresh(world: &mut World, key: &ClusterKey, name: &str, replicas: u32) -> Depl
         spec,
         hash: digest.chars().take(10).collect(),
         failure: None,
-        replicas_by: None,
+        replicas_manager: None,
     }
 }
 
@@ -129,9 +129,9 @@ pub fn changed(world: &mut World, key: &ClusterKey, namespace: &str, name: &str)
     let resource = format!("{key}/{namespace}/{name}");
     world.activities.end(&resource, SCALING, world.now_ms);
     world.activities.start(resource, SCALING, world.now_ms);
-    let what = What::Observed { namespace: namespace.to_owned(), deployment: name.to_owned() };
+    let event = ClusterEvent::Observed { namespace: namespace.to_owned(), deployment: name.to_owned() };
     let at_ms = world.now_ms + world.settings.controller_ms;
-    world.timers.set(at_ms, Timer::Eks(Due { cluster: key.clone(), what }));
+    world.timers.set(at_ms, Timer::Eks(ClusterTimer { cluster: key.clone(), event }));
     autoscaler::watch(world, key, namespace, name);
 }
 
@@ -143,18 +143,18 @@ pub fn observe(world: &mut World, key: &ClusterKey, namespace: &str, name: &str)
         return;
     }
     (deployment.observed, deployment.revision) = (deployment.generation, revision);
-    fill(world, key, namespace, name);
+    reconcile_pods(world, key, namespace, name);
     quota::retry(world, key, namespace);
     scheduler::schedule(world, key);
     settle(world, key, namespace, name);
 }
 
 /// As many pods as the deployment wants: of too many, those go first that are not ready, then the newest.
-fn fill(world: &mut World, key: &ClusterKey, namespace: &str, name: &str) {
+fn reconcile_pods(world: &mut World, key: &ClusterKey, namespace: &str, name: &str) {
     let now_ms = world.now_ms;
     let Some(cluster) = world.eks.clusters.get(key) else { return };
     let Some(deployment) = cluster.namespaces.get(namespace).and_then(|all| all.get(name)) else { return };
-    let (wanted, hash, owner) = (deployment.replicas(), deployment.hash.clone(), format!("rs-{}", deployment.uid));
+    let (desired, hash, owner) = (deployment.replicas(), deployment.hash.clone(), format!("rs-{}", deployment.uid));
     let is_own = |pod: &Pod| pod.namespace == namespace && pod.deployment == name;
     let mut own: Vec<(bool, bool, u64, String)> = cluster
         .pods
@@ -163,13 +163,13 @@ fn fill(world: &mut World, key: &ClusterKey, namespace: &str, name: &str) {
         .map(|pod| (!pod.ready, pod.machine.is_none(), pod.created_ms, pod.uid.clone()))
         .collect();
     own.sort();
-    let there = own.len();
-    let gone: Vec<String> = own.into_iter().skip(wanted).map(|(.., uid)| uid).collect();
+    let current = own.len();
+    let removed: Vec<String> = own.into_iter().skip(desired).map(|(.., uid)| uid).collect();
     if let Some(cluster) = world.eks.clusters.get_mut(key) {
-        cluster.pods.retain(|pod| !gone.contains(&pod.uid));
+        cluster.pods.retain(|pod| !removed.contains(&pod.uid));
     }
-    let allowed = quota::admit(world, key, namespace, name, there, wanted);
-    for _ in there..allowed {
+    let allowed = quota::admit(world, key, namespace, name, current, desired);
+    for _ in current..allowed {
         let suffix: String = world.random_id(5).to_lowercase();
         let uid = world.uuid();
         let Some(cluster) = world.eks.clusters.get_mut(key) else { return };
@@ -202,21 +202,21 @@ fn touch(cluster: &mut Cluster, namespace: &str, name: &str) {
 fn settle(world: &mut World, key: &ClusterKey, namespace: &str, name: &str) {
     let Some(cluster) = world.eks.clusters.get(key) else { return };
     let Some(deployment) = cluster.namespaces.get(namespace).and_then(|all| all.get(name)) else { return };
-    let Counts { all, ready } = counts(cluster, namespace, name);
+    let PodCounts { all, ready } = counts(cluster, namespace, name);
     if deployment.observed == deployment.generation && all == deployment.replicas() && ready == all {
         world.activities.end(&format!("{key}/{namespace}/{name}"), SCALING, world.now_ms);
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Counts {
+pub struct PodCounts {
     pub all: usize,
     pub ready: usize,
 }
 
-pub fn counts(cluster: &Cluster, namespace: &str, name: &str) -> Counts {
+pub fn counts(cluster: &Cluster, namespace: &str, name: &str) -> PodCounts {
     let own = cluster.pods.iter().filter(|pod| pod.namespace == namespace && pod.deployment == name);
-    own.fold(Counts { all: 0, ready: 0 }, |counts, pod| Counts {
+    own.fold(PodCounts { all: 0, ready: 0 }, |counts, pod| PodCounts {
         all: counts.all + 1,
         ready: counts.ready + usize::from(pod.ready),
     })

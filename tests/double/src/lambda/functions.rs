@@ -1,7 +1,7 @@
 //! Functions. Their code does not run: a function returns its payload, or fails if the setting `failing` names it.
 
 use crate::error::ApiError;
-use crate::rds::allow;
+use crate::rds::check_supported;
 use crate::store::{Span, Store, arn};
 use crate::wire::Node;
 use crate::wire::request::Call;
@@ -10,7 +10,7 @@ use crate::world::World;
 pub type Functions = Store<Span>;
 
 pub fn create(world: &mut World, call: &Call) -> Result<Node, ApiError> {
-    allow(&call.input, &["FunctionName", "Runtime", "Role", "Handler", "Code"])?;
+    check_supported(&call.input, &["FunctionName", "Runtime", "Role", "Handler", "Code"])?;
     let (name, creation) = (name(world, call)?, Span::creation(world));
     if !world.functions.add(&call.region, &name, creation) {
         return Err(ApiError::new(409, "ResourceConflictException", format!("Function already exist: {name}")));
@@ -19,14 +19,14 @@ pub fn create(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 }
 
 pub fn get(world: &World, call: &Call) -> Result<Node, ApiError> {
-    allow(&call.input, &["FunctionName"])?;
+    check_supported(&call.input, &["FunctionName"])?;
     let (name, creation) = find(world, call)?;
     Ok(Node::map().with("Configuration", render(world, call, &name, creation)))
 }
 
 /// A function that fails is still a successful call: only `FunctionError` shows it.
 pub fn invoke(world: &World, call: &Call) -> Result<Node, ApiError> {
-    allow(&call.input, &["FunctionName", "InvocationType", "Payload"])?;
+    check_supported(&call.input, &["FunctionName", "InvocationType", "Payload"])?;
     let (name, creation) = find(world, call)?;
     if !creation.is_over(world) {
         let message = "The operation cannot be performed at this time. The function is currently in the state Pending.";
@@ -55,8 +55,8 @@ pub fn running_ms(world: &World, call: &Call) -> u64 {
 
 /// The call gives a name or an ARN.
 fn name(world: &World, call: &Call) -> Result<String, ApiError> {
-    let given = call.input.need("FunctionName")?;
-    Ok(given.strip_prefix(&arn(world, call, "function:")).unwrap_or(&given).to_owned())
+    let provided = call.input.required("FunctionName")?;
+    Ok(provided.strip_prefix(&arn(world, call, "function:")).unwrap_or(&provided).to_owned())
 }
 
 fn find(world: &World, call: &Call) -> Result<(String, Span), ApiError> {

@@ -1,6 +1,8 @@
 //! The calls that change an instance, and what follows from each when its time has come.
 
-use super::{Attachment, Instance, InstanceKey, Status, data, describe, publication, rename, replication, shape};
+use super::{
+    Attachment, Instance, InstanceKey, InstanceStatus, data, describe, publication, rename, replication, shape,
+};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
@@ -17,11 +19,11 @@ pub const MODIFICATION: &str = "modification";
 pub const SECURITY_GROUPS: &str = "security-group-change";
 
 pub fn modify(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let id = input.need("DBInstanceIdentifier")?;
+    let id = input.required("DBInstanceIdentifier")?;
     let groups = input.get("VpcSecurityGroupIds").map(|_| input.str_list("VpcSecurityGroupIds"));
     let retention = retention(input)?;
     let immediately = input.bool("ApplyImmediately")?.unwrap_or(false);
-    available(world.rds.find(region, &id)?)?;
+    check_available(world.rds.find(region, &id)?)?;
     if let Some(groups) = &groups {
         check_groups(world, region, groups)?;
     }
@@ -43,7 +45,7 @@ pub fn modify(world: &mut World, region: &str, input: &Node) -> Result<Node, Api
     if let Some(days) = retention {
         change_retention(world, region, &id, days, immediately)?;
     }
-    describe::one(world, region, &id)
+    describe::response(world, region, &id)
 }
 
 pub fn check_groups(world: &World, region: &str, groups: &[String]) -> Result<(), ApiError> {
@@ -71,21 +73,21 @@ fn check_retention(world: &World, region: &str, id: &str, days: u32) -> Result<(
     Ok(())
 }
 
-fn change_groups(world: &mut World, region: &str, id: &str, wanted: &[String]) -> Result<(), ApiError> {
+fn change_groups(world: &mut World, region: &str, id: &str, requested: &[String]) -> Result<(), ApiError> {
     let delay = world.settings.security_group_ms;
     let now_ms = world.now_ms;
     let instance = world.rds.find_mut(region, id)?;
     let in_force = |id: &String, groups: &[(String, Attachment)]| {
         groups.iter().any(|(other, state)| other == id && *state != Attachment::Adding)
     };
-    let kept = wanted.iter().map(|id| {
+    let kept = requested.iter().map(|id| {
         let state = if in_force(id, &instance.groups) { Attachment::Active } else { Attachment::Adding };
         (id.clone(), state)
     });
     let leaving = instance
         .groups
         .iter()
-        .filter(|(id, state)| !wanted.contains(id) && *state != Attachment::Adding)
+        .filter(|(id, state)| !requested.contains(id) && *state != Attachment::Adding)
         .map(|(id, _)| (id.clone(), Attachment::Removing));
     let groups: Vec<(String, Attachment)> = kept.chain(leaving).collect();
     let unchanged = groups.iter().all(|(_, state)| *state == Attachment::Active);
@@ -112,7 +114,7 @@ fn change_retention(world: &mut World, region: &str, id: &str, days: u32, immedi
     instance.pending_backup_retention = Some(days);
     let both_set = instance.backup_retention > 0 && days > 0;
     if immediately || both_set {
-        begin(instance, Status::Modifying, now_ms + settings.status_delay_ms);
+        begin(instance, InstanceStatus::Modifying, now_ms + settings.status_delay_ms);
         let key = instance.key.clone();
         world.activities.start(key.to_string(), MODIFICATION, now_ms);
         world.timers.set(now_ms + settings.modify_ms, Timer::Modified { instance: key });
@@ -121,40 +123,40 @@ fn change_retention(world: &mut World, region: &str, id: &str, days: u32, immedi
 }
 
 pub fn reboot(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let id = input.need("DBInstanceIdentifier")?;
+    let id = input.required("DBInstanceIdentifier")?;
     let force = input.bool("ForceFailover")?.unwrap_or(false);
     let (now_ms, delay) = (world.now_ms, world.settings.reboot_ms);
     let instance = world.rds.find_mut(region, &id)?;
-    available(instance)?;
+    check_available(instance)?;
     if force {
         return Err(ApiError::bad(
             "InvalidParameterCombination",
             "Cannot specify ForceFailover on a Single-AZ instance",
         ));
     }
-    begin(instance, Status::Rebooting, now_ms);
+    begin(instance, InstanceStatus::Rebooting, now_ms);
     let key = instance.key.clone();
     data::stop(instance);
     world.emit(&key, "DB instance shutdown", &["availability"]);
     world.activities.start(key.to_string(), REBOOT, now_ms);
     world.timers.set(now_ms + delay, Timer::Rebooted { instance: key });
-    describe::one(world, region, &id)
+    describe::response(world, region, &id)
 }
 
 pub fn promote(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let id = input.need("DBInstanceIdentifier")?;
+    let id = input.required("DBInstanceIdentifier")?;
     let days = retention(input)?.unwrap_or(RETENTION_DAYS_PROMOTED);
     let (now_ms, settings) = (world.now_ms, world.settings.clone());
     let instance = world.rds.find_mut(region, &id)?;
     if instance.source.is_none() {
         return Err(ApiError::bad("InvalidDBInstanceState", format!("DB Instance {id} is not a read replica.")));
     }
-    available(instance)?;
+    check_available(instance)?;
     // AWS does not say whether it promotes such an instance; this is the stricter reading.
     if instance.optimizing_storage {
         return Err(ApiError::bad("InvalidDBInstanceState", format!("DB Instance {id} is in storage-optimization.")));
     }
-    begin(instance, Status::Modifying, now_ms + settings.status_delay_ms);
+    begin(instance, InstanceStatus::Modifying, now_ms + settings.status_delay_ms);
     instance.promoting = true;
     instance.backup_retention = days;
     let key = instance.key.clone();
@@ -162,7 +164,7 @@ pub fn promote(world: &mut World, region: &str, input: &Node) -> Result<Node, Ap
     publication::end(world, &key);
     world.activities.start(key.to_string(), PROMOTION, now_ms);
     world.timers.set(now_ms + settings.promotion_ms, Timer::Promoted { instance: key });
-    describe::one(world, region, &id)
+    describe::response(world, region, &id)
 }
 
 pub fn groups_applied(world: &mut World, key: &InstanceKey, generation: u64) {
@@ -180,7 +182,7 @@ pub fn groups_applied(world: &mut World, key: &InstanceKey, generation: u64) {
 pub fn rebooted(world: &mut World, key: &InstanceKey) {
     let now_ms = world.now_ms;
     let Some(instance) = world.rds.instances.get_mut(key) else { return };
-    instance.status = Status::Available;
+    instance.status = InstanceStatus::Available;
     instance.group_pending = false;
     data::start(instance);
     world.emit(key, "DB instance restarted", &["availability"]);
@@ -198,7 +200,7 @@ pub fn promoted(world: &mut World, key: &InstanceKey) {
     data::stop(instance);
     data::start(instance);
     let backs_up = instance.backup_retention > 0;
-    instance.status = if backs_up { Status::BackingUp } else { Status::Available };
+    instance.status = if backs_up { InstanceStatus::BackingUp } else { InstanceStatus::Available };
     world.emit(key, "Promoted Read Replica instance to a stand-alone database instance.", &["read replica"]);
     world.activities.end(&key.to_string(), PROMOTION, now_ms);
     if backs_up {
@@ -217,7 +219,7 @@ pub fn modified(world: &mut World, key: &InstanceKey) {
         instance.backup_retention = days;
     }
     let backs_up = before == 0 && instance.backup_retention > 0;
-    instance.status = if backs_up { Status::BackingUp } else { Status::Available };
+    instance.status = if backs_up { InstanceStatus::BackingUp } else { InstanceStatus::Available };
     world.activities.end(&key.to_string(), MODIFICATION, now_ms);
     if backs_up {
         world.activities.start(key.to_string(), BACKUP, now_ms);
@@ -228,19 +230,19 @@ pub fn modified(world: &mut World, key: &InstanceKey) {
 pub fn backed_up(world: &mut World, key: &InstanceKey) {
     let now_ms = world.now_ms;
     if let Some(instance) = world.rds.instances.get_mut(key) {
-        instance.status = Status::Available;
+        instance.status = InstanceStatus::Available;
     }
     world.emit(key, "Finished DB Instance backup", &["backup"]);
     world.activities.end(&key.to_string(), BACKUP, now_ms);
 }
 
-fn begin(instance: &mut Instance, status: Status, shown_from_ms: u64) {
+fn begin(instance: &mut Instance, status: InstanceStatus, visible_from_ms: u64) {
     instance.status = status;
-    instance.status_hidden_until_ms = shown_from_ms;
+    instance.status_hidden_until_ms = visible_from_ms;
 }
 
-pub fn available(instance: &Instance) -> Result<(), ApiError> {
-    if instance.status == Status::Available {
+pub fn check_available(instance: &Instance) -> Result<(), ApiError> {
+    if instance.status == InstanceStatus::Available {
         return Ok(());
     }
     let (id, status) = (&instance.key.id, instance.status.name());

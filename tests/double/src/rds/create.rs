@@ -1,6 +1,6 @@
 //! A new read replica: it is a copy of its source at the end of its creation, and follows it from then on.
 
-use super::{Attachment, Instance, InstanceKey, Status, change, data, describe, replication, shape};
+use super::{Attachment, Instance, InstanceKey, InstanceStatus, change, data, describe, replication, shape};
 use crate::error::ApiError;
 use crate::wire::{Node, query};
 use crate::world::World;
@@ -12,10 +12,10 @@ const REPLICAS_MAX: usize = 15;
 pub const CREATION: &str = "replica-creation";
 
 pub fn read_replica(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let id = input.need("DBInstanceIdentifier")?;
+    let id = input.required("DBInstanceIdentifier")?;
     check_id(&id)?;
     let key = super::key(region, &id);
-    let source = source(world, region, &input.need("SourceDBInstanceIdentifier")?)?;
+    let source = source(world, region, &input.required("SourceDBInstanceIdentifier")?)?;
     check_presigned(input, &source)?;
     if world.rds.instances.contains_key(&key) {
         return Err(ApiError::bad("DBInstanceAlreadyExists", "DB instance already exists"));
@@ -28,17 +28,17 @@ pub fn read_replica(world: &mut World, region: &str, input: &Node) -> Result<Nod
     let (now_ms, delay) = (world.now_ms, world.settings.replica_creation_ms);
     let shape = shape::of_replica(world, region, input, &source)?;
     let resource_id = format!("db-{}", world.random_id(26));
-    let of = world.rds.find(&source.region, &source.id)?;
+    let source_instance = world.rds.find(&source.region, &source.id)?;
     let instance = Instance {
         key: key.clone(),
-        engine: of.engine.clone(),
+        engine: source_instance.engine.clone(),
         shape,
         group_pending: false,
         renamed_to: None,
         resource_id,
         created_ms: now_ms,
         address: None,
-        status: Status::Creating,
+        status: InstanceStatus::Creating,
         optimizing_storage: false,
         status_hidden_until_ms: 0,
         groups: groups.into_iter().map(|id| (id, Attachment::Active)).collect(),
@@ -60,30 +60,31 @@ pub fn read_replica(world: &mut World, region: &str, input: &Node) -> Result<Nod
     world.rds.instances.insert(key.clone(), instance);
     world.activities.start(key.to_string(), CREATION, now_ms);
     world.timers.set(now_ms + delay, Timer::ReplicaCopied { instance: key });
-    describe::one(world, region, &id)
+    describe::response(world, region, &id)
 }
 
 /// A name is of the same region, an ARN of another.
 fn source(world: &World, region: &str, text: &str) -> Result<InstanceKey, ApiError> {
-    let gone = || ApiError::new(404, "DBInstanceNotFound", format!("The source instance could not be found: {text}"));
+    let not_found =
+        || ApiError::new(404, "DBInstanceNotFound", format!("The source instance could not be found: {text}"));
     let key = match text.strip_prefix("arn:aws:rds:") {
         None => super::key(region, text),
         Some(rest) => {
             let parts: Vec<&str> = rest.split(':').collect();
-            let [of, account, "db", id] = parts.as_slice() else {
+            let [source_region, account, "db", id] = parts.as_slice() else {
                 return Err(ApiError::bad("InvalidParameterValue", format!("Invalid database identifier: {text}")));
             };
             if *account != world.account {
-                return Err(gone());
+                return Err(not_found());
             }
-            super::key(of, id)
+            super::key(source_region, id)
         }
     };
-    if world.rds.instances.contains_key(&key) { Ok(key) } else { Err(gone()) }
+    if world.rds.instances.contains_key(&key) { Ok(key) } else { Err(not_found()) }
 }
 
 fn check_source(world: &World, region: &str, key: &InstanceKey) -> Result<(), ApiError> {
-    if !replication::reached(world, &key.region, region) {
+    if !replication::is_reachable(world, &key.region, region) {
         return Err(ApiError::new(500, "InternalFailure", format!("The region {} cannot be reached", key.region)));
     }
     let source = world.rds.find(&key.region, &key.id)?;
@@ -93,7 +94,7 @@ fn check_source(world: &World, region: &str, key: &InstanceKey) -> Result<(), Ap
             "Automated backups are not enabled for this database instance. To enable automated backups, use ModifyDBInstance to set the backup retention period to a non-zero value.",
         ));
     }
-    change::available(source)?;
+    change::check_available(source)?;
     if source.source.is_some() && key.region != region {
         return Err(ApiError::bad(
             "InvalidDBInstanceState",
@@ -115,7 +116,7 @@ fn check_presigned(input: &Node, source: &InstanceKey) -> Result<(), ApiError> {
     let Some(url) = input.str("PreSignedUrl") else { return Ok(()) };
     let pairs = query::pairs(url.split_once('?').map_or("", |(_, query)| query));
     let has = |name: &str, value: Option<&str>| {
-        pairs.iter().any(|(key, found)| key == name && value.is_none_or(|value| value == found))
+        pairs.iter().any(|(key, actual)| key == name && value.is_none_or(|value| value == actual))
     };
     let credential = format!("/{}/rds/aws4_request", source.region);
     let scoped = pairs.iter().any(|(key, value)| key == "X-Amz-Credential" && value.ends_with(&credential));
@@ -126,9 +127,9 @@ fn check_presigned(input: &Node, source: &InstanceKey) -> Result<(), ApiError> {
 }
 
 pub fn check_id(id: &str) -> Result<(), ApiError> {
-    let fits = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
+    let is_valid = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
     let starts = id.starts_with(|letter: char| letter.is_ascii_alphabetic());
-    if starts && id.len() <= ID_LENGTH_MAX && id.chars().all(fits) && !id.contains("--") && !id.ends_with('-') {
+    if starts && id.len() <= ID_LENGTH_MAX && id.chars().all(is_valid) && !id.contains("--") && !id.ends_with('-') {
         return Ok(());
     }
     Err(ApiError::bad(
@@ -142,8 +143,8 @@ pub fn copied(world: &mut World, key: &InstanceKey) {
     let (now_ms, delay) = (world.now_ms, world.settings.replica_creation_ms.max(1));
     let from = world.rds.instances.get(key).and_then(|instance| instance.source.clone());
     let Some(from) = from else { return };
-    let reached = replication::reached(world, &from.region, &key.region);
-    let source = world.rds.instances.get(&from).filter(|source| reached && source.serving);
+    let reachable = replication::is_reachable(world, &from.region, &key.region);
+    let source = world.rds.instances.get(&from).filter(|source| reachable && source.serving);
     let Some(writes) = source.map(|source| source.writes.clone()) else {
         world.timers.set(now_ms + delay, Timer::ReplicaCopied { instance: key.clone() });
         return;
@@ -153,7 +154,7 @@ pub fn copied(world: &mut World, key: &InstanceKey) {
     instance.writes = writes;
     instance.applied_through_ms = now_ms;
     instance.link_lost = None;
-    instance.status = Status::Available;
+    instance.status = InstanceStatus::Available;
     data::start(instance);
     world.emit(key, "DB instance created", &["creation"]);
     world.emit(key, "Replication for the Read Replica resumed", &["read replica"]);

@@ -54,7 +54,7 @@ pub fn write(world: &mut World, session: &Session, id: &str) -> Result<usize, Re
     }
     instance.writes.push(Write { id: id.to_owned(), at_ms });
     let count = instance.writes.len();
-    world.rds.writing.accepted(&session.instance, at_ms);
+    world.rds.writing.record(&session.instance, at_ms);
     Ok(count)
 }
 
@@ -76,7 +76,7 @@ pub fn start(instance: &mut Instance) {
     instance.serving = true;
 }
 
-pub fn cut_sessions(world: &mut World, region: &str) {
+pub fn drop_sessions(world: &mut World, region: &str) {
     for instance in world.rds.instances.values_mut().filter(|instance| instance.key.region == region) {
         instance.boot += 1;
     }

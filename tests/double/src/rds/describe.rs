@@ -4,13 +4,13 @@ use crate::wire::Node;
 use crate::world::World;
 
 pub fn instances(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let wanted = match input.str("DBInstanceIdentifier") {
+    let requested = match input.str("DBInstanceIdentifier") {
         Some(id) => vec![world.rds.find(region, &id)?],
         None => world.rds.instances.values().filter(|instance| instance.key.region == region).collect(),
     };
-    let mut kept = wanted;
+    let mut kept = requested;
     for filter in input.list("Filters") {
-        let (name, values) = (filter.need("Name")?, filter.str_list("Values"));
+        let (name, values) = (filter.required("Name")?, filter.str_list("Values"));
         if name != "db-instance-id" {
             return Err(ApiError::unsupported(format!("the filter {name}")));
         }
@@ -20,7 +20,7 @@ pub fn instances(world: &World, region: &str, input: &Node) -> Result<Node, ApiE
     Ok(Node::map().with("DBInstances", Node::List("DBInstance", page)).with_some("Marker", marker))
 }
 
-pub fn one(world: &World, region: &str, id: &str) -> Result<Node, ApiError> {
+pub fn response(world: &World, region: &str, id: &str) -> Result<Node, ApiError> {
     Ok(Node::map().with("DBInstance", render(world, world.rds.find(region, id)?)))
 }
 
@@ -47,13 +47,13 @@ fn render(world: &World, instance: &Instance) -> Node {
         pending = pending.with("BackupRetentionPeriod", days);
     }
     let class = instance.shape.class.as_deref().unwrap_or("db.r6g.large");
-    let answer = Node::map()
+    let response = Node::map()
         .with("DBInstanceIdentifier", &key.id)
         .with("DBInstanceClass", class)
         .with("Engine", &instance.engine)
         .with("EngineVersion", "15.8")
-        .with("DBInstanceStatus", instance.shown_status(world.now_ms).name())
-        .with("MasterUsername", "maip")
+        .with("DBInstanceStatus", instance.reported_status(world.now_ms).name())
+        .with("MasterUsername", "shop")
         .with("Endpoint", endpoint)
         .with("AllocatedStorage", 100i64)
         .with("InstanceCreateTime", Node::Time(instance.created_ms))
@@ -68,7 +68,7 @@ fn render(world: &World, instance: &Instance) -> Node {
         .with("StorageType", "gp3")
         .with("DbiResourceId", &instance.resource_id)
         .with("DBInstanceArn", arn(world, instance));
-    shape::render(instance, answer)
+    shape::render(instance, response)
 }
 
 fn status_infos(instance: &Instance) -> Node {

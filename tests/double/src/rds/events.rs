@@ -44,14 +44,15 @@ pub fn describe(world: &World, region: &str, input: &Node) -> Result<Node, ApiEr
         return Err(ApiError::bad("InvalidParameterCombination", "StartTime must not be after EndTime"));
     }
     let categories = input.str_list("EventCategories");
-    let wanted = |event: &&Event| {
+    let is_requested = |event: &&Event| {
         event.instance.region == region
             && (from..=until).contains(&event.at_ms)
             && source.as_ref().is_none_or(|id| event.instance.id == id.to_lowercase())
-            && (categories.is_empty() || event.categories.iter().any(|one| categories.iter().any(|want| want == one)))
+            && (categories.is_empty()
+                || event.categories.iter().any(|category| categories.iter().any(|want| want == category)))
     };
-    let found: Vec<Node> = world.rds.events.iter().filter(wanted).map(|event| render(world, event)).collect();
-    let (page, marker) = page(found, input)?;
+    let matching: Vec<Node> = world.rds.events.iter().filter(is_requested).map(|event| render(world, event)).collect();
+    let (page, marker) = page(matching, input)?;
     Ok(Node::map().with("Events", Node::List("Event", page)).with_some("Marker", marker))
 }
 

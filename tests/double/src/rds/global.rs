@@ -1,4 +1,4 @@
-//! Aurora Global Databases: DB clusters of several regions, of which one takes writes.
+//! Aurora Global Databases: DB clusters of several regions, of which one accepts writes.
 //!
 //! A switchover closes the old writer before the new one opens. After a failover AWS tries to close it "on a best-effort basis":
 //! here it stays open while its region cannot be reached, and until it is made a replica anew.
@@ -21,7 +21,7 @@ const MOVE: &str = "global-cluster-move";
 /// A global cluster in the world file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Entry {
+pub struct GlobalClusterEntry {
     pub id: String,
     /// The region that writes.
     pub writer: String,
@@ -33,81 +33,84 @@ pub struct Entry {
 }
 
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub struct DbCluster {
     pub id: String,
     pub instances: usize,
     /// It follows the writer, or is it.
     pub connected: bool,
     /// Clients can write to it, whatever the global cluster says.
-    pub open: bool,
+    pub writable: bool,
 }
 
 #[derive(Clone, Debug)]
-pub struct Global {
+pub struct GlobalCluster {
     pub writer: String,
-    pub clusters: BTreeMap<String, Cluster>,
-    pub moving: Option<Moving>,
+    pub clusters: BTreeMap<String, DbCluster>,
+    pub failover: Option<FailoverState>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Moving {
+pub struct FailoverState {
     pub to: String,
-    pub loses: bool,
+    pub allow_data_loss: bool,
 }
 
 #[derive(Clone, Debug)]
-pub struct Snapshot {
+pub struct ClusterSnapshot {
     pub region: String,
     pub cluster: String,
     pub name: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Due {
+pub struct AuroraTimer {
     pub global: String,
     pub region: String,
-    pub what: What,
+    pub event: AuroraEvent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum AuroraEvent {
     /// The region's cluster becomes the writer.
     Moved,
     /// The region's cluster, which wrote before a failover, becomes a replica.
     Rebuilt,
 }
 
-pub fn add(world: &mut World, entry: &Entry) {
+pub fn add(world: &mut World, entry: &GlobalClusterEntry) {
     let cluster = |(region, id): (&String, &String)| {
         let instances = usize::from(!entry.headless.contains(region));
-        let open = *region == entry.writer;
-        (region.clone(), Cluster { id: id.clone(), instances, connected: true, open })
+        let writable = *region == entry.writer;
+        (region.clone(), DbCluster { id: id.clone(), instances, connected: true, writable })
     };
     let clusters = entry.clusters.iter().map(cluster).collect();
-    world.rds.globals.insert(entry.id.clone(), Global { writer: entry.writer.clone(), clusters, moving: None });
+    world
+        .rds
+        .globals
+        .insert(entry.id.clone(), GlobalCluster { writer: entry.writer.clone(), clusters, failover: None });
 }
 
 pub fn describe(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let here = |(_, global): &(&String, &Global)| global.clusters.contains_key(region);
-    let all = world.rds.globals.iter().filter(here);
-    let found: Vec<(&String, &Global)> = match input.str("GlobalClusterIdentifier") {
-        Some(wanted) => all.filter(|(id, _)| id.eq_ignore_ascii_case(&wanted)).collect(),
+    let in_region = |(_, global): &(&String, &GlobalCluster)| global.clusters.contains_key(region);
+    let all = world.rds.globals.iter().filter(in_region);
+    let matching: Vec<(&String, &GlobalCluster)> = match input.str("GlobalClusterIdentifier") {
+        Some(requested) => all.filter(|(id, _)| id.eq_ignore_ascii_case(&requested)).collect(),
         None => all.collect(),
     };
-    if let (true, Some(wanted)) = (found.is_empty(), input.str("GlobalClusterIdentifier")) {
-        return Err(missing(&wanted));
+    if let (true, Some(requested)) = (matching.is_empty(), input.str("GlobalClusterIdentifier")) {
+        return Err(missing(&requested));
     }
-    let shown = found.into_iter().map(|(id, global)| render(world, id, global)).collect();
-    let (page, marker) = events::page(shown, input)?;
+    let rendered = matching.into_iter().map(|(id, global)| render(world, id, global)).collect();
+    let (page, marker) = events::page(rendered, input)?;
     Ok(Node::map().with("GlobalClusters", Node::List("GlobalClusterMember", page)).with_some("Marker", marker))
 }
 
 pub fn clusters(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let wanted = input.str("DBClusterIdentifier");
-    let mut shown = Vec::new();
+    let requested = input.str("DBClusterIdentifier");
+    let mut rendered = Vec::new();
     for global in world.rds.globals.values() {
         let Some(cluster) = global.clusters.get(region) else { continue };
-        if wanted.as_ref().is_some_and(|wanted| !wanted.eq_ignore_ascii_case(&cluster.id)) {
+        if requested.as_ref().is_some_and(|requested| !requested.eq_ignore_ascii_case(&cluster.id)) {
             continue;
         }
         let member = |nth: usize| {
@@ -117,7 +120,7 @@ pub fn clusters(world: &World, region: &str, input: &Node) -> Result<Node, ApiEr
                 .with("DBClusterParameterGroupStatus", "in-sync")
         };
         let members = (0..cluster.instances).map(member).collect();
-        shown.push(
+        rendered.push(
             Node::map()
                 .with("DBClusterIdentifier", &cluster.id)
                 .with("DBClusterArn", arn(world, region, &cluster.id))
@@ -127,30 +130,30 @@ pub fn clusters(world: &World, region: &str, input: &Node) -> Result<Node, ApiEr
                 .with("DBClusterMembers", Node::List("DBClusterMember", members)),
         );
     }
-    if let (true, Some(wanted)) = (shown.is_empty(), wanted) {
-        return Err(ApiError::new(404, "DBClusterNotFoundFault", format!("DBCluster {wanted} not found.")));
+    if let (true, Some(requested)) = (rendered.is_empty(), requested) {
+        return Err(ApiError::new(404, "DBClusterNotFoundFault", format!("DBCluster {requested} not found.")));
     }
-    let (page, marker) = events::page(shown, input)?;
+    let (page, marker) = events::page(rendered, input)?;
     Ok(Node::map().with("DBClusters", Node::List("DBCluster", page)).with_some("Marker", marker))
 }
 
 pub fn snapshots(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let wanted = input.str("DBClusterIdentifier");
+    let requested = input.str("DBClusterIdentifier");
     // All of them are AWS's own.
     let manual = input.str("SnapshotType").is_some_and(|kind| kind != "automated");
-    let is_wanted = |snapshot: &&Snapshot| {
-        let of = wanted.as_ref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(&snapshot.cluster));
+    let is_requested = |snapshot: &&ClusterSnapshot| {
+        let of = requested.as_ref().is_none_or(|requested| requested.eq_ignore_ascii_case(&snapshot.cluster));
         !manual && of && snapshot.region == region
     };
-    let render = |snapshot: &Snapshot| {
+    let render = |snapshot: &ClusterSnapshot| {
         Node::map()
             .with("DBClusterSnapshotIdentifier", &snapshot.name)
             .with("DBClusterIdentifier", &snapshot.cluster)
             .with("SnapshotType", "automated")
             .with("Status", "available")
     };
-    let shown = world.rds.cluster_snapshots.iter().filter(is_wanted).map(render).collect();
-    let (page, marker) = events::page(shown, input)?;
+    let rendered = world.rds.cluster_snapshots.iter().filter(is_requested).map(render).collect();
+    let (page, marker) = events::page(rendered, input)?;
     Ok(Node::map().with("DBClusterSnapshots", Node::List("DBClusterSnapshot", page)).with_some("Marker", marker))
 }
 
@@ -158,10 +161,10 @@ pub fn switch_over(world: &mut World, region: &str, input: &Node) -> Result<Node
     let (id, to) = target(world, region, input)?;
     let writer = world.rds.globals.get(&id).map(|global| global.writer.clone()).unwrap_or_default();
     if writer != region {
-        return Err(not_now("the call has to be sent to the region of the primary DB cluster"));
+        return Err(invalid_state("the call has to be sent to the region of the primary DB cluster"));
     }
     if !world.reaches(Some(region), &to) {
-        return Err(not_now("the secondary DB cluster cannot be reached"));
+        return Err(invalid_state("the secondary DB cluster cannot be reached"));
     }
     begin(world, &id, &to, false)
 }
@@ -172,89 +175,92 @@ pub fn fail_over(world: &mut World, region: &str, input: &Node) -> Result<Node, 
     }
     let (id, to) = target(world, region, input)?;
     if to != region {
-        return Err(not_now("the call has to be sent to the region of the secondary DB cluster"));
+        return Err(invalid_state("the call has to be sent to the region of the secondary DB cluster"));
     }
     begin(world, &id, &to, true)
 }
 
 /// The global cluster, and the region of the DB cluster that the call names by its ARN.
 fn target(world: &World, region: &str, input: &Node) -> Result<(String, String), ApiError> {
-    let (wanted, target) = (input.need("GlobalClusterIdentifier")?, input.need("TargetDbClusterIdentifier")?);
-    let found = world
+    let (requested, target) =
+        (input.required("GlobalClusterIdentifier")?, input.required("TargetDbClusterIdentifier")?);
+    let matching = world
         .rds
         .globals
         .iter()
-        .find(|(id, global)| id.eq_ignore_ascii_case(&wanted) && global.clusters.contains_key(region));
-    let (id, global) = found.ok_or_else(|| missing(&wanted))?;
+        .find(|(id, global)| id.eq_ignore_ascii_case(&requested) && global.clusters.contains_key(region));
+    let (id, global) = matching.ok_or_else(|| missing(&requested))?;
     let member = global.clusters.iter().find(|(region, cluster)| arn(world, region, &cluster.id) == target);
     let (to, _) =
         member.ok_or_else(|| ApiError::new(404, "DBClusterNotFoundFault", format!("DBCluster {target} not found.")))?;
     Ok((id.clone(), to.clone()))
 }
 
-fn begin(world: &mut World, id: &str, to: &str, loses: bool) -> Result<Node, ApiError> {
+fn begin(world: &mut World, id: &str, to: &str, allow_data_loss: bool) -> Result<Node, ApiError> {
     let writer = world.rds.globals.get(id).map(|global| global.writer.clone()).unwrap_or_default();
-    let reached = world.reaches(Some(to), &writer);
-    let delay = if loses { world.settings.aurora_failover_ms } else { world.settings.aurora_switchover_ms };
+    let reachable = world.reaches(Some(to), &writer);
+    let delay = if allow_data_loss { world.settings.aurora_failover_ms } else { world.settings.aurora_switchover_ms };
     let Some(global) = world.rds.globals.get_mut(id) else { return Err(missing(id)) };
-    if global.moving.is_some() {
-        return Err(not_now("another switchover or failover is under way"));
+    if global.failover.is_some() {
+        return Err(invalid_state("another switchover or failover is under way"));
     }
     if writer == to {
-        return Err(not_now("the DB cluster is the primary already"));
+        return Err(invalid_state("the DB cluster is the primary already"));
     }
-    let good = global.clusters.get(to).is_some_and(|cluster| cluster.connected && cluster.instances > 0);
-    if !good {
+    let is_valid = global.clusters.get(to).is_some_and(|cluster| cluster.connected && cluster.instances > 0);
+    if !is_valid {
         return Err(ApiError::bad("InvalidDBClusterStateFault", "The DB cluster has no instance, or does not follow."));
     }
-    if let Some(old) = global.clusters.get_mut(&writer).filter(|_| reached) {
-        old.open = false;
+    if let Some(old) = global.clusters.get_mut(&writer).filter(|_| reachable) {
+        old.writable = false;
     }
-    global.moving = Some(Moving { to: to.to_owned(), loses });
-    let due = Due { global: id.to_owned(), region: to.to_owned(), what: What::Moved };
+    global.failover = Some(FailoverState { to: to.to_owned(), allow_data_loss });
+    let due = AuroraTimer { global: id.to_owned(), region: to.to_owned(), event: AuroraEvent::Moved };
     world.timers.set(world.now_ms + delay, Timer::Aurora(due));
     world.activities.start(id, MOVE, world.now_ms);
     let global = world.rds.globals.get(id).ok_or_else(|| missing(id))?;
     Ok(Node::map().with("GlobalCluster", render(world, id, global)))
 }
 
-pub fn due(world: &mut World, due: &Due) {
-    match due.what {
-        What::Moved => moved(world, &due.global),
-        What::Rebuilt => rebuilt(world, due),
+pub fn due(world: &mut World, due: &AuroraTimer) {
+    match due.event {
+        AuroraEvent::Moved => moved(world, &due.global),
+        AuroraEvent::Rebuilt => rebuilt(world, due),
     }
 }
 
 fn moved(world: &mut World, id: &str) {
     let Some(global) = world.rds.globals.get_mut(id) else { return };
-    let Some(Moving { to, loses }) = global.moving.take() else { return };
+    let Some(FailoverState { to, allow_data_loss }) = global.failover.take() else { return };
     if let Some(cluster) = global.clusters.get_mut(&to) {
-        cluster.open = true;
+        cluster.writable = true;
     }
     let old = std::mem::replace(&mut global.writer, to);
-    if let Some(cluster) = global.clusters.get_mut(&old).filter(|_| loses) {
+    if let Some(cluster) = global.clusters.get_mut(&old).filter(|_| allow_data_loss) {
         cluster.connected = false;
     }
     world.activities.end(id, MOVE, world.now_ms);
-    if loses {
+    if allow_data_loss {
         let at = world.now_ms + world.settings.aurora_rebuild_ms;
-        world.timers.set(at, Timer::Aurora(Due { global: id.to_owned(), region: old, what: What::Rebuilt }));
+        world
+            .timers
+            .set(at, Timer::Aurora(AuroraTimer { global: id.to_owned(), region: old, event: AuroraEvent::Rebuilt }));
     }
 }
 
 /// What only the old writer had is in a snapshot from now on.
-fn rebuilt(world: &mut World, due: &Due) {
+fn rebuilt(world: &mut World, due: &AuroraTimer) {
     let writer = world.rds.globals.get(&due.global).map(|global| global.writer.clone()).unwrap_or_default();
     if !world.reaches(Some(&writer), &due.region) {
-        let again = world.now_ms + world.settings.aurora_rebuild_ms.max(10);
-        world.timers.set(again, Timer::Aurora(due.clone()));
+        let retry_at = world.now_ms + world.settings.aurora_rebuild_ms.max(10);
+        world.timers.set(retry_at, Timer::Aurora(due.clone()));
         return;
     }
     let Some(global) = world.rds.globals.get_mut(&due.global) else { return };
     let Some(cluster) = global.clusters.get_mut(&due.region) else { return };
-    (cluster.connected, cluster.open) = (true, false);
+    (cluster.connected, cluster.writable) = (true, false);
     let name = format!("rds:unplanned-global-failover-{}-{}", cluster.id, world.now_ms / 1000);
-    let snapshot = Snapshot { region: due.region.clone(), cluster: cluster.id.clone(), name };
+    let snapshot = ClusterSnapshot { region: due.region.clone(), cluster: cluster.id.clone(), name };
     world.rds.cluster_snapshots.push(snapshot);
 }
 
@@ -271,15 +277,15 @@ pub fn lags(world: &World) -> Vec<(MetricKey, Datum)> {
                     name: "AuroraGlobalDBRPOLag".to_owned(),
                     dimensions: vec![("DBClusterIdentifier".to_owned(), cluster.id.clone())],
                 };
-                lags.push((key, Datum::one(world.now_ms, value)));
+                lags.push((key, Datum::single(world.now_ms, value)));
             }
         }
     }
     lags
 }
 
-fn render(world: &World, id: &str, global: &Global) -> Node {
-    let member = |(region, cluster): (&String, &Cluster)| {
+fn render(world: &World, id: &str, global: &GlobalCluster) -> Node {
+    let member = |(region, cluster): (&String, &DbCluster)| {
         let writes = *region == global.writer;
         let others = global.clusters.iter().filter(|(other, _)| writes && *other != region);
         let readers = others.map(|(region, cluster)| arn(world, region, &cluster.id));
@@ -290,13 +296,13 @@ fn render(world: &World, id: &str, global: &Global) -> Node {
             .with("SynchronizationStatus", if cluster.connected { "connected" } else { "pending-resync" })
     };
     let members = global.clusters.iter().map(member).collect();
-    let state = global.moving.as_ref().map(|moving| {
+    let state = global.failover.as_ref().map(|failover| {
         let of = |region: &str| global.clusters.get(region).map(|cluster| arn(world, region, &cluster.id));
         Node::map()
             .with("Status", "failing-over")
             .with_some("FromDbClusterArn", of(&global.writer))
-            .with_some("ToDbClusterArn", of(&moving.to))
-            .with("IsDataLossAllowed", moving.loses)
+            .with_some("ToDbClusterArn", of(&failover.to))
+            .with("IsDataLossAllowed", failover.allow_data_loss)
     });
     Node::map()
         .with("GlobalClusterIdentifier", id)
@@ -310,19 +316,19 @@ fn render(world: &World, id: &str, global: &Global) -> Node {
 
 /// For the control API.
 pub fn state(world: &World) -> Value {
-    let one = world.rds.globals.iter().flat_map(|(id, global)| {
+    let entries = world.rds.globals.iter().flat_map(|(id, global)| {
         global.clusters.iter().map(move |(region, cluster)| {
             json!({
                 "global": id,
                 "region": region,
                 "cluster": cluster.id,
                 "writer": *region == global.writer,
-                "open": cluster.open,
+                "open": cluster.writable,
                 "connected": cluster.connected,
             })
         })
     });
-    one.collect()
+    entries.collect()
 }
 
 fn arn(world: &World, region: &str, id: &str) -> String {
@@ -333,6 +339,6 @@ fn missing(id: &str) -> ApiError {
     ApiError::new(404, "GlobalClusterNotFoundFault", format!("Global cluster {id} not found."))
 }
 
-fn not_now(why: &str) -> ApiError {
-    ApiError::bad("InvalidGlobalClusterStateFault", format!("The global cluster can't do that now: {why}."))
+fn invalid_state(reason: &str) -> ApiError {
+    ApiError::bad("InvalidGlobalClusterStateFault", format!("The global cluster can't do that now: {reason}."))
 }

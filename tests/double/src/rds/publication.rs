@@ -9,7 +9,11 @@ const LAG_PUBLICATION: &str = "replica-lag-publication";
 /// `source` has restarted: its replicas have all of it once they have reached this moment.
 pub fn await_replicas(world: &mut World, source: &InstanceKey) {
     let now_ms = world.now_ms;
-    let replicas = world.rds.instances.values().filter(|one| one.source.as_ref() == Some(source) && !one.promoting);
+    let replicas = world
+        .rds
+        .instances
+        .values()
+        .filter(|candidate| candidate.source.as_ref() == Some(source) && !candidate.promoting);
     let replicas: Vec<InstanceKey> = replicas.map(|replica| replica.key.clone()).collect();
     for replica in replicas {
         if world.rds.unpublished.insert(replica.clone(), now_ms).is_none() {
@@ -20,12 +24,13 @@ pub fn await_replicas(world: &mut World, source: &InstanceKey) {
 
 /// The lags of all instances that can publish have just been published.
 pub fn published(world: &mut World) {
-    let told = world.rds.unpublished.iter().filter(|(replica, restart_ms)| {
-        let instance = world.rds.instances.get(*replica).filter(|one| one.serving);
-        world.is_alive(&replica.region) && instance.is_some_and(|one| one.applied_through_ms >= **restart_ms)
+    let caught_up = world.rds.unpublished.iter().filter(|(replica, restart_ms)| {
+        let instance = world.rds.instances.get(*replica).filter(|candidate| candidate.serving);
+        world.is_alive(&replica.region)
+            && instance.is_some_and(|candidate| candidate.applied_through_ms >= **restart_ms)
     });
-    let told: Vec<InstanceKey> = told.map(|(replica, _)| replica.clone()).collect();
-    told.iter().for_each(|replica| end(world, replica));
+    let caught_up: Vec<InstanceKey> = caught_up.map(|(replica, _)| replica.clone()).collect();
+    caught_up.iter().for_each(|replica| end(world, replica));
 }
 
 /// Nobody waits for it any more: the replica is promoted.

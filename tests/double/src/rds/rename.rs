@@ -1,6 +1,6 @@
 //! An instance gets another identifier: its server restarts, and the old identifier is free only at the end.
 
-use super::{InstanceKey, Status, create, data, describe, key};
+use super::{InstanceKey, InstanceStatus, create, data, describe, key};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
@@ -13,19 +13,23 @@ pub fn begin(world: &mut World, region: &str, id: &str, name: &str, immediately:
     if !immediately {
         return Err(ApiError::unsupported("a rename in the maintenance window"));
     }
-    let (now_ms, delay, wanted) = (world.now_ms, world.settings.rename_ms, key(region, name));
-    let taken = world.rds.instances.values().any(|one| one.key == wanted || one.renamed_to.as_ref() == Some(&wanted));
+    let (now_ms, delay, requested) = (world.now_ms, world.settings.rename_ms, key(region, name));
+    let taken = world
+        .rds
+        .instances
+        .values()
+        .any(|other| other.key == requested || other.renamed_to.as_ref() == Some(&requested));
     if taken {
         return Err(ApiError::bad("DBInstanceAlreadyExists", "DB instance already exists"));
     }
     let instance = world.rds.find_mut(region, id)?;
-    instance.status = Status::Renaming;
-    instance.renamed_to = Some(wanted);
+    instance.status = InstanceStatus::Renaming;
+    instance.renamed_to = Some(requested);
     data::stop(instance);
     let old = instance.key.clone();
     world.activities.start(old.to_string(), RENAMING, now_ms);
     world.timers.set(now_ms + delay, Timer::Renamed { instance: old });
-    describe::one(world, region, id)
+    describe::response(world, region, id)
 }
 
 /// Replicas go on following it, whatever it is called.
@@ -34,7 +38,7 @@ pub fn renamed(world: &mut World, old: &InstanceKey) {
     let Some(mut instance) = world.rds.instances.remove(old) else { return };
     let Some(new) = instance.renamed_to.take() else { return };
     instance.key = new.clone();
-    instance.status = Status::Available;
+    instance.status = InstanceStatus::Available;
     instance.address = None;
     data::start(&mut instance);
     world.rds.instances.insert(new.clone(), instance);

@@ -12,8 +12,8 @@ pub struct LinkLost {
 }
 
 pub fn replicate(world: &mut World) {
-    let replicas = world.rds.instances.values().filter(|one| one.source.is_some() && !one.promoting);
-    let replicas: Vec<InstanceKey> = replicas.map(|one| one.key.clone()).collect();
+    let replicas = world.rds.instances.values().filter(|instance| instance.source.is_some() && !instance.promoting);
+    let replicas: Vec<InstanceKey> = replicas.map(|instance| instance.key.clone()).collect();
     let now_ms = world.now_ms;
     let horizon = now_ms.saturating_sub(world.settings.replication_lag_ms);
     let heartbeat = horizon - horizon % world.settings.source_heartbeat_ms.max(1);
@@ -28,7 +28,7 @@ pub fn replicate(world: &mut World) {
             };
         }
         if linked {
-            take_over(world, &key, sent, horizon, heartbeat);
+            replay(world, &key, sent, horizon, heartbeat);
         }
     }
 }
@@ -42,7 +42,7 @@ pub fn drain_for_promotion(world: &mut World, key: &InstanceKey) {
     let sent = source_of(world, key).map_or(0, |source| source.writes.len());
     let now = LinkLost { at_ms: world.now_ms, sent };
     let lost = world.rds.instances.get(key).and_then(|replica| replica.link_lost).unwrap_or(now);
-    take_over(world, key, lost.sent, lost.at_ms, lost.at_ms);
+    replay(world, key, lost.sent, lost.at_ms, lost.at_ms);
 }
 
 /// How far behind its source a replica is, as `ReplicaLag` tells it.
@@ -52,7 +52,7 @@ pub fn lag_ms(instance: &Instance, now_ms: u64) -> Option<u64> {
 
 /// What the source of a promoted instance has accepted, before and since, and the instance never got. Nothing is lost of
 /// one that was not promoted.
-pub fn lost<'a>(world: &'a World, instance: &Instance) -> &'a [Write] {
+pub fn lost_writes<'a>(world: &'a World, instance: &Instance) -> &'a [Write] {
     let source = instance.promoted_from.as_ref().and_then(|from| world.rds.instances.get(from));
     source.and_then(|source| source.writes.get(instance.cursor..)).unwrap_or_default()
 }
@@ -64,17 +64,17 @@ fn source_of<'a>(world: &'a World, key: &InstanceKey) -> Option<&'a Instance> {
 
 fn is_linked(world: &World, key: &InstanceKey) -> bool {
     let (Some(replica), Some(source)) = (world.rds.instances.get(key), source_of(world, key)) else { return false };
-    source.serving && replica.serving && reached(world, &source.key.region, &replica.key.region)
+    source.serving && replica.serving && is_reachable(world, &source.key.region, &replica.key.region)
 }
 
 /// Whether one region gets at the other.
-pub fn reached(world: &World, one: &str, other: &str) -> bool {
+pub fn is_reachable(world: &World, first: &str, other: &str) -> bool {
     let up = |region: &str| world.region_state(region) == RegionState::Up;
-    if one == other { world.is_alive(one) } else { up(one) && up(other) && !world.is_cut(one, other) }
+    if first == other { world.is_alive(first) } else { up(first) && up(other) && !world.is_cut(first, other) }
 }
 
 /// Of the source's first `sent` writes, those until `through_ms`.
-fn take_over(world: &mut World, key: &InstanceKey, sent: usize, through_ms: u64, heartbeat_ms: u64) {
+fn replay(world: &mut World, key: &InstanceKey, sent: usize, through_ms: u64, heartbeat_ms: u64) {
     let (Some(replica), Some(source)) = (world.rds.instances.get(key), source_of(world, key)) else { return };
     let waiting = source.writes.get(replica.cursor..sent).unwrap_or_default();
     let fresh: Vec<Write> = waiting.iter().take_while(|write| write.at_ms <= through_ms).cloned().collect();

@@ -1,6 +1,6 @@
 //! Manual snapshots of instances.
 
-use super::{InstanceKey, Status, change, events, key};
+use super::{InstanceKey, InstanceStatus, change, events, key};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
@@ -21,17 +21,17 @@ pub struct Snapshot {
 }
 
 pub fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let id = input.need("DBSnapshotIdentifier")?.to_lowercase();
+    let id = input.required("DBSnapshotIdentifier")?.to_lowercase();
     check_id(&id)?;
     let (now_ms, delay) = (world.now_ms, world.settings.backing_up_ms);
-    if world.rds.snapshots.iter().any(|known| known.region == region && known.id == id) {
+    if world.rds.snapshots.iter().any(|existing| existing.region == region && existing.id == id) {
         let message = format!("Cannot create the snapshot because a snapshot with the identifier {id} already exists.");
         return Err(ApiError::bad("DBSnapshotAlreadyExists", message));
     }
-    let instance = world.rds.find_mut(region, &input.need("DBInstanceIdentifier")?)?;
-    change::available(instance)?;
-    instance.status = Status::BackingUp;
-    let taken = Snapshot {
+    let instance = world.rds.find_mut(region, &input.required("DBInstanceIdentifier")?)?;
+    change::check_available(instance)?;
+    instance.status = InstanceStatus::BackingUp;
+    let snapshot = Snapshot {
         region: region.to_owned(),
         id: id.clone(),
         instance: instance.key.clone(),
@@ -39,37 +39,38 @@ pub fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, Api
         available: false,
         writes: instance.writes.len(),
     };
-    let key = taken.instance.clone();
-    let answer = Node::map().with("DBSnapshot", render(world, &taken));
-    world.rds.snapshots.push(taken);
+    let key = snapshot.instance.clone();
+    let response = Node::map().with("DBSnapshot", render(world, &snapshot));
+    world.rds.snapshots.push(snapshot);
     world.activities.start(key.to_string(), SNAPSHOT, now_ms);
     world.timers.set(now_ms + delay, Timer::SnapshotTaken { instance: key, snapshot: id });
-    Ok(answer)
+    Ok(response)
 }
 
 pub fn describe(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let (id, instance) = (input.str("DBSnapshotIdentifier"), input.str("DBInstanceIdentifier"));
-    let is_it = |known: &&Snapshot| {
-        known.region == region
-            && id.as_ref().is_none_or(|id| known.id == id.to_lowercase())
-            && instance.as_ref().is_none_or(|instance| known.instance == key(region, instance))
+    let matches = |existing: &&Snapshot| {
+        existing.region == region
+            && id.as_ref().is_none_or(|id| existing.id == id.to_lowercase())
+            && instance.as_ref().is_none_or(|instance| existing.instance == key(region, instance))
     };
-    let found: Vec<Node> = world.rds.snapshots.iter().filter(is_it).map(|known| render(world, known)).collect();
-    if let (Some(id), true) = (&id, found.is_empty()) {
+    let matching: Vec<Node> =
+        world.rds.snapshots.iter().filter(matches).map(|existing| render(world, existing)).collect();
+    if let (Some(id), true) = (&id, matching.is_empty()) {
         return Err(ApiError::new(404, "DBSnapshotNotFound", format!("DBSnapshot not found: {id}")));
     }
-    let (page, marker) = events::page(found, input)?;
+    let (page, marker) = events::page(matching, input)?;
     Ok(Node::map().with("DBSnapshots", Node::List("DBSnapshot", page)).with_some("Marker", marker))
 }
 
-pub fn taken(world: &mut World, key: &InstanceKey, id: &str) {
+pub fn finish(world: &mut World, key: &InstanceKey, id: &str) {
     let now_ms = world.now_ms;
-    let is_it = |known: &&mut Snapshot| known.instance == *key && known.id == id;
-    if let Some(snapshot) = world.rds.snapshots.iter_mut().find(is_it) {
+    let matches = |existing: &&mut Snapshot| existing.instance == *key && existing.id == id;
+    if let Some(snapshot) = world.rds.snapshots.iter_mut().find(matches) {
         snapshot.available = true;
     }
     if let Some(instance) = world.rds.instances.get_mut(key) {
-        instance.status = Status::Available;
+        instance.status = InstanceStatus::Available;
     }
     world.emit(key, "Manual snapshot created", &["backup"]);
     world.activities.end(&key.to_string(), SNAPSHOT, now_ms);
@@ -88,9 +89,9 @@ fn render(world: &World, snapshot: &Snapshot) -> Node {
 }
 
 fn check_id(id: &str) -> Result<(), ApiError> {
-    let fits = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
+    let is_valid = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
     let starts = id.starts_with(|letter: char| letter.is_ascii_alphabetic());
-    if starts && id.len() <= ID_LENGTH_MAX && id.chars().all(fits) && !id.contains("--") && !id.ends_with('-') {
+    if starts && id.len() <= ID_LENGTH_MAX && id.chars().all(is_valid) && !id.contains("--") && !id.ends_with('-') {
         return Ok(());
     }
     Err(ApiError::bad(

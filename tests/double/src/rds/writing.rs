@@ -11,7 +11,7 @@ const SPANS_MAX: usize = 10_000;
 
 /// A time in which one database accepted one write after another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Span {
+pub struct WriteSpan {
     pub region: String,
     pub instance: String,
     /// Its first accepted write, and its last.
@@ -21,12 +21,12 @@ pub struct Span {
 }
 
 #[derive(Debug, Default)]
-pub struct Writing {
-    all: Vec<Span>,
+pub struct WriteLog {
+    all: Vec<WriteSpan>,
 }
 
-impl Writing {
-    pub fn accepted(&mut self, key: &InstanceKey, at_ms: u64) {
+impl WriteLog {
+    pub fn record(&mut self, key: &InstanceKey, at_ms: u64) {
         let last = self.all.iter_mut().rev().find(|span| span.region == key.region && span.instance == key.id);
         if let Some(span) = last.filter(|span| at_ms.saturating_sub(span.to_ms) <= PAUSE_MS) {
             (span.to_ms, span.writes) = (at_ms, span.writes + 1);
@@ -36,10 +36,10 @@ impl Writing {
             self.all.drain(..SPANS_MAX / 10);
         }
         let (region, instance) = (key.region.clone(), key.id.clone());
-        self.all.push(Span { region, instance, from_ms: at_ms, to_ms: at_ms, writes: 1 });
+        self.all.push(WriteSpan { region, instance, from_ms: at_ms, to_ms: at_ms, writes: 1 });
     }
 
-    pub fn all(&self) -> &[Span] {
+    pub fn all(&self) -> &[WriteSpan] {
         &self.all
     }
 }

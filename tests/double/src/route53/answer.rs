@@ -15,7 +15,7 @@ const DATABASE_SUFFIX: &str = ".rds.amazonaws.com.";
 const HOPS_MAX: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct DnsAnswer {
     pub name: String,
     pub kind: String,
     pub ttl: u32,
@@ -23,8 +23,8 @@ pub struct Answer {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    Found(Vec<Answer>),
+pub enum Resolution {
+    Found(Vec<DnsAnswer>),
     /// The name exists, this type of it does not; with the zone that says so.
     Empty(String),
     NoSuchName(String),
@@ -32,62 +32,62 @@ pub enum Outcome {
     Refused,
 }
 
-pub fn answer(world: &mut World, name: &str, kind: &str) -> Outcome {
+pub fn answer(world: &mut World, name: &str, kind: &str) -> Resolution {
     let name = normal_name(name);
-    if let Some(found) = outside_zones(world, &name, kind) {
-        return found;
+    if let Some(resolution) = outside_zones(world, &name, kind) {
+        return resolution;
     }
-    let Some(zone) = zone_of(world, &name) else { return Outcome::Refused };
+    let Some(zone) = zone_of(world, &name) else { return Resolution::Refused };
     let mut answers = Vec::new();
     let mut at = name;
     for _ in 0..HOPS_MAX {
         let Some(set) = choose(world, &zone, &at, kind) else {
             return if !answers.is_empty() {
-                Outcome::Found(answers)
+                Resolution::Found(answers)
             } else if exists(world, &zone, &at) {
-                Outcome::Empty(zone)
+                Resolution::Empty(zone)
             } else {
-                Outcome::NoSuchName(zone)
+                Resolution::NoSuchName(zone)
             };
         };
         if set.alias.is_some() {
-            answers.extend(follow(world, &zone, &at, set, kind));
-            return if answers.is_empty() { Outcome::Empty(zone) } else { Outcome::Found(answers) };
+            answers.extend(resolve_alias(world, &zone, &at, set, kind));
+            return if answers.is_empty() { Resolution::Empty(zone) } else { Resolution::Found(answers) };
         }
         answers.extend(plain(&at, &set));
         match (set.kind == "CNAME" && kind != "CNAME", set.values.first()) {
             (true, Some(target)) => at = normal_name(target),
-            _ => return Outcome::Found(answers),
+            _ => return Resolution::Found(answers),
         }
-        if let Some(Outcome::Found(more)) = outside_zones(world, &at, kind) {
+        if let Some(Resolution::Found(more)) = outside_zones(world, &at, kind) {
             answers.extend(more);
-            return Outcome::Found(answers);
+            return Resolution::Found(answers);
         }
         if zone_of(world, &at).as_ref() != Some(&zone) {
-            return Outcome::Found(answers);
+            return Resolution::Found(answers);
         }
     }
-    Outcome::Found(answers)
+    Resolution::Found(answers)
 }
 
 /// The own names of load balancers, databases and name servers.
-fn outside_zones(world: &World, name: &str, kind: &str) -> Option<Outcome> {
+fn outside_zones(world: &World, name: &str, kind: &str) -> Option<Resolution> {
     let zone = "amazonaws.com.".to_owned();
     if is_name_server(name) {
-        let address = Answer { name: name.into(), kind: "A".into(), ttl: 172_800, value: "127.0.0.1".into() };
-        return Some(if kind == "A" { Outcome::Found(vec![address]) } else { Outcome::Empty(zone) });
+        let address = DnsAnswer { name: name.into(), kind: "A".into(), ttl: 172_800, value: "127.0.0.1".into() };
+        return Some(if kind == "A" { Resolution::Found(vec![address]) } else { Resolution::Empty(zone) });
     }
     let own = |address: Option<SocketAddr>| match address.map(|address| address.ip()) {
         Some(IpAddr::V4(address)) if kind == "A" => {
             let value = address.to_string();
-            Some(Outcome::Found(vec![Answer { name: name.into(), kind: kind.into(), ttl: OWN_NAME_TTL, value }]))
+            Some(Resolution::Found(vec![DnsAnswer { name: name.into(), kind: kind.into(), ttl: OWN_NAME_TTL, value }]))
         }
-        _ => Some(Outcome::Empty(zone.clone())),
+        _ => Some(Resolution::Empty(zone.clone())),
     };
     if name.ends_with(DATABASE_SUFFIX) {
         return match world.rds.at_endpoint(name.trim_end_matches('.')) {
             Some(instance) => own(instance.address),
-            None => Some(Outcome::NoSuchName(zone)),
+            None => Some(Resolution::NoSuchName(zone)),
         };
     }
     if !name.ends_with(check::LOAD_BALANCER_SUFFIX) {
@@ -95,14 +95,14 @@ fn outside_zones(world: &World, name: &str, kind: &str) -> Option<Outcome> {
     }
     let target = check::load_balancer_name(name);
     let Some(app) = world.apps.values().find(|app| normal_name(&app.alb_name) == target) else {
-        return Some(Outcome::NoSuchName(zone));
+        return Some(Resolution::NoSuchName(zone));
     };
     own(app.address)
 }
 
 pub fn zone_of(world: &World, name: &str) -> Option<String> {
-    let holds = world.route53.zones.values().filter(|zone| !zone.private && is_within(name, &zone.name));
-    holds.max_by_key(|zone| zone.name.len()).map(|zone| zone.id.clone())
+    let enclosing = world.route53.zones.values().filter(|zone| !zone.private && is_within(name, &zone.name));
+    enclosing.max_by_key(|zone| zone.name.len()).map(|zone| zone.id.clone())
 }
 
 fn exists(world: &World, zone: &str, name: &str) -> bool {
@@ -112,17 +112,17 @@ fn exists(world: &World, zone: &str, name: &str) -> bool {
 
 fn candidates(world: &World, zone: &str, name: &str, kind: &str) -> Vec<RecordSet> {
     let Some(zone) = world.route53.zones.get(zone) else { return Vec::new() };
-    let of = |name: &str| {
+    let sets_named = |name: &str| {
         let sets = zone.published.iter().filter(|set| set.name == name && (set.kind == kind || set.kind == "CNAME"));
         sets.cloned().collect::<Vec<_>>()
     };
-    let exact = of(name);
+    let exact = sets_named(name);
     if !exact.is_empty() || zone.published.iter().any(|set| is_within(&set.name, name)) {
         return exact;
     }
     // The wildcard of the closest name above.
     let above = name.split_once('.').map(|(_, rest)| format!("*.{rest}")).unwrap_or_default();
-    of(&above)
+    sets_named(&above)
 }
 
 /// One set by its routing policy. When none is healthy, all count as healthy.
@@ -146,11 +146,11 @@ fn by_weight(world: &mut World, pool: Vec<RecordSet>) -> Option<RecordSet> {
         let at = if pool.is_empty() { 0 } else { world.rng.random_range(0..pool.len()) };
         return pool.into_iter().nth(at);
     }
-    let mut drawn = world.rng.random_range(0..total);
+    let mut sample = world.rng.random_range(0..total);
     pool.into_iter().find(|set| {
         let weight = set.weight.unwrap_or(1);
-        let hit = drawn < weight;
-        drawn = drawn.saturating_sub(weight);
+        let hit = sample < weight;
+        sample = sample.saturating_sub(weight);
         hit
     })
 }
@@ -177,8 +177,8 @@ fn target_is_healthy(world: &World, zone: &str, name: &str, kind: &str, hops: us
 /// A load balancer is healthy while its targets, the application of its region, can do their work.
 fn load_balancer_is_healthy(world: &World, name: &str) -> bool {
     let target = check::load_balancer_name(name);
-    let found = world.apps.iter().find(|(_, app)| normal_name(&app.alb_name) == target);
-    found.is_some_and(|(region, app)| {
+    let matching = world.apps.iter().find(|(_, app)| normal_name(&app.alb_name) == target);
+    matching.is_some_and(|(region, app)| {
         let key = crate::rds::InstanceKey { region: region.clone(), id: app.database.clone() };
         let pooled = app.session.as_ref().is_some_and(|session| data::check_writable(world, session).is_ok());
         let fresh = || data::open(world, &key).is_ok_and(|session| data::check_writable(world, &session).is_ok());
@@ -186,14 +186,14 @@ fn load_balancer_is_healthy(world: &World, name: &str) -> bool {
     })
 }
 
-fn follow(world: &mut World, zone: &str, name: &str, set: RecordSet, kind: &str) -> Vec<Answer> {
+fn resolve_alias(world: &mut World, zone: &str, name: &str, set: RecordSet, kind: &str) -> Vec<DnsAnswer> {
     let mut alias = set.alias;
     for _ in 0..HOPS_MAX {
         let Some(target) = alias.take() else { return Vec::new() };
-        if let Some(found) = outside_zones(world, &target.name, kind) {
-            let Outcome::Found(answers) = found else { return Vec::new() };
+        if let Some(resolution) = outside_zones(world, &target.name, kind) {
+            let Resolution::Found(answers) = resolution else { return Vec::new() };
             // An alias is answered as if the record were the name's own.
-            return answers.into_iter().map(|answer| Answer { name: name.to_owned(), ..answer }).collect();
+            return answers.into_iter().map(|answer| DnsAnswer { name: name.to_owned(), ..answer }).collect();
         }
         let Some(next) = choose(world, zone, &target.name, kind) else { return Vec::new() };
         if next.alias.is_none() {
@@ -204,8 +204,8 @@ fn follow(world: &mut World, zone: &str, name: &str, set: RecordSet, kind: &str)
     Vec::new()
 }
 
-fn plain(name: &str, set: &RecordSet) -> Vec<Answer> {
-    let answer = |value: &String| Answer {
+fn plain(name: &str, set: &RecordSet) -> Vec<DnsAnswer> {
+    let answer = |value: &String| DnsAnswer {
         name: name.to_owned(),
         kind: set.kind.clone(),
         ttl: set.ttl.unwrap_or(OWN_NAME_TTL),

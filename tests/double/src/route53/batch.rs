@@ -1,7 +1,7 @@
 //! `ChangeResourceRecordSets`: all of a batch or none of it.
 
 use super::record::{self, RecordSet};
-use super::{Change, Zone, bare, check, no_zone};
+use super::{Change, Zone, bare_id, check, no_zone};
 use crate::error::ApiError;
 use crate::wire::Node;
 use crate::world::World;
@@ -13,14 +13,14 @@ const CHANGES_MAX: usize = 20_000;
 const PROPAGATION: &str = "route53-propagation";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verb {
+pub enum ChangeAction {
     Create,
     Delete,
     Upsert,
 }
 
 pub fn change(world: &mut World, input: &Node) -> Result<Node, ApiError> {
-    let id = bare(&input.need("Id")?).to_owned();
+    let id = bare_id(&input.required("Id")?).to_owned();
     let now_ms = world.now_ms;
     let zone = world.route53.zone(&id)?;
     // AWS does not say which error a locked zone gives.
@@ -30,77 +30,84 @@ pub fn change(world: &mut World, input: &Node) -> Result<Node, ApiError> {
             "The request was rejected because Route 53 was still processing a prior request.",
         ));
     }
-    let batch = input.get("ChangeBatch").ok_or_else(|| record::input("ChangeBatch is missing"))?;
+    let batch = input.get("ChangeBatch").ok_or_else(|| record::invalid_input("ChangeBatch is missing"))?;
     let changes = parse(batch)?;
     let records = apply(world, zone, &changes)?;
     Ok(accept(world, &id, records, batch.str("Comment")))
 }
 
-fn parse(batch: &Node) -> Result<Vec<(Verb, RecordSet)>, ApiError> {
+fn parse(batch: &Node) -> Result<Vec<(ChangeAction, RecordSet)>, ApiError> {
     let mut changes = Vec::new();
     let mut count = 0usize;
     for node in batch.list("Changes") {
-        let verb = match node.need("Action")?.as_str() {
-            "CREATE" => Verb::Create,
-            "DELETE" => Verb::Delete,
-            "UPSERT" => Verb::Upsert,
+        let verb = match node.required("Action")?.as_str() {
+            "CREATE" => ChangeAction::Create,
+            "DELETE" => ChangeAction::Delete,
+            "UPSERT" => ChangeAction::Upsert,
             other => {
-                return Err(record::input(&format!("Value '{other}' at 'action' must be CREATE, DELETE or UPSERT")));
+                return Err(record::invalid_input(&format!(
+                    "Value '{other}' at 'action' must be CREATE, DELETE or UPSERT"
+                )));
             }
         };
-        let set = node.get("ResourceRecordSet").ok_or_else(|| record::input("ResourceRecordSet is missing"))?;
+        let set = node.get("ResourceRecordSet").ok_or_else(|| record::invalid_input("ResourceRecordSet is missing"))?;
         let set = RecordSet::parse(set)?;
-        count += set.values.len().max(1) * if verb == Verb::Upsert { 2 } else { 1 };
+        count += set.values.len().max(1) * if verb == ChangeAction::Upsert { 2 } else { 1 };
         changes.push((verb, set));
     }
     if changes.is_empty() {
-        return Err(record::input("ChangeBatch must hold at least one change"));
+        return Err(record::invalid_input("ChangeBatch must hold at least one change"));
     }
     if count > RECORDS_MAX {
-        return Err(record::batch(&format!("Number of records limit of {RECORDS_MAX} exceeded.")));
+        return Err(record::invalid_batch(&format!("Number of records limit of {RECORDS_MAX} exceeded.")));
     }
     Ok(changes)
 }
 
 /// The zone's records after the batch, or why there is no such thing.
-fn apply(world: &World, zone: &Zone, changes: &[(Verb, RecordSet)]) -> Result<Vec<RecordSet>, ApiError> {
-    check::once_each(changes)?;
+fn apply(world: &World, zone: &Zone, changes: &[(ChangeAction, RecordSet)]) -> Result<Vec<RecordSet>, ApiError> {
+    check::no_duplicates(changes)?;
     let mut records = zone.records.clone();
     for (verb, set) in changes {
         if !record::is_within(&set.name, &zone.name) {
-            return Err(record::batch(&format!(
+            return Err(record::invalid_batch(&format!(
                 "RRSet with DNS name {} is not permitted in zone {}",
                 set.name, zone.name
             )));
         }
         if zone.protected.contains(&(set.name.clone(), set.kind.clone())) {
-            return Err(record::batch(&format!("RRSet with DNS name {} and type {} is protected", set.name, set.kind)));
+            return Err(record::invalid_batch(&format!(
+                "RRSet with DNS name {} and type {} is protected",
+                set.name, set.kind
+            )));
         }
         let at = records.iter().position(|other| other.key() == set.key());
-        let tried = |what: &str| {
+        let tried = |action: &str| {
             let id = set.set_identifier.as_ref().map(|id| format!(", set identifier='{id}'")).unwrap_or_default();
-            format!("Tried to {what} resource record set [name='{}', type='{}'{id}]", set.name, set.kind)
+            format!("Tried to {action} resource record set [name='{}', type='{}'{id}]", set.name, set.kind)
         };
         match (verb, at) {
-            (Verb::Create, Some(_)) => {
-                return Err(record::batch(&format!("{} but it already exists", tried("create"))));
+            (ChangeAction::Create, Some(_)) => {
+                return Err(record::invalid_batch(&format!("{} but it already exists", tried("create"))));
             }
-            (Verb::Delete, None) => return Err(record::batch(&format!("{} but it was not found", tried("delete")))),
-            (Verb::Delete, Some(at)) => {
+            (ChangeAction::Delete, None) => {
+                return Err(record::invalid_batch(&format!("{} but it was not found", tried("delete"))));
+            }
+            (ChangeAction::Delete, Some(at)) => {
                 if records.get(at) != Some(set) {
-                    let why = "but the values provided do not match the current values";
-                    return Err(record::batch(&format!("{} {why}", tried("delete"))));
+                    let reason = "but the values provided do not match the current values";
+                    return Err(record::invalid_batch(&format!("{} {reason}", tried("delete"))));
                 }
                 check::deletable(zone, set)?;
                 records.remove(at);
             }
-            (Verb::Upsert, Some(at)) => {
+            (ChangeAction::Upsert, Some(at)) => {
                 records.remove(at);
-                check::fits(world, zone, &records, set)?;
+                check::no_conflict(world, zone, &records, set)?;
                 records.push(set.clone());
             }
-            (Verb::Create | Verb::Upsert, None) => {
-                check::fits(world, zone, &records, set)?;
+            (ChangeAction::Create | ChangeAction::Upsert, None) => {
+                check::no_conflict(world, zone, &records, set)?;
                 records.push(set.clone());
             }
         }
@@ -123,11 +130,11 @@ fn accept(world: &mut World, id: &str, records: Vec<RecordSet>, comment: Option<
     }
     let change = Change { zone: id.to_owned(), submitted_ms: now_ms, comment, in_sync: false, snapshot: records };
     forget_oldest(world);
-    let answer = render(&change_id, &change);
+    let response = render(&change_id, &change);
     world.route53.changes.insert(change_id.clone(), change);
     world.activities.start(format!("{id}/{change_id}"), PROPAGATION, now_ms);
     world.timers.set(due, Timer::InSync { zone: id.to_owned(), change: change_id });
-    answer
+    response
 }
 
 fn forget_oldest(world: &mut World) {
@@ -135,7 +142,7 @@ fn forget_oldest(world: &mut World) {
     if changes.len() < CHANGES_MAX {
         return;
     }
-    let oldest = changes.iter().filter(|(_, one)| one.in_sync).min_by_key(|(_, one)| one.submitted_ms);
+    let oldest = changes.iter().filter(|(_, change)| change.in_sync).min_by_key(|(_, change)| change.submitted_ms);
     if let Some(id) = oldest.map(|(id, _)| id.clone()) {
         changes.remove(&id);
     }
@@ -153,8 +160,8 @@ pub fn in_sync(world: &mut World, zone: &str, change: &str) {
 }
 
 pub fn get_change(world: &World, input: &Node) -> Result<Node, ApiError> {
-    let id = input.need("Id")?;
-    let id = bare(&id);
+    let id = input.required("Id")?;
+    let id = bare_id(&id);
     let missing = || ApiError::new(404, "NoSuchChange", format!("Could not find resource with ID: {id}"));
     world.route53.changes.get(id).map(|change| render(id, change)).ok_or_else(missing)
 }
@@ -171,10 +178,10 @@ fn render(id: &str, change: &Change) -> Node {
 /// How long the zone still takes to accept its last batch: the reply comes no sooner.
 pub fn accepting_ms(world: &World, input: &Node) -> u64 {
     let id = input.str("Id").unwrap_or_default();
-    world.route53.zones.get(bare(&id)).map_or(0, |zone| zone.busy_until_ms.saturating_sub(world.now_ms))
+    world.route53.zones.get(bare_id(&id)).map_or(0, |zone| zone.busy_until_ms.saturating_sub(world.now_ms))
 }
 
 pub fn zone_or_error<'a>(world: &'a World, input: &Node) -> Result<&'a Zone, ApiError> {
-    let id = input.need("Id")?;
+    let id = input.required("Id")?;
     world.route53.zone(&id).map_err(|_| no_zone(&id))
 }

@@ -47,11 +47,11 @@ impl HealthCheck {
 }
 
 /// What a checker found; a status turns only after `FailureThreshold` findings against it in a row.
-pub fn record_finding(world: &mut World, id: &str, passed: bool, what: String) {
+pub fn record_result(world: &mut World, id: &str, passed: bool, status: String) {
     let now_ms = world.now_ms;
     let Some(check) = world.route53.health_checks.get_mut(id) else { return };
     check.checked_ms = now_ms;
-    check.last = what;
+    check.last = status;
     check.streak = if passed == check.passing { 0 } else { check.streak + 1 };
     if check.streak >= check.failure_threshold {
         check.passing = passed;
@@ -60,11 +60,11 @@ pub fn record_finding(world: &mut World, id: &str, passed: bool, what: String) {
 }
 
 pub fn create(world: &mut World, input: &Node) -> Result<Node, ApiError> {
-    let reference = input.need("CallerReference")?;
+    let reference = input.required("CallerReference")?;
     if !(1..=REFERENCE_MAX).contains(&reference.chars().count()) {
-        return Err(record::input("CallerReference has 1 to 64 characters"));
+        return Err(record::invalid_input("CallerReference has 1 to 64 characters"));
     }
-    let config = input.get("HealthCheckConfig").ok_or_else(|| record::input("HealthCheckConfig is missing"))?;
+    let config = input.get("HealthCheckConfig").ok_or_else(|| record::invalid_input("HealthCheckConfig is missing"))?;
     let existing: BTreeMap<&str, &HealthCheck> =
         world.route53.health_checks.values().map(|check| (check.caller_reference.as_str(), check)).collect();
     let mut check = parse(config)?;
@@ -85,19 +85,21 @@ pub fn create(world: &mut World, input: &Node) -> Result<Node, ApiError> {
         return Err(ApiError::bad("TooManyHealthChecks", "This account has reached its limit of health checks."));
     }
     check.id = world.uuid();
-    let answer = Node::map().with("HealthCheck", render(&check));
+    let response = Node::map().with("HealthCheck", render(&check));
     world.route53.health_checks.insert(check.id.clone(), check);
-    Ok(answer)
+    Ok(response)
 }
 
 fn parse(config: &Node) -> Result<HealthCheck, ApiError> {
-    let kind = config.need("Type")?;
+    let kind = config.required("Type")?;
     if !KINDS.contains(&kind.as_str()) {
         return Err(ApiError::unsupported(format!("health checks of type {kind}")));
     }
     let (ip, host) = (config.str("IPAddress"), config.str("FullyQualifiedDomainName"));
     if ip.is_none() && host.is_none() {
-        return Err(record::input("Invalid parameter : either IPAddress or FullyQualifiedDomainName is needed"));
+        return Err(record::invalid_input(
+            "Invalid parameter : either IPAddress or FullyQualifiedDomainName is needed",
+        ));
     }
     // AWS checks no address that it cannot reach. A loopback address is where the double's own endpoints are.
     let unreachable = |ip: &String| match ip.parse::<IpAddr>() {
@@ -106,22 +108,22 @@ fn parse(config: &Node) -> Result<HealthCheck, ApiError> {
         Err(_) => true,
     };
     if ip.as_ref().is_some_and(unreachable) {
-        return Err(record::input("Invalid parameter : IPAddress is no public address"));
+        return Err(record::invalid_input("Invalid parameter : IPAddress is no public address"));
     }
     let path = config.str("ResourcePath");
     if [&host, &path, &config.str("SearchString")].into_iter().flatten().any(|text| text.len() > TEXT_MAX) {
-        return Err(record::input("a text of a health check has at most 255 characters"));
+        return Err(record::invalid_input("a text of a health check has at most 255 characters"));
     }
     let default_port = if kind == "HTTPS" { 443 } else { 80 };
     let port = u16::try_from(config.int("Port")?.unwrap_or(default_port)).ok().filter(|port| *port > 0);
-    let port = port.ok_or_else(|| record::input("Invalid Port"))?;
+    let port = port.ok_or_else(|| record::invalid_input("Invalid Port"))?;
     let threshold = config.int("FailureThreshold")?.unwrap_or(FAILURE_THRESHOLD);
     if !(1..=FAILURE_THRESHOLD_MAX).contains(&threshold) {
-        return Err(record::input("FailureThreshold must be between 1 and 10"));
+        return Err(record::invalid_input("FailureThreshold must be between 1 and 10"));
     }
     let interval = config.int("RequestInterval")?.unwrap_or(30);
     if ![10, 30].contains(&interval) {
-        return Err(record::input("RequestInterval must be 10 or 30"));
+        return Err(record::invalid_input("RequestInterval must be 10 or 30"));
     }
     Ok(HealthCheck {
         id: String::new(),
@@ -145,7 +147,7 @@ fn parse(config: &Node) -> Result<HealthCheck, ApiError> {
 }
 
 pub fn update(world: &mut World, input: &Node) -> Result<Node, ApiError> {
-    let id = input.need("Id")?;
+    let id = input.required("Id")?;
     let check = world.route53.health_checks.get_mut(&id).ok_or_else(|| missing(&id))?;
     if input.int("HealthCheckVersion")?.is_some_and(|version| version != check.version) {
         return Err(ApiError::new(409, "HealthCheckVersionMismatch", "The version in the request does not match."));
@@ -192,7 +194,7 @@ pub fn status(world: &World, input: &Node) -> Result<Node, ApiError> {
 }
 
 pub fn delete(world: &mut World, input: &Node) -> Result<Node, ApiError> {
-    let id = input.need("Id")?;
+    let id = input.required("Id")?;
     find(world, input)?;
     let used =
         world.route53.zones.values().flat_map(|zone| &zone.records).any(|set| set.health_check.as_ref() == Some(&id));
@@ -206,7 +208,7 @@ pub fn delete(world: &mut World, input: &Node) -> Result<Node, ApiError> {
 }
 
 fn find<'a>(world: &'a World, input: &Node) -> Result<&'a HealthCheck, ApiError> {
-    let id = input.need("Id")?;
+    let id = input.required("Id")?;
     world.route53.health_checks.get(&id).ok_or_else(|| missing(&id))
 }
 

@@ -12,7 +12,9 @@ pub fn record_sets(world: &World, input: &Node) -> Result<Node, ApiError> {
     let size = max_items(input, PAGE_MAX)?;
     let (name, kind, identifier) = (input.str("name"), input.str("type"), input.str("identifier"));
     if (kind.is_some() && name.is_none()) || (identifier.is_some() && kind.is_none()) {
-        return Err(record::input("StartRecordType needs StartRecordName, and StartRecordIdentifier needs both"));
+        return Err(record::invalid_input(
+            "StartRecordType needs StartRecordName, and StartRecordIdentifier needs both",
+        ));
     }
     let name = name.map(|name| normal_name(&name));
     let start = (name.as_deref().unwrap_or(""), kind.as_deref().unwrap_or(""), identifier.as_deref());
@@ -92,10 +94,10 @@ fn render(zone: &Zone) -> Node {
         )
 }
 
-pub fn max_items(input: &Node, most: i64) -> Result<usize, ApiError> {
-    let asked = input.str("maxitems").map_or(Ok(most), |text| text.parse::<i64>());
-    match asked {
-        Ok(number) if number > 0 => Ok(usize::try_from(number.min(most)).unwrap_or(1)),
-        _ => Err(record::input("MaxItems must be a positive number")),
+pub fn max_items(input: &Node, limit: i64) -> Result<usize, ApiError> {
+    let requested = input.str("maxitems").map_or(Ok(limit), |text| text.parse::<i64>());
+    match requested {
+        Ok(number) if number > 0 => Ok(usize::try_from(number.min(limit)).unwrap_or(1)),
+        _ => Err(record::invalid_input("MaxItems must be a positive number")),
     }
 }

@@ -48,20 +48,21 @@ impl RecordSet {
         }
         let alias = match node.get("AliasTarget") {
             Some(target) => Some(Alias {
-                zone: target.need("HostedZoneId").map_err(invalid)?,
-                name: normal_name(&target.need("DNSName").map_err(invalid)?),
+                zone: target.required("HostedZoneId").map_err(invalid)?,
+                name: normal_name(&target.required("DNSName").map_err(invalid)?),
                 evaluate_target_health: target
                     .bool("EvaluateTargetHealth")
                     .map_err(invalid)?
-                    .ok_or_else(|| input("AliasTarget needs EvaluateTargetHealth"))?,
+                    .ok_or_else(|| invalid_input("AliasTarget needs EvaluateTargetHealth"))?,
             }),
             None => None,
         };
-        let mut values: Vec<String> = node.list("ResourceRecords").iter().filter_map(|one| one.str("Value")).collect();
+        let mut values: Vec<String> =
+            node.list("ResourceRecords").iter().filter_map(|record| record.str("Value")).collect();
         values.sort();
         let set = Self {
-            name: normal_name(&node.need("Name").map_err(invalid)?),
-            kind: node.need("Type").map_err(invalid)?,
+            name: normal_name(&node.required("Name").map_err(invalid)?),
+            kind: node.required("Type").map_err(invalid)?,
             set_identifier: node.str("SetIdentifier"),
             weight: bounded(node, "Weight", WEIGHT_MAX)?,
             failover: node.str("Failover"),
@@ -98,10 +99,10 @@ impl RecordSet {
             .with_some("HealthCheckId", self.health_check.as_ref())
     }
 
-    /// What is wrong with the set by itself, whatever else the zone holds.
+    /// What is wrong with the set automatically, whatever else the zone holds.
     fn check(&self) -> Result<(), ApiError> {
-        let who = format!("[Name={}, Type={}]", self.name, self.kind);
-        let fail = |why: &str| Err(input(&format!("Invalid request: {why} in {who}")));
+        let subject = format!("[Name={}, Type={}]", self.name, self.kind);
+        let fail = |reason: &str| Err(invalid_input(&format!("Invalid request: {reason} in {subject}")));
         if !KINDS.contains(&self.kind.as_str()) {
             return fail("unknown Type");
         }
@@ -123,7 +124,9 @@ impl RecordSet {
             return fail("Failover must be PRIMARY or SECONDARY");
         }
         match self.values.iter().find(|value| !self.accepts(value)) {
-            Some(value) => Err(batch(&format!("Invalid Resource Record: {who} does not take the value '{value}'"))),
+            Some(value) => {
+                Err(invalid_batch(&format!("Invalid Resource Record: {subject} does not take the value '{value}'")))
+            }
             None => Ok(()),
         }
     }
@@ -155,12 +158,12 @@ pub fn order(left: (&str, &str, Option<&str>), right: (&str, &str, Option<&str>)
     labels(left.0).cmp(&labels(right.0)).then_with(|| left.1.cmp(right.1)).then_with(|| left.2.cmp(&right.2))
 }
 
-fn bounded(node: &Node, name: &str, most: i64) -> Result<Option<u32>, ApiError> {
+fn bounded(node: &Node, name: &str, limit: i64) -> Result<Option<u32>, ApiError> {
     let Some(number) = node.int(name).map_err(invalid)? else { return Ok(None) };
-    if !(0..=most).contains(&number) {
+    if !(0..=limit).contains(&number) {
         let bound =
-            if number < 0 { "greater than or equal to 0".to_owned() } else { format!("less than or equal to {most}") };
-        return Err(input(&format!(
+            if number < 0 { "greater than or equal to 0".to_owned() } else { format!("less than or equal to {limit}") };
+        return Err(invalid_input(&format!(
             "1 validation error detected: Value '{number}' at '{name}' failed to satisfy constraint: Member must have value {bound}"
         )));
     }
@@ -168,14 +171,14 @@ fn bounded(node: &Node, name: &str, most: i64) -> Result<Option<u32>, ApiError> 
 }
 
 fn invalid(error: ApiError) -> ApiError {
-    input(&error.message)
+    invalid_input(&error.message)
 }
 
-pub fn input(why: &str) -> ApiError {
-    ApiError::bad("InvalidInput", why)
+pub fn invalid_input(reason: &str) -> ApiError {
+    ApiError::bad("InvalidInput", reason)
 }
 
 /// How AWS tells of a refused batch: a list in brackets.
-pub fn batch(why: &str) -> ApiError {
-    ApiError::bad("InvalidChangeBatch", format!("[{why}]"))
+pub fn invalid_batch(reason: &str) -> ApiError {
+    ApiError::bad("InvalidChangeBatch", format!("[{reason}]"))
 }

@@ -10,9 +10,9 @@ const NAME_LENGTHS: std::ops::RangeInclusive<usize> = 3..=63;
 const REGION: &str = "x-amz-bucket-region";
 
 pub fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
-    let name = input.need("Bucket")?;
-    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
-    if !NAME_LENGTHS.contains(&name.len()) || !name.bytes().all(fits) {
+    let name = input.required("Bucket")?;
+    let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
+    if !NAME_LENGTHS.contains(&name.len()) || !name.bytes().all(is_valid) {
         return Err(ApiError::bad("InvalidBucketName", "The specified bucket is not valid."));
     }
     if world.s3.buckets.contains_key(&name) {
@@ -30,31 +30,31 @@ pub fn add(world: &mut World, name: &str, region: &str) {
         is_versioned: false,
         objects: BTreeMap::new(),
         uploads: BTreeMap::new(),
-        settings: super::settings::first(),
+        settings: super::settings::defaults(),
         replicated: BTreeMap::new(),
     };
     world.s3.buckets.insert(name.to_owned(), bucket);
 }
 
 pub fn list(world: &World) -> Node {
-    let one = |(name, bucket): (&String, &Bucket)| {
+    let render = |(name, bucket): (&String, &Bucket)| {
         Node::map().with("Name", name).with("CreationDate", Node::Time(bucket.created_ms))
     };
-    let buckets = Node::List("Bucket", world.s3.buckets.iter().map(one).collect());
+    let buckets = Node::List("Bucket", world.s3.buckets.iter().map(render).collect());
     document("ListAllMyBucketsResult", Node::map().with("Buckets", buckets))
 }
 
 pub fn find<'a>(world: &'a World, input: &Node) -> Result<&'a Bucket, ApiError> {
-    let name = input.need("Bucket")?;
-    world.s3.buckets.get(&name).ok_or_else(none)
+    let name = input.required("Bucket")?;
+    world.s3.buckets.get(&name).ok_or_else(not_found)
 }
 
 pub fn find_mut<'a>(world: &'a mut World, input: &Node) -> Result<&'a mut Bucket, ApiError> {
-    let name = input.need("Bucket")?;
-    world.s3.buckets.get_mut(&name).ok_or_else(none)
+    let name = input.required("Bucket")?;
+    world.s3.buckets.get_mut(&name).ok_or_else(not_found)
 }
 
-fn none() -> ApiError {
+fn not_found() -> ApiError {
     ApiError::new(404, "NoSuchBucket", "The specified bucket does not exist")
 }
 
@@ -66,7 +66,7 @@ pub fn in_region(world: &World, region: &str, input: &Node) -> Result<(), ApiErr
     }
     let text = "The bucket you are attempting to access must be addressed using the specified endpoint.";
     let mut error = ApiError::new(301, "PermanentRedirect", text);
-    error.more.push((REGION.to_owned(), Node::text(&bucket.region)));
+    error.details.push((REGION.to_owned(), Node::text(&bucket.region)));
     Err(error)
 }
 
@@ -83,8 +83,8 @@ pub fn location(world: &World, input: &Node) -> Result<Node, ApiError> {
 
 pub fn set_versioning(world: &mut World, input: &Node) -> Result<Node, ApiError> {
     let Some(Node::Blob(body)) = input.get(BODY) else { return Err(malformed()) };
-    let (_, wanted) = crate::wire::xml::parse(&String::from_utf8_lossy(body))?;
-    let is_versioned = match wanted.str("Status").as_deref() {
+    let (_, requested) = crate::wire::xml::parse(&String::from_utf8_lossy(body))?;
+    let is_versioned = match requested.str("Status").as_deref() {
         Some("Enabled") => true,
         Some("Suspended") => return Err(ApiError::unsupported("suspended versioning")),
         _ => return Err(malformed()),

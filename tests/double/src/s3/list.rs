@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use super::bucket::find;
-use super::{Version, document};
+use super::{ObjectVersion, document};
 use crate::error::ApiError;
 use crate::wire::{Node, query};
 use crate::world::World;
@@ -31,14 +31,14 @@ pub fn objects(world: &World, input: &Node) -> Result<Node, ApiError> {
             }
             break;
         }
-        let Some(Version { modified_ms, object: Some(object), .. }) = versions.last() else { continue };
+        let Some(ObjectVersion { modified_ms, object: Some(object), .. }) = versions.last() else { continue };
         if contents.len() == size {
             is_truncated = true;
             break;
         }
-        let shown = if encodes { encoded(key) } else { key.clone() };
+        let rendered = if encodes { encoded(key) } else { key.clone() };
         let node = Node::map()
-            .with("Key", shown)
+            .with("Key", rendered)
             .with("LastModified", Node::Time(modified_ms / 1000 * 1000))
             .with("ETag", &object.etag)
             .with("Size", object.content.len())
@@ -47,7 +47,7 @@ pub fn objects(world: &World, input: &Node) -> Result<Node, ApiError> {
         last = Some(key.clone());
     }
     let mut result = vec![
-        ("Name".to_owned(), Node::text(input.need("Bucket")?)),
+        ("Name".to_owned(), Node::text(input.required("Bucket")?)),
         ("Prefix".to_owned(), Node::text(if encodes { encoded(&prefix) } else { prefix })),
         ("KeyCount".to_owned(), contents.len().into()),
         ("MaxKeys".to_owned(), size.into()),

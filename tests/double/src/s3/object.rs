@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use axum::body::Bytes;
 
 use super::bucket::{find, find_mut};
-use super::{Bucket, Object, Version, body, document, etag, failed, headers, no_key, replication};
+use super::{Bucket, Object, ObjectVersion, body, document, etag, headers, no_key, precondition_failed, replication};
 use crate::error::ApiError;
 use crate::wire::s3::{BODY, decoded};
 use crate::wire::{Node, clock, query};
@@ -18,12 +18,12 @@ const METADATA: [&str; 6] =
     ["cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"];
 
 pub fn put(world: &mut World, input: &Node) -> Result<Node, ApiError> {
-    let made = described(world, input, body(input))?;
-    store(world, input, made).map(|(version, object)| headers(written(&version, &object)))
+    let uploaded = from_request(world, input, body(input))?;
+    store(world, input, uploaded).map(|(version, object)| headers(version_headers(&version, &object)))
 }
 
 /// An object with the metadata, tags, class and key that the headers name.
-pub fn described(world: &mut World, input: &Node, content: Bytes) -> Result<Object, ApiError> {
+pub fn from_request(world: &mut World, input: &Node, content: Bytes) -> Result<Object, ApiError> {
     let kms_key = kms_key(world, input)?;
     let tags = input.str("x-amz-tagging").unwrap_or_default();
     Ok(Object {
@@ -61,8 +61,8 @@ fn kms_key(world: &World, input: &Node) -> Result<Option<String>, ApiError> {
 }
 
 /// The object becomes the current version, if the conditions of the call hold.
-pub fn store(world: &mut World, input: &Node, object: Object) -> Result<(Version, Object), ApiError> {
-    let key = input.need("Key")?;
+pub fn store(world: &mut World, input: &Node, object: Object) -> Result<(ObjectVersion, Object), ApiError> {
+    let key = input.required("Key")?;
     if key.len() > KEY_BYTES_MAX {
         return Err(ApiError::bad("KeyTooLongError", "Your key is too long"));
     }
@@ -73,26 +73,26 @@ pub fn store(world: &mut World, input: &Node, object: Object) -> Result<(Version
         return Err(ApiError::new(500, "InternalError", "the double keeps no more objects"));
     }
     let id = if bucket.is_versioned { id } else { "null".to_owned() };
-    let version = Version { id, modified_ms: now_ms, object: Some(object.clone()) };
+    let version = ObjectVersion { id, modified_ms: now_ms, object: Some(object.clone()) };
     let versions = bucket.objects.entry(key.clone()).or_default();
     if !bucket.is_versioned {
         versions.clear();
     }
     versions.push(version.clone());
-    replication::begin(world, &input.need("Bucket")?, &key, &version);
+    replication::begin(world, &input.required("Bucket")?, &key, &version);
     Ok((version, object))
 }
 
 /// `If-Match` and `If-None-Match`, of a write.
 fn check(bucket: &Bucket, key: &str, input: &Node) -> Result<(), ApiError> {
-    let held = bucket.current(key).map(|(_, object)| object.etag.as_str());
+    let current_etag = bucket.current(key).map(|(_, object)| object.etag.as_str());
     match (input.str("if-none-match").as_deref(), input.str("if-match").as_deref()) {
         (None, None) => Ok(()),
-        (Some("*"), None) if held.is_none() => Ok(()),
-        (Some("*"), None) => Err(failed()),
-        (None, Some(_)) if held.is_none() => Err(no_key()),
-        (None, Some(wanted)) if wanted == "*" || held == Some(wanted) => Ok(()),
-        (None, Some(_)) => Err(failed()),
+        (Some("*"), None) if current_etag.is_none() => Ok(()),
+        (Some("*"), None) => Err(precondition_failed()),
+        (None, Some(_)) if current_etag.is_none() => Err(no_key()),
+        (None, Some(expected)) if expected == "*" || current_etag == Some(expected) => Ok(()),
+        (None, Some(_)) => Err(precondition_failed()),
         _ => Err(ApiError::new(
             501,
             "NotImplemented",
@@ -101,7 +101,7 @@ fn check(bucket: &Bucket, key: &str, input: &Node) -> Result<(), ApiError> {
     }
 }
 
-fn written(version: &Version, object: &Object) -> Vec<(String, String)> {
+fn version_headers(version: &ObjectVersion, object: &Object) -> Vec<(String, String)> {
     let mut headers = vec![("etag".to_owned(), object.etag.clone())];
     if version.id != "null" {
         headers.push(("x-amz-version-id".to_owned(), version.id.clone()));
@@ -115,57 +115,58 @@ fn written(version: &Version, object: &Object) -> Vec<(String, String)> {
 
 pub fn get(world: &World, input: &Node, with_content: bool) -> Result<Node, ApiError> {
     let bucket = find(world, input)?;
-    let key = input.need("Key")?;
-    let found = match input.str("versionId") {
+    let key = input.required("Key")?;
+    let matching = match input.str("versionId") {
         None => bucket.current(&key),
         Some(id) => {
             let version = bucket.objects.get(&key).and_then(|all| all.iter().find(|version| version.id == id));
             version.and_then(|version| Some((version, version.object.as_ref()?)))
         }
     };
-    let (version, object) = found.ok_or_else(no_key)?;
-    if input.str("if-match").is_some_and(|wanted| wanted != object.etag) {
-        return Err(failed());
+    let (version, object) = matching.ok_or_else(no_key)?;
+    if input.str("if-match").is_some_and(|expected| expected != object.etag) {
+        return Err(precondition_failed());
     }
     let (content, range) = part(&object.content, input.str("range").as_deref())?;
-    let mut said = written(version, object);
-    said.extend(object.metadata.clone());
-    said.push(("last-modified".to_owned(), clock::http_date(version.modified_ms)));
-    said.push(("accept-ranges".to_owned(), "bytes".to_owned()));
+    let mut response_headers = version_headers(version, object);
+    response_headers.extend(object.metadata.clone());
+    response_headers.push(("last-modified".to_owned(), clock::http_date(version.modified_ms)));
+    response_headers.push(("accept-ranges".to_owned(), "bytes".to_owned()));
     if object.storage_class != "STANDARD" {
-        said.push(("x-amz-storage-class".to_owned(), object.storage_class.clone()));
+        response_headers.push(("x-amz-storage-class".to_owned(), object.storage_class.clone()));
     }
-    said.extend(range.map(|range| ("content-range".to_owned(), range)));
+    response_headers.extend(range.map(|range| ("content-range".to_owned(), range)));
     let status = bucket.replicated.get(&version.id);
-    said.extend(status.map(|status| ("x-amz-replication-status".to_owned(), (*status).to_owned())));
-    said.push(("content-length".to_owned(), content.len().to_string()));
-    let answer = headers(said);
-    Ok(if with_content { answer.with(BODY, Node::Blob(content)) } else { answer })
+    response_headers.extend(status.map(|status| ("x-amz-replication-status".to_owned(), (*status).to_owned())));
+    response_headers.push(("content-length".to_owned(), content.len().to_string()));
+    let response = headers(response_headers);
+    Ok(if with_content { response.with(BODY, Node::Blob(content)) } else { response })
 }
 
 /// `bytes=0-99`, and what the answer says of it.
 pub fn part(content: &Bytes, range: Option<&str>) -> Result<(Bytes, Option<String>), ApiError> {
     let Some(range) = range else { return Ok((content.clone(), None)) };
-    let wrong = || ApiError::new(416, "InvalidRange", "The requested range is not satisfiable");
-    let (first, last) = range.strip_prefix("bytes=").and_then(|range| range.split_once('-')).ok_or_else(wrong)?;
-    let first: usize = first.parse().map_err(|_| wrong())?;
+    let invalid_value = || ApiError::new(416, "InvalidRange", "The requested range is not satisfiable");
+    let (first, last) =
+        range.strip_prefix("bytes=").and_then(|range| range.split_once('-')).ok_or_else(invalid_value)?;
+    let first: usize = first.parse().map_err(|_| invalid_value())?;
     let last = last.parse().unwrap_or(usize::MAX).min(content.len().saturating_sub(1));
     if first > last || first >= content.len() {
-        return Err(wrong());
+        return Err(invalid_value());
     }
     Ok((content.slice(first..=last), Some(format!("bytes {first}-{last}/{}", content.len()))))
 }
 
 pub fn tags(world: &World, input: &Node) -> Result<Node, ApiError> {
-    let (_, object) = find(world, input)?.current(&input.need("Key")?).ok_or_else(no_key)?;
-    let one = |(key, value): (&String, &String)| Node::map().with("Key", key).with("Value", value);
-    let tags = Node::List("Tag", object.tags.iter().map(one).collect());
+    let (_, object) = find(world, input)?.current(&input.required("Key")?).ok_or_else(no_key)?;
+    let render = |(key, value): (&String, &String)| Node::map().with("Key", key).with("Value", value);
+    let tags = Node::List("Tag", object.tags.iter().map(render).collect());
     Ok(document("Tagging", Node::map().with("TagSet", tags)))
 }
 
 /// The object that `x-amz-copy-source` names, if it is as the caller expects. Its bucket may be in any region.
 pub fn source(world: &World, input: &Node) -> Result<Object, ApiError> {
-    let named = input.need("x-amz-copy-source")?;
+    let named = input.required("x-amz-copy-source")?;
     let named = named.strip_prefix('/').unwrap_or(&named);
     if named.contains("?versionId=") {
         return Err(ApiError::unsupported("copies of older versions"));
@@ -175,9 +176,9 @@ pub fn source(world: &World, input: &Node) -> Result<Object, ApiError> {
     let (_, object) = bucket.current(&decoded(key)).ok_or_else(no_key)?;
     if input
         .str("x-amz-copy-source-if-match")
-        .is_some_and(|wanted| wanted.trim_matches('"') != object.etag.trim_matches('"'))
+        .is_some_and(|expected| expected.trim_matches('"') != object.etag.trim_matches('"'))
     {
-        return Err(failed());
+        return Err(precondition_failed());
     }
     if ["GLACIER", "DEEP_ARCHIVE"].contains(&object.storage_class.as_str()) {
         let text =
@@ -195,7 +196,7 @@ pub fn copy(world: &mut World, input: &Node) -> Result<Node, ApiError> {
             "The specified copy source is larger than the maximum allowable size",
         ));
     }
-    let own = described(world, input, from.content.clone())?;
+    let own = from_request(world, input, from.content.clone())?;
     let replaces = |directive| input.str(directive).as_deref() == Some("REPLACE");
     let object = Object {
         metadata: if replaces("x-amz-metadata-directive") { own.metadata } else { from.metadata },
@@ -204,14 +205,14 @@ pub fn copy(world: &mut World, input: &Node) -> Result<Node, ApiError> {
     };
     let (version, object) = store(world, input, object)?;
     let result = Node::map().with("ETag", &object.etag).with("LastModified", Node::Time(version.modified_ms));
-    let Node::Map(mut answer) = headers(written(&version, &object)) else { return Ok(Node::Null) };
+    let Node::Map(mut response) = headers(version_headers(&version, &object)) else { return Ok(Node::Null) };
     let Node::Map(document) = document("CopyObjectResult", result) else { return Ok(Node::Null) };
-    answer.extend(document);
-    Ok(Node::Map(answer))
+    response.extend(document);
+    Ok(Node::Map(response))
 }
 
 pub fn delete(world: &mut World, input: &Node) -> Result<Node, ApiError> {
-    let key = input.need("Key")?;
+    let key = input.required("Key")?;
     if let Some(id) = input.str("versionId") {
         return delete_version(find_mut(world, input)?, &key, &id);
     }
@@ -224,7 +225,7 @@ pub fn delete(world: &mut World, input: &Node) -> Result<Node, ApiError> {
         bucket.objects.remove(&key);
         return Ok(Node::map());
     }
-    bucket.objects.entry(key).or_default().push(Version { id: id.clone(), modified_ms: now_ms, object: None });
+    bucket.objects.entry(key).or_default().push(ObjectVersion { id: id.clone(), modified_ms: now_ms, object: None });
     Ok(headers([("x-amz-delete-marker".to_owned(), "true".to_owned()), ("x-amz-version-id".to_owned(), id)]))
 }
 

@@ -10,39 +10,41 @@ use crate::wire::{Node, xml};
 use crate::world::World;
 
 /// A part of the configuration: its root element, and what S3 says when there is none.
-pub struct Part {
+pub struct ConfigSection {
     pub root: &'static str,
     missing: (&'static str, &'static str),
 }
 
-pub const PUBLIC: Part = Part {
+pub const PUBLIC: ConfigSection = ConfigSection {
     root: "PublicAccessBlockConfiguration",
     missing: ("NoSuchPublicAccessBlockConfiguration", "The public access block configuration was not found"),
 };
-pub const ENCRYPTION: Part = Part {
+pub const ENCRYPTION: ConfigSection = ConfigSection {
     root: "ServerSideEncryptionConfiguration",
     missing: (
         "ServerSideEncryptionConfigurationNotFoundError",
         "The server side encryption configuration was not found",
     ),
 };
-pub const REPLICATION: Part = Part {
+pub const REPLICATION: ConfigSection = ConfigSection {
     root: "ReplicationConfiguration",
     missing: ("ReplicationConfigurationNotFoundError", "The replication configuration was not found"),
 };
-pub const LIFECYCLE: Part = Part {
+pub const LIFECYCLE: ConfigSection = ConfigSection {
     root: "LifecycleConfiguration",
     missing: ("NoSuchLifecycleConfiguration", "The lifecycle configuration does not exist"),
 };
-pub const CORS: Part =
-    Part { root: "CORSConfiguration", missing: ("NoSuchCORSConfiguration", "The CORS configuration does not exist") };
-pub const OBJECT_LOCK: Part = Part {
+pub const CORS: ConfigSection = ConfigSection {
+    root: "CORSConfiguration",
+    missing: ("NoSuchCORSConfiguration", "The CORS configuration does not exist"),
+};
+pub const OBJECT_LOCK: ConfigSection = ConfigSection {
     root: "ObjectLockConfiguration",
     missing: ("ObjectLockConfigurationNotFoundError", "Object Lock configuration does not exist for this bucket"),
 };
 
 /// What a bucket has from the beginning, since 2023.
-pub fn first() -> BTreeMap<&'static str, Node> {
+pub fn defaults() -> BTreeMap<&'static str, Node> {
     let blocks = ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"];
     let public = blocks.iter().fold(Node::map(), |node, name| node.with(name, "true"));
     let algorithm = Node::map().with("SSEAlgorithm", "AES256");
@@ -50,39 +52,39 @@ pub fn first() -> BTreeMap<&'static str, Node> {
     BTreeMap::from([(PUBLIC.root, public), (ENCRYPTION.root, Node::map().with("Rule", rule))])
 }
 
-pub fn get(world: &World, input: &Node, part: &Part) -> Result<Node, ApiError> {
-    let found = find(world, input)?.settings.get(part.root).cloned();
+pub fn get(world: &World, input: &Node, part: &ConfigSection) -> Result<Node, ApiError> {
+    let config = find(world, input)?.settings.get(part.root).cloned();
     let (code, message) = part.missing;
-    found.map(|found| document(part.root, found)).ok_or_else(|| ApiError::new(404, code, message))
+    config.map(|config| document(part.root, config)).ok_or_else(|| ApiError::new(404, code, message))
 }
 
-pub fn put(world: &mut World, input: &Node, part: &Part) -> Result<Node, ApiError> {
+pub fn put(world: &mut World, input: &Node, part: &ConfigSection) -> Result<Node, ApiError> {
     let Some(Node::Blob(body)) = input.get(BODY) else { return Err(malformed()) };
-    let (root, wanted) = xml::parse(&String::from_utf8_lossy(body))?;
+    let (root, requested) = xml::parse(&String::from_utf8_lossy(body))?;
     if root != part.root {
         return Err(malformed());
     }
     if part.root == REPLICATION.root {
-        check_replication(world, input, &wanted)?;
+        check_replication(world, input, &requested)?;
     }
-    find_mut(world, input)?.settings.insert(part.root, wanted);
+    find_mut(world, input)?.settings.insert(part.root, requested);
     Ok(Node::map())
 }
 
-pub fn delete(world: &mut World, input: &Node, part: &Part) -> Result<Node, ApiError> {
+pub fn delete(world: &mut World, input: &Node, part: &ConfigSection) -> Result<Node, ApiError> {
     find_mut(world, input)?.settings.remove(part.root);
     Ok(Node::map())
 }
 
-fn check_replication(world: &World, input: &Node, wanted: &Node) -> Result<(), ApiError> {
+fn check_replication(world: &World, input: &Node, requested: &Node) -> Result<(), ApiError> {
     let invalid = |message: &str| Err(ApiError::bad("InvalidRequest", message));
     if !find(world, input)?.is_versioned {
         return invalid("Versioning must be 'Enabled' on the bucket to apply a replication configuration");
     }
-    if wanted.str("Role").is_none() || rules(wanted).next().is_none() {
+    if requested.str("Role").is_none() || rules(requested).next().is_none() {
         return Err(malformed());
     }
-    for rule in rules(wanted) {
+    for rule in rules(requested) {
         if rule.get("Filter").is_some()
             && (rule.get("Priority").is_none() || rule.get("DeleteMarkerReplication").is_none())
         {

@@ -63,11 +63,11 @@ impl Decoder<'_> {
     }
 
     fn at_break(&mut self) -> bool {
-        let found = self.rest.first() == Some(&0xff);
-        if found {
+        let is_break = self.rest.first() == Some(&0xff);
+        if is_break {
             self.rest = self.rest.get(1..).unwrap_or_default();
         }
-        found
+        is_break
     }
 
     fn text(&mut self, length: Option<u64>) -> Option<String> {

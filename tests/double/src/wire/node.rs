@@ -93,30 +93,30 @@ impl Node {
         self.get(key).and_then(Node::as_string)
     }
 
-    pub fn need(&self, key: &str) -> Result<String, ApiError> {
+    pub fn required(&self, key: &str) -> Result<String, ApiError> {
         self.str(key)
             .filter(|text| !text.is_empty())
             .ok_or_else(|| ApiError::bad("MissingParameter", format!("The request must contain the parameter {key}")))
     }
 
     pub fn int(&self, key: &str) -> Result<Option<i64>, ApiError> {
-        let wrong = || ApiError::bad("InvalidParameterValue", format!("{key} must be an integer"));
+        let invalid_value = || ApiError::bad("InvalidParameterValue", format!("{key} must be an integer"));
         match self.get(key) {
             None | Some(Self::Null) => Ok(None),
             Some(Self::Int(number)) => Ok(Some(*number)),
-            Some(Self::Text(text)) => text.trim().parse().map(Some).map_err(|_| wrong()),
-            Some(_) => Err(wrong()),
+            Some(Self::Text(text)) => text.trim().parse().map(Some).map_err(|_| invalid_value()),
+            Some(_) => Err(invalid_value()),
         }
     }
 
     pub fn float(&self, key: &str) -> Result<Option<f64>, ApiError> {
-        let wrong = || ApiError::bad("InvalidParameterValue", format!("{key} must be a number"));
+        let invalid_value = || ApiError::bad("InvalidParameterValue", format!("{key} must be a number"));
         match self.get(key) {
             None | Some(Self::Null) => Ok(None),
             Some(Self::Float(number)) => Ok(Some(*number)),
-            Some(Self::Int(number)) => number.to_string().parse().map(Some).map_err(|_| wrong()),
-            Some(Self::Text(text)) => text.trim().parse().map(Some).map_err(|_| wrong()),
-            Some(_) => Err(wrong()),
+            Some(Self::Int(number)) => number.to_string().parse().map(Some).map_err(|_| invalid_value()),
+            Some(Self::Text(text)) => text.trim().parse().map(Some).map_err(|_| invalid_value()),
+            Some(_) => Err(invalid_value()),
         }
     }
 
@@ -132,16 +132,16 @@ impl Node {
 
     /// A time in milliseconds: a CBOR tag, epoch seconds (JSON) or ISO 8601 (query and XML).
     pub fn time(&self, key: &str) -> Result<Option<u64>, ApiError> {
-        let wrong = || ApiError::bad("InvalidParameterValue", format!("{key} must be a timestamp"));
+        let invalid_value = || ApiError::bad("InvalidParameterValue", format!("{key} must be a timestamp"));
         match self.get(key) {
             None | Some(Self::Null) => Ok(None),
             Some(Self::Time(at)) => Ok(Some(*at)),
             Some(Self::Int(seconds)) => {
-                u64::try_from(*seconds).map(|s| Some(s.saturating_mul(1000))).map_err(|_| wrong())
+                u64::try_from(*seconds).map(|s| Some(s.saturating_mul(1000))).map_err(|_| invalid_value())
             }
-            Some(Self::Float(seconds)) => super::clock::from_seconds(*seconds).map(Some).ok_or_else(wrong),
-            Some(Self::Text(text)) => super::clock::parse_iso(text).map(Some).ok_or_else(wrong),
-            Some(_) => Err(wrong()),
+            Some(Self::Float(seconds)) => super::clock::from_seconds(*seconds).map(Some).ok_or_else(invalid_value),
+            Some(Self::Text(text)) => super::clock::parse_iso(text).map(Some).ok_or_else(invalid_value),
+            Some(_) => Err(invalid_value()),
         }
     }
 }

@@ -69,11 +69,11 @@ pub fn decode(text: &str) -> String {
         match byte {
             b'+' => bytes.push(b' '),
             b'%' => {
-                let mut ahead = rest.clone();
-                match (ahead.next().and_then(hex_digit), ahead.next().and_then(hex_digit)) {
+                let mut lookahead = rest.clone();
+                match (lookahead.next().and_then(hex_digit), lookahead.next().and_then(hex_digit)) {
                     (Some(high), Some(low)) => {
                         bytes.push(high * 16 + low);
-                        rest = ahead;
+                        rest = lookahead;
                     }
                     _ => bytes.push(b'%'),
                 }

@@ -7,7 +7,7 @@ pub struct Reply {
     pub status: u16,
     pub headers: Vec<(&'static str, String)>,
     /// Those whose names are data.
-    pub more: Vec<(String, String)>,
+    pub extra_headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 
@@ -94,8 +94,8 @@ fn failure(service: Service, protocol: Protocol, request_id: &str, error: &ApiEr
     let side = if error.status >= 500 { "Receiver" } else { "Sender" };
     match protocol {
         Protocol::Query if service == Service::Ec2 => {
-            let one = Node::map().with("Code", &error.code).with("Message", &error.message);
-            let node = Node::map().with("Errors", Node::List("Error", vec![one])).with("RequestID", request_id);
+            let entry = Node::map().with("Code", &error.code).with("Message", &error.message);
+            let node = Node::map().with("Errors", Node::List("Error", vec![entry])).with("RequestID", request_id);
             let mut body = "<?xml version=\"1.0\"?>\n".to_owned();
             xml::write(&mut body, "Response", &node);
             Reply::new(error.status, "text/xml", request_id, body.into_bytes())
@@ -112,7 +112,7 @@ fn failure(service: Service, protocol: Protocol, request_id: &str, error: &ApiEr
         Protocol::Json | Protocol::Cbor => {
             let shape = format!("com.amazonaws.{}#{}", service.name(), shape(service, &error.code));
             let node = Node::map().with("__type", shape).with("message", &error.message);
-            let node = error.more.iter().fold(node, |node, (name, value)| node.with(name, value.clone()));
+            let node = error.details.iter().fold(node, |node, (name, value)| node.with(name, value.clone()));
             let mut reply = if protocol == Protocol::Cbor {
                 Reply::cbor(error.status, request_id, &node)
             } else {
@@ -176,11 +176,11 @@ pub fn own_batch_error(request_id: &str, error: &ApiError) -> Reply {
 impl Reply {
     pub fn new(status: u16, content_type: &str, request_id: &str, body: Vec<u8>) -> Self {
         let headers = vec![("content-type", content_type.to_owned()), ("x-amzn-requestid", request_id.to_owned())];
-        Self { status, headers, more: Vec::new(), body }
+        Self { status, headers, extra_headers: Vec::new(), body }
     }
 
     pub fn bare(status: u16, body: Vec<u8>) -> Self {
-        Self { status, headers: Vec::new(), more: Vec::new(), body }
+        Self { status, headers: Vec::new(), extra_headers: Vec::new(), body }
     }
 
     fn cbor(status: u16, request_id: &str, node: &Node) -> Self {

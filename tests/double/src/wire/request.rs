@@ -182,7 +182,7 @@ impl Call {
     }
 }
 
-pub struct Raw<'a> {
+pub struct RawRequest<'a> {
     pub method: &'a Method,
     pub path: &'a str,
     pub query: &'a str,
@@ -190,7 +190,7 @@ pub struct Raw<'a> {
     pub body: &'a [u8],
 }
 
-impl Raw<'_> {
+impl RawRequest<'_> {
     fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }

@@ -38,7 +38,7 @@ fn segments(path: &str) -> Vec<&str> {
 /// Without a method, any route whose path fits: they carry the same labels.
 fn route(service: Service, method: Option<&Method>, parts: &[&str]) -> Option<Route> {
     let method = method.map(Method::as_str);
-    let is = |wanted: &str| method.is_none_or(|method| method == wanted);
+    let is = |expected: &str| method.is_none_or(|method| method == expected);
     match (service, parts) {
         (Service::Eks, ["clusters"]) if is("GET") => Some(("ListClusters", &[])),
         (Service::Eks, ["clusters", _]) if is("GET") => Some(("DescribeCluster", &["name"])),

@@ -16,7 +16,7 @@ pub const CONTENT: &str = "Content";
 pub const BODY: &str = "Body";
 
 /// Headers that ask for something which the double does, or that change nothing.
-const KNOWN: [&str; 19] = [
+const SUPPORTED_HEADERS: [&str; 19] = [
     "x-amz-content-sha256",
     "x-amz-copy-source",
     "x-amz-copy-source-if-match",
@@ -58,7 +58,7 @@ pub fn operation(method: &Method, path: &str, query: &str, headers: &HeaderMap) 
     if bucket.is_empty() {
         return (method == Method::GET).then_some("ListBuckets");
     }
-    let found = match (method.as_str(), key.is_empty()) {
+    let matched = match (method.as_str(), key.is_empty()) {
         ("GET", true) if has("location") => "GetBucketLocation",
         ("GET", true) if has("versioning") => "GetBucketVersioning",
         ("GET", true) if has("publicAccessBlock") => "GetPublicAccessBlock",
@@ -91,7 +91,7 @@ pub fn operation(method: &Method, path: &str, query: &str, headers: &HeaderMap) 
         ("DELETE", false) => "DeleteObject",
         _ => return None,
     };
-    Some(found)
+    Some(matched)
 }
 
 /// `Bucket` and `Key`, the query's parameters and the headers by their names, and the body.
@@ -103,8 +103,8 @@ pub fn input(path: &str, query: &str, headers: &HeaderMap, body: &[u8]) -> Resul
     }
     for (name, value) in headers {
         let name = name.as_str();
-        let is_known = KNOWN.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        if name.starts_with("x-amz-") && !is_known {
+        let is_supported = SUPPORTED_HEADERS.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        if name.starts_with("x-amz-") && !is_supported {
             return Err(ApiError::unsupported(format!("the header {name}")));
         }
         if name.starts_with("x-amz-") || PLAIN.contains(&name) {
@@ -136,7 +136,9 @@ pub fn encode(operation: &str, request_id: &str, result: &Result<Node, ApiError>
             let body = if operation.starts_with("Head") { Vec::new() } else { body.into_bytes() };
             let mut reply = Reply::bare(error.status, body);
             reply.headers.push(("content-type", "application/xml".to_owned()));
-            reply.more.extend(error.more.iter().filter_map(|(name, value)| Some((name.clone(), value.as_string()?))));
+            reply
+                .extra_headers
+                .extend(error.details.iter().filter_map(|(name, value)| Some((name.clone(), value.as_string()?))));
             reply
         }
     };
@@ -162,7 +164,7 @@ fn success(operation: &str, output: &Node) -> Reply {
     };
     let mut reply = Reply::bare(status, body);
     if let Some(Node::Map(headers)) = output.get(HEADERS) {
-        reply.more.extend(headers.iter().filter_map(|(name, value)| Some((name.clone(), value.as_string()?))));
+        reply.extra_headers.extend(headers.iter().filter_map(|(name, value)| Some((name.clone(), value.as_string()?))));
     }
     reply
 }

@@ -20,7 +20,7 @@ pub struct Signature {
     pub signed_at_ms: u64,
 }
 
-pub struct Received<'a> {
+pub struct SignedRequest<'a> {
     pub method: &'a Method,
     pub path: &'a str,
     pub query: &'a str,
@@ -33,11 +33,11 @@ impl Signature {
         let authorization = header(headers, "authorization").ok_or_else(|| {
             ApiError::new(403, "MissingAuthenticationToken", "Request is missing Authentication Token")
         })?;
-        let incomplete = |what: &str| {
+        let incomplete = |description: &str| {
             ApiError::new(
                 400,
                 "IncompleteSignature",
-                format!("Authorization header requires '{what}'. Authorization={authorization}"),
+                format!("Authorization header requires '{description}'. Authorization={authorization}"),
             )
         };
         let fields = authorization.strip_prefix(ALGORITHM).ok_or_else(|| incomplete(ALGORITHM))?;
@@ -69,9 +69,9 @@ impl Signature {
 
     /// A request is good for this long on either side of its date; a late one is refused, however it came to be late.
     pub fn check_lifetime(&self, now_ms: u64, lifetime_ms: u64) -> Result<(), ApiError> {
-        let refuse = |what: &str| {
+        let refuse = |description: &str| {
             let (now, signed) = (clock::iso(now_ms), &self.timestamp);
-            Err(ApiError::new(403, "SignatureDoesNotMatch", format!("Signature {what}: {signed} against {now}")))
+            Err(ApiError::new(403, "SignatureDoesNotMatch", format!("Signature {description}: {signed} against {now}")))
         };
         if self.signed_at_ms.saturating_add(lifetime_ms) < now_ms {
             return refuse("expired");
@@ -82,7 +82,7 @@ impl Signature {
         Ok(())
     }
 
-    pub fn verify(&self, secret: &str, received: &Received<'_>) -> Result<(), ApiError> {
+    pub fn verify(&self, secret: &str, received: &SignedRequest<'_>) -> Result<(), ApiError> {
         if !["host", "x-amz-date"].iter().all(|name| self.signed_headers.iter().any(|signed| signed == name)) {
             return Err(mismatch("'Host' and 'X-Amz-Date' must be signed headers."));
         }
@@ -90,7 +90,7 @@ impl Signature {
     }
 
     /// Of a URL, whose query carries the date; `received` is without the signature itself.
-    pub fn verify_presigned(&self, secret: &str, received: &Received<'_>) -> Result<(), ApiError> {
+    pub fn verify_presigned(&self, secret: &str, received: &SignedRequest<'_>) -> Result<(), ApiError> {
         if !self.signed_headers.iter().any(|signed| signed == "host") {
             return Err(mismatch("'Host' must be a signed header."));
         }
@@ -107,7 +107,7 @@ impl Signature {
         Ok(())
     }
 
-    fn expected(&self, secret: &str, received: &Received<'_>) -> String {
+    fn expected(&self, secret: &str, received: &SignedRequest<'_>) -> String {
         let is_s3 = self.service == "s3";
         let canonical = [
             received.method.as_str().to_owned(),
@@ -138,15 +138,15 @@ impl Signature {
 }
 
 /// What S3's client says of the body: its hash, or that it is not signed. A hash of another body signs nothing here.
-fn payload(received: &Received<'_>) -> String {
+fn payload(received: &SignedRequest<'_>) -> String {
     match header(received.headers, "x-amz-content-sha256") {
-        Some(said) if said == "UNSIGNED-PAYLOAD" => said,
+        Some(declared) if declared == "UNSIGNED-PAYLOAD" => declared,
         _ => digest::hex(&digest::sha256(received.body)),
     }
 }
 
-fn mismatch(why: &str) -> ApiError {
-    ApiError::new(403, "SignatureDoesNotMatch", why)
+fn mismatch(reason: &str) -> ApiError {
+    ApiError::new(403, "SignatureDoesNotMatch", reason)
 }
 
 fn canonical_query(text: &str) -> String {
@@ -186,7 +186,7 @@ mod tests {
     fn the_published_example_verifies_and_any_change_does_not() {
         let headers = vanilla();
         let signature = Signature::parse(&headers).expect("complete");
-        let received = |path, body| Received { method: &Method::GET, path, query: "", headers: &headers, body };
+        let received = |path, body| SignedRequest { method: &Method::GET, path, query: "", headers: &headers, body };
         signature.verify(SECRET, &received("/", b"")).expect("the published signature");
         for (secret, path, body) in [("other", "/", &b""[..]), (SECRET, "/x", b""), (SECRET, "/", b"x")] {
             let error = signature.verify(secret, &received(path, body)).expect_err("changed");

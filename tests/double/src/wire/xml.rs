@@ -8,13 +8,13 @@ use crate::error::ApiError;
 /// Deeper documents than any AWS request are refused.
 const DEPTH_MAX: usize = 32;
 
-struct Open {
+struct OpenElement {
     name: String,
     text: String,
     children: Vec<(String, Node)>,
 }
 
-impl Open {
+impl OpenElement {
     fn new(name: String) -> Self {
         Self { name, text: String::new(), children: Vec::new() }
     }
@@ -27,19 +27,19 @@ impl Open {
 
 /// The root element's name and content.
 pub fn parse(body: &str) -> Result<(String, Node), ApiError> {
-    let malformed = |why: String| ApiError::bad("MalformedXML", why);
+    let malformed = |reason: String| ApiError::bad("MalformedXML", reason);
     let mut reader = Reader::from_str(body);
-    let mut stack: Vec<Open> = Vec::new();
+    let mut stack: Vec<OpenElement> = Vec::new();
     loop {
         match reader.read_event().map_err(|error| malformed(error.to_string()))? {
             Event::Start(start) => {
                 if stack.len() >= DEPTH_MAX {
                     return Err(malformed("nested too deeply".into()));
                 }
-                stack.push(Open::new(start.local_name().as_ref().to_owned()));
+                stack.push(OpenElement::new(start.local_name().as_ref().to_owned()));
             }
             Event::Empty(empty) => {
-                let done = Open::new(empty.local_name().as_ref().to_owned()).close();
+                let done = OpenElement::new(empty.local_name().as_ref().to_owned()).close();
                 match stack.last_mut() {
                     Some(parent) => parent.children.push(done),
                     None => return Ok(done),
@@ -65,7 +65,7 @@ pub fn parse(body: &str) -> Result<(String, Node), ApiError> {
     }
 }
 
-fn append(stack: &mut [Open], text: &str) {
+fn append(stack: &mut [OpenElement], text: &str) {
     if let Some(open) = stack.last_mut() {
         open.text.push_str(text);
     }

@@ -36,7 +36,7 @@ impl Activities {
         let open = self
             .all
             .iter_mut()
-            .find(|one| one.ended_ms.is_none() && one.resource == resource && one.operation == operation);
+            .find(|entry| entry.ended_ms.is_none() && entry.resource == resource && entry.operation == operation);
         if let Some(activity) = open {
             activity.ended_ms = Some(now_ms);
         }

@@ -4,7 +4,7 @@ use super::file::{InstanceEntry, RecordEntry, WorldFile, ZoneEntry};
 use super::timers::Timer;
 use super::{App, RegionState, World};
 use crate::dynamodb;
-use crate::rds::{Attachment, Instance, InstanceKey, SecurityGroup, Status};
+use crate::rds::{Attachment, Instance, InstanceKey, InstanceStatus, SecurityGroup};
 use crate::route53::record::{Alias, RecordSet, normal_name, order};
 use crate::route53::{Zone, name_servers};
 use crate::s3;
@@ -22,17 +22,17 @@ impl World {
         world.regions = file.regions.iter().map(|region| (region.clone(), RegionState::Up)).collect();
         world.access_keys = file.access_keys.iter().map(|key| (key.id.clone(), key.clone())).collect();
         for group in &file.security_groups {
-            world.known(&group.region)?;
+            world.check_region(&group.region)?;
             let entry = SecurityGroup { region: group.region.clone(), open: group.open };
             world.rds.groups.insert(group.id.clone(), entry);
         }
         for entry in &file.rds {
-            world.known(&entry.region)?;
+            world.check_region(&entry.region)?;
             let instance = world.instance(entry)?;
             world.rds.instances.insert(instance.key.clone(), instance);
         }
         for app in &file.apps {
-            world.known(&app.region)?;
+            world.check_region(&app.region)?;
             let database = app.database.clone();
             world.database(&app.region, &database)?;
             let (alb_name, alb_zone) = (app.alb_name.clone(), app.alb_zone.clone());
@@ -46,11 +46,11 @@ impl World {
         world.add_compute(file)?;
         world.add_kinds(file)?;
         for entry in &file.dynamodb {
-            entry.regions.iter().try_for_each(|region| world.known(region))?;
+            entry.regions.iter().try_for_each(|region| world.check_region(region))?;
             dynamodb::build::add(&mut world, entry)?;
         }
         for entry in &file.buckets {
-            world.known(&entry.region)?;
+            world.check_region(&entry.region)?;
             s3::bucket::add(&mut world, &entry.name, &entry.region);
             if let Some(bucket) = world.s3.buckets.get_mut(&entry.name) {
                 bucket.is_versioned = entry.versioned;
@@ -60,7 +60,7 @@ impl World {
         Ok(world)
     }
 
-    fn known(&self, region: &str) -> Result<(), String> {
+    fn check_region(&self, region: &str) -> Result<(), String> {
         if self.regions.contains_key(region) { Ok(()) } else { Err(format!("unknown region {region}")) }
     }
 
@@ -87,7 +87,7 @@ impl World {
             resource_id: format!("db-{}", self.random_id(26)),
             created_ms: self.now_ms,
             address: None,
-            status: Status::Available,
+            status: InstanceStatus::Available,
             status_hidden_until_ms: 0,
             optimizing_storage: false,
             groups: entry.security_groups.iter().map(|id| (id.clone(), Attachment::Active)).collect(),
@@ -114,13 +114,13 @@ impl World {
 
     fn add_queues(&mut self, file: &WorldFile) -> Result<(), String> {
         for entry in &file.queues {
-            self.known(&entry.region)?;
+            self.check_region(&entry.region)?;
             let key = QueueKey { region: entry.region.clone(), name: entry.name.clone() };
             let queue = Queue::new(entry.visibility_timeout_ms, entry.content_based_deduplication);
             self.sqs.queues.insert(key, queue);
         }
         for entry in &file.topics {
-            self.known(&entry.region)?;
+            self.check_region(&entry.region)?;
             let mut targets = Vec::new();
             for text in &entry.subscriptions {
                 let (region, name) = split(text)?;
@@ -142,14 +142,14 @@ impl World {
         let regions = file.eks.iter().map(|entry| &entry.region);
         let regions = regions.chain(file.ecs.iter().map(|entry| &entry.region));
         let regions = regions.chain(file.apis.iter().map(|entry| &entry.region));
-        regions.chain(file.msk.iter().map(|entry| &entry.region)).try_for_each(|region| self.known(region))?;
+        regions.chain(file.msk.iter().map(|entry| &entry.region)).try_for_each(|region| self.check_region(region))?;
         file.eks.iter().try_for_each(|entry| crate::eks::add(self, entry))?;
         file.ecs.iter().for_each(|entry| crate::ecs::add(self, entry));
         file.msk.iter().for_each(|entry| crate::kafka::add(self, entry));
         file.apis.iter().for_each(|entry| crate::apigateway::add(self, entry));
         let policies = file.access_keys.iter().filter_map(|key| Some((&key.name, key.policy.as_ref()?)));
         for (name, policy) in policies {
-            crate::iam::Policy::read(policy).map_err(|why| format!("the policy of {name}: {why}"))?;
+            crate::iam::Policy::read(policy).map_err(|reason| format!("the policy of {name}: {reason}"))?;
         }
         Ok(())
     }
@@ -160,7 +160,7 @@ impl World {
         let regions = regions.chain(file.auto_scaling.iter().map(|entry| &entry.region));
         regions
             .chain(file.event_sources.iter().map(|entry| &entry.region))
-            .try_for_each(|region| self.known(region))?;
+            .try_for_each(|region| self.check_region(region))?;
         file.aurora.iter().for_each(|entry| crate::rds::global::add(self, entry));
         file.caches.iter().for_each(|entry| crate::elasticache::add(self, entry));
         file.auto_scaling.iter().for_each(|entry| crate::autoscaling::add(self, entry));

@@ -29,21 +29,21 @@ pub struct WorldFile {
     #[serde(default)]
     pub apps: Vec<AppEntry>,
     #[serde(default)]
-    pub eks: Vec<crate::eks::Entry>,
+    pub eks: Vec<crate::eks::EksClusterEntry>,
     #[serde(default)]
-    pub ecs: Vec<crate::ecs::Entry>,
+    pub ecs: Vec<crate::ecs::EcsClusterEntry>,
     #[serde(default)]
-    pub msk: Vec<crate::kafka::Entry>,
+    pub msk: Vec<crate::kafka::MskClusterEntry>,
     #[serde(default)]
-    pub apis: Vec<crate::apigateway::Entry>,
+    pub apis: Vec<crate::apigateway::ApiEntry>,
     #[serde(default)]
-    pub aurora: Vec<crate::rds::global::Entry>,
+    pub aurora: Vec<crate::rds::global::GlobalClusterEntry>,
     #[serde(default)]
-    pub caches: Vec<crate::elasticache::Entry>,
+    pub caches: Vec<crate::elasticache::DatastoreEntry>,
     #[serde(default)]
-    pub auto_scaling: Vec<crate::autoscaling::Entry>,
+    pub auto_scaling: Vec<crate::autoscaling::AutoScalingEntry>,
     #[serde(default)]
-    pub event_sources: Vec<crate::lambda::Entry>,
+    pub event_sources: Vec<crate::lambda::MappingEntry>,
     #[serde(default)]
     pub settings: Settings,
 }
@@ -131,7 +131,7 @@ pub struct InstanceEntry {
     #[serde(default)]
     pub backup_retention: u32,
     #[serde(default)]
-    pub shape: crate::rds::shape::Shape,
+    pub shape: crate::rds::shape::InstanceConfig,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

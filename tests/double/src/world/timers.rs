@@ -6,7 +6,7 @@ use crate::rds::{self, InstanceKey};
 use crate::wire::request::Service;
 use crate::{cloudwatch, ecs, eks, route53, sns};
 
-/// What happens later by itself.
+/// What happens later automatically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Timer {
     GroupsApplied { instance: InstanceKey, generation: u64 },
@@ -21,10 +21,10 @@ pub enum Timer {
     TableSettled { table: TableKey },
     ReplicaSettled { from: TableKey, table: TableKey },
     SampleMetrics,
-    DeliverNotices,
-    Eks(eks::Due),
-    Ecs(ecs::Due),
-    Aurora(rds::global::Due),
+    DeliverNotifications,
+    Eks(eks::ClusterTimer),
+    Ecs(ecs::TaskTimer),
+    Aurora(rds::global::AuroraTimer),
 }
 
 impl Timer {
@@ -43,8 +43,8 @@ impl Timer {
             Self::Eks(due) => Some(due.cluster.region.clone()),
             Self::Ecs(due) => Some(due.service.region.clone()),
             Self::Aurora(due) => Some(due.region.clone()),
-            Self::InSync { .. } => Some(world.home_of(Service::Route53, "")),
-            Self::SampleMetrics | Self::DeliverNotices => None,
+            Self::InSync { .. } => Some(world.control_plane_of(Service::Route53, "")),
+            Self::SampleMetrics | Self::DeliverNotifications => None,
         }
     }
 }
@@ -53,7 +53,7 @@ impl Timer {
 pub struct Timers {
     due: BTreeMap<(u64, u64), Timer>,
     /// Those that came due in a dead region: they go on when it does.
-    asleep: Vec<(String, Timer)>,
+    suspended: Vec<(String, Timer)>,
     count: u64,
 }
 
@@ -63,11 +63,12 @@ impl Timers {
         self.due.insert((at_ms, self.count), timer);
     }
 
-    pub fn wake(&mut self, region: &str, now_ms: u64) {
-        let (awake, asleep) = std::mem::take(&mut self.asleep).into_iter().partition(|(of, _)| of == region);
-        self.asleep = asleep;
-        let awake: Vec<(String, Timer)> = awake;
-        awake.into_iter().for_each(|(_, timer)| self.set(now_ms, timer));
+    pub fn resume(&mut self, region: &str, now_ms: u64) {
+        let (resumed, suspended) =
+            std::mem::take(&mut self.suspended).into_iter().partition(|(timer_region, _)| timer_region == region);
+        self.suspended = suspended;
+        let resumed: Vec<(String, Timer)> = resumed;
+        resumed.into_iter().for_each(|(_, timer)| self.set(now_ms, timer));
     }
 
     fn pop(&mut self, now_ms: u64) -> Option<(u64, Timer)> {
@@ -84,7 +85,7 @@ impl World {
             self.now_ms = self.now_ms.max(at);
             self.replicate();
             match timer.region(self).filter(|region| !self.is_alive(region)) {
-                Some(region) => self.timers.asleep.push((region, timer)),
+                Some(region) => self.timers.suspended.push((region, timer)),
                 None => self.fire(timer),
             }
         }
@@ -100,13 +101,13 @@ impl World {
             Timer::Promoted { instance } => rds::change::promoted(self, &instance),
             Timer::Modified { instance } => rds::change::modified(self, &instance),
             Timer::BackedUp { instance } => rds::change::backed_up(self, &instance),
-            Timer::SnapshotTaken { instance, snapshot } => rds::snapshot::taken(self, &instance, &snapshot),
+            Timer::SnapshotTaken { instance, snapshot } => rds::snapshot::finish(self, &instance, &snapshot),
             Timer::ReplicaCopied { instance } => rds::create::copied(self, &instance),
-            Timer::TableSettled { table } => dynamodb::manage::settled(self, &table),
-            Timer::ReplicaSettled { from, table } => dynamodb::replica::settled(self, &from, &table),
+            Timer::TableSettled { table } => dynamodb::manage::finish_change(self, &table),
+            Timer::ReplicaSettled { from, table } => dynamodb::replica::finish_change(self, &from, &table),
             Timer::InSync { zone, change } => route53::batch::in_sync(self, &zone, &change),
             Timer::SampleMetrics => cloudwatch::sample(self),
-            Timer::DeliverNotices => sns::deliver(self),
+            Timer::DeliverNotifications => sns::deliver(self),
             Timer::Eks(due) => eks::due(self, due),
             Timer::Ecs(due) => ecs::due(self, due),
             Timer::Aurora(due) => rds::global::due(self, &due),

@@ -5,14 +5,14 @@ use mesh_double::wire::Node;
 use mesh_double::wire::request::Service;
 use mesh_double::world::{RegionState, World};
 
-use crate::asking::{EAST, PRIMARY, REPLICA, START_MS, WEST, ask, code, world};
+use crate::helpers::{EAST, PRIMARY, REPLICA, START_MS, WEST, call_api, code, world};
 
 fn key(region: &str, id: &str) -> InstanceKey {
     InstanceKey { region: region.to_owned(), id: id.to_owned() }
 }
 
 fn rds(world: &mut World, after_ms: u64, region: &str, operation: &str, input: Node) -> Result<Node, ApiError> {
-    ask(world, after_ms, (Service::Rds, region), operation, input)
+    call_api(world, after_ms, (Service::Rds, region), operation, input)
 }
 
 fn promote(world: &mut World, after_ms: u64) -> Result<Node, ApiError> {
@@ -20,18 +20,18 @@ fn promote(world: &mut World, after_ms: u64) -> Result<Node, ApiError> {
 }
 
 /// Status, and whether a source is shown.
-fn shown(world: &mut World, after_ms: u64, region: &str, id: &str) -> (String, bool) {
-    let found = rds(world, after_ms, region, "DescribeDBInstances", Node::map().with("DBInstanceIdentifier", id));
-    let found = found.expect("the instance exists");
-    let instance = found.list("DBInstances").first().copied().cloned().expect("it is described");
+fn describe(world: &mut World, after_ms: u64, region: &str, id: &str) -> (String, bool) {
+    let response = rds(world, after_ms, region, "DescribeDBInstances", Node::map().with("DBInstanceIdentifier", id));
+    let response = response.expect("the instance exists");
+    let instance = response.list("DBInstances").first().copied().cloned().expect("it is described");
     let status = instance.str("DBInstanceStatus").expect("it has a status");
     (status, instance.get("ReadReplicaSourceDBInstanceIdentifier").is_some())
 }
 
-fn write(world: &mut World, after_ms: u64, region: &str, id: &str, what: &str) -> Result<usize, Refusal> {
+fn write(world: &mut World, after_ms: u64, region: &str, id: &str, row: &str) -> Result<usize, Refusal> {
     world.advance(START_MS + after_ms);
     let session = data::open(world, &key(region, id))?;
-    data::write(world, &session, what)
+    data::write(world, &session, row)
 }
 
 fn ids(world: &World, region: &str, id: &str) -> Vec<String> {
@@ -46,9 +46,9 @@ fn a_promotion_shows_available_with_its_source_then_modifying_then_backing_up_th
     let steps =
         [(50, "available", true), (100, "modifying", true), (2999, "modifying", true), (3000, "backing-up", false)];
     for (after_ms, status, has_source) in steps {
-        assert_eq!(shown(&mut world, after_ms, WEST, REPLICA), (status.to_owned(), has_source), "{after_ms} ms");
+        assert_eq!(describe(&mut world, after_ms, WEST, REPLICA), (status.to_owned(), has_source), "{after_ms} ms");
     }
-    assert_eq!(shown(&mut world, 3500, WEST, REPLICA), ("available".to_owned(), false));
+    assert_eq!(describe(&mut world, 3500, WEST, REPLICA), ("available".to_owned(), false));
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn a_second_promote_is_refused_while_the_status_still_shows_available_too() {
 #[test]
 fn a_replica_is_exactly_one_lag_behind() {
     let mut world = world();
-    write(&mut world, 1000, EAST, PRIMARY, "a").expect("the primary takes writes");
+    write(&mut world, 1000, EAST, PRIMARY, "a").expect("the primary accepts writes");
     world.advance(START_MS + 1199);
     assert!(ids(&world, WEST, REPLICA).is_empty());
     world.advance(START_MS + 1200);
@@ -71,7 +71,7 @@ fn a_replica_is_exactly_one_lag_behind() {
 }
 
 #[test]
-fn a_partition_stops_replication_and_the_lag_counts_on() {
+fn a_partition_stops_replication_and_the_lag_grows() {
     let mut world = world();
     world.advance(START_MS + 1000);
     world.set_region(EAST, RegionState::Partitioned);
@@ -86,7 +86,7 @@ fn a_partition_stops_replication_and_the_lag_counts_on() {
 }
 
 #[test]
-fn writes_on_their_way_are_lost_at_promotion_and_the_old_primary_keeps_them() {
+fn in_flight_writes_are_lost_at_promotion_and_the_old_primary_keeps_them() {
     let mut world = world();
     write(&mut world, 1000, EAST, PRIMARY, "a").expect("writable");
     write(&mut world, 1150, EAST, PRIMARY, "b").expect("writable");
@@ -95,11 +95,11 @@ fn writes_on_their_way_are_lost_at_promotion_and_the_old_primary_keeps_them() {
     assert_eq!(ids(&world, WEST, REPLICA), ["a"]);
     assert_eq!(ids(&world, EAST, PRIMARY), ["a", "b"]);
     write(&mut world, 10_001, EAST, PRIMARY, "c").expect("the old primary is not fenced by a promotion");
-    write(&mut world, 10_002, WEST, REPLICA, "d").expect("the new one takes writes");
+    write(&mut world, 10_002, WEST, REPLICA, "d").expect("the new one accepts writes");
 }
 
 #[test]
-fn a_closed_group_stops_new_sessions_only_once_it_is_active() {
+fn a_fence_security_group_blocks_new_sessions_only_once_it_is_active() {
     let mut world = world();
     let session = data::open(&world, &key(EAST, PRIMARY)).expect("open");
     let groups = Node::texts("VpcSecurityGroupId", ["sg-closed-us-east-1"]);
@@ -118,7 +118,7 @@ fn a_closed_group_stops_new_sessions_only_once_it_is_active() {
 }
 
 #[test]
-fn a_change_in_a_dead_region_goes_on_when_it_lives_again() {
+fn a_change_in_a_down_region_resumes_after_recovery() {
     let mut world = world();
     promote(&mut world, 0).expect("promotes");
     world.advance(START_MS + 1000);
@@ -131,7 +131,7 @@ fn a_change_in_a_dead_region_goes_on_when_it_lives_again() {
 }
 
 #[test]
-fn the_old_primary_writes_again_when_its_region_is_back_and_the_log_of_writing_shows_both() {
+fn the_old_primary_accepts_writes_after_recovery_and_the_write_log_shows_both() {
     let mut world = world();
     write(&mut world, 1000, EAST, PRIMARY, "a").expect("writable");
     write(&mut world, 1900, EAST, PRIMARY, "b").expect("writable");
@@ -139,7 +139,7 @@ fn the_old_primary_writes_again_when_its_region_is_back_and_the_log_of_writing_s
     world.set_region(EAST, RegionState::Down);
     assert_eq!(data::write(&mut world, &session, "c"), Err(Refusal::RegionDown));
     promote(&mut world, 2000).expect("promotes");
-    write(&mut world, 6000, WEST, REPLICA, "d").expect("the new one takes writes");
+    write(&mut world, 6000, WEST, REPLICA, "d").expect("the new one accepts writes");
     world.set_region(EAST, RegionState::Up);
     assert_eq!(data::write(&mut world, &session, "e"), Err(Refusal::SessionEnded));
     write(&mut world, 6500, EAST, PRIMARY, "f").expect("nothing has fenced it");

@@ -3,13 +3,13 @@ use mesh_double::wire::Node;
 use mesh_double::wire::request::Service;
 use mesh_double::world::{RegionState, World};
 
-use crate::asking::{EAST, START_MS, WEST, ask, code, world};
+use crate::helpers::{EAST, START_MS, WEST, call_api, code, world};
 
-const TABLE: &str = "maip-prod-merchant-analytics";
+const TABLE: &str = "shop-prod-merchant-analytics";
 const MINUTE_MS: u64 = 60_000;
 
 fn call(world: &mut World, after_ms: u64, region: &str, operation: &str, input: Node) -> Result<Node, ApiError> {
-    ask(world, after_ms, (Service::CloudWatch, region), operation, input)
+    call_api(world, after_ms, (Service::CloudWatch, region), operation, input)
 }
 
 fn pairs(all: &[(&str, &str)]) -> Node {
@@ -20,7 +20,7 @@ fn pairs(all: &[(&str, &str)]) -> Node {
 }
 
 /// The greatest latency of each second, in the region that is asked.
-fn latencies(world: &mut World, after_ms: u64, asked: &str, receiving: &str) -> Vec<(u64, f64)> {
+fn latencies(world: &mut World, after_ms: u64, region: &str, receiving: &str) -> Vec<(u64, f64)> {
     let input = Node::map()
         .with("Namespace", "AWS/DynamoDB")
         .with("MetricName", "ReplicationLatency")
@@ -29,18 +29,18 @@ fn latencies(world: &mut World, after_ms: u64, asked: &str, receiving: &str) -> 
         .with("EndTime", Node::Time(START_MS + after_ms + 1))
         .with("Period", 1i64)
         .with("Statistics", Node::texts("member", ["Maximum"]));
-    let answer = call(world, after_ms, asked, "GetMetricStatistics", input).expect("it is asked well");
+    let response = call(world, after_ms, region, "GetMetricStatistics", input).expect("it is asked well");
     let point = |node: &Node| {
         let at = node.time("Timestamp").expect("a time").expect("each has one");
         (at - START_MS, node.float("Maximum").expect("a number").expect("each has one"))
     };
-    answer.list("Datapoints").into_iter().map(point).collect()
+    response.list("Datapoints").into_iter().map(point).collect()
 }
 
 fn put_item(world: &mut World, after_ms: u64) {
     let item = Node::map().with("merchant_id", Node::map().with("S", "m"));
     let input = Node::map().with("TableName", TABLE).with("Item", item);
-    ask(world, after_ms, (Service::DynamoDb, EAST), "PutItem", input).expect("the table takes writes");
+    call_api(world, after_ms, (Service::DynamoDb, EAST), "PutItem", input).expect("the table accepts writes");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn latency_follows_the_lag() {
 }
 
 #[test]
-fn a_write_that_waited_for_its_region_was_that_long_under_way() {
+fn replication_latency_includes_the_outage() {
     let mut world = world();
     world.settings.dynamodb_idle_latency = false;
     world.set_region(WEST, RegionState::Down);
@@ -75,12 +75,12 @@ fn a_write_that_waited_for_its_region_was_that_long_under_way() {
 
 #[test]
 fn a_dead_region_publishes_nothing_and_one_that_is_cut_off_measures_nothing() {
-    for fate in [RegionState::Down, RegionState::Partitioned] {
+    for state in [RegionState::Down, RegionState::Partitioned] {
         let mut world = world();
         assert_eq!(latencies(&mut world, 1500, EAST, WEST).len(), 2);
-        world.set_region(EAST, fate);
-        for (asked, receiving) in [(EAST, WEST), (WEST, EAST)] {
-            assert_eq!(latencies(&mut world, 60_000, asked, receiving).len(), 2, "{fate:?} {asked}");
+        world.set_region(EAST, state);
+        for (region, receiving) in [(EAST, WEST), (WEST, EAST)] {
+            assert_eq!(latencies(&mut world, 60_000, region, receiving).len(), 2, "{state:?} {region}");
         }
     }
 }
@@ -88,22 +88,22 @@ fn a_dead_region_publishes_nothing_and_one_that_is_cut_off_measures_nothing() {
 fn datum(world: &mut World, minute: u64, value: f64) {
     let at = Node::Time(START_MS + minute * MINUTE_MS);
     let datum = Node::map().with("MetricName", "Errors").with("Timestamp", at).with("Value", value);
-    let input = Node::map().with("Namespace", "Maip").with("MetricData", Node::List("member", vec![datum]));
+    let input = Node::map().with("Namespace", "Shop").with("MetricData", Node::List("member", vec![datum]));
     call(world, minute * MINUTE_MS, EAST, "PutMetricData", input).expect("it is put well");
 }
 
 /// The state after these five minutes, in which X is beyond the threshold, O within it and - without data.
-fn judged(minutes: &str, treatment: &str, (needed, of): (i64, i64)) -> String {
+fn alarm_state(minutes: &str, treatment: &str, (needed, periods): (i64, i64)) -> String {
     let mut world = world();
     let alarm = Node::map()
         .with("AlarmName", "a")
-        .with("Namespace", "Maip")
+        .with("Namespace", "Shop")
         .with("MetricName", "Errors")
         .with("Statistic", "Sum")
         .with("ComparisonOperator", "GreaterThanThreshold")
         .with("Threshold", 1.0)
         .with("Period", 60i64)
-        .with("EvaluationPeriods", of)
+        .with("EvaluationPeriods", periods)
         .with("DatapointsToAlarm", needed)
         .with("TreatMissingData", treatment);
     call(&mut world, 0, EAST, "PutMetricAlarm", alarm).expect("it is put well");
@@ -117,13 +117,13 @@ fn judged(minutes: &str, treatment: &str, (needed, of): (i64, i64)) -> String {
     }
     let at = 5 * MINUTE_MS;
     call(&mut world, at - 1, EAST, "SetAlarmState", state.with("StateValue", "ALARM")).expect("it exists");
-    let answer = call(&mut world, at + 10_000, EAST, "DescribeAlarms", Node::map()).expect("described");
-    answer.list("MetricAlarms").first().and_then(|alarm| alarm.str("StateValue")).expect("it has a state")
+    let response = call(&mut world, at + 10_000, EAST, "DescribeAlarms", Node::map()).expect("described");
+    response.list("MetricAlarms").first().and_then(|alarm| alarm.str("StateValue")).expect("it has a state")
 }
 
 /// The table in CloudWatch's own guide; the state before is ALARM, which is what is kept where one is.
 #[test]
-fn missing_data_count_as_the_guide_says() {
+fn missing_data_is_treated_as_documented() {
     let cases = [
         ("O-X-X", ["OK", "OK", "OK", "OK"]),
         ("O----", ["OK", "OK", "OK", "OK"]),
@@ -133,15 +133,15 @@ fn missing_data_count_as_the_guide_says() {
     ];
     for (minutes, expected) in cases {
         for (treatment, state) in ["missing", "ignore", "breaching", "notBreaching"].iter().zip(expected) {
-            assert_eq!(judged(minutes, treatment, (3, 3)), state, "{minutes} {treatment}");
+            assert_eq!(alarm_state(minutes, treatment, (3, 3)), state, "{minutes} {treatment}");
         }
     }
 }
 
 #[test]
-fn so_many_of_so_many_periods_are_enough() {
-    assert_eq!(judged("OOXOX", "missing", (2, 3)), "ALARM");
-    assert_eq!(judged("XXOOX", "missing", (2, 3)), "OK");
+fn m_out_of_n_datapoints_trigger_the_alarm() {
+    assert_eq!(alarm_state("OOXOX", "missing", (2, 3)), "ALARM");
+    assert_eq!(alarm_state("XXOOX", "missing", (2, 3)), "OK");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_call_puts_a_thousand_data_at_most() {
     let mut world = world();
     let mut put = |count: usize| {
         let data = vec![Node::map().with("MetricName", "Errors").with("Value", 1.0); count];
-        let input = Node::map().with("Namespace", "Maip").with("MetricData", Node::List("member", data));
+        let input = Node::map().with("Namespace", "Shop").with("MetricData", Node::List("member", data));
         call(&mut world, 0, EAST, "PutMetricData", input)
     };
     assert_eq!(code(put(1001)), "InvalidParameterValue");
@@ -157,7 +157,7 @@ fn a_call_puts_a_thousand_data_at_most() {
 }
 
 #[test]
-fn what_is_not_modelled_is_refused() {
+fn unsupported_calls_are_refused() {
     let mut world = world();
     let calls = [
         ("PutAnomalyDetector", Node::map()),
@@ -171,15 +171,15 @@ fn what_is_not_modelled_is_refused() {
 
 /// What GetMetricData says of the one minute that has data.
 fn statistic(world: &mut World, name: &str) -> Result<Vec<f64>, ApiError> {
-    let metric = Node::map().with("Namespace", "Maip").with("MetricName", "Latency");
+    let metric = Node::map().with("Namespace", "Shop").with("MetricName", "Latency");
     let stat = Node::map().with("Metric", metric).with("Period", 60i64).with("Stat", name);
     let query = Node::map().with("Id", "m0").with("MetricStat", stat);
     let input = Node::map()
         .with("MetricDataQueries", Node::List("member", vec![query]))
         .with("StartTime", Node::Time(START_MS))
         .with("EndTime", Node::Time(START_MS + MINUTE_MS));
-    let answer = call(world, MINUTE_MS, EAST, "GetMetricData", input)?;
-    let results = answer.list("MetricDataResults");
+    let response = call(world, MINUTE_MS, EAST, "GetMetricData", input)?;
+    let results = response.list("MetricDataResults");
     let values = results.first().map(|result| result.list("Values")).unwrap_or_default();
     let number =
         |value: &Node| Node::map().with("V", value.clone()).float("V").expect("a number").expect("it is there");
@@ -188,9 +188,9 @@ fn statistic(world: &mut World, name: &str) -> Result<Vec<f64>, ApiError> {
 
 #[test]
 fn a_percentile_is_of_values_and_not_of_their_statistics() {
-    let put = |world: &mut World, of: &str, part: Node| {
-        let datum = Node::map().with("MetricName", "Latency").with("Timestamp", Node::Time(START_MS)).with(of, part);
-        let input = Node::map().with("Namespace", "Maip").with("MetricData", Node::List("member", vec![datum]));
+    let put = |world: &mut World, field: &str, part: Node| {
+        let datum = Node::map().with("MetricName", "Latency").with("Timestamp", Node::Time(START_MS)).with(field, part);
+        let input = Node::map().with("Namespace", "Shop").with("MetricData", Node::List("member", vec![datum]));
         call(world, 0, EAST, "PutMetricData", input).expect("it is put well");
     };
     let mut world = world();

@@ -1,14 +1,14 @@
 use mesh_double::error::ApiError;
-use mesh_double::route53::answer::{Outcome, answer};
+use mesh_double::route53::answer::{Resolution, answer};
 use mesh_double::route53::throttle;
 use mesh_double::wire::Node;
 use mesh_double::wire::request::Service;
 use mesh_double::world::{RegionState, World};
 
-use crate::asking::{EAST, START_MS, ask, code, world};
+use crate::helpers::{EAST, START_MS, call_api, code, world};
 
 const ZONE: &str = "ZMAIP0000000000";
-const API: &str = "api.maip.example.com";
+const API: &str = "api.shop.example.com";
 
 fn set(name: &str, value: &str) -> Node {
     let records = Node::List("ResourceRecord", vec![Node::map().with("Value", value)]);
@@ -16,7 +16,7 @@ fn set(name: &str, value: &str) -> Node {
 }
 
 fn weighted(identifier: &str, weight: i64, value: &str) -> Node {
-    set("w.maip.example.com", value).with("SetIdentifier", identifier).with("Weight", weight)
+    set("w.shop.example.com", value).with("SetIdentifier", identifier).with("Weight", weight)
 }
 
 fn change(world: &mut World, after_ms: u64, changes: Vec<(&str, Node)>) -> Result<String, ApiError> {
@@ -26,39 +26,39 @@ fn change(world: &mut World, after_ms: u64, changes: Vec<(&str, Node)>) -> Resul
         .collect();
     let batch = Node::map().with("Changes", Node::List("Change", changes));
     let input = Node::map().with("Id", ZONE).with("ChangeBatch", batch);
-    let reply = ask(world, after_ms, (Service::Route53, EAST), "ChangeResourceRecordSets", input)?;
+    let reply = call_api(world, after_ms, (Service::Route53, EAST), "ChangeResourceRecordSets", input)?;
     Ok(reply.get("ChangeInfo").and_then(|info| info.str("Id")).expect("an accepted change has an id"))
 }
 
 fn status(world: &mut World, after_ms: u64, id: &str) -> String {
-    let reply = ask(world, after_ms, (Service::Route53, EAST), "GetChange", Node::map().with("Id", id));
+    let reply = call_api(world, after_ms, (Service::Route53, EAST), "GetChange", Node::map().with("Id", id));
     let reply = reply.expect("the change is known");
     reply.get("ChangeInfo").and_then(|info| info.str("Status")).expect("it has a status")
 }
 
 fn addresses(world: &mut World, name: &str) -> Vec<String> {
     match answer(world, name, "A") {
-        Outcome::Found(answers) => answers.into_iter().map(|answer| answer.value).collect(),
-        Outcome::Empty(_) | Outcome::NoSuchName(_) | Outcome::Refused => Vec::new(),
+        Resolution::Found(answers) => answers.into_iter().map(|response| response.value).collect(),
+        Resolution::Empty(_) | Resolution::NoSuchName(_) | Resolution::Refused => Vec::new(),
     }
 }
 
 #[test]
 fn a_change_is_answered_by_the_name_servers_from_insync_on() {
     let mut world = world();
-    let id = change(&mut world, 0, vec![("CREATE", set("www.maip.example.com", "192.0.2.1"))]).expect("accepted");
+    let id = change(&mut world, 0, vec![("CREATE", set("www.shop.example.com", "192.0.2.1"))]).expect("accepted");
     assert_eq!(status(&mut world, 1499, &id), "PENDING");
-    assert!(addresses(&mut world, "www.maip.example.com").is_empty());
+    assert!(addresses(&mut world, "www.shop.example.com").is_empty());
     assert_eq!(status(&mut world, 1500, &id), "INSYNC");
-    assert_eq!(addresses(&mut world, "www.maip.example.com"), ["192.0.2.1"]);
+    assert_eq!(addresses(&mut world, "www.shop.example.com"), ["192.0.2.1"]);
 }
 
 #[test]
-fn a_refused_batch_leaves_nothing_behind() {
+fn a_refused_batch_changes_nothing() {
     let mut world = world();
     let before = world.route53.zones[ZONE].records.clone();
     let outside = set("www.example.org", "192.0.2.1");
-    let batch = vec![("CREATE", set("www.maip.example.com", "192.0.2.1")), ("CREATE", outside)];
+    let batch = vec![("CREATE", set("www.shop.example.com", "192.0.2.1")), ("CREATE", outside)];
     assert_eq!(change(&mut world, 0, batch).expect_err("refused").code, "InvalidChangeBatch");
     assert_eq!(world.route53.zones[ZONE].records, before);
     assert!(world.route53.changes.is_empty());
@@ -84,13 +84,13 @@ fn a_delete_has_to_match_every_field() {
 #[test]
 fn changes_are_insync_in_the_order_in_which_they_were_accepted() {
     let mut world = world();
-    let first = change(&mut world, 0, vec![("CREATE", set("x.maip.example.com", "192.0.2.1"))]).expect("accepted");
+    let first = change(&mut world, 0, vec![("CREATE", set("x.shop.example.com", "192.0.2.1"))]).expect("accepted");
     world.settings.route53_insync_ms = 0;
-    let second = change(&mut world, 10, vec![("UPSERT", set("x.maip.example.com", "192.0.2.2"))]).expect("accepted");
+    let second = change(&mut world, 10, vec![("UPSERT", set("x.shop.example.com", "192.0.2.2"))]).expect("accepted");
     assert_eq!(status(&mut world, 1499, &second), "PENDING");
     assert_eq!(status(&mut world, 1500, &second), "INSYNC");
     assert_eq!(status(&mut world, 1500, &first), "INSYNC");
-    assert_eq!(addresses(&mut world, "x.maip.example.com"), ["192.0.2.2"]);
+    assert_eq!(addresses(&mut world, "x.shop.example.com"), ["192.0.2.2"]);
 }
 
 #[test]
@@ -117,24 +117,25 @@ fn five_calls_fit_in_any_second() {
 }
 
 #[test]
-fn an_unknown_change_is_no_change() {
+fn an_unknown_change_id_is_not_found() {
     let mut world = world();
-    let unknown = ask(&mut world, 0, (Service::Route53, EAST), "GetChange", Node::map().with("Id", "C2682N5HXP0BZ4"));
+    let unknown =
+        call_api(&mut world, 0, (Service::Route53, EAST), "GetChange", Node::map().with("Id", "C2682N5HXP0BZ4"));
     assert_eq!(code(unknown), "NoSuchChange");
 }
 
 #[test]
-fn the_drawing_of_weights_is_repeatable() {
-    let draw = || {
+fn weighted_sampling_is_deterministic() {
+    let sample = || {
         let mut world = world();
         let sets = vec![("CREATE", weighted("a", 3, "192.0.2.1")), ("CREATE", weighted("b", 1, "192.0.2.2"))];
         change(&mut world, 0, sets).expect("accepted");
         world.advance(START_MS + 1500);
-        (0..200).flat_map(|_| addresses(&mut world, "w.maip.example.com")).collect::<Vec<_>>()
+        (0..200).flat_map(|_| addresses(&mut world, "w.shop.example.com")).collect::<Vec<_>>()
     };
-    let answers = draw();
-    assert_eq!(answers, draw());
-    let first = answers.iter().filter(|one| *one == "192.0.2.1").count();
+    let answers = sample();
+    assert_eq!(answers, sample());
+    let first = answers.iter().filter(|item| *item == "192.0.2.1").count();
     assert!((120..180).contains(&first), "{first} of 200 at a weight of 3 to 1");
 }
 
@@ -152,7 +153,7 @@ fn dns_fails_open_when_the_only_target_is_dead() {
 #[test]
 fn a_primary_that_is_no_alias_needs_a_health_check() {
     let mut world = world();
-    let primary = set("f.maip.example.com", "192.0.2.1").with("SetIdentifier", "one").with("Failover", "PRIMARY");
+    let primary = set("f.shop.example.com", "192.0.2.1").with("SetIdentifier", "one").with("Failover", "PRIMARY");
     let refused = change(&mut world, 0, vec![("CREATE", primary)]).expect_err("Route 53 refuses it");
     assert!(refused.message.contains("must have an associated health check"), "{}", refused.message);
 }

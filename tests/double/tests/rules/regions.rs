@@ -1,10 +1,10 @@
 use mesh_double::wire::request::Service;
 use mesh_double::world::RegionState;
 
-use crate::asking::{EAST, START_MS, WEST, WITNESS, world};
+use crate::helpers::{EAST, START_MS, WEST, WITNESS, world};
 
 #[test]
-fn a_partition_leaves_a_region_to_those_inside() {
+fn a_partitioned_region_is_reachable_only_from_inside() {
     let mut world = world();
     world.set_region(EAST, RegionState::Partitioned);
     assert!(world.reaches(Some(EAST), EAST));
@@ -35,9 +35,9 @@ fn an_unknown_region_or_setting_is_refused() {
 }
 
 #[test]
-fn a_cut_parts_two_regions_and_no_third() {
+fn a_cut_link_separates_only_its_two_regions() {
     let mut world = world();
-    let pair = |one: &str, other: &str| (one.to_owned(), other.to_owned());
+    let pair = |first: &str, other: &str| (first.to_owned(), other.to_owned());
     world.set_links(&[pair(WEST, EAST)]).expect("known regions");
     assert!(!world.reaches(Some(EAST), WEST) && !world.reaches(Some(WEST), EAST));
     for (from, to) in [(Some(EAST), WITNESS), (Some(WITNESS), WEST), (Some(EAST), EAST), (None, EAST)] {
@@ -51,15 +51,19 @@ fn a_cut_parts_two_regions_and_no_third() {
 
 #[test]
 fn the_control_plane_of_route_53_recovers_elsewhere_only_where_that_was_switched_on_and_goes_back() {
-    for (recovery_ms, after_ms, home) in
+    for (recovery_ms, after_ms, control_plane) in
         [(None, 90_000, EAST), (Some(5_000), 4_999, EAST), (Some(5_000), 5_000, "us-west-2")]
     {
         let mut world = world();
         world.settings.route53_recovery_ms = recovery_ms;
         world.set_region(EAST, RegionState::Down);
         world.advance(START_MS + after_ms);
-        assert_eq!(world.home_of(Service::Route53, EAST), home, "{recovery_ms:?} after {after_ms} ms");
+        assert_eq!(
+            world.control_plane_of(Service::Route53, EAST),
+            control_plane,
+            "{recovery_ms:?} after {after_ms} ms"
+        );
         world.set_region(EAST, RegionState::Up);
-        assert_eq!(world.home_of(Service::Route53, EAST), EAST);
+        assert_eq!(world.control_plane_of(Service::Route53, EAST), EAST);
     }
 }

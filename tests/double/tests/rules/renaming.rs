@@ -9,23 +9,23 @@ use mesh_double::wire::request::Service;
 use mesh_double::world::World;
 use serde_json::json;
 
-use crate::asking::{EAST, PRIMARY, REPLICA, START_MS, WEST, ask, code, world};
+use crate::helpers::{EAST, PRIMARY, REPLICA, START_MS, WEST, call_api, code, world};
 
-const NEW: &str = "maip-prod-postgres-new";
-const SOURCE: &str = "arn:aws:rds:us-east-1:123456789012:db:maip-prod-postgres";
+const NEW: &str = "shop-prod-postgres-new";
+const SOURCE: &str = "arn:aws:rds:us-east-1:123456789012:db:shop-prod-postgres";
 
 fn rename(world: &mut World, after_ms: u64, region: &str, id: &str, name: &str) -> Result<Node, ApiError> {
     let input = Node::map()
         .with("DBInstanceIdentifier", id)
         .with("NewDBInstanceIdentifier", name)
         .with("ApplyImmediately", true);
-    ask(world, after_ms, (Service::Rds, region), "ModifyDBInstance", input)
+    call_api(world, after_ms, (Service::Rds, region), "ModifyDBInstance", input)
 }
 
 /// The shipped world with an encrypted primary.
 fn encrypted() -> World {
     let mut file: WorldFile =
-        serde_json::from_str(include_str!("../../worlds/maip.json")).expect("the shipped world is well formed");
+        serde_json::from_str(include_str!("../../worlds/shop.json")).expect("the shipped world is well formed");
     for instance in &mut file.rds {
         let shape = json!({ "kms_key": format!("arn:aws:kms:{}:123456789012:key/1", instance.region) });
         instance.shape = serde_json::from_value(shape).expect("a shape");
@@ -36,11 +36,11 @@ fn encrypted() -> World {
 fn create(world: &mut World, more: &[(&str, &str)]) -> Result<Node, ApiError> {
     let input = Node::map().with("DBInstanceIdentifier", NEW).with("SourceDBInstanceIdentifier", SOURCE);
     let input = more.iter().fold(input, |input, (name, value)| input.with(name, *value));
-    ask(world, 0, (Service::Rds, WEST), "CreateDBInstanceReadReplica", input)
+    call_api(world, 0, (Service::Rds, WEST), "CreateDBInstanceReadReplica", input)
 }
 
 #[test]
-fn a_name_is_free_when_the_rename_is_over_and_no_old_session_meets_its_next_owner() {
+fn a_completed_rename_frees_the_name_and_ends_old_sessions() {
     let mut world = world();
     let key = InstanceKey { region: EAST.to_owned(), id: PRIMARY.to_owned() };
     let session = data::open(&world, &key).expect("it serves");

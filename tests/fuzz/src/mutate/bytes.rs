@@ -2,7 +2,7 @@
 
 use crate::rng::Rng;
 
-pub fn mutate(mut input: Vec<u8>, other: &[u8], words: &[&str], rng: &mut Rng) -> Vec<u8> {
+pub fn mutate(mut input: Vec<u8>, other: &[u8], dictionary: &[&str], rng: &mut Rng) -> Vec<u8> {
     let at = rng.below(input.len() + 1);
     let end = (at + 1 + rng.below(16)).min(input.len());
     match rng.below(10) {
@@ -11,12 +11,12 @@ pub fn mutate(mut input: Vec<u8>, other: &[u8], words: &[&str], rng: &mut Rng) -
         2 => drop(input.drain(at.min(end)..end)),
         3 => input.truncate(at),
         4 => {
-            let again = input[at.min(end)..end].to_vec();
-            input.splice(at.min(end)..at.min(end), again);
+            let copy = input[at.min(end)..end].to_vec();
+            input.splice(at.min(end)..at.min(end), copy);
         }
         5 => number(&mut input, at, rng),
         6 => {
-            let word = rng.pick(words).copied().unwrap_or("\0");
+            let word = rng.pick(dictionary).copied().unwrap_or("\0");
             input.splice(at..at, word.bytes());
         }
         7 => splice(&mut input, at, other, rng),
@@ -26,9 +26,9 @@ pub fn mutate(mut input: Vec<u8>, other: &[u8], words: &[&str], rng: &mut Rng) -
             input.splice(at..at, std::iter::repeat_n(byte, length));
         }
         _ => {
-            let places = (rng.below(input.len()), rng.below(input.len()));
+            let positions = (rng.below(input.len()), rng.below(input.len()));
             if !input.is_empty() {
-                input.swap(places.0, places.1);
+                input.swap(positions.0, positions.1);
             }
         }
     }
@@ -63,8 +63,8 @@ fn number(input: &mut [u8], at: usize, rng: &mut Rng) {
     let width = 1 << rng.below(4);
     let bytes = if rng.one_in(2) { number.to_le_bytes() } else { number.to_be_bytes() };
     let from = if rng.one_in(2) { 0 } else { 8 - width };
-    for (place, byte) in input.iter_mut().skip(at).zip(&bytes[from..from + width]) {
-        *place = *byte;
+    for (slot, byte) in input.iter_mut().skip(at).zip(&bytes[from..from + width]) {
+        *slot = *byte;
     }
 }
 

@@ -21,12 +21,12 @@ enum Value {
     Bytes(Vec<u8>),
 }
 
-pub fn mutate(input: &[u8], other: &[u8], words: &[&str], rng: &mut Rng) -> Vec<u8> {
-    at_depth(input, other, words, rng, 0)
+pub fn mutate(input: &[u8], other: &[u8], dictionary: &[&str], rng: &mut Rng) -> Vec<u8> {
+    at_depth(input, other, dictionary, rng, 0)
 }
 
 /// Messages, each with its length before it.
-pub fn mutate_list(input: &[u8], other: &[u8], words: &[&str], rng: &mut Rng) -> Vec<u8> {
+pub fn mutate_list(input: &[u8], other: &[u8], dictionary: &[&str], rng: &mut Rng) -> Vec<u8> {
     let (mut list, others) = (split(input), split(other));
     let (at, to) = (rng.below(list.len()), rng.below(list.len()));
     match rng.below(8) {
@@ -38,14 +38,14 @@ pub fn mutate_list(input: &[u8], other: &[u8], words: &[&str], rng: &mut Rng) ->
         _ if list.is_empty() => list.push(other.to_vec()),
         _ => {
             let donor = rng.pick(&others).cloned().unwrap_or_default();
-            list[at] = mutate(&list[at], &donor, words, rng);
+            list[at] = mutate(&list[at], &donor, dictionary, rng);
         }
     }
     list.iter().flat_map(|message| delimited(message)).collect()
 }
 
-fn at_depth(input: &[u8], other: &[u8], words: &[&str], rng: &mut Rng, depth: usize) -> Vec<u8> {
-    let Some(mut fields) = read(input) else { return super::bytes::mutate(input.to_vec(), other, words, rng) };
+fn at_depth(input: &[u8], other: &[u8], dictionary: &[&str], rng: &mut Rng, depth: usize) -> Vec<u8> {
+    let Some(mut fields) = read(input) else { return super::bytes::mutate(input.to_vec(), other, dictionary, rng) };
     let donors = read(other).unwrap_or_default();
     let (at, to) = (rng.below(fields.len()), rng.below(fields.len()));
     match rng.below(10) {
@@ -58,18 +58,18 @@ fn at_depth(input: &[u8], other: &[u8], words: &[&str], rng: &mut Rng, depth: us
         _ => {
             let donor = rng.pick(&donors).cloned();
             if let Some(field) = fields.get_mut(at) {
-                field.value = changed(&field.value, donor.map(|donor| donor.value), words, rng, depth);
+                field.value = changed(&field.value, donor.map(|donor| donor.value), dictionary, rng, depth);
             }
         }
     }
     write(&fields)
 }
 
-fn changed(value: &Value, donor: Option<Value>, words: &[&str], rng: &mut Rng, depth: usize) -> Value {
+fn changed(value: &Value, donor: Option<Value>, dictionary: &[&str], rng: &mut Rng, depth: usize) -> Value {
     match value {
         Value::Varint(_) => Value::Varint(rng.number()),
-        Value::Fixed64(_) => Value::Fixed64(rng.draw().to_le_bytes()),
-        Value::Fixed32(_) => Value::Fixed32(rng.draw().to_le_bytes()[..4].try_into().unwrap_or_default()),
+        Value::Fixed64(_) => Value::Fixed64(rng.next_u64().to_le_bytes()),
+        Value::Fixed32(_) => Value::Fixed32(rng.next_u64().to_le_bytes()[..4].try_into().unwrap_or_default()),
         Value::Bytes(bytes) => {
             let other = match &donor {
                 Some(Value::Bytes(other)) => other.as_slice(),
@@ -79,11 +79,11 @@ fn changed(value: &Value, donor: Option<Value>, words: &[&str], rng: &mut Rng, d
             let nested = depth < DEPTH_MAX && read(bytes).is_some_and(|fields| !fields.is_empty());
             let is_text = std::str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|c| !c.is_control()));
             Value::Bytes(match rng.below(4) {
-                _ if nested && (!is_text || rng.one_in(4)) => at_depth(bytes, other, words, rng, depth + 1),
+                _ if nested && (!is_text || rng.one_in(4)) => at_depth(bytes, other, dictionary, rng, depth + 1),
                 0 => Vec::new(),
-                1 => rng.pick(words).map(|word| word.as_bytes().to_vec()).unwrap_or_default(),
+                1 => rng.pick(dictionary).map(|word| word.as_bytes().to_vec()).unwrap_or_default(),
                 2 => bytes.repeat(1 << rng.below(10)),
-                _ => super::text::mutate(bytes.clone(), other, words, rng),
+                _ => super::text::mutate(bytes.clone(), other, dictionary, rng),
             })
         }
     }

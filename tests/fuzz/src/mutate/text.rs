@@ -4,18 +4,18 @@ use crate::rng::Rng;
 
 const ODD: [&str; 12] = ["\u{0}", "\u{feff}", "\u{2028}", "é", "🜁", "\u{202e}", "\"", "'", "\t", "\r\n", "-", "\u{7f}"];
 
-pub fn mutate(input: Vec<u8>, other: &[u8], words: &[&str], rng: &mut Rng) -> Vec<u8> {
+pub fn mutate(input: Vec<u8>, other: &[u8], dictionary: &[&str], rng: &mut Rng) -> Vec<u8> {
     let Ok(text) = String::from_utf8(input.clone()) else {
-        return super::bytes::mutate(input, other, words, rng);
+        return super::bytes::mutate(input, other, dictionary, rng);
     };
     let other = String::from_utf8_lossy(other);
     match rng.below(7) {
-        0 => insert(text, rng.pick(words).copied().unwrap_or("0"), rng),
+        0 => insert(text, rng.pick(dictionary).copied().unwrap_or("0"), rng),
         1 => insert(text, rng.pick(&ODD).copied().unwrap_or("0"), rng),
         2 => numbers(&text, rng),
         3 | 4 => lines(&text, &other, rng),
-        5 => replace_word(&text, rng.pick(words).copied().unwrap_or("0"), rng),
-        _ => return super::bytes::mutate(text.into_bytes(), other.as_bytes(), words, rng),
+        5 => replace_word(&text, rng.pick(dictionary).copied().unwrap_or("0"), rng),
+        _ => return super::bytes::mutate(text.into_bytes(), other.as_bytes(), dictionary, rng),
     }
     .into_bytes()
 }

@@ -4,8 +4,8 @@ use std::fs;
 use std::sync::LazyLock;
 
 use mesh_agent::journal::frame::{self, Frame};
-use mesh_agent::journal::{Book, Event, Journal, Record, record};
-use mesh_agent::prober::watched::Watched;
+use mesh_agent::journal::{Journal, JournalEvent, JournalRecord, JournalState, record};
+use mesh_agent::prober::spec::WatchedService;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 use mesh_proto::v1;
@@ -14,22 +14,24 @@ use prost::Message;
 use super::{domain, values};
 use crate::edits::{self, damage as damaged};
 use crate::scratch;
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
 const MAGIC: &[u8] = b"meshjnl2";
 
 pub fn target() -> Target {
-    let reads = "records of the agent's journal, and the book that they add up to";
-    Target::new("journal", reads, Shape::Messages, seeds, check).inputs(10_000).words(domain::WORDS)
+    let description = "records of the agent's journal, and the book that they add up to";
+    Target::new("journal", description, InputFormat::Messages, seeds, check)
+        .inputs(10_000)
+        .dictionary(domain::DICTIONARY)
 }
 
 pub fn damage() -> Target {
-    let reads = "a damaged journal of an agent, opened";
-    Target::new("journal-damage", reads, Shape::Edits, edits::seeds, damage_check).inputs(5_000)
+    let description = "a damaged journal of an agent, opened";
+    Target::new("journal-damage", description, InputFormat::Edits, edits::seeds, check_corruption).inputs(5_000)
 }
 
 pub fn watchlist() -> Target {
-    let reads = "services that an agent is told to watch, and the questions they make it ask";
+    let description = "services that an agent is told to watch, and the questions they make it ask";
     let seeds = || {
         let manifests = super::mesh::EXAMPLES.iter().map(|(name, yaml)| mesh_manifest::parse(yaml, name));
         let manifests = manifests.map(|parsed| parsed.expect("an example is a manifest")).chain([values::manifest()]);
@@ -40,7 +42,9 @@ pub fn watchlist() -> Target {
         };
         manifests.map(|manifest| watched(manifest).encode_to_vec()).collect()
     };
-    Target::new("watchlist", reads, Shape::Message, seeds, watch).words(domain::WORDS).inputs(6_000)
+    Target::new("watchlist", description, InputFormat::Message, seeds, watch)
+        .dictionary(domain::DICTIONARY)
+        .inputs(6_000)
 }
 
 fn golden() -> Vec<Vec<u8>> {
@@ -59,36 +63,37 @@ fn seeds() -> Vec<Vec<u8>> {
 }
 
 fn check(input: &[u8]) -> bool {
-    let (mut rest, mut book, mut accepted) = (input, Book::default(), false);
+    let (mut rest, mut state, mut accepted) = (input, JournalState::default(), false);
     while let Some(bytes) = super::apply::next(&mut rest) {
         let Ok(record) = record::decode(&bytes) else { continue };
         let written = record::encode(&record);
         assert_eq!(record::decode(&written), Ok(record.clone()), "what was accepted is another once it was stored");
         let framed = frame::encode(&written).expect("a record fits in a frame");
-        assert_eq!(frame::decode(&framed), Frame::Whole { body: &written, rest: b"" });
-        book.apply(record);
+        assert_eq!(frame::decode(&framed), Frame::Complete { body: &written, rest: b"" });
+        state.apply(record);
         accepted = true;
     }
-    let mut compacted = Book::default();
-    book.records(Timestamp::default()).into_iter().for_each(|record| compacted.apply(record));
-    assert_eq!(compacted, book, "a journal says something else once it was compacted");
+    let mut compacted = JournalState::default();
+    state.records(Timestamp::default()).into_iter().for_each(|record| compacted.apply(record));
+    assert_eq!(compacted, state, "a journal says something else once it was compacted");
     accepted
 }
 
 /// The records of a journal, and its file.
-static GOOD: LazyLock<(Vec<Vec<u8>>, Vec<u8>)> = LazyLock::new(|| {
+static VALID: LazyLock<(Vec<Vec<u8>>, Vec<u8>)> = LazyLock::new(|| {
     let dir = scratch::dir();
     let mut journal = Journal::open(dir.path(), Timestamp::default()).expect("a new journal opens");
     let records = golden().into_iter().filter_map(|bytes| record::decode(&bytes).ok());
-    let records: Vec<Record> = records.filter(|record| !matches!(record.event, Event::Named(_))).collect();
+    let records: Vec<JournalRecord> =
+        records.filter(|record| !matches!(record.event, JournalEvent::Identity(_))).collect();
     records.iter().for_each(|record| journal.append(record.clone()).expect("it can be written"));
     let file = fs::read(dir.path().join("journal")).expect("it was written");
     (records.iter().map(record::encode).collect(), file)
 });
 
-fn damage_check(input: &[u8]) -> bool {
-    let (records, good) = &*GOOD;
-    let (file, in_place) = damaged(good, input);
+fn check_corruption(input: &[u8]) -> bool {
+    let (records, valid) = &*VALID;
+    let (file, in_place) = damaged(valid, input);
     let dir = scratch::dir();
     fs::write(dir.path().join("journal"), &file).expect("the journal can be written");
     let Ok(journal) = Journal::open(dir.path(), Timestamp::default()) else { return false };
@@ -97,9 +102,9 @@ fn damage_check(input: &[u8]) -> bool {
     if in_place {
         assert!(records.starts_with(&kept), "what stayed in its place is read in another order");
     }
-    let mut book = Book::default();
-    kept.iter().filter_map(|body| record::decode(body).ok()).for_each(|record| book.apply(record));
-    assert_eq!(*journal.book(), book, "the book holds something else than the records");
+    let mut state = JournalState::default();
+    kept.iter().filter_map(|body| record::decode(body).ok()).for_each(|record| state.apply(record));
+    assert_eq!(*journal.state(), state, "the book holds something else than the records");
     true
 }
 
@@ -107,22 +112,23 @@ fn damage_check(input: &[u8]) -> bool {
 fn bodies(file: &[u8]) -> Vec<Vec<u8>> {
     let mut rest = file.strip_prefix(MAGIC).expect("a journal that was opened begins as one");
     let mut bodies = Vec::new();
-    while let Frame::Whole { body, rest: behind } = frame::decode(rest) {
-        if !record::decode(body).is_ok_and(|record| matches!(record.event, Event::Named(_))) {
+    while let Frame::Complete { body, rest: remainder } = frame::decode(rest) {
+        if !record::decode(body).is_ok_and(|record| matches!(record.event, JournalEvent::Identity(_))) {
             bodies.push(body.to_vec());
         }
-        rest = behind;
+        rest = remainder;
     }
     bodies
 }
 
 fn watch(input: &[u8]) -> bool {
-    let Some(watched) = v1::WatchedService::decode(input).ok().and_then(|wire| Watched::try_from(wire).ok()) else {
+    let Some(watched) = v1::WatchedService::decode(input).ok().and_then(|wire| WatchedService::try_from(wire).ok())
+    else {
         return false;
     };
-    for here in ["us-east-1", "us-west-2", "elsewhere"] {
-        let questions = watched.questions(&values::id::<RegionId>(here));
-        assert!(questions.iter().all(|(_, question)| !question.interval.is_zero()), "asked without a pause");
+    for region in ["us-east-1", "us-west-2", "elsewhere"] {
+        let probes = watched.probe_specs(&values::id::<RegionId>(region));
+        assert!(probes.iter().all(|(_, probe)| !probe.interval.is_zero()), "asked without a pause");
     }
     true
 }

@@ -8,29 +8,29 @@ use mesh_proto::verify_chain;
 use meshctl::commands::audit::verify_file;
 use prost::Message;
 
-use super::history::PAST;
+use super::history::FIXTURE;
 use crate::edits::{self, damage as damaged};
 use crate::scratch;
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
 pub fn target() -> Target {
-    let reads = "exported audit files, as `meshctl admin audit verify` reads them";
-    let target = Target::new("audit", reads, Shape::Messages, || vec![GOOD.0.clone()], check);
+    let description = "exported audit files, as `meshctl admin audit verify` reads them";
+    let target = Target::new("audit", description, InputFormat::Messages, || vec![VALID.0.clone()], check);
     target.inputs(8_000).bytes_max(256 * 1024)
 }
 
 pub fn damage() -> Target {
-    let reads = "a damaged export, verified against its head";
-    Target::new("audit-damage", reads, Shape::Edits, edits::seeds, damage_check)
+    let description = "a damaged export, verified against its head";
+    Target::new("audit-damage", description, InputFormat::Edits, edits::seeds, check_corruption)
         .inputs(10_000)
         .allocates(16 * 1024 * 1024, 0)
 }
 
 /// The file, its records, and the head.
-static GOOD: LazyLock<(Vec<u8>, Vec<AuditRecord>, Hash32)> = LazyLock::new(|| {
-    let records: Vec<AuditRecord> = PAST.entries.iter().map(|entry| entry.audit.clone()).collect();
+static VALID: LazyLock<(Vec<u8>, Vec<AuditRecord>, Hash32)> = LazyLock::new(|| {
+    let records: Vec<AuditRecord> = FIXTURE.entries.iter().map(|entry| entry.audit.clone()).collect();
     let file = records.iter().flat_map(Message::encode_length_delimited_to_vec).collect();
-    (file, records, PAST.machine.summary.audit.hash)
+    (file, records, FIXTURE.machine.summary.audit.hash)
 });
 
 fn check(input: &[u8]) -> bool {
@@ -45,21 +45,21 @@ fn check(input: &[u8]) -> bool {
     chain.broken.is_none()
 }
 
-fn damage_check(input: &[u8]) -> bool {
-    let (good, whole, head) = &*GOOD;
-    let (file, _) = damaged(good, input);
+fn check_corruption(input: &[u8]) -> bool {
+    let (valid, original, head) = &*VALID;
+    let (file, _) = damaged(valid, input);
     let chain = scratch::with_file(&file, |path| verify_file(path, Some(*head))).expect("the file is there");
     if chain.broken.is_none() {
-        let (found, whole) = (facts(records(&file)), facts(whole.clone()));
-        let from = whole.len().saturating_sub(found.len());
+        let (actual, original) = (without_text(records(&file)), without_text(original.clone()));
+        let from = original.len().saturating_sub(actual.len());
         // An export may begin later, and `verify` says so; what it holds is what was exported.
-        assert!(found == whole[from..], "damage was not found");
+        assert!(actual == original[from..], "damage was not found");
     }
     chain.broken.is_none()
 }
 
 /// The chain covers what was decided, and not the sentence about it: versions word it differently.
-fn facts(mut records: Vec<AuditRecord>) -> Vec<AuditRecord> {
+fn without_text(mut records: Vec<AuditRecord>) -> Vec<AuditRecord> {
     records.iter_mut().for_each(|record| record.text.clear());
     records
 }

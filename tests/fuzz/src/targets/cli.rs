@@ -10,47 +10,55 @@ use prost::Message;
 
 use super::values;
 use crate::scratch;
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
-const WORDS_MAX: usize = 32;
+const ARGS_MAX: usize = 32;
 
 pub fn arguments() -> Target {
-    let reads = "command lines of meshctl, one word a line: names, hashes, durations, paths";
-    let target = Target::new("arguments", reads, Shape::Text, || LINES.iter().map(|line| words(line)).collect(), check);
-    target.words(WORDS).inputs(1_000).bytes_max(2 * 1024).allocates(64 * 1024 * 1024, 1024)
+    let description = "command lines of meshctl, one word a line: names, hashes, durations, paths";
+    let target = Target::new(
+        "arguments",
+        description,
+        InputFormat::Text,
+        || LINES.iter().map(|line| args(line)).collect(),
+        check,
+    );
+    target.dictionary(DICTIONARY).inputs(1_000).bytes_max(2 * 1024).allocates(64 * 1024 * 1024, 1024)
 }
 
 pub fn plan_file() -> Target {
-    let reads = "plans kept in a file for `failover --plan`";
+    let description = "plans kept in a file for `failover --plan`";
     let seeds = || values::plans().iter().map(|plan| v1::Plan::from(plan).encode_to_vec()).collect();
-    Target::new("plan-file", reads, Shape::Message, seeds, plan_check).words(super::domain::WORDS).inputs(4_000)
+    Target::new("plan-file", description, InputFormat::Message, seeds, plan_check)
+        .dictionary(super::domain::DICTIONARY)
+        .inputs(4_000)
 }
 
 const LINES: &[&str] = &[
     "status --stale --json",
-    "failover --to us-west-2 --from us-east-1 --service maip --yes --no-wait",
+    "failover --to us-west-2 --from us-east-1 --service shop --yes --no-wait",
     "failover --to us-west-2 --save-plan plan.bin",
-    "freeze maip --for 90m --reason x",
-    "run approve maip-g7 --key ann.key --minutes 15 --skip step-1",
+    "freeze shop --for 90m --reason x",
+    "run approve shop-g7 --key ann.key --minutes 15 --skip step-1",
     "admin audit verify audit.bin --head 0000000000000000000000000000000000000000000000000000000000000000",
     "run list --limit 20 --timeout 600",
-    "why maip --to us-west-2",
+    "why shop --to us-west-2",
     "admin cluster members",
     "admin pki init",
     "admin key generate ann-1",
 ];
 
-const WORDS: &[&str] =
-    &["--for", "1d", "99999999999999999999h", "2é", "--json", "--", "-", "--to", "maip", "0h", "--profile"];
+const DICTIONARY: &[&str] =
+    &["--for", "1d", "99999999999999999999h", "2é", "--json", "--", "-", "--to", "shop", "0h", "--profile"];
 
-fn words(line: &str) -> Vec<u8> {
+fn args(line: &str) -> Vec<u8> {
     line.replace(' ', "\n").into_bytes()
 }
 
 fn check(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(input);
-    let words = std::iter::once("meshctl").chain(text.lines().take(WORDS_MAX));
-    match Cli::try_parse_from(words) {
+    let args = std::iter::once("meshctl").chain(text.lines().take(ARGS_MAX));
+    match Cli::try_parse_from(args) {
         Ok(_) => true,
         Err(error) => {
             assert!(!error.to_string().is_empty(), "a refusal says why");
@@ -64,7 +72,7 @@ fn plan_check(input: &[u8]) -> bool {
     let loaded = scratch::with_file(input, |path| plan_file::load(path, Some(&to), &[]));
     let Ok(plans) = loaded else { return false };
     let [planned] = plans.planned.as_slice() else { panic!("a file holds one plan") };
-    let again = Plan::try_from(v1::Plan::from(&planned.plan)).expect("what was read can be sent");
-    assert_eq!(plan_hash(&again), planned.hash, "what is started has the hash that was signed");
+    let round_tripped = Plan::try_from(v1::Plan::from(&planned.plan)).expect("what was read can be sent");
+    assert_eq!(plan_hash(&round_tripped), planned.hash, "what is started has the hash that was signed");
     true
 }

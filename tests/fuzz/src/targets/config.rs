@@ -7,14 +7,14 @@ use mesh_coordinator::config::Config;
 use meshctl::{profile, signing};
 
 use crate::scratch;
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
 type Check = fn(&Path) -> bool;
 
 pub fn target() -> Target {
-    let reads = "TOML of the programs: configurations, profiles, keys, approvals";
-    let target = Target::new("config", reads, Shape::ChosenText, seeds, check);
-    target.words(WORDS).inputs(20_000).bytes_max(4 * 1024)
+    let description = "TOML of the programs: configurations, profiles, keys, approvals";
+    let target = Target::new("config", description, InputFormat::ChosenText, seeds, check);
+    target.dictionary(DICTIONARY).inputs(20_000).bytes_max(4 * 1024)
 }
 
 /// The choice is a place in this list: add at the end.
@@ -33,7 +33,7 @@ fn coordinator(path: &Path) -> bool {
             assert!(config.node_id > 0);
             true
         }
-        Err(error) => names_the_place(path, &error.to_string()),
+        Err(error) => check_error_location(path, &error.to_string()),
     }
 }
 
@@ -44,12 +44,12 @@ fn agent(path: &Path) -> bool {
             config.providers();
             true
         }
-        Err(error) => names_the_place(path, &error.to_string()),
+        Err(error) => check_error_location(path, &error.to_string()),
     }
 }
 
 /// `FILE:LINE:COLUMN: reason`.
-fn names_the_place(path: &Path, error: &str) -> bool {
+fn check_error_location(path: &Path, error: &str) -> bool {
     let rest = error.strip_prefix(&path.display().to_string()).expect("an error names the file");
     let numbers = rest.trim_start_matches(':').split(':').take(2);
     assert!(numbers.into_iter().all(|number| number.parse::<u32>().is_ok_and(|number| number > 0)), "{error}");
@@ -81,7 +81,7 @@ fn private_key(path: &Path) -> bool {
     signing::Signer::load(path).is_ok()
 }
 
-const WORDS: &[&str] = &[
+const DICTIONARY: &[&str] = &[
     "=",
     "[",
     "]",

@@ -5,41 +5,44 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::Path;
 
-use mesh_core::alerts::Item;
-use mesh_core::controller::evaluation::JudgementRecord;
-use mesh_core::diagnostics::{Answer, Question};
+use mesh_core::alerts::AlertCondition;
+use mesh_core::controller::evaluation::EvaluationRecord;
+use mesh_core::diagnostics::{DiagnosticRequest, DiagnosticResponse};
 use mesh_core::health::signal::Signal;
-use mesh_core::lease::{AskList, Proof};
+use mesh_core::lease::{FenceProof, LeasePeers};
 use mesh_core::manifest::{Fence, Manifest};
 use mesh_core::model::ids::{AgentId, Hash32, IntentSeq, KeyId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::{CallResult, Job};
 use mesh_core::plan::{Action, Plan, PredictedLoss};
-use mesh_core::state::audit::AuditNote;
-use mesh_core::state::run::{Approval, MeasuredLoss, Outcome, Run, RunState, Work};
+use mesh_core::state::audit::AuditSummary;
+use mesh_core::state::run::{Approval, MeasuredLoss, Outcome, Run, RunState, StepExecution};
 use mesh_core::state::{AgentRecord, Command, EnrolledKey, Freeze, Reply, Service};
 use mesh_proto::audit::{ChainHead, next_record};
 use mesh_proto::{DecodeError, log_command, plan_hash, v1};
 use prost::Message;
 
 use super::values;
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
 type Check = fn(&[u8]) -> bool;
 
 pub fn target() -> Target {
-    let reads = "messages as values of the core: plans, runs, manifests, signals, jobs, outcomes, surveys, entities";
-    Target::new("domain", reads, Shape::ChosenMessage, seeds, check).inputs(20_000).words(WORDS)
+    let description =
+        "messages as values of the core: plans, runs, manifests, signals, jobs, outcomes, surveys, entities";
+    Target::new("domain", description, InputFormat::ChosenMessage, seeds, check).inputs(20_000).dictionary(DICTIONARY)
 }
 
 pub fn command() -> Target {
     let seeds = || values::commands().iter().map(|(_, command)| encoded(command)).collect();
-    let reads = "one command of the replicated log, as it is committed and audited";
-    Target::new("command", reads, Shape::Message, seeds, command_check).inputs(15_000).words(WORDS)
+    let description = "one command of the replicated log, as it is committed and audited";
+    Target::new("command", description, InputFormat::Message, seeds, command_check)
+        .inputs(15_000)
+        .dictionary(DICTIONARY)
 }
 
-pub const WORDS: &[&str] =
-    &["us-east-1", "us-west-2", "maip", "maip-g7", "step-0", "ada-1", "use1-a", "mon-fri 08:00-18:00", "lag(db) < 5s"];
+pub const DICTIONARY: &[&str] =
+    &["us-east-1", "us-west-2", "shop", "shop-g7", "step-0", "ada-1", "use1-a", "mon-fri 08:00-18:00", "lag(db) < 5s"];
 
 fn check(input: &[u8]) -> bool {
     let Some((choice, bytes)) = input.split_first() else { return false };
@@ -60,16 +63,16 @@ const VALUES: &[Check] = &[
     value::<v1::KeyEntity, EnrolledKey>,
     value::<v1::Approval, Approval>,
     value::<v1::CommandReply, Reply>,
-    value::<v1::Judgement, JudgementRecord>,
+    value::<v1::FailoverEvaluation, EvaluationRecord>,
     value::<v1::Freeze, Freeze>,
-    value::<v1::AttentionItem, Item>,
-    value::<v1::SurveyQuestion, Question>,
-    value::<v1::SurveyAnswer, Answer>,
+    value::<v1::AlertCondition, AlertCondition>,
+    value::<v1::DiagnosticsQuery, DiagnosticRequest>,
+    value::<v1::DiagnosticsResult, DiagnosticResponse>,
     value::<v1::Fence, Fence>,
-    value::<v1::Proof, Proof>,
-    value::<v1::AskList, AskList>,
+    value::<v1::FenceProof, FenceProof>,
+    value::<v1::LeasePeers, LeasePeers>,
     value::<v1::RunState, RunState>,
-    value::<v1::Work, Work>,
+    value::<v1::StepExecution, StepExecution>,
     value::<v1::PredictedLoss, PredictedLoss>,
     value::<v1::MeasuredLoss, MeasuredLoss>,
     named,
@@ -83,10 +86,11 @@ where
 {
     let Some(value) = W::decode(bytes).ok().and_then(|wire| C::try_from(wire).ok()) else { return false };
     let written = W::from(&value).encode_to_vec();
-    let again = C::try_from(W::decode(written.as_slice()).expect("what was written is parsed"));
-    let again = again.unwrap_or_else(|error| panic!("what was accepted once is refused once it was stored: {error}"));
-    assert_eq!(again, value, "what was accepted is another once it was stored");
-    assert_eq!(W::from(&again).encode_to_vec(), written, "equal values have equal bytes");
+    let round_tripped = C::try_from(W::decode(written.as_slice()).expect("what was written is parsed"));
+    let round_tripped =
+        round_tripped.unwrap_or_else(|error| panic!("what was accepted once is refused once it was stored: {error}"));
+    assert_eq!(round_tripped, value, "what was accepted is another once it was stored");
+    assert_eq!(W::from(&round_tripped).encode_to_vec(), written, "equal values have equal bytes");
     true
 }
 
@@ -112,8 +116,8 @@ fn call_ended(bytes: &[u8]) -> bool {
     let Some(result) = v1::CallEnded::decode(bytes).ok().and_then(|wire| CallResult::try_from(wire).ok()) else {
         return false;
     };
-    let again = mesh_proto::call_ended(&values::id("maip"), IntentSeq(1), &result);
-    assert_eq!(CallResult::try_from(again), Ok(result));
+    let round_tripped = mesh_proto::call_ended(&values::id("shop"), IntentSeq(1), &result);
+    assert_eq!(CallResult::try_from(round_tripped), Ok(result));
     true
 }
 
@@ -123,7 +127,7 @@ fn command_check(bytes: &[u8]) -> bool {
     let written = log_command(at, &command).encode_to_vec();
     assert_eq!(read(&written), Some((at, command.clone())), "what was accepted is another once it was stored");
     // As it is audited: under its own hash, whatever it is.
-    let note = AuditNote {
+    let note = AuditSummary {
         actor: String::new(),
         kind: "fuzz".into(),
         service: None,
@@ -158,14 +162,14 @@ fn seeds() -> Vec<Vec<u8>> {
     seeds.extend(all::<_, v1::KeyEntity>(9, &[values::key()]));
     seeds.extend(all::<_, v1::Approval>(10, &[values::approval()]));
     seeds.extend(all::<_, v1::CommandReply>(11, &values::replies()));
-    seeds.extend(all::<_, v1::Judgement>(12, &[values::judgement()]));
+    seeds.extend(all::<_, v1::FailoverEvaluation>(12, &[values::judgement()]));
     seeds.extend(all::<_, v1::Freeze>(13, &[values::freeze()]));
-    seeds.extend(all::<_, v1::AttentionItem>(14, &values::items()));
-    seeds.extend(all::<_, v1::SurveyQuestion>(15, &values::survey_questions()));
-    seeds.extend(all::<_, v1::SurveyAnswer>(16, &values::survey_answers()));
-    seeds.extend(all::<_, v1::Proof>(18, &values::proofs()));
+    seeds.extend(all::<_, v1::AlertCondition>(14, &values::items()));
+    seeds.extend(all::<_, v1::DiagnosticsQuery>(15, &values::diagnostics_requests()));
+    seeds.extend(all::<_, v1::DiagnosticsResult>(16, &values::diagnostics_responses()));
+    seeds.extend(all::<_, v1::FenceProof>(18, &values::proofs()));
     seeds.extend(all::<_, v1::RunState>(20, &values::run_states()));
-    seeds.extend(all::<_, v1::Work>(21, &values::works()));
+    seeds.extend(all::<_, v1::StepExecution>(21, &values::works()));
     seeds.extend(all::<_, v1::PredictedLoss>(22, &values::losses()));
     seeds.extend(all::<_, v1::MeasuredLoss>(23, &values::measured_losses()));
     seeds

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use mesh_coordinator::store::history::segment;
-use mesh_coordinator::store::history::{Entry, Point};
-use mesh_coordinator::store::machine::{self, Changes, Machine};
+use mesh_coordinator::store::history::{ChainPoint, HistoryEntry};
+use mesh_coordinator::store::machine::{self, AppliedState, Changes};
 use mesh_coordinator::store::snapshot::{KEPT, Snapshots};
 use mesh_proto::v1::raft_entry::Payload;
 use mesh_proto::{log_command, v1};
@@ -17,16 +17,16 @@ use crate::scratch;
 
 const CHECKSUM_BYTES: usize = 32;
 
-pub struct Past {
-    pub machine: Machine,
-    pub entries: Vec<Entry>,
+pub struct Fixture {
+    pub machine: AppliedState,
+    pub entries: Vec<HistoryEntry>,
 }
 
 /// Of the smallest example, so that a file of it is short.
-pub static PAST: LazyLock<Past> = LazyLock::new(|| past(&HISTORIES[2]));
+pub static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| build_fixture(&HISTORIES[2]));
 
-fn past(commands: &[(mesh_core::model::time::Timestamp, mesh_core::state::Command)]) -> Past {
-    let mut machine = Machine::default();
+fn build_fixture(commands: &[(mesh_core::model::time::Timestamp, mesh_core::state::Command)]) -> Fixture {
+    let mut machine = AppliedState::default();
     let mut changes = Changes::default();
     let membership = v1::RaftMembership {
         configs: vec![v1::RaftVoters { ids: vec![1] }],
@@ -34,35 +34,41 @@ fn past(commands: &[(mesh_core::model::time::Timestamp, mesh_core::state::Comman
     };
     let commands = commands.iter().map(|(at, command)| Payload::Command(log_command(*at, command).encode_to_vec()));
     for (payload, index) in std::iter::once(Payload::Membership(membership)).chain(commands).zip(0..) {
-        let place = v1::RaftLogId { leader_id: Some(v1::RaftLeaderId { term: 1, node: 1 }), index };
-        let entry = v1::RaftEntry { log_id: Some(place), payload: Some(payload) };
+        let log_id = v1::RaftLogId { leader_id: Some(v1::RaftLeaderId { term: 1, node: 1 }), index };
+        let entry = v1::RaftEntry { log_id: Some(log_id), payload: Some(payload) };
         machine.apply(entry, &mut changes).expect("a history that was made can be applied");
     }
     let retired = |index: u64| changes.retired.iter().filter(move |(at, _)| *at == index).map(|(_, run)| run.clone());
     let entries = changes.audit.iter();
     let entries =
-        entries.map(|audit| Entry { audit: audit.clone(), retired: retired(audit.index).collect() }).collect();
-    Past { machine, entries }
+        entries.map(|audit| HistoryEntry { audit: audit.clone(), retired: retired(audit.index).collect() }).collect();
+    Fixture { machine, entries }
 }
 
 /// Of a snapshot of all that, or of a backup where `mesh` is its name.
 pub fn snapshot(mesh: Option<&str>) -> Vec<u8> {
-    let past = &*PAST;
+    let fixture = &*FIXTURE;
     let dir = scratch::dir();
     let snapshots = Snapshots::open(dir.path(), KEPT).expect("a directory opens");
-    let mut header = machine::header(&past.machine.summary, Point::default(), 0);
+    let mut header = machine::header(&fixture.machine.summary, ChainPoint::default(), 0);
     if let Some(mesh) = mesh {
-        (header.base, header.mesh, header.made_at) = (None, mesh.to_owned(), 1_700_000_000_000);
+        (header.base, header.mesh, header.created_at) = (None, mesh.to_owned(), 1_700_000_000_000);
     }
-    let history = past.entries.iter().cloned().map(Ok);
-    let part = snapshots.write_part(&past.machine.fleet, &past.machine.summary, header, Point::default(), history);
+    let history = fixture.entries.iter().cloned().map(Ok);
+    let part = snapshots.write_part(
+        &fixture.machine.cluster,
+        &fixture.machine.summary,
+        header,
+        ChainPoint::default(),
+        history,
+    );
     fs::read(part.expect("it can be written").path()).expect("it was written")
 }
 
 pub fn sealed_segment() -> Vec<u8> {
     let dir = scratch::dir();
     let path = dir.path().join("0000000000.seg");
-    segment::write(&path, Point::default(), &PAST.entries).expect("it can be written");
+    segment::write(&path, ChainPoint::default(), &FIXTURE.entries).expect("it can be written");
     fs::read(path).expect("it was written")
 }
 

@@ -9,12 +9,12 @@ use mesh_proto::v1;
 use prost::Message;
 
 use super::mesh::EXAMPLES;
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
 pub fn target() -> Target {
-    let reads = "manifests, as people write them: YAML, keys, values, and rules about several keys";
-    let target = Target::new("manifest", reads, Shape::Text, seeds, check);
-    target.words(WORDS).inputs(4_000).bytes_max(32 * 1024).allocates(4 * 1024 * 1024, 2048)
+    let description = "manifests, as people write them: YAML, keys, values, and rules about several keys";
+    let target = Target::new("manifest", description, InputFormat::Text, seeds, check);
+    target.dictionary(DICTIONARY).inputs(4_000).bytes_max(32 * 1024).allocates(4 * 1024 * 1024, 2048)
 }
 
 fn seeds() -> Vec<Vec<u8>> {
@@ -34,23 +34,26 @@ fn check(input: &[u8]) -> bool {
         Ok(manifest) => {
             let bytes = v1::Manifest::from(&manifest).encode_to_vec();
             let wire = v1::Manifest::decode(bytes.as_slice()).expect("what was written is parsed");
-            let again = Manifest::try_from(wire);
-            let again = again.unwrap_or_else(|error| panic!("a manifest that is valid cannot be sent: {error}"));
-            assert_eq!(again, manifest, "a manifest arrives as another");
+            let round_tripped = Manifest::try_from(wire);
+            let round_tripped =
+                round_tripped.unwrap_or_else(|error| panic!("a manifest that is valid cannot be sent: {error}"));
+            assert_eq!(round_tripped, manifest, "a manifest arrives as another");
             assert!(mesh_core::planner::validation::check(&manifest).is_empty(), "it breaks a rule of the core");
             true
         }
         Err(diagnostics) => {
             let lines = yaml.chars().filter(|c| c.is_control() || c.is_whitespace()).count() + 2;
             assert!(!diagnostics.is_empty(), "a refusal says why");
-            let places = |found: &mesh_manifest::Diagnostic| found.line > 0 && found.column > 0 && found.line <= lines;
-            assert!(diagnostics.iter().all(places), "a refusal names a place that is in the file: {diagnostics:?}");
+            let is_in_file = |diagnostic: &mesh_manifest::Diagnostic| {
+                diagnostic.line > 0 && diagnostic.column > 0 && diagnostic.line <= lines
+            };
+            assert!(diagnostics.iter().all(is_in_file), "a refusal names a place that is in the file: {diagnostics:?}");
             false
         }
     }
 }
 
-const WORDS: &[&str] = &[
+const DICTIONARY: &[&str] = &[
     "us-east-1",
     "us-west-2",
     "primary",

@@ -8,46 +8,52 @@ use mesh_proto::v1::raft_message::Message as Said;
 use prost::Message;
 
 use super::values;
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
 pub fn target() -> Target {
-    let reads = "calls of the Raft group, as openraft gets them";
-    Target::new("raft", reads, Shape::Message, seeds, check).inputs(60_000)
+    let description = "calls of the Raft group, as openraft gets them";
+    Target::new("raft", description, InputFormat::Message, seeds, check).inputs(60_000)
 }
 
 pub fn requests() -> Target {
-    let reads = "what the handlers make of plans, outcomes and changes of membership";
-    Target::new("request", reads, Shape::ChosenMessage, request_seeds, request)
-        .words(super::domain::WORDS)
+    let description = "what the handlers make of plans, outcomes and changes of membership";
+    Target::new("request", description, InputFormat::ChosenMessage, request_seeds, request)
+        .dictionary(super::domain::DICTIONARY)
         .inputs(30_000)
 }
 
 fn check(input: &[u8]) -> bool {
     let Some(message) = v1::RaftMessage::decode(input).ok().and_then(|message| message.message) else { return false };
     match message {
-        Said::Append(request) => same(request, convert::append_from, convert::append_to),
-        Said::AppendResponse(response) => same(response, convert::appended_from, convert::appended_to),
-        Said::Vote(request) => same(request, convert::vote_request_from, |asked| convert::vote_request_to(&asked)),
-        Said::VoteResponse(response) => {
-            same(response, convert::vote_response_from, |said| convert::vote_response_to(&said))
+        Said::Append(request) => round_trip(request, convert::decode_append_request, convert::encode_append_request),
+        Said::AppendResponse(response) => {
+            round_trip(response, convert::decode_append_response, convert::encode_append_response)
         }
-        Said::TransferLeader(request) => same(request, convert::transfer_from, |asked| convert::transfer_to(&asked)),
+        Said::Vote(request) => {
+            round_trip(request, convert::decode_vote_request, |decoded| convert::encode_vote_request(&decoded))
+        }
+        Said::VoteResponse(response) => {
+            round_trip(response, convert::decode_vote_response, |reply| convert::encode_vote_response(&reply))
+        }
+        Said::TransferLeader(request) => {
+            round_trip(request, convert::decode_transfer, |decoded| convert::encode_transfer(&decoded))
+        }
         _ => false,
     }
 }
 
-fn same<W: Message + Default + Clone, C, E>(wire: W, from: fn(W) -> Result<C, E>, to: fn(C) -> W) -> bool {
+fn round_trip<W: Message + Default + Clone, C, E>(wire: W, from: fn(W) -> Result<C, E>, to: fn(C) -> W) -> bool {
     let Ok(value) = from(wire) else { return false };
     let written = to(value);
     let bytes = written.encode_to_vec();
-    let again = from(written).ok().map(|value| to(value).encode_to_vec());
-    assert_eq!(again, Some(bytes), "what was understood is said otherwise");
+    let round_tripped = from(written).ok().map(|value| to(value).encode_to_vec());
+    assert_eq!(round_tripped, Some(bytes), "what was understood is said otherwise");
     true
 }
 
 fn seeds() -> Vec<Vec<u8>> {
     let leader_id = Some(v1::RaftLeaderId { term: 3, node: 2 });
-    let place = |index| v1::RaftLogId { leader_id, index };
+    let log_id = |index| v1::RaftLogId { leader_id, index };
     let vote = v1::RaftVote { leader_id, committed: true };
     let membership = v1::RaftMembership {
         configs: vec![v1::RaftVoters { ids: vec![1, 2] }, v1::RaftVoters { ids: vec![2] }],
@@ -56,30 +62,30 @@ fn seeds() -> Vec<Vec<u8>> {
     use v1::raft_entry::Payload;
     let payloads = [Payload::Blank(true), Payload::Command(vec![1, 2, 3]), Payload::Membership(membership)];
     let entries = payloads.into_iter().zip(7..);
-    let entries = entries.map(|(payload, index)| v1::RaftEntry { log_id: Some(place(index)), payload: Some(payload) });
+    let entries = entries.map(|(payload, index)| v1::RaftEntry { log_id: Some(log_id(index)), payload: Some(payload) });
     let append = v1::RaftAppendRequest {
         vote: Some(vote),
-        prev_log_id: Some(place(6)),
+        prev_log_id: Some(log_id(6)),
         entries: entries.collect(),
-        leader_commit: Some(place(5)),
+        leader_commit: Some(log_id(5)),
         now: 1_800_000_000_000,
     };
     use v1::raft_append_response::Result as Appended;
     let appended = [
         Appended::Success(true),
-        Appended::PartialSuccess(place(4)),
+        Appended::PartialSuccess(log_id(4)),
         Appended::PartialNone(true),
         Appended::Conflict(true),
         Appended::HigherVote(vote),
     ];
-    let mut said = vec![
+    let mut messages = vec![
         Said::Append(append),
-        Said::Vote(v1::RaftVoteRequest { vote: Some(vote), last_log_id: Some(place(9)), leadership_transfer: true }),
+        Said::Vote(v1::RaftVoteRequest { vote: Some(vote), last_log_id: Some(log_id(9)), leadership_transfer: true }),
         Said::VoteResponse(v1::RaftVoteResponse { vote: Some(vote), granted: true, last_log_id: None }),
-        Said::TransferLeader(v1::RaftTransferLeader { from_leader: Some(vote), to: 2, last_log_id: Some(place(4)) }),
+        Said::TransferLeader(v1::RaftTransferLeader { from_leader: Some(vote), to: 2, last_log_id: Some(log_id(4)) }),
     ];
-    said.extend(appended.map(|result| Said::AppendResponse(v1::RaftAppendResponse { result: Some(result) })));
-    said.into_iter().map(|said| convert::message(said).encode_to_vec()).collect()
+    messages.extend(appended.map(|result| Said::AppendResponse(v1::RaftAppendResponse { result: Some(result) })));
+    messages.into_iter().map(|message| convert::message(message).encode_to_vec()).collect()
 }
 
 fn request(input: &[u8]) -> bool {
@@ -108,8 +114,8 @@ fn request_seeds() -> Vec<Vec<u8>> {
         changes.iter().map(|change| [&[0], change.encode_to_vec().as_slice()].concat()).collect();
     for outcome in values::outcomes() {
         let report = v1::OutcomeReport {
-            service: "maip".into(),
-            run: "maip-g7".into(),
+            service: "shop".into(),
+            run: "shop-g7".into(),
             step: "step-1".into(),
             direction: 1,
             intent: 4,

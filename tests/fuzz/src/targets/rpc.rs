@@ -4,13 +4,13 @@
 use mesh_proto::v1;
 use prost::Message;
 
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
 type Check = fn(&[u8]) -> bool;
 
 pub fn target() -> Target {
-    let reads = "every mesh.v1 message of a call, a stream or a file, as anybody with a connection can send it";
-    Target::new("rpc", reads, Shape::ChosenMessage, seeds, check).inputs(60_000)
+    let description = "every mesh.v1 message of a call, a stream or a file, as anybody with a connection can send it";
+    Target::new("rpc", description, InputFormat::ChosenMessage, seeds, check).inputs(60_000)
 }
 
 fn check(input: &[u8]) -> bool {
@@ -25,8 +25,8 @@ const MESSAGES: &[Check] = &[
     round_trip::<v1::PromiseRequest>,
     round_trip::<v1::PromiseReply>,
     round_trip::<v1::RaftMessage>,
-    round_trip::<v1::StandingRequest>,
-    round_trip::<v1::StandingResponse>,
+    round_trip::<v1::NodeStatusRequest>,
+    round_trip::<v1::NodeStatusResponse>,
     round_trip::<v1::SegmentRequest>,
     round_trip::<v1::SegmentChunk>,
     round_trip::<v1::SnapshotChunk>,
@@ -40,11 +40,11 @@ const MESSAGES: &[Check] = &[
     round_trip::<v1::MakePlanResponse>,
     round_trip::<v1::CheckPlanRequest>,
     round_trip::<v1::CheckPlanResponse>,
-    round_trip::<v1::SurveyRequest>,
-    round_trip::<v1::SurveyResponse>,
+    round_trip::<v1::DiagnoseRequest>,
+    round_trip::<v1::DiagnoseResponse>,
     round_trip::<v1::ApplyManifestRequest>,
     round_trip::<v1::ApplyManifestResponse>,
-    round_trip::<v1::SetArmedRequest>,
+    round_trip::<v1::SetEnabledRequest>,
     round_trip::<v1::StartRunRequest>,
     round_trip::<v1::StartRunResponse>,
     round_trip::<v1::ControlRunRequest>,
@@ -83,8 +83,8 @@ const MESSAGES: &[Check] = &[
     round_trip::<v1::CommandReply>,
     round_trip::<v1::RemoveServiceRequest>,
     round_trip::<v1::RetireAgentRequest>,
-    round_trip::<v1::TestNoticesRequest>,
-    round_trip::<v1::AcknowledgeNoticesRequest>,
+    round_trip::<v1::TestNotificationsRequest>,
+    round_trip::<v1::AcknowledgeNotificationsRequest>,
     round_trip::<v1::MakeWebLinkResponse>,
     round_trip::<v1::EraseAuditRequest>,
 ];
@@ -93,26 +93,26 @@ fn round_trip<M: Message + Default + PartialEq>(bytes: &[u8]) -> bool {
     let Ok(message) = M::decode(bytes) else { return false };
     let written = message.encode_to_vec();
     assert_eq!(written.len(), message.encoded_len(), "the length is told wrongly");
-    let again = M::decode(written.as_slice()).expect("what was written is parsed");
+    let round_tripped = M::decode(written.as_slice()).expect("what was written is parsed");
     // A float that is not a number differs from itself; its bytes do not.
-    assert_eq!(again.encode_to_vec(), written, "what was parsed is not what was written");
+    assert_eq!(round_tripped.encode_to_vec(), written, "what was parsed is not what was written");
     true
 }
 
 /// The golden bytes of the disk formats, under every choice that reads them, and an empty message for each.
 fn seeds() -> Vec<Vec<u8>> {
-    let place = |check: Check| MESSAGES.iter().position(|known| std::ptr::fn_addr_eq(*known, check));
+    let position = |check: Check| MESSAGES.iter().position(|candidate| std::ptr::fn_addr_eq(*candidate, check));
     let golden = super::domain::golden_files();
-    let of = |check: Check, begins: &str| -> Vec<Vec<u8>> {
-        let Some(choice) = place(check).and_then(|place| u8::try_from(place).ok()) else { return Vec::new() };
-        let files = golden.iter().filter(|(name, _)| name.starts_with(begins));
+    let seeds_for = |check: Check, prefix: &str| -> Vec<Vec<u8>> {
+        let Some(choice) = position(check).and_then(|position| u8::try_from(position).ok()) else { return Vec::new() };
+        let files = golden.iter().filter(|(name, _)| name.starts_with(prefix));
         files.map(|(_, bytes)| [&[choice], bytes.as_slice()].concat()).collect()
     };
     let mut seeds: Vec<Vec<u8>> = (0..MESSAGES.len()).filter_map(|n| u8::try_from(n).ok().map(|n| vec![n])).collect();
-    seeds.extend(of(round_trip::<v1::LogCommand>, "command-"));
-    seeds.extend(of(round_trip::<v1::SnapshotRecord>, "snapshot-"));
-    seeds.extend(of(round_trip::<v1::SnapshotHeader>, "snapshot-header"));
-    seeds.extend(of(round_trip::<v1::JournalRecord>, "journal-"));
-    seeds.extend(of(round_trip::<v1::AuditRecord>, "audit-"));
+    seeds.extend(seeds_for(round_trip::<v1::LogCommand>, "command-"));
+    seeds.extend(seeds_for(round_trip::<v1::SnapshotRecord>, "snapshot-"));
+    seeds.extend(seeds_for(round_trip::<v1::SnapshotHeader>, "snapshot-header"));
+    seeds.extend(seeds_for(round_trip::<v1::JournalRecord>, "journal-"));
+    seeds.extend(seeds_for(round_trip::<v1::AuditRecord>, "audit-"));
     seeds
 }

@@ -4,38 +4,38 @@
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_core::manifest::Decimal;
 use mesh_core::manifest::safety::Predicate;
 use mesh_core::manifest::window::Window;
 use mesh_core::model::ids::{AgentId, Hash32, KeyId, RegionId, RunId, ServiceId, StepId, Token};
 use mesh_core::model::time::Timestamp;
 
-use crate::target::{Shape, Target};
+use crate::target::{InputFormat, Target};
 
 type Check = fn(&str) -> bool;
 
 pub fn target() -> Target {
-    let reads = "names, tokens, hashes, safety rules, windows, decimals, SPIFFE identities";
-    let target = Target::new("text", reads, Shape::ChosenText, seeds, check);
-    target.words(WORDS).inputs(100_000).bytes_max(512)
+    let description = "names, tokens, hashes, safety rules, windows, decimals, SPIFFE identities";
+    let target = Target::new("text", description, InputFormat::ChosenText, seeds, check);
+    target.dictionary(DICTIONARY).inputs(100_000).bytes_max(512)
 }
 
 /// The choice is a place in this list: add at the end.
 const KINDS: &[Check] = &[
-    shown::<ServiceId>,
-    shown::<RegionId>,
-    shown::<AgentId>,
-    shown::<RunId>,
-    shown::<StepId>,
-    shown::<KeyId>,
-    shown::<Token>,
-    shown::<Hash32>,
-    shown::<Role>,
-    shown::<Identity>,
-    shown::<Predicate>,
+    round_trip::<ServiceId>,
+    round_trip::<RegionId>,
+    round_trip::<AgentId>,
+    round_trip::<RunId>,
+    round_trip::<StepId>,
+    round_trip::<KeyId>,
+    round_trip::<Token>,
+    round_trip::<Hash32>,
+    round_trip::<AccessRole>,
+    round_trip::<Identity>,
+    round_trip::<Predicate>,
     window,
-    shown::<Decimal>,
+    round_trip::<Decimal>,
 ];
 
 fn check(input: &[u8]) -> bool {
@@ -43,14 +43,14 @@ fn check(input: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_ok_and(KINDS[usize::from(*choice) % KINDS.len()])
 }
 
-fn shown<T: FromStr + Display + PartialEq + Debug>(text: &str) -> bool
+fn round_trip<T: FromStr + Display + PartialEq + Debug>(text: &str) -> bool
 where
     T::Err: Display,
 {
     match text.parse::<T>() {
         Ok(value) => {
-            let again = value.to_string().parse::<T>();
-            assert_eq!(again.ok().as_ref(), Some(&value), "{value} does not read back");
+            let round_tripped = value.to_string().parse::<T>();
+            assert_eq!(round_tripped.ok().as_ref(), Some(&value), "{value} does not read back");
             true
         }
         Err(error) => {
@@ -68,16 +68,16 @@ fn window(text: &str) -> bool {
             assert!(opening > now && window.contains(opening), "it is open when it opens");
         }
     }
-    shown::<Window>(text)
+    round_trip::<Window>(text)
 }
 
 fn seeds() -> Vec<Vec<u8>> {
     let hash = "0123456789abcdef".repeat(4);
     let texts = [
-        (0, "maip"),
+        (0, "shop"),
         (1, "us-east-1"),
         (2, "use1-a"),
-        (3, "maip-g7"),
+        (3, "shop-g7"),
         (4, "rds-promote.db_1"),
         (5, "ada-1"),
         (6, "7.21"),
@@ -97,7 +97,7 @@ fn seeds() -> Vec<Vec<u8>> {
     texts.iter().map(|(choice, text)| [&[*choice], text.as_bytes()].concat()).collect()
 }
 
-const WORDS: &[&str] = &[
+const DICTIONARY: &[&str] = &[
     "-",
     ".",
     "_",

@@ -9,13 +9,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{NEVER, Unsuited, Window};
+use super::{NEVER, UnsupportedHistory, Window};
+use crate::checker::CheckResult;
 use crate::line::{Op, Outcome};
 use crate::operation::Operation;
-use crate::verdict::Verdict;
 
 /// Ways to say whose values stood in versions that nobody saw.
-const WAYS_MAX: usize = 10_000;
+const COMBINATIONS_MAX: usize = 10_000;
 
 /// A value that somebody wanted to store.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ struct Proposal {
 
 /// A version as it was met.
 #[derive(Clone, Debug, Default)]
-struct Met {
+struct ObservedVersion {
     value: Option<u64>,
     windows: Vec<Window>,
 }
@@ -40,44 +40,44 @@ struct Refusal {
 }
 
 #[derive(Debug, Default)]
-struct Facts {
+struct Constraints {
     proposals: BTreeMap<u64, Proposal>,
-    met: BTreeMap<u64, Met>,
+    observed: BTreeMap<u64, ObservedVersion>,
     refusals: Vec<Refusal>,
 }
 
-pub fn check(operations: &[Operation]) -> Result<Verdict, Unsuited> {
-    let mut facts = Facts { proposals: proposals(operations)?, ..Facts::default() };
+pub fn check(operations: &[Operation]) -> Result<CheckResult, UnsupportedHistory> {
+    let mut constraints = Constraints { proposals: proposals(operations)?, ..Constraints::default() };
     for operation in operations {
-        if let Err(why) = facts.note(operation) {
-            return Ok(Verdict::Not(why));
+        if let Err(reason) = constraints.record(operation) {
+            return Ok(CheckResult::Violation(reason));
         }
     }
-    let stored = match facts.stored() {
+    let stored = match constraints.stored() {
         Ok(stored) => stored,
-        Err(why) => return Ok(Verdict::Not(why)),
+        Err(reason) => return Ok(CheckResult::Violation(reason)),
     };
-    let ways = stored.iter().try_fold(1_usize, |ways, values| ways.checked_mul(values.len()));
-    if ways.is_none_or(|ways| ways > WAYS_MAX) {
-        return Err(Unsuited::TooManyWays);
+    let combinations = stored.iter().try_fold(1_usize, |combinations, values| combinations.checked_mul(values.len()));
+    if combinations.is_none_or(|combinations| combinations > COMBINATIONS_MAX) {
+        return Err(UnsupportedHistory::TooManyCombinations);
     }
-    let mut why = String::new();
-    for way in 0..ways.unwrap_or_default() {
-        match facts.place(&pick(&stored, way)) {
-            Ok(()) => return Ok(Verdict::Linearizable),
-            Err(conflict) => why = conflict,
+    let mut reason = String::new();
+    for combination in 0..combinations.unwrap_or_default() {
+        match constraints.solve(&pick(&stored, combination)) {
+            Ok(()) => return Ok(CheckResult::Linearizable),
+            Err(conflict) => reason = conflict,
         }
     }
-    Ok(Verdict::Not(why))
+    Ok(CheckResult::Violation(reason))
 }
 
-fn proposals(operations: &[Operation]) -> Result<BTreeMap<u64, Proposal>, Unsuited> {
+fn proposals(operations: &[Operation]) -> Result<BTreeMap<u64, Proposal>, UnsupportedHistory> {
     let mut proposals: BTreeMap<u64, Proposal> = BTreeMap::new();
     for operation in operations {
         let Op::Apply { expected, value } = operation.op else { continue };
         let proposal = proposals.entry(value).or_insert(Proposal { expected, from: None });
         if proposal.expected != expected {
-            return Err(Unsuited::NotUnique(value));
+            return Err(UnsupportedHistory::NotUnique(value));
         }
         if operation.outcome() != Some(Outcome::Refused) {
             let from = Window::of(operation).from;
@@ -88,21 +88,21 @@ fn proposals(operations: &[Operation]) -> Result<BTreeMap<u64, Proposal>, Unsuit
 }
 
 /// One of the values of each version, nothing at first.
-fn pick(stored: &[Vec<u64>], mut way: usize) -> Vec<Option<u64>> {
+fn pick(stored: &[Vec<u64>], mut combination: usize) -> Vec<Option<u64>> {
     let picked = stored.iter().map(|values| {
-        let at = way.checked_rem(values.len())?;
-        way /= values.len();
+        let at = combination.checked_rem(values.len())?;
+        combination /= values.len();
         values.get(at).copied()
     });
     std::iter::once(None).chain(picked).collect()
 }
 
-impl Facts {
-    fn note(&mut self, operation: &Operation) -> Result<(), String> {
+impl Constraints {
+    fn record(&mut self, operation: &Operation) -> Result<(), String> {
         let window = Window::of(operation);
         match (operation.op, operation.outcome()) {
-            (Op::Read, Some(Outcome::Found { version, value })) => self.meet(version, value, window),
-            (Op::Apply { value, .. }, Some(Outcome::Applied { version })) => self.meet(version, Some(value), window),
+            (Op::Read, Some(Outcome::Found { version, value })) => self.observe(version, value, window),
+            (Op::Apply { value, .. }, Some(Outcome::Applied { version })) => self.observe(version, Some(value), window),
             (Op::Apply { expected, value }, Some(Outcome::Refused)) => {
                 self.refusals.push(Refusal { expected, value, window });
                 Ok(())
@@ -111,7 +111,7 @@ impl Facts {
         }
     }
 
-    fn meet(&mut self, version: u64, value: Option<u64>, window: Window) -> Result<(), String> {
+    fn observe(&mut self, version: u64, value: Option<u64>, window: Window) -> Result<(), String> {
         if let Some(value) = value {
             let stored = self.proposals.get(&value).filter(|proposal| proposal.from.is_some());
             if stored.and_then(|proposal| proposal.expected.checked_add(1)) != Some(version) {
@@ -123,29 +123,30 @@ impl Facts {
         } else if version != 0 {
             return Err(format!("by line {} version {version} has no value", window.to));
         }
-        let met = self.met.entry(version).or_insert_with(|| Met { value, windows: Vec::new() });
-        if met.value != value {
+        let observed = self.observed.entry(version).or_insert_with(|| ObservedVersion { value, windows: Vec::new() });
+        if observed.value != value {
             return Err(format!(
                 "by line {} version {version} has value {value:?}, and had {:?}",
-                window.to, met.value
+                window.to, observed.value
             ));
         }
-        met.windows.push(window);
+        observed.windows.push(window);
         Ok(())
     }
 
     /// For each version from 1 on whose values it can have had. Up to the last that was met there is one; further ones are
     /// there if somebody may have stored them.
     fn stored(&self) -> Result<Vec<Vec<u64>>, String> {
-        let top = self.met.keys().next_back().copied().unwrap_or_default();
+        let top = self.observed.keys().next_back().copied().unwrap_or_default();
         let mut stored = Vec::new();
         for version in 1.. {
-            let unseen = || {
+            let unobserved = || {
                 let next =
                     |proposal: &Proposal| proposal.from.is_some() && proposal.expected.checked_add(1) == Some(version);
                 self.proposals.iter().filter(|(_, proposal)| next(proposal)).map(|(value, _)| *value).collect()
             };
-            let values: Vec<u64> = self.met.get(&version).map_or_else(unseen, |met| met.value.into_iter().collect());
+            let values: Vec<u64> =
+                self.observed.get(&version).map_or_else(unobserved, |observed| observed.value.into_iter().collect());
             match values.is_empty() {
                 true if version <= top => return Err(format!("nobody can have stored version {version}")),
                 true => break,
@@ -156,13 +157,13 @@ impl Facts {
     }
 
     /// Finds when each version can have begun, if its values are these.
-    fn place(&self, values: &[Option<u64>]) -> Result<(), String> {
-        let mut begins = self.earliest(values);
+    fn solve(&self, values: &[Option<u64>]) -> Result<(), String> {
+        let mut starts = self.earliest(values);
         loop {
-            settle(&mut begins);
-            let Some(late) = self.refusals.iter().find(|refusal| !refusal.holds(&begins, values)) else { break };
+            make_monotonic(&mut starts);
+            let Some(late) = self.refusals.iter().find(|refusal| !refusal.is_justified(&starts, values)) else { break };
             // Version 0 was always there, nobody raises it.
-            match index(late.expected).filter(|expected| *expected > 0).and_then(|expected| begins.get_mut(expected)) {
+            match index(late.expected).filter(|expected| *expected > 0).and_then(|expected| starts.get_mut(expected)) {
                 Some(begin) => *begin = late.window.from,
                 None => {
                     return Err(format!(
@@ -172,9 +173,12 @@ impl Facts {
                 }
             }
         }
-        let met = self.met.iter().filter_map(|(version, met)| Some((version, met, *begins.get(index(*version)?)?)));
-        for (version, met, begin) in met {
-            if let Some(early) = met.windows.iter().find(|window| window.to < begin) {
+        let observed = self
+            .observed
+            .iter()
+            .filter_map(|(version, observed)| Some((version, observed, *starts.get(index(*version)?)?)));
+        for (version, observed, begin) in observed {
+            if let Some(early) = observed.windows.iter().find(|window| window.to < begin) {
                 return Err(format!(
                     "version {version} was met by line {}, and cannot have begun before line {begin}",
                     early.to
@@ -187,21 +191,21 @@ impl Facts {
     fn earliest(&self, values: &[Option<u64>]) -> Vec<usize> {
         let first_sent =
             |value: &Option<u64>| value.and_then(|value| self.proposals.get(&value)?.from).unwrap_or_default();
-        let mut begins: Vec<usize> = values.iter().map(first_sent).collect();
-        for (version, met) in &self.met {
-            let next = index(*version).and_then(|version| begins.get_mut(version + 1));
-            if let (Some(next), Some(last)) = (next, met.windows.iter().map(|window| window.from).max()) {
+        let mut starts: Vec<usize> = values.iter().map(first_sent).collect();
+        for (version, observed) in &self.observed {
+            let next = index(*version).and_then(|version| starts.get_mut(version + 1));
+            if let (Some(next), Some(last)) = (next, observed.windows.iter().map(|window| window.from).max()) {
                 *next = (*next).max(last);
             }
         }
-        begins
+        starts
     }
 }
 
 /// No version begins before the one before it.
-fn settle(begins: &mut [usize]) {
+fn make_monotonic(starts: &mut [usize]) {
     let mut before = 0;
-    for begin in begins {
+    for begin in starts {
         before = before.max(*begin);
         *begin = before;
     }
@@ -214,8 +218,8 @@ fn index(version: u64) -> Option<usize> {
 impl Refusal {
     /// Could it be refused? While the expected version stood it would have been accepted, and, if its value was stored there
     /// after all, as long as that stood, too.
-    fn holds(&self, begins: &[usize], values: &[Option<u64>]) -> bool {
-        let at = |version: Option<usize>| version.and_then(|version| begins.get(version)).copied().unwrap_or(NEVER);
+    fn is_justified(&self, starts: &[usize], values: &[Option<u64>]) -> bool {
+        let at = |version: Option<usize>| version.and_then(|version| starts.get(version)).copied().unwrap_or(NEVER);
         let expected = index(self.expected);
         let next = expected.and_then(|expected| expected.checked_add(1));
         let is_next = next.and_then(|next| *values.get(next)?) == Some(self.value);

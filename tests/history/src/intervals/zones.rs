@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Unsuited, Window};
+use super::{UnsupportedHistory, Window};
+use crate::checker::CheckResult;
 use crate::line::{Op, Outcome};
 use crate::operation::Operation;
-use crate::verdict::Verdict;
 
 #[derive(Clone, Copy, Debug)]
 struct Zone {
@@ -18,14 +18,14 @@ struct Zone {
     last_begin: usize,
 }
 
-pub fn check(operations: &[Operation]) -> Result<Verdict, Unsuited> {
+pub fn check(operations: &[Operation]) -> Result<CheckResult, UnsupportedHistory> {
     // What was there at first was written before everything.
     let mut written = BTreeMap::from([(None, Window { from: 0, to: 0 })]);
     for operation in operations {
         if let Op::Write { value } = operation.op
             && written.insert(Some(value), Window::of(operation)).is_some()
         {
-            return Err(Unsuited::NotUnique(value));
+            return Err(UnsupportedHistory::NotUnique(value));
         }
     }
     let mut reads: BTreeMap<Option<u64>, Vec<Window>> = BTreeMap::new();
@@ -33,7 +33,7 @@ pub fn check(operations: &[Operation]) -> Result<Verdict, Unsuited> {
         match operation.outcome() {
             Some(Outcome::Found { version: 0, value }) => reads.entry(value).or_default().push(Window::of(operation)),
             Some(Outcome::Found { version, .. }) => {
-                return Ok(Verdict::Not(format!("version {version} was read of what has none")));
+                return Ok(CheckResult::Violation(format!("version {version} was read of what has none")));
             }
             _ => {}
         }
@@ -41,11 +41,14 @@ pub fn check(operations: &[Operation]) -> Result<Verdict, Unsuited> {
     let mut zones = Vec::with_capacity(written.len());
     for (value, windows) in &reads {
         let Some(write) = written.get(value) else {
-            return Ok(Verdict::Not(format!("{} was read and never written", shown(*value))));
+            return Ok(CheckResult::Violation(format!("{} was read and never written", describe(*value))));
         };
         if let Some(early) = windows.iter().find(|read| read.to < write.from) {
             let line = early.to;
-            return Ok(Verdict::Not(format!("{} was read by line {line}, before it was written", shown(*value))));
+            return Ok(CheckResult::Violation(format!(
+                "{} was read by line {line}, before it was written",
+                describe(*value)
+            )));
         }
     }
     for (value, write) in &written {
@@ -55,44 +58,44 @@ pub fn check(operations: &[Operation]) -> Result<Verdict, Unsuited> {
         });
         zones.push(zone);
     }
-    Ok(conflict(zones).map_or(Verdict::Linearizable, Verdict::Not))
+    Ok(conflict(zones).map_or(CheckResult::Linearizable, CheckResult::Violation))
 }
 
 /// In order of time: each zone against the one that holds the longest of those before it.
 fn conflict(zones: Vec<Zone>) -> Option<String> {
-    let (mut lasting, moments): (Vec<Zone>, Vec<Zone>) =
+    let (mut forward_zones, backward_zones): (Vec<Zone>, Vec<Zone>) =
         zones.into_iter().partition(|zone| zone.first_end < zone.last_begin);
-    lasting.sort_unstable_by_key(|zone| zone.first_end);
-    for pair in lasting.windows(2) {
-        if let [one, next] = pair
-            && next.first_end < one.last_begin
+    forward_zones.sort_unstable_by_key(|zone| zone.first_end);
+    for pair in forward_zones.windows(2) {
+        if let [previous, next] = pair
+            && next.first_end < previous.last_begin
         {
             return Some(format!(
                 "{} was there until line {} at least, and {} from line {} on",
-                shown(one.value),
-                one.last_begin,
-                shown(next.value),
+                describe(previous.value),
+                previous.last_begin,
+                describe(next.value),
                 next.first_end
             ));
         }
     }
-    for moment in moments {
+    for backward in backward_zones {
         // Those that last do not overlap: the last to begin before the moment's end is the one that may cover it.
-        let before = lasting.partition_point(|zone| zone.first_end < moment.last_begin);
-        let covering = before.checked_sub(1).and_then(|at| lasting.get(at));
-        if let Some(zone) = covering.filter(|zone| moment.first_end < zone.last_begin) {
+        let before = forward_zones.partition_point(|zone| zone.first_end < backward.last_begin);
+        let covering = before.checked_sub(1).and_then(|at| forward_zones.get(at));
+        if let Some(zone) = covering.filter(|zone| backward.first_end < zone.last_begin) {
             return Some(format!(
                 "{} was there between lines {} and {}, while only {} can have been",
-                shown(moment.value),
-                moment.last_begin,
-                moment.first_end,
-                shown(zone.value)
+                describe(backward.value),
+                backward.last_begin,
+                backward.first_end,
+                describe(zone.value)
             ));
         }
     }
     None
 }
 
-fn shown(value: Option<u64>) -> String {
+fn describe(value: Option<u64>) -> String {
     value.map_or_else(|| "nothing".to_owned(), |value| format!("value {value}"))
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::agent::execute::Progress;
+use mesh_core::agent::execute::IntentProgress;
 use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RegionId};
 use mesh_core::plan::job::Job;
 use mesh_core::state::run::Outcome;
@@ -15,10 +15,10 @@ pub const PERMIT_FOR: u64 = 5_000;
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub job: Job,
-    pub progress: Progress,
+    pub progress: IntentProgress,
     pub outcome: Option<Outcome>,
     /// When the first call was sent that may have been applied.
-    pub doubtful_since: Option<u64>,
+    pub unknown_since: Option<u64>,
 }
 
 /// The task of one intent.
@@ -28,7 +28,7 @@ pub struct Work {
     pub last_call: Option<u64>,
     pub due: u64,
     /// A call is out whose answer has not come: it is unknown at this time.
-    pub unanswered: Option<u64>,
+    pub call_deadline: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -40,12 +40,12 @@ pub struct Agent {
     /// It stands still until then, with all that it has in memory.
     pub wakes_at: u64,
     pub connected_at: u64,
-    pub heard: Option<u64>,
+    pub last_contact: Option<u64>,
     pub offered: BTreeSet<IntentSeq>,
-    pub works: BTreeMap<IntentSeq, Work>,
+    pub tasks: BTreeMap<IntentSeq, Work>,
     pub journal: BTreeMap<IntentSeq, Entry>,
     pub settled: BTreeSet<IntentSeq>,
-    pub floor: Generation,
+    pub min_generation: Generation,
 }
 
 impl Agent {
@@ -56,37 +56,37 @@ impl Agent {
             up_at: 0,
             wakes_at: 0,
             connected_at: 0,
-            heard: None,
+            last_contact: None,
             offered: BTreeSet::new(),
-            works: BTreeMap::new(),
+            tasks: BTreeMap::new(),
             journal: BTreeMap::new(),
             settled: BTreeSet::new(),
-            floor: Generation::default(),
+            min_generation: Generation::default(),
         }
     }
 
-    pub fn runs(&self, now: u64) -> bool {
+    pub fn is_running(&self, now: u64) -> bool {
         now >= self.up_at && now >= self.wakes_at
     }
 
     pub fn is_connected(&self, now: u64) -> bool {
-        self.runs(now) && now >= self.connected_at
+        self.is_running(now) && now >= self.connected_at
     }
 
     pub fn crash(&mut self, up_at: u64) {
         self.up_at = up_at;
         self.connected_at = up_at + 100;
-        self.works.clear();
+        self.tasks.clear();
         self.lose_session();
         for (seq, entry) in self.journal.iter().filter(|(_, entry)| entry.outcome.is_none()) {
             let called = entry.progress.calls > 0;
-            let work = Work { started: up_at, last_call: called.then_some(up_at), due: up_at, unanswered: None };
-            self.works.insert(*seq, work);
+            let work = Work { started: up_at, last_call: called.then_some(up_at), due: up_at, call_deadline: None };
+            self.tasks.insert(*seq, work);
         }
     }
 
     pub fn lose_session(&mut self) {
-        self.heard = None;
+        self.last_contact = None;
         self.offered.clear();
     }
 
@@ -96,30 +96,31 @@ impl Agent {
         if self.settled.contains(&seq) || self.journal.contains_key(&seq) {
             return;
         }
-        self.floor = self.floor.max(job.token.generation);
-        self.journal.insert(seq, Entry { job, progress: Progress::default(), outcome: None, doubtful_since: None });
-        self.works.insert(seq, Work { started: now, last_call: None, due: now + 1, unanswered: None });
+        self.min_generation = self.min_generation.max(job.token.generation);
+        self.journal
+            .insert(seq, Entry { job, progress: IntentProgress::default(), outcome: None, unknown_since: None });
+        self.tasks.insert(seq, Work { started: now, last_call: None, due: now + 1, call_deadline: None });
     }
 
     pub fn permits(&self, seq: IntentSeq, now: u64) -> bool {
-        let fresh = self.heard.is_some_and(|at| now.saturating_sub(at) < PERMIT_FOR);
+        let fresh = self.last_contact.is_some_and(|at| now.saturating_sub(at) < PERMIT_FOR);
         let generation = self.journal.get(&seq).map(|entry| entry.job.token.generation);
-        let older_is_out = self.works.iter().any(|(other, work)| {
+        let older_in_flight = self.tasks.iter().any(|(other, work)| {
             let older = self.journal.get(other).is_some_and(|entry| Some(entry.job.token.generation) < generation);
-            work.unanswered.is_some() && older
+            work.call_deadline.is_some() && older
         });
-        fresh && !older_is_out && self.offered.contains(&seq)
+        fresh && !older_in_flight && self.offered.contains(&seq)
     }
 
     pub fn is_stale(&self, job: &Job) -> bool {
         let replaced = |entry: &Entry| entry.job.key == job.key && entry.job.token > job.token;
-        self.floor > job.token.generation || self.journal.values().any(replaced)
+        self.min_generation > job.token.generation || self.journal.values().any(replaced)
     }
 
-    pub fn progress(&self, seq: IntentSeq, now: u64) -> Option<Progress> {
-        let (entry, work) = (self.journal.get(&seq)?, self.works.get(&seq)?);
+    pub fn progress(&self, seq: IntentSeq, now: u64) -> Option<IntentProgress> {
+        let (entry, work) = (self.journal.get(&seq)?, self.tasks.get(&seq)?);
         let since = |at: u64| Duration::from_millis(now.saturating_sub(at));
-        Some(Progress {
+        Some(IntentProgress {
             since_call: work.last_call.map(since).unwrap_or_default(),
             elapsed: since(work.started),
             ..entry.progress.clone()

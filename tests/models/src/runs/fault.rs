@@ -5,7 +5,7 @@ use mesh_core::plan::{Action, Direction, Plan};
 
 /// The moment in the carrying out of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Point {
+pub enum FaultPoint {
     BeforeIntent,
     AfterIntent,
     AfterJournal,
@@ -15,7 +15,7 @@ pub enum Point {
 
 /// Who goes on after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Who {
+pub enum Recovery {
     /// The process that was struck begins again, under the leader of before.
     SameLeader,
     /// A new leader, and the process that was struck begins again.
@@ -26,7 +26,7 @@ pub enum Who {
 
 /// What becomes of the step's first call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Call {
+pub enum CallOutcome {
     Accepted,
     /// Throttled.
     Error,
@@ -38,7 +38,7 @@ pub enum Call {
 
 /// A step in one direction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct FaultSite {
     pub step: StepId,
     pub direction: Direction,
     pub calls: bool,
@@ -46,20 +46,30 @@ pub struct Place {
 
 #[derive(Clone, Debug)]
 pub struct Fault {
-    pub place: Place,
-    pub point: Point,
-    pub who: Who,
-    pub call: Call,
+    pub site: FaultSite,
+    pub point: FaultPoint,
+    pub recovery: Recovery,
+    pub call: CallOutcome,
 }
 
-pub const POINTS: [Point; 5] =
-    [Point::BeforeIntent, Point::AfterIntent, Point::AfterJournal, Point::AfterCall, Point::AfterOutcome];
-pub const WHO: [Who; 3] = [Who::SameLeader, Who::NewLeader, Who::StaleExecutor];
-pub const CALLS: [Call; 5] =
-    [Call::Accepted, Call::Error, Call::TimeoutApplied, Call::TimeoutNotApplied, Call::TimeoutAppliedLate];
+pub const POINTS: [FaultPoint; 5] = [
+    FaultPoint::BeforeIntent,
+    FaultPoint::AfterIntent,
+    FaultPoint::AfterJournal,
+    FaultPoint::AfterCall,
+    FaultPoint::AfterOutcome,
+];
+pub const RECOVERIES: [Recovery; 3] = [Recovery::SameLeader, Recovery::NewLeader, Recovery::StaleExecutor];
+pub const CALL_OUTCOMES: [CallOutcome; 5] = [
+    CallOutcome::Accepted,
+    CallOutcome::Error,
+    CallOutcome::TimeoutApplied,
+    CallOutcome::TimeoutNotApplied,
+    CallOutcome::TimeoutAppliedLate,
+];
 
 /// Everything in the plan that an agent carries out in this direction.
-pub fn places(plan: &Plan, direction: Direction) -> Vec<Place> {
+pub fn sites(plan: &Plan, direction: Direction) -> Vec<FaultSite> {
     let action = |step: &mesh_core::plan::Step| match direction {
         Direction::Forward => Some(step.action.clone()),
         Direction::Undo => step.undo.clone(),
@@ -67,19 +77,19 @@ pub fn places(plan: &Plan, direction: Direction) -> Vec<Place> {
     let agents = plan.steps.iter().filter_map(|step| Some((step, action(step)?)));
     agents
         .filter(|(_, action)| *action != Action::Grant)
-        .map(|(step, action)| Place { step: step.id.clone(), direction, calls: action.mutates() })
+        .map(|(step, action)| FaultSite { step: step.id.clone(), direction, calls: action.mutates() })
         .collect()
 }
 
-impl Place {
+impl FaultSite {
     /// Every fault that can strike here. A step that sends no call has no moment around one.
     pub fn faults(&self) -> Vec<Fault> {
         let mut faults = Vec::new();
         for point in POINTS {
-            let around_call = matches!(point, Point::AfterJournal | Point::AfterCall);
-            for who in WHO.into_iter().filter(|_| self.calls || !around_call) {
-                for call in CALLS.into_iter().filter(|call| self.calls || *call == Call::Accepted) {
-                    faults.push(Fault { place: self.clone(), point, who, call });
+            let around_call = matches!(point, FaultPoint::AfterJournal | FaultPoint::AfterCall);
+            for recovery in RECOVERIES.into_iter().filter(|_| self.calls || !around_call) {
+                for call in CALL_OUTCOMES.into_iter().filter(|call| self.calls || *call == CallOutcome::Accepted) {
+                    faults.push(Fault { site: self.clone(), point, recovery, call });
                 }
             }
         }
@@ -89,20 +99,20 @@ impl Place {
 
 /// A fault of the plan, and whether it has struck.
 #[derive(Clone, Debug)]
-pub struct Armed {
+pub struct InjectedFault {
     pub fault: Fault,
-    pub struck: bool,
+    pub fired: bool,
     /// The step's first call has gone its way.
     pub called: bool,
 }
 
-impl Armed {
+impl InjectedFault {
     pub const fn new(fault: Fault) -> Self {
-        let called = !fault.place.calls;
-        Self { fault, struck: false, called }
+        let called = !fault.site.calls;
+        Self { fault, fired: false, called }
     }
 
     pub fn is_at(&self, step: &StepId, direction: Direction) -> bool {
-        self.fault.place.step == *step && self.fault.place.direction == direction
+        self.fault.site.step == *step && self.fault.site.direction == direction
     }
 }

@@ -3,28 +3,28 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::agent::execute::{self, Next};
+use mesh_core::agent::execute::{self, NextAction};
 use mesh_core::auth::{loss_subject, step_subject};
-use mesh_core::controller::engine::starts::{self, Start};
-use mesh_core::controller::engine::{self, AgentPresence, View};
-use mesh_core::controller::leases::{Ledger, due};
-use mesh_core::health::Verdict;
+use mesh_core::controller::engine::child_runs::{self, ChildRunRequest};
+use mesh_core::controller::engine::{self, AgentPresence, LeaderView};
+use mesh_core::controller::leases::{LeaseTable, due};
+use mesh_core::health::HealthStatus;
 use mesh_core::kinds::dns::DnsStep;
 use mesh_core::kinds::rds::Rds;
-use mesh_core::lease::{Holder, Stamp};
+use mesh_core::lease::{ClockReading, LeaseHolder};
 use mesh_core::model::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, StepId, Token};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::{CallResult, Job};
 use mesh_core::plan::{Action, Direction, Plan, PlanKind, ResourceStep};
-use mesh_core::planner::{self, Evidence};
-use mesh_core::policy::guard::Health;
-use mesh_core::state::evaluation::{Names, Readings};
-use mesh_core::state::run::{Approval, Cause, Outcome, OutcomeResult, Run, RunState};
-use mesh_core::state::{Command, Fleet, Reply, Service};
+use mesh_core::planner::{self, LossEvidence};
+use mesh_core::policy::guard::GuardHealth;
+use mesh_core::state::evaluation::{DnsSyncState, DriftReadings};
+use mesh_core::state::run::{Approval, Outcome, OutcomeResult, Run, RunCause, RunState};
+use mesh_core::state::{ClusterState, Command, Reply, Service};
 
 use super::agent::{Agent, Work};
 use super::cloud::{Cloud, SECOND};
-use super::fault::{Armed, Call, Fault, Point, Who};
+use super::fault::{CallOutcome, Fault, FaultPoint, InjectedFault, Recovery};
 
 /// A model run that needs more turns goes round in a circle.
 const TURNS_MAX: usize = 200_000;
@@ -32,13 +32,13 @@ const BEGIN: u64 = 1_000_000 * SECOND;
 const ELECTION: u64 = 1_500;
 const RESTART: u64 = SECOND;
 /// Longer than an agent's permission and than a leader's patience with it.
-const STANDSTILL: u64 = 30 * SECOND;
+const PAUSE: u64 = 30 * SECOND;
 const SILENCE: Duration = Duration::from_secs(6);
 const CALL_DEADLINE: u64 = 5 * SECOND;
 /// After the standstill, before a call's ten minutes are over.
 const LATE: u64 = 500 * SECOND;
-/// A notice, sent by an agent whose clock is right: its signature lives for five minutes.
-const LATE_NOTICE: u64 = 290 * SECOND;
+/// A notification, sent by an agent whose clock is right: its signature lives for five minutes.
+const LATE_NOTIFICATION: u64 = 290 * SECOND;
 /// In a switchover: from the old writer's last write until its replica has it. Longer than any step needs without a fault.
 const CATCH_UP: u64 = 40 * SECOND;
 const HEARTBEAT: u64 = SECOND;
@@ -67,23 +67,23 @@ struct Arrival {
 #[derive(Clone, Debug)]
 pub struct Mesh {
     pub now: u64,
-    pub fleet: Fleet,
+    pub cluster: ClusterState,
     pub run: RunId,
     pub agents: Vec<Agent>,
     pub cloud: Cloud,
     pub turns: usize,
     /// The turn in which a fault could have struck at a step first.
     pub reached: BTreeMap<StepId, usize>,
-    pub faults: Vec<Armed>,
+    pub faults: Vec<InjectedFault>,
     pub abort: Option<Abort>,
-    led_since: u64,
-    last_heard: BTreeMap<AgentId, u64>,
+    leader_since: u64,
+    last_seen: BTreeMap<AgentId, u64>,
     /// Commands of a leader that stood still, and when it goes on.
     late_commands: Vec<(u64, Command)>,
     arrivals: Vec<Arrival>,
     /// The leader's and the agents' sides of the leases, if the service has any.
-    ledger: Ledger,
-    holders: BTreeMap<AgentId, Holder>,
+    lease_table: LeaseTable,
+    holders: BTreeMap<AgentId, LeaseHolder>,
 }
 
 /// The run of a manifest's failover, just begun: its first region is left for its second.
@@ -91,8 +91,10 @@ pub struct Mesh {
 /// # Panics
 /// When the manifest has no such plan: it is the tests' own.
 pub fn runbook(yaml: &str) -> Mesh {
-    let mut mesh = at_rest(yaml);
-    mesh.start(|service| planner::plan_failover(service, other_region(service), &Evidence::default()).expect("a plan"));
+    let mut mesh = idle_mesh(yaml);
+    mesh.start(|service| {
+        planner::plan_failover(service, other_region(service), &LossEvidence::default()).expect("a plan")
+    });
     mesh
 }
 
@@ -101,7 +103,7 @@ pub fn runbook(yaml: &str) -> Mesh {
 /// # Panics
 /// When the manifest has no such plan.
 pub fn switchover(yaml: &str) -> Mesh {
-    let mut mesh = at_rest(yaml);
+    let mut mesh = idle_mesh(yaml);
     mesh.cloud.catch_up = CATCH_UP;
     mesh.start(|service| planner::plan_switchover(service, other_region(service)).expect("a plan"));
     mesh
@@ -112,15 +114,15 @@ pub fn switchover(yaml: &str) -> Mesh {
 ///
 /// # Panics
 /// When the failover does not end as done.
-pub fn protect(yaml: &str) -> Mesh {
+pub fn reprotect(yaml: &str) -> Mesh {
     let mut mesh = runbook(yaml);
-    mesh.play().expect("it ends");
-    assert_eq!(mesh.the_run().state, RunState::Done, "{:#?}", mesh.the_run().timeline);
+    mesh.simulate().expect("it ends");
+    assert_eq!(mesh.main_run().state, RunState::Done, "{:#?}", mesh.main_run().timeline);
     mesh.cloud.effects.clear();
-    for thing in mesh.cloud.things.values_mut() {
-        thing.values.remove("retention");
+    for resource_state in mesh.cloud.resources.values_mut() {
+        resource_state.values.remove("retention");
     }
-    mesh.start(|service| planner::plan_protect(service, None).expect("a plan"));
+    mesh.start(|service| planner::plan_reprotect(service, None).expect("a plan"));
     mesh
 }
 
@@ -129,7 +131,7 @@ pub fn protect(yaml: &str) -> Mesh {
 /// # Panics
 /// When the manifest has no such plan.
 pub fn migration(yaml: &str) -> Mesh {
-    let mut mesh = at_rest(yaml);
+    let mut mesh = idle_mesh(yaml);
     mesh.start(|service| planner::plan_migration(service, other_region(service)).expect("a plan"));
     mesh
 }
@@ -138,13 +140,13 @@ fn other_region(service: &Service) -> &RegionId {
     service.manifest.regions.keys().find(|region| **region != service.active).expect("a second region")
 }
 
-fn at_rest(yaml: &str) -> Mesh {
+fn idle_mesh(yaml: &str) -> Mesh {
     let manifest = Box::new(mesh_manifest::parse(yaml, "runbook.yaml").expect("the tests' manifest is valid"));
     let service = manifest.service.clone();
     let regions: Vec<RegionId> = manifest.regions.keys().cloned().collect();
     let mut mesh = Mesh {
         now: BEGIN,
-        fleet: Fleet::default(),
+        cluster: ClusterState::default(),
         run: RunId::new("none").expect("a name"),
         agents: Vec::new(),
         cloud: Cloud::default(),
@@ -152,17 +154,17 @@ fn at_rest(yaml: &str) -> Mesh {
         reached: BTreeMap::new(),
         faults: Vec::new(),
         abort: None,
-        led_since: BEGIN,
-        last_heard: BTreeMap::new(),
+        leader_since: BEGIN,
+        last_seen: BTreeMap::new(),
         late_commands: Vec::new(),
         arrivals: Vec::new(),
-        ledger: Ledger::elected(Duration::from_millis(BEGIN)),
+        lease_table: LeaseTable::elected(Duration::from_millis(BEGIN)),
         holders: BTreeMap::new(),
     };
     mesh.apply(&Command::NameMesh { mesh: "model".to_owned() });
     let (source, by) = (yaml.to_owned(), "admin".to_owned());
     mesh.apply(&Command::ApplyManifest { manifest, source, by: by.clone(), expected_version: 0 });
-    mesh.apply(&Command::SetArmed { service: service.clone(), armed: true, writer: None, by });
+    mesh.apply(&Command::SetEnabled { service: service.clone(), enabled: true, writer: None, by });
     for region in &regions {
         for letter in ["a", "b"] {
             let id = AgentId::new(format!("{region}-{letter}")).expect("a name");
@@ -181,19 +183,19 @@ fn at_rest(yaml: &str) -> Mesh {
 
 impl Mesh {
     fn start(&mut self, plan: impl FnOnce(&Service) -> Plan) {
-        match self.ask_for("operator".to_owned(), plan) {
+        match self.request_run("operator".to_owned(), plan) {
             Reply::RunStarted { run, .. } => self.run = run,
             other => panic!("the run does not start: {other:?}"),
         }
     }
 
-    fn ask_for(&mut self, by: String, plan: impl FnOnce(&Service) -> Plan) -> Reply {
-        let service = self.fleet.services.values().next().expect("the manifest's service");
+    fn request_run(&mut self, by: String, plan: impl FnOnce(&Service) -> Plan) -> Reply {
+        let service = self.cluster.services.values().next().expect("the manifest's service");
         let start = Command::StartRun {
             plan: Box::new(plan(service)),
             plan_hash: Hash32([7; 32]),
             by,
-            cause: Cause::Asked,
+            cause: RunCause::Manual,
             loss: None,
             safety: Vec::new(),
             approvals: Vec::new(),
@@ -203,7 +205,7 @@ impl Mesh {
     }
 
     fn adopt_traffic(&mut self, service: &mesh_core::model::ids::ServiceId) {
-        let service = &self.fleet.services[service];
+        let service = &self.cluster.services[service];
         let active = service.active.clone();
         for record in &service.manifest.traffic {
             let (zone_id, name) = (record.zone_id.clone(), record.record.clone());
@@ -213,23 +215,23 @@ impl Mesh {
                 record: name,
                 sets: sets.clone(),
             }));
-            let thing = self.cloud.things.entry(action.resource(&active)).or_default();
-            thing.values.insert("sets", format!("{sets:?}"));
-            thing.token = Some(Token { generation: Generation(0), intent: IntentSeq(1) });
+            let resource_state = self.cloud.resources.entry(action.resource(&active)).or_default();
+            resource_state.values.insert("sets", format!("{sets:?}"));
+            resource_state.token = Some(Token { generation: Generation(0), intent: IntentSeq(1) });
         }
         for resource in &service.manifest.resources {
             if let mesh_core::kinds::ResourceSpec::Rds(Rds { instances, .. }) = &resource.kind {
                 for (region, instance) in instances {
                     let name = format!("rds/{region}/{}", instance.instance);
                     let groups = super::cloud::joined(&instance.security_groups);
-                    self.cloud.things.entry(name).or_default().values.insert("groups", groups);
+                    self.cloud.resources.entry(name).or_default().values.insert("groups", groups);
                 }
             }
         }
     }
 
     pub fn with(&self, faults: impl IntoIterator<Item = Fault>, abort: Option<Abort>) -> Self {
-        let faults = faults.into_iter().map(Armed::new).collect();
+        let faults = faults.into_iter().map(InjectedFault::new).collect();
         Self { faults, abort, ..self.clone() }
     }
 
@@ -238,26 +240,26 @@ impl Mesh {
     ///
     /// # Panics
     /// When consent does not let the run go on.
-    pub fn returned(&self) -> Self {
+    pub fn after_region_returns(&self) -> Self {
         let mut mesh = self.clone();
-        let from = mesh.the_run().plan.from.clone();
+        let from = mesh.main_run().plan.from.clone();
         let lost = |agent: &&mut Agent| agent.region == from;
         mesh.agents.iter_mut().filter(lost).for_each(|agent| agent.crash(NEVER));
-        mesh.play().expect("it waits for people");
+        mesh.simulate().expect("it waits for people");
         for key in PEOPLE {
             let approval = Approval {
                 key: KeyId::new(key).expect("a name"),
-                subject: loss_subject(&mesh.run, &mesh.the_run().plan_hash, &mesh.the_run().loss),
+                subject: loss_subject(&mesh.run, &mesh.main_run().plan_hash, &mesh.main_run().loss),
                 expires_at: Timestamp::from_millis(NEVER),
                 signature: Vec::new(),
                 at: Timestamp::default(),
             };
             mesh.apply(&Command::Approve { run: mesh.run.clone(), approval, by: key.to_owned() });
         }
-        mesh.play().expect("it ends without the lost region");
-        assert_eq!(mesh.the_run().state, RunState::Done, "{:#?}", mesh.the_run().timeline);
-        let closing = mesh.fleet.services.values().find_map(|service| service.closing.get(&from));
-        mesh.run = closing.expect("a run closes the region").run.clone();
+        mesh.simulate().expect("it ends without the lost region");
+        assert_eq!(mesh.main_run().state, RunState::Done, "{:#?}", mesh.main_run().timeline);
+        let fencing = mesh.cluster.services.values().find_map(|service| service.fence_runs.get(&from));
+        mesh.run = fencing.expect("a run closes the region").run.clone();
         mesh.cloud.effects.clear();
         let now = mesh.now;
         mesh.agents.iter_mut().filter(lost).for_each(|agent| (agent.up_at, agent.connected_at) = (now, now));
@@ -268,14 +270,14 @@ impl Mesh {
     ///
     /// # Panics
     /// When it does not ask this now.
-    pub fn answer(&mut self, step: &StepId) {
-        let asked = mesh_core::policy::migration::asked(self.the_run());
-        let people = asked.iter().find(|asked| asked.step == step).expect("it is asked").question.people;
+    pub fn approve(&mut self, step: &StepId) {
+        let questions = mesh_core::policy::migration::pending_approvals(self.main_run());
+        let people = questions.iter().find(|pending| pending.step == step).expect("it is asked").question.people;
         for (key, _) in PEOPLE.into_iter().zip(0..people) {
             let approval = Approval {
                 key: KeyId::new(key).expect("a name"),
-                subject: step_subject(&self.run, step, &self.the_run().plan_hash),
-                expires_at: Timestamp::from_millis(self.now + STANDSTILL),
+                subject: step_subject(&self.run, step, &self.main_run().plan_hash),
+                expires_at: Timestamp::from_millis(self.now + PAUSE),
                 signature: Vec::new(),
                 at: Timestamp::default(),
             };
@@ -291,50 +293,50 @@ impl Mesh {
 
     /// The run, and the runs that are steps of it.
     fn runs(&self) -> impl Iterator<Item = &Run> {
-        let has_steps_that_are_runs = self.the_run().plan.is_migration();
-        self.fleet.runs.values().filter(move |run| has_steps_that_are_runs || run.id == self.run)
+        let has_steps_that_are_runs = self.main_run().plan.is_migration();
+        self.cluster.runs.values().filter(move |run| has_steps_that_are_runs || run.id == self.run)
     }
 
-    pub fn the_run(&self) -> &Run {
-        &self.fleet.runs[&self.run]
+    pub fn main_run(&self) -> &Run {
+        &self.cluster.runs[&self.run]
     }
 
     fn apply(&mut self, command: &Command) -> Reply {
-        self.fleet.apply(Timestamp::from_millis(self.now), command).reply
+        self.cluster.apply(Timestamp::from_millis(self.now), command).reply
     }
 
     /// Plays until the run has ended or waits for a person, and every call that is on its way has arrived.
     ///
     /// # Errors
     /// A run that never comes to that.
-    pub fn play(&mut self) -> Result<(), String> {
-        self.play_noting(&mut |_| ())
+    pub fn simulate(&mut self) -> Result<(), String> {
+        self.simulate_with(&mut |_| ())
     }
 
-    /// As [`Mesh::play`], for whoever wants to see how it stood before each turn.
+    /// As [`Mesh::simulate`], for whoever wants to see how it stood before each turn.
     ///
     /// # Errors
     /// As there.
-    pub fn play_noting(&mut self, before: &mut dyn FnMut(&Self)) -> Result<(), String> {
+    pub fn simulate_with(&mut self, before: &mut dyn FnMut(&Self)) -> Result<(), String> {
         for _ in 0..TURNS_MAX {
             before(self);
             self.turn();
             self.turns += 1;
-            let run = self.the_run();
+            let run = self.main_run();
             // A switchover that is held opens its old region again without a person.
-            let goes_back = engine::gives_back::due(run, Timestamp::from_millis(self.now)).is_some();
-            let rests = run.state.is_terminal() || (matches!(run.state, RunState::Held { .. }) && !goes_back);
-            let asleep = self.agents.iter().any(|agent| agent.up_at != NEVER && !agent.runs(self.now));
-            let at_work = self.agents.iter().any(|agent| !agent.works.is_empty());
-            let quiet = rests && !asleep && !at_work && self.late_commands.is_empty();
+            let rolls_back = engine::switchover_rollback::due(run, Timestamp::from_millis(self.now)).is_some();
+            let is_settled = run.state.is_terminal() || (matches!(run.state, RunState::Blocked { .. }) && !rolls_back);
+            let asleep = self.agents.iter().any(|agent| agent.up_at != NEVER && !agent.is_running(self.now));
+            let is_busy = self.agents.iter().any(|agent| !agent.tasks.is_empty());
+            let quiet = is_settled && !asleep && !is_busy && self.late_commands.is_empty();
             let arrives = self.arrivals.iter().map(|arrival| arrival.at).min();
             self.now = match (quiet, arrives) {
                 (true, None) => return Ok(()),
                 (true, Some(arrives)) => arrives,
-                (false, _) => self.next_moment(),
+                (false, _) => self.next_event_at(),
             };
         }
-        Err(format!("no end after {TURNS_MAX} turns, at {} s: {:?}", self.seconds(), self.the_run().state))
+        Err(format!("no end after {TURNS_MAX} turns, at {} s: {:?}", self.seconds(), self.main_run().state))
     }
 
     pub const fn seconds(&self) -> u64 {
@@ -342,98 +344,109 @@ impl Mesh {
     }
 
     fn turn(&mut self) {
-        self.arrive();
-        self.late();
+        self.deliver_calls();
+        self.apply_late_commands();
         self.lead();
         for at in 0..self.agents.len() {
-            self.attend(at);
+            self.sync_session(at);
             let due: Vec<IntentSeq> =
-                self.agents[at].works.iter().filter(|(_, work)| work.due <= self.now).map(|(seq, _)| *seq).collect();
+                self.agents[at].tasks.iter().filter(|(_, work)| work.due <= self.now).map(|(seq, _)| *seq).collect();
             for seq in due {
-                if self.agents[at].runs(self.now) {
+                if self.agents[at].is_running(self.now) {
                     self.work(at, seq);
                 }
             }
         }
-        self.end_it();
+        self.abort_if_due();
     }
 
-    fn next_moment(&self) -> u64 {
-        let works = self.agents.iter().flat_map(|agent| {
+    fn next_event_at(&self) -> u64 {
+        let tasks = self.agents.iter().flat_map(|agent| {
             let wakes = agent.up_at.max(agent.wakes_at);
-            agent.works.values().map(move |work| work.due.max(wakes)).chain([wakes, agent.connected_at])
+            agent.tasks.values().map(move |work| work.due.max(wakes)).chain([wakes, agent.connected_at])
         });
         let arrivals = self.arrivals.iter().map(|arrival| arrival.at);
         let late = self.late_commands.iter().map(|(at, _)| *at);
         let heartbeat = self.now - self.now % HEARTBEAT + HEARTBEAT;
-        let all = works.chain(arrivals).chain(late).chain([self.led_since, heartbeat]);
+        let all = tasks.chain(arrivals).chain(late).chain([self.leader_since, heartbeat]);
         all.filter(|at| *at > self.now).min().unwrap_or(heartbeat)
     }
 
     // The leader.
 
-    fn view(&self) -> View {
+    fn view(&self) -> LeaderView {
         let agents = self.agents.iter().filter_map(|agent| {
-            let last_heard = Timestamp::from_millis(*self.last_heard.get(&agent.id)?);
-            let load = u32::try_from(agent.works.len()).unwrap_or(u32::MAX);
-            Some((agent.id.clone(), AgentPresence { region: agent.region.clone(), last_heard, load }))
+            let last_seen = Timestamp::from_millis(*self.last_seen.get(&agent.id)?);
+            let load = u32::try_from(agent.tasks.len()).unwrap_or(u32::MAX);
+            Some((agent.id.clone(), AgentPresence { region: agent.region.clone(), last_seen, load }))
         });
         // The region that a failover leaves stays down.
         let is_planned =
-            matches!(self.the_run().plan.kind, PlanKind::Switchover | PlanKind::Protect | PlanKind::Procedure);
-        let verdict = if is_planned { Verdict::Healthy } else { Verdict::Down };
-        let healthy = |service: &mesh_core::state::Service| Health {
-            serves: service.manifest.regions.keys().map(|region| (region.clone(), true)).collect(),
-            readings: Readings { names: Names::AsCommitted(Timestamp::from_millis(self.now)), ..Readings::default() },
+            matches!(self.main_run().plan.kind, PlanKind::Switchover | PlanKind::Reprotect | PlanKind::Procedure);
+        let health = if is_planned { HealthStatus::Healthy } else { HealthStatus::Down };
+        let healthy = |service: &mesh_core::state::Service| GuardHealth {
+            serving: service.manifest.regions.keys().map(|region| (region.clone(), true)).collect(),
+            readings: DriftReadings {
+                dns: DnsSyncState::InSync(Timestamp::from_millis(self.now)),
+                ..DriftReadings::default()
+            },
         };
-        View {
+        LeaderView {
             now: Timestamp::from_millis(self.now),
             agents: agents.collect(),
-            agent_silence: SILENCE,
-            led_since: Timestamp::from_millis(self.led_since),
-            active: self.fleet.services.keys().map(|id| (id.clone(), verdict)).collect(),
-            health: self.fleet.services.iter().map(|(id, service)| (id.clone(), healthy(service))).collect(),
+            agent_timeout: SILENCE,
+            leader_since: Timestamp::from_millis(self.leader_since),
+            active_health: self.cluster.services.keys().map(|id| (id.clone(), health)).collect(),
+            health: self.cluster.services.iter().map(|(id, service)| (id.clone(), healthy(service))).collect(),
         }
     }
 
-    fn leads(&self) -> bool {
-        self.now >= self.led_since
+    fn has_leader(&self) -> bool {
+        self.now >= self.leader_since
     }
 
     fn lead(&mut self) {
-        if !self.leads() {
+        if !self.has_leader() {
             return;
         }
         for agent in self.agents.iter().filter(|agent| agent.is_connected(self.now)) {
-            self.last_heard.insert(agent.id.clone(), self.now);
+            self.last_seen.insert(agent.id.clone(), self.now);
         }
         self.lease();
-        for Start { kind, to, by, .. } in starts::to_start(&self.fleet, Timestamp::from_millis(self.now)) {
+        for ChildRunRequest { kind, to, by, .. } in
+            child_runs::startable(&self.cluster, Timestamp::from_millis(self.now))
+        {
             // A refused one is asked for again in the next turn.
-            self.ask_for(by, |service| match kind == PlanKind::Switchover {
+            self.request_run(by, |service| match kind == PlanKind::Switchover {
                 true => planner::plan_switchover(service, &to).expect("a plan"),
                 false => planner::plan_traffic_repair(service).expect("a plan"),
             });
         }
-        for command in engine::next(&self.fleet, &self.view()) {
+        for command in engine::next(&self.cluster, &self.view()) {
             if let Command::OpenIntent { step, direction, agent, .. } = &command {
-                match self.strikes(step, *direction, Point::BeforeIntent) {
+                match self.fire_at(step, *direction, FaultPoint::BeforeIntent) {
                     None => {}
-                    Some(Who::SameLeader) => continue,
-                    Some(Who::NewLeader) => return self.elect(),
-                    Some(Who::StaleExecutor) => {
-                        self.late_commands.push((self.now + STANDSTILL, command));
+                    Some(Recovery::SameLeader) => continue,
+                    Some(Recovery::NewLeader) => return self.elect(),
+                    Some(Recovery::StaleExecutor) => {
+                        self.late_commands.push((self.now + PAUSE, command));
                         return self.elect();
                     }
                 }
                 let (step, direction, agent) = (step.clone(), *direction, agent.clone());
                 let opened = matches!(self.apply(&command), Reply::IntentOpened { .. });
-                if let Some(who) = opened.then(|| self.strikes(&step, direction, Point::AfterIntent)).flatten() {
-                    let at = self.agents.iter().position(|it| it.id == agent).expect("the engine's agents are these");
-                    if who == Who::StaleExecutor {
-                        self.attend(at);
+                if let Some(recovery) =
+                    opened.then(|| self.fire_at(&step, direction, FaultPoint::AfterIntent)).flatten()
+                {
+                    let at = self
+                        .agents
+                        .iter()
+                        .position(|candidate| candidate.id == agent)
+                        .expect("the engine's agents are these");
+                    if recovery == Recovery::StaleExecutor {
+                        self.sync_session(at);
                     }
-                    self.strike(at, who);
+                    self.inject(at, recovery);
                 }
                 continue;
             }
@@ -443,35 +456,37 @@ impl Mesh {
 
     /// Renewals and acknowledgements, then what follows from them.
     fn lease(&mut self) {
-        let Some((id, service)) = self.fleet.services.iter().find(|(_, one)| one.manifest.fence.is_leased()) else {
+        let Some((id, service)) =
+            self.cluster.services.iter().find(|(_, candidate)| candidate.manifest.fence.is_leased())
+        else {
             return;
         };
         let mono = Duration::from_millis(self.now);
-        let now = Stamp { boottime: mono, monotonic: mono, realtime: mono };
+        let now = ClockReading { boottime: mono, monotonic: mono, realtime: mono };
         for agent in self.agents.iter().filter(|agent| agent.is_connected(self.now)) {
             let holder = self.holders.entry(agent.id.clone()).or_default();
-            if let Some(news) = self.ledger.news(id, service, &agent.id, &self.fleet.agents, mono) {
-                holder.hear(&news, now, now);
+            if let Some(update) = self.lease_table.lease_update(id, service, &agent.id, &self.cluster.agents, mono) {
+                holder.handle_update(&update, now, now);
             }
-            self.ledger.acknowledged(id, &agent.id, holder.ack(now), mono);
+            self.lease_table.record_ack(id, &agent.id, holder.ack(now), mono);
         }
-        self.ledger.take_over(self.fleet.services.iter());
-        for command in due::due(&self.fleet, &self.view(), &self.ledger, mono).commands {
+        self.lease_table.take_over(self.cluster.services.iter());
+        for command in due::due(&self.cluster, &self.view(), &self.lease_table, mono).commands {
             self.apply(&command);
         }
     }
 
     fn elect(&mut self) {
-        self.led_since = self.now + ELECTION;
-        self.ledger = Ledger::elected(Duration::from_millis(self.led_since));
-        self.last_heard.clear();
+        self.leader_since = self.now + ELECTION;
+        self.lease_table = LeaseTable::elected(Duration::from_millis(self.leader_since));
+        self.last_seen.clear();
         for agent in &mut self.agents {
-            agent.connected_at = agent.connected_at.max(self.led_since + 100);
+            agent.connected_at = agent.connected_at.max(self.leader_since + 100);
             agent.lose_session();
         }
     }
 
-    fn late(&mut self) {
+    fn apply_late_commands(&mut self) {
         let (due, later): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.late_commands).into_iter().partition(|(at, _)| *at <= self.now);
         self.late_commands = later;
@@ -480,16 +495,16 @@ impl Mesh {
         }
     }
 
-    fn end_it(&mut self) {
+    fn abort_if_due(&mut self) {
         let due = match &self.abort {
             None => false,
-            Some(Abort::AfterFault) => self.faults.iter().any(|armed| armed.struck && armed.called),
+            Some(Abort::AfterFault) => self.faults.iter().any(|injected| injected.fired && injected.called),
             Some(Abort::After(step)) => {
-                let work = self.the_run().work(step, Direction::Forward);
-                work.is_some_and(|work| work.state == mesh_core::state::run::WorkState::Done)
+                let work = self.main_run().work(step, Direction::Forward);
+                work.is_some_and(|work| work.state == mesh_core::state::run::ExecutionState::Done)
             }
         };
-        if due && self.leads() {
+        if due && self.has_leader() {
             self.abort = None;
             self.roll_back();
         }
@@ -497,61 +512,64 @@ impl Mesh {
 
     // Faults.
 
-    fn strikes(&mut self, step: &StepId, direction: Direction, point: Point) -> Option<Who> {
+    fn fire_at(&mut self, step: &StepId, direction: Direction, point: FaultPoint) -> Option<Recovery> {
         if direction == Direction::Forward && !self.reached.contains_key(step) {
             self.reached.insert(step.clone(), self.turns);
         }
-        let armed = self
+        let injected = self
             .faults
             .iter_mut()
-            .find(|armed| !armed.struck && armed.fault.point == point && armed.is_at(step, direction))?;
-        armed.struck = true;
-        Some(armed.fault.who)
+            .find(|injected| !injected.fired && injected.fault.point == point && injected.is_at(step, direction))?;
+        injected.fired = true;
+        Some(injected.fault.recovery)
     }
 
-    fn strike(&mut self, at: usize, who: Who) {
-        match who {
-            Who::SameLeader => self.agents[at].crash(self.now + RESTART),
-            Who::NewLeader => {
+    fn inject(&mut self, at: usize, recovery: Recovery) {
+        match recovery {
+            Recovery::SameLeader => self.agents[at].crash(self.now + RESTART),
+            Recovery::NewLeader => {
                 self.agents[at].crash(self.now + RESTART);
                 self.elect();
             }
-            Who::StaleExecutor => {
-                self.agents[at].wakes_at = self.now + STANDSTILL;
-                self.agents[at].connected_at = self.now + STANDSTILL + 100;
+            Recovery::StaleExecutor => {
+                self.agents[at].wakes_at = self.now + PAUSE;
+                self.agents[at].connected_at = self.now + PAUSE + 100;
             }
         }
     }
 
-    fn fate(&mut self, job: &Job) -> Call {
-        let armed = self.faults.iter_mut().find(|armed| !armed.called && armed.is_at(&job.step, job.direction));
-        armed.map_or(Call::Accepted, |armed| {
-            armed.called = true;
-            armed.fault.call
+    fn call_outcome(&mut self, job: &Job) -> CallOutcome {
+        let injected =
+            self.faults.iter_mut().find(|injected| !injected.called && injected.is_at(&job.step, job.direction));
+        injected.map_or(CallOutcome::Accepted, |injected| {
+            injected.called = true;
+            injected.fault.call
         })
     }
 
     // The agents.
 
     /// The session: offers come, outcomes go.
-    fn attend(&mut self, at: usize) {
-        if !self.agents[at].is_connected(self.now) || !self.leads() {
+    fn sync_session(&mut self, at: usize) {
+        if !self.agents[at].is_connected(self.now) || !self.has_leader() {
             return;
         }
-        self.agents[at].heard = Some(self.now);
+        self.agents[at].last_contact = Some(self.now);
         let id = self.agents[at].id.clone();
-        let mut mine: Vec<(RunId, StepId, Direction)> = Vec::new();
+        let mut assigned: Vec<(RunId, StepId, Direction)> = Vec::new();
         for run in self.runs() {
             let open = run.open_intents().filter(|(_, _, intent)| intent.agent == id);
-            mine.extend(open.map(|(step, direction, _)| (run.id.clone(), step.id.clone(), direction)));
+            assigned.extend(open.map(|(step, direction, _)| (run.id.clone(), step.id.clone(), direction)));
         }
-        for (run, step, direction) in mine {
-            let open = self.fleet.runs[&run].work(&step, direction).and_then(mesh_core::state::run::Work::open_intent);
+        for (run, step, direction) in assigned {
+            let open = self.cluster.runs[&run]
+                .work(&step, direction)
+                .and_then(mesh_core::state::run::StepExecution::open_intent);
             if let Some(seq) = open.map(|intent| intent.seq).filter(|seq| self.agents[at].journal.contains_key(seq)) {
                 self.agents[at].offered.insert(seq);
                 continue;
             }
-            let job = engine::job(&self.fleet, &run, &step, direction, Timestamp::from_millis(self.now));
+            let job = engine::job(&self.cluster, &run, &step, direction, Timestamp::from_millis(self.now));
             if let Some(job) = job {
                 self.agents[at].accept(job, self.now);
             }
@@ -567,7 +585,7 @@ impl Mesh {
         };
         for (seq, job, outcome) in ended {
             let (run, step, direction) = (job.run, job.step, job.direction);
-            self.apply(&Command::CloseIntent { run, step, direction, seq, outcome });
+            self.apply(&Command::FinishIntent { run, step, direction, seq, outcome });
             self.agents[at].journal.remove(&seq);
             self.agents[at].settled.insert(seq);
         }
@@ -578,39 +596,39 @@ impl Mesh {
         let (Some(entry), Some(progress)) =
             (self.agents[at].journal.get(&seq).cloned(), self.agents[at].progress(seq, now))
         else {
-            self.agents[at].works.remove(&seq);
+            self.agents[at].tasks.remove(&seq);
             return;
         };
-        if self.agents[at].works.get(&seq).is_some_and(|work| work.unanswered.is_some()) {
+        if self.agents[at].tasks.get(&seq).is_some_and(|work| work.call_deadline.is_some()) {
             return self.call_ended(at, seq, CallResult::Unknown { reason: "no answer in time".to_owned() });
         }
         let job = entry.job;
         let accepted = progress.accepted.is_some();
         let observation = if let Action::SnsNotify { .. } = job.action {
-            let doubtful_since = entry.doubtful_since.map(Timestamp::from_millis);
-            let seen = job.for_provider(doubtful_since, Some(Timestamp::from_millis(now)));
-            self.cloud.observe(&seen, accepted, now)
+            let unknown_since = entry.unknown_since.map(Timestamp::from_millis);
+            let provider_job = job.for_provider(unknown_since, Some(Timestamp::from_millis(now)));
+            self.cloud.observe(&provider_job, accepted, now)
         } else {
             self.cloud.observe(&job, accepted, now)
         };
         let permitted = self.agents[at].permits(seq, now);
         let stale = self.agents[at].is_stale(&job);
         match execute::next(&job, &progress, &observation, permitted) {
-            Next::Finish(outcome) => self.finish(at, seq, outcome),
-            Next::Wait(_) | Next::Call { .. } if stale => {
-                let outcome = execute::give_up(&job, &progress, "a newer one is at work");
+            NextAction::Finish(outcome) => self.finish(at, seq, outcome),
+            NextAction::Wait(_) | NextAction::Call { .. } if stale => {
+                let outcome = execute::abandon(&job, &progress, "a newer one is at work");
                 self.finish(at, seq, outcome);
             }
-            Next::Wait(pause) => {
+            NextAction::Wait(pause) => {
                 let pause = u64::try_from(pause.as_millis()).unwrap_or(SECOND).max(1);
                 self.set_due(at, seq, now + pause);
             }
-            Next::Call { before } => self.call(at, seq, &job, before),
+            NextAction::Call { before } => self.call(at, seq, &job, before),
         }
     }
 
     fn set_due(&mut self, at: usize, seq: IntentSeq, due: u64) {
-        if let Some(work) = self.agents[at].works.get_mut(&seq) {
+        if let Some(work) = self.agents[at].tasks.get_mut(&seq) {
             work.due = due;
         }
     }
@@ -619,54 +637,54 @@ impl Mesh {
         let now = self.now;
         if let Some(entry) = self.agents[at].journal.get_mut(&seq) {
             entry.progress.record_call_started(&before);
-            entry.doubtful_since.get_or_insert(now);
+            entry.unknown_since.get_or_insert(now);
         }
-        match self.strikes(&job.step, job.direction, Point::AfterJournal) {
+        match self.fire_at(&job.step, job.direction, FaultPoint::AfterJournal) {
             None => {}
-            Some(Who::StaleExecutor) => {
+            Some(Recovery::StaleExecutor) => {
                 // It stood still between its last look at the permission and the sending: the call leaves when it wakes.
-                let fate = self.fate(job);
-                let wakes = now + STANDSTILL;
-                self.send(job, before, fate, wakes);
-                self.unanswered(at, seq, wakes + CALL_DEADLINE);
-                return self.strike(at, Who::StaleExecutor);
+                let call_outcome = self.call_outcome(job);
+                let wakes = now + PAUSE;
+                self.send(job, before, call_outcome, wakes);
+                self.await_timeout(at, seq, wakes + CALL_DEADLINE);
+                return self.inject(at, Recovery::StaleExecutor);
             }
-            Some(who) => return self.strike(at, who),
+            Some(recovery) => return self.inject(at, recovery),
         }
-        let fate = self.fate(job);
-        let answer = self.send(job, before, fate, now);
-        if let Some(who) = self.strikes(&job.step, job.direction, Point::AfterCall) {
-            self.unanswered(at, seq, now + CALL_DEADLINE);
-            return self.strike(at, who);
+        let call_outcome = self.call_outcome(job);
+        let response = self.send(job, before, call_outcome, now);
+        if let Some(recovery) = self.fire_at(&job.step, job.direction, FaultPoint::AfterCall) {
+            self.await_timeout(at, seq, now + CALL_DEADLINE);
+            return self.inject(at, recovery);
         }
-        match answer {
+        match response {
             Some(result) => self.call_ended(at, seq, result),
-            None => self.unanswered(at, seq, now + CALL_DEADLINE),
+            None => self.await_timeout(at, seq, now + CALL_DEADLINE),
         }
     }
 
-    fn unanswered(&mut self, at: usize, seq: IntentSeq, until: u64) {
+    fn await_timeout(&mut self, at: usize, seq: IntentSeq, until: u64) {
         let now = self.now;
-        if let Some(work) = self.agents[at].works.get_mut(&seq) {
-            *work = Work { last_call: Some(now), due: until, unanswered: Some(until), ..work.clone() };
+        if let Some(work) = self.agents[at].tasks.get_mut(&seq) {
+            *work = Work { last_call: Some(now), due: until, call_deadline: Some(until), ..work.clone() };
         }
     }
 
     /// The answer, if one comes.
-    fn send(&mut self, job: &Job, before: String, fate: Call, at: u64) -> Option<CallResult> {
+    fn send(&mut self, job: &Job, before: String, call_outcome: CallOutcome, at: u64) -> Option<CallResult> {
         let signed = self.now;
-        let mut on_its_way = |at| {
+        let mut deliver_at = |at| {
             self.arrivals.push(Arrival { at, job: job.clone(), before: before.clone(), signed });
             None
         };
-        match fate {
-            Call::Error => Some(CallResult::NotApplied { reason: "throttled".to_owned() }),
-            Call::TimeoutNotApplied => None,
-            Call::TimeoutAppliedLate => on_its_way(signed + lateness(job)),
-            Call::Accepted | Call::TimeoutApplied if at > signed => on_its_way(at),
-            Call::Accepted => Some(self.cloud.carry_out(job, &before, signed, signed)),
-            Call::TimeoutApplied => {
-                self.cloud.carry_out(job, &before, signed, signed);
+        match call_outcome {
+            CallOutcome::Error => Some(CallResult::NotApplied { reason: "throttled".to_owned() }),
+            CallOutcome::TimeoutNotApplied => None,
+            CallOutcome::TimeoutAppliedLate => deliver_at(signed + lateness(job)),
+            CallOutcome::Accepted | CallOutcome::TimeoutApplied if at > signed => deliver_at(at),
+            CallOutcome::Accepted => Some(self.cloud.execute(job, &before, signed, signed)),
+            CallOutcome::TimeoutApplied => {
+                self.cloud.execute(job, &before, signed, signed);
                 None
             }
         }
@@ -677,37 +695,37 @@ impl Mesh {
         let agent = &mut self.agents[at];
         if let Some(entry) = agent.journal.get_mut(&seq) {
             entry.progress.record_call_ended(result);
-            entry.doubtful_since = entry.doubtful_since.filter(|_| entry.progress.in_doubt);
+            entry.unknown_since = entry.unknown_since.filter(|_| entry.progress.maybe_applied);
         }
-        if let Some(work) = agent.works.get_mut(&seq) {
-            *work = Work { last_call: Some(now), due: now + 1, unanswered: None, ..work.clone() };
+        if let Some(work) = agent.tasks.get_mut(&seq) {
+            *work = Work { last_call: Some(now), due: now + 1, call_deadline: None, ..work.clone() };
         }
     }
 
     fn finish(&mut self, at: usize, seq: IntentSeq, outcome: Outcome) {
         let agent = &mut self.agents[at];
-        agent.works.remove(&seq);
+        agent.tasks.remove(&seq);
         let Some(entry) = agent.journal.get_mut(&seq) else { return };
         let (step, direction) = (entry.job.step.clone(), entry.job.direction);
         let done = outcome.result == OutcomeResult::Done;
         entry.outcome = Some(outcome);
-        let struck = if done { self.strikes(&step, direction, Point::AfterOutcome) } else { None };
-        match struck {
-            Some(who) => self.strike(at, who),
-            None => self.attend(at),
+        let fired = if done { self.fire_at(&step, direction, FaultPoint::AfterOutcome) } else { None };
+        match fired {
+            Some(recovery) => self.inject(at, recovery),
+            None => self.sync_session(at),
         }
     }
 
-    fn arrive(&mut self) {
+    fn deliver_calls(&mut self) {
         let (due, later): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.arrivals).into_iter().partition(|arrival| arrival.at <= self.now);
         self.arrivals = later;
         for Arrival { job, before, signed, .. } in due {
-            self.cloud.carry_out(&job, &before, signed, self.now);
+            self.cloud.execute(&job, &before, signed, self.now);
         }
     }
 }
 
 fn lateness(job: &Job) -> u64 {
-    if matches!(job.action, mesh_core::plan::Action::SnsNotify { .. }) { LATE_NOTICE } else { LATE }
+    if matches!(job.action, mesh_core::plan::Action::SnsNotify { .. }) { LATE_NOTIFICATION } else { LATE }
 }

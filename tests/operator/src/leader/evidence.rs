@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::health::signal::{FenceState, RECORDS, Reading, Signal};
-use mesh_core::health::{Evidence, Observer, Sight};
+use mesh_core::health::signal::{FenceState, RECORDS_PREFIX, Reading, Signal};
+use mesh_core::health::{Evidence, Observation, Observer};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Service;
@@ -14,42 +14,42 @@ use crate::agent::Agent;
 use crate::providers::answers;
 use crate::setup::{FRONT, ORDERS, region_id, region_of, service_of};
 use crate::simulation::Simulation;
-use crate::world::{Gate, Membership, Name, Resource, SECOND};
+use crate::world::{DnsName, Gate, Membership, Resource, SECOND};
 
 impl Simulation {
     pub fn evidence(&self) -> Evidence {
         let leader = self.leader.as_ref().expect("it leads");
         let observer = |agent: &Agent| {
-            let heard_at = (agent.heard_at >= leader.since).then_some(Timestamp::from_millis(agent.heard_at));
-            (agent.id.clone(), Observer { region: region_id(agent.region), heard_at, doubt: None })
+            let last_seen_at = (agent.last_seen >= leader.since).then_some(Timestamp::from_millis(agent.last_seen));
+            (agent.id.clone(), Observer { region: region_id(agent.region), last_seen_at, degradation: None })
         };
         let observers: BTreeMap<_, _> = self.agents.iter().map(observer).collect();
-        let mut sights = Vec::new();
+        let mut observations = Vec::new();
         for agent in (0..self.agents.len()).filter(|agent| self.is_connected(*agent)) {
-            for service in self.fleet.services.values() {
+            for service in self.cluster.services.values() {
                 for region in service.manifest.regions.keys() {
-                    self.observe(&self.agents[agent], service, region_of(region), &mut sights);
+                    self.observe(&self.agents[agent], service, region_of(region), &mut observations);
                 }
             }
         }
-        self.plant_in_sights(&mut sights);
-        let evidence = Evidence::new(self.now(), Timestamp::from_millis(leader.since), observers, sights);
-        Evidence { looks: leader.timers.looks(), ..evidence }
+        self.plant_in_evidence(&mut observations);
+        let evidence = Evidence::new(self.now(), Timestamp::from_millis(leader.since), observers, observations);
+        Evidence { readiness_checks: leader.timers.preflights(), ..evidence }
     }
 
     /// What the probes of one agent show about `orders`.
     pub fn own_signals(&self, agent: usize) -> Vec<Signal> {
-        let (agent, mut sights) = (&self.agents[agent], Vec::new());
+        let (agent, mut observations) = (&self.agents[agent], Vec::new());
         for region in self.orders().manifest.regions.keys().map(region_of) {
-            self.observe(agent, self.orders(), region, &mut sights);
+            self.observe(agent, self.orders(), region, &mut observations);
         }
         // `observe` has the view from outside, which an agent in a region that is cut off lacks.
-        let is_seen =
+        let is_visible =
             |signal: &Signal| self.world.is_up(agent.region) || matches!(signal.reading, Reading::Fence { .. });
-        sights.iter().map(|sight| Signal::clone(&sight.signal)).filter(is_seen).collect()
+        observations.iter().map(|observation| Signal::clone(&observation.signal)).filter(is_visible).collect()
     }
 
-    fn observe(&self, agent: &Agent, service: &Service, region: usize, sights: &mut Vec<Sight>) {
+    fn observe(&self, agent: &Agent, service: &Service, region: usize, observations: &mut Vec<Observation>) {
         let (world, index) = (&self.world, service_of(&service.manifest.service));
         let application = &world.applications[index];
         let mut report = |subject: &str, reading: Reading, at: u64| {
@@ -65,7 +65,7 @@ impl Simulation {
                 answered: world.is_up(region),
                 at: observed_at,
             });
-            sights.push(Sight { signal, observed_at, failing_since, heard_at: self.now(), alternations: 0 });
+            observations.push(Observation { signal, observed_at, failing_since, received_at: self.now(), flaps: 0 });
         };
         let reading = |failing_since: Option<u64>| match failing_since {
             Some(since) => Reading::Failing { reason: "503".to_owned(), since: Timestamp::from_millis(since) },
@@ -73,7 +73,7 @@ impl Simulation {
         };
         report("api", reading(application.failing_since[region]), world.now);
         // Only rollouts and procedures read the other checks.
-        if service.rolling().is_some() || service.procedure.is_some() {
+        if service.active_rollout().is_some() || service.procedure.is_some() {
             let gate = match application.gate {
                 Gate::NoData => Reading::Unknown { reason: "no data".to_owned() },
                 gate => reading((gate == Gate::Fails).then_some(world.now)),
@@ -82,7 +82,7 @@ impl Simulation {
             report("errors", reading(application.has_errors.then_some(world.now)), world.now);
         }
         if agent.region == region && service.active == region_id(region) {
-            report(&format!("{RECORDS}www"), self.read_name(service), world.now);
+            report(&format!("{RECORDS_PREFIX}www"), self.read_name(service), world.now);
         }
         for fence in self.fences.iter().filter(|_| agent.region == region && index == ORDERS) {
             let reading = if fence.ends_with("api-gateway-close-stage") {
@@ -108,44 +108,44 @@ impl Simulation {
 
     fn read_name(&self, service: &Service) -> Reading {
         let index = service_of(&service.manifest.service);
-        let Name { shares, edited, .. } = self.world.applications[index].name;
-        let committed = service.answers_now(&service.manifest.traffic[0]).expect("its shares were accepted");
+        let DnsName { shares, edited, .. } = self.world.applications[index].name;
+        let committed = service.current_answers(&service.manifest.traffic[0]).expect("its shares were accepted");
         let is_committed = answers(&committed).0 == shares;
         if self.world.setup.follows_health_checks(index) && (edited || !is_committed) {
-            return Reading::Drift { reason: "the name does not follow the agents".to_owned(), leads_to: None };
+            return Reading::Drift { reason: "the name does not follow the agents".to_owned(), points_to: None };
         }
         if is_committed {
             return Reading::Passing { latency: Duration::ZERO };
         }
         // During a shift, agents know the mixture in place of the active region's own records.
         let is_known = |region: &RegionId| service.shares.is_empty() || *region != service.active;
-        let leads_to = shares.iter().position(|share| *share == 100).map(region_id).filter(is_known);
-        Reading::Drift { reason: "the name has other records".to_owned(), leads_to }
+        let points_to = shares.iter().position(|share| *share == 100).map(region_id).filter(is_known);
+        Reading::Drift { reason: "the name has other records".to_owned(), points_to }
     }
 
     fn read_resource(&self, resource: Resource, region: usize) -> Reading {
-        let found = self.world.resource(resource, region);
-        let (state, open_for) = match found.size {
+        let violations = self.world.resource(resource, region);
+        let (state, open_for) = match violations.size {
             _ if self.world.applications[ORDERS].destroyed[region] => (FenceState::Unknown, 0),
-            0 => (FenceState::Closed, 0),
-            _ => (FenceState::Open, self.world.now - found.changed_at),
+            0 => (FenceState::Fenced, 0),
+            _ => (FenceState::Unfenced, self.world.now - violations.changed_at),
         };
-        Reading::Fence { state, open_for: Duration::from_millis(open_for) }
+        Reading::Fence { state, unfenced_for: Duration::from_millis(open_for) }
     }
 
     fn read_fence(&self, region: usize) -> Reading {
-        let here = &self.world.regions[region];
-        let state = match here.open_since {
-            _ if self.world.setup.engine().is_some() && !here.database.is_running() => FenceState::Unknown,
+        let local = &self.world.regions[region];
+        let state = match local.writable_since {
+            _ if self.world.setup.engine().is_some() && !local.database.is_running() => FenceState::Unknown,
             // AWS lists it as a reader.
-            _ if here.database.membership == Membership::Deposed => FenceState::Closed,
+            _ if local.database.membership == Membership::Deposed => FenceState::Fenced,
             // A security group does not show the sessions that have outlived it.
-            Some(_) if !here.database.fenced => FenceState::Open,
-            _ => FenceState::Closed,
+            Some(_) if !local.database.fenced => FenceState::Unfenced,
+            _ => FenceState::Fenced,
         };
         Reading::Fence {
             state,
-            open_for: Duration::from_millis(here.open_since.map_or(0, |since| self.world.now - since)),
+            unfenced_for: Duration::from_millis(local.writable_since.map_or(0, |since| self.world.now - since)),
         }
     }
 }

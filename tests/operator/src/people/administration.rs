@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::auth::denied::Holder;
-use mesh_core::auth::{self, Role};
+use mesh_core::auth::denied::Principal;
+use mesh_core::auth::{self, AccessRole};
 use mesh_core::lease::LEASE_MAX;
 use mesh_core::model::ids::{Hash32, KeyId};
 use mesh_core::model::time::duration_millis;
@@ -21,11 +21,11 @@ impl Simulation {
         let key = || KeyId::new(name).expect("a name");
         let command = match verb {
             "apply" => return self.apply(line),
-            "service enable" => return self.arm(line),
+            "service enable" => return self.enable(line),
             "admin cluster retire-agent" | "admin cluster replace-agent" => {
                 return self.replace_agent(line, verb == "admin cluster retire-agent");
             }
-            "service disable" => Command::SetArmed { service, armed: false, writer: None, by },
+            "service disable" => Command::SetEnabled { service, enabled: false, writer: None, by },
             "service delete" => Command::RemoveService { service, by },
             "admin key enroll" => {
                 let public_key = format!("{name:.<32}").into_bytes();
@@ -36,9 +36,11 @@ impl Simulation {
             "admin key revoke" => {
                 Command::RevokeKey { key: key(), approvals: self.signatures(&auth::revoke_subject(&key())), by }
             }
-            "admin pki revoke" => {
-                Command::DenyIdentity { holder: Holder::of_role(Role::Operator, name), reason: "left".to_owned(), by }
-            }
+            "admin pki revoke" => Command::DenyIdentity {
+                principal: Principal::with_role(AccessRole::Operator, name),
+                reason: "left".to_owned(),
+                by,
+            },
             "admin audit erase" => {
                 let records = BTreeSet::from([1]);
                 let approvals = self.signatures(&auth::erase_subject(&records));
@@ -47,13 +49,13 @@ impl Simulation {
             "admin cluster remove" => {
                 let text = "remove 4".to_owned();
                 let approvals = self.signatures(&auth::membership_subject(&text));
-                self.commit(Command::NoteCoordinator { id: 4, name: "fourth".to_owned() })?;
-                self.commit(Command::NoteMembership { text, approvals, by: by.clone() })?;
+                self.commit(Command::RecordCoordinator { id: 4, name: "fourth".to_owned() })?;
+                self.commit(Command::RecordMembership { text, approvals, by: by.clone() })?;
                 Command::RetireCoordinator { id: 4, by }
             }
             "backup" => {
                 self.leader.as_ref().ok_or("no coordinator answers")?;
-                self.people.backup = Some(self.fleet.clone());
+                self.people.backup = Some(self.cluster.clone());
                 return Ok(());
             }
             "restore" => return self.restore(),
@@ -64,8 +66,8 @@ impl Simulation {
 
     /// Further words change the manifest: `apply orders no-migration`.
     fn apply(&mut self, line: &Line<'_>) -> Result<(), String> {
-        let known = self.people.manifests[line.service];
-        let setup = line.words.iter().skip(2).fold(known, |setup, word| setup.with(word).unwrap_or(setup));
+        let current = self.people.manifests[line.service];
+        let setup = line.words.iter().skip(2).fold(current, |setup, word| setup.with(word).unwrap_or(setup));
         self.commit(Command::ApplyManifest {
             manifest: Box::new(setup.manifest(line.service)),
             source: setup.to_string(),
@@ -77,41 +79,44 @@ impl Simulation {
     }
 
     /// The leader accepts a named writer if its databases, and no others, accept writes, or if two people sign.
-    fn arm(&mut self, line: &Line<'_>) -> Result<(), String> {
+    fn enable(&mut self, line: &Line<'_>) -> Result<(), String> {
         let (service, by, setup) = (service_id(line.service), BY.to_owned(), self.world.setup);
         let decides = |writer: &usize| {
-            let known = self
+            let current = self
                 .service(line.service)
-                .filter(|known| line.service != FRONT && setup.has_data() && known.awaits_writer());
-            known.is_some_and(|known| known.unconfirmed || known.active == region_id(*writer))
+                .filter(|current| line.service != FRONT && setup.has_data() && current.awaits_writer());
+            current.is_some_and(|current| current.unconfirmed || current.active == region_id(*writer))
         };
         let Some(named) = line.region.filter(decides) else {
-            return self.commit(Command::SetArmed { service, armed: true, writer: line.region.map(region_id), by });
+            return self.commit(Command::SetEnabled { service, enabled: true, writer: line.region.map(region_id), by });
         };
         let writer = region_id(named);
         if line.has("--force") {
             let approvals = self.signatures(&auth::writer_subject(&service, &writer));
             self.commit(Command::AcceptWriter { service, writer, approvals, by })?;
-            self.world.regions.iter_mut().enumerate().for_each(|(region, state)| state.given_up = region != named);
+            self.world.regions.iter_mut().enumerate().for_each(|(region, state)| state.loss_approved = region != named);
         } else {
-            let is_seen = |region: usize| {
+            let is_observed = |region: usize| {
                 self.agents_of(region).any(|agent| self.is_connected(agent))
                     && self.world.regions[region].database.is_running()
             };
-            if !(0..setup.regions()).all(|region| is_seen(region) && self.world.is_open(region) == (region == named)) {
+            if !(0..setup.regions())
+                .all(|region| is_observed(region) && self.world.is_writable(region) == (region == named))
+            {
                 return Err(format!(
                     "two people can name it: `meshctl service enable {service} --writer {writer} --force`"
                 ));
             }
-            self.commit(Command::SetArmed { service, armed: true, writer: Some(writer), by })?;
+            self.commit(Command::SetEnabled { service, enabled: true, writer: Some(writer), by })?;
         }
-        self.world.regions[named].opened_by_hand = false;
+        self.world.regions[named].manually_unfenced = false;
         Ok(())
     }
 
     /// A new host takes the place of a killed agent: under a new name, or under the old one with an empty journal.
     fn replace_agent(&mut self, line: &Line<'_>, retires: bool) -> Result<(), String> {
-        let is_gone = |agent: &Agent| agent.killed && self.world.now - agent.heard_at >= 2 * duration_millis(LEASE_MAX);
+        let is_gone =
+            |agent: &Agent| agent.killed && self.world.now - agent.last_seen >= 2 * duration_millis(LEASE_MAX);
         let region = line.region.ok_or("no agent is named")?;
         let gone = self.agents_of(region).find(|agent| is_gone(&self.agents[*agent])).ok_or("it may have a lease")?;
         let (agent, by) = (self.agents[gone].id.clone(), BY.to_owned());
@@ -131,10 +136,10 @@ impl Simulation {
         if (0..3).filter(|region| self.world.is_up(*region)).count() < 2 {
             return Err("too few regions for a quorum".to_owned());
         }
-        self.fleet = self.people.backup.clone().ok_or("there is no backup")?;
+        self.cluster = self.people.backup.clone().ok_or("there is no backup")?;
         (self.leader, self.coordinators_stopped) = (None, false);
         self.elect();
-        let (made_at, lost_at) = (self.fleet.now, self.now());
+        let (made_at, lost_at) = (self.cluster.now, self.now());
         self.commit(Command::Restored { backup: Hash32::default(), made_at, lost_at, by: BY.to_owned() })?;
         (0..self.agents.len()).for_each(|agent| self.register(agent));
         Ok(())

@@ -53,12 +53,13 @@ fn is_read_only(command: &str) -> bool {
 impl Simulation {
     /// The lines that `status` and the last refusal advise. `region` takes the place of the word `REGION`.
     pub fn advice(&self, region: &str) -> Vec<String> {
-        let items = alerts::items(&self.fleet, self.now());
-        let remedies = items.iter().flat_map(|item| &item.remedies).map(|remedy| remedy.command.as_str());
+        let items = alerts::conditions(&self.cluster, self.now());
+        let remedies = items.iter().flat_map(|item| &item.remediations).map(|remedy| remedy.command.as_str());
         let texts = items.iter().map(|item| &item.text).chain([&self.people.refusal]);
         // A long text is clipped, and may end within a command.
-        let quoted =
-            texts.flat_map(|text| text.split_inclusive('`').skip(1).step_by(2)).filter_map(|it| it.strip_suffix('`'));
+        let quoted = texts
+            .flat_map(|text| text.split_inclusive('`').skip(1).step_by(2))
+            .filter_map(|part| part.strip_suffix('`'));
         let commands = remedies.chain(quoted).filter_map(|command| command.strip_prefix("meshctl "));
         let line = |command: &str| {
             let command = command.split(" --reason").next().unwrap_or_default();
@@ -71,12 +72,12 @@ impl Simulation {
 
     /// The role of the run that has this id. Any other word stays as it is.
     fn role_of(&self, word: &str) -> String {
-        let Some(run) = RunId::new(word).ok().and_then(|id| self.fleet.runs.get(&id)) else { return word.to_owned() };
-        let service = self.fleet.services.get(&run.plan.service);
+        let Some(run) = RunId::new(word).ok().and_then(|id| self.cluster.runs.get(&id)) else { return word.to_owned() };
+        let service = self.cluster.services.get(&run.plan.service);
         let role = match service {
             Some(service) if service.procedure.as_ref() == Some(&run.id) => "PROCEDURE",
-            Some(service) if service.closing.values().any(|closing| closing.run == run.id) => "FENCE",
-            Some(service) if service.rolling().is_some_and(|(rollout, _)| rollout.run == run.id) => "ROLLOUT",
+            Some(service) if service.fence_runs.values().any(|fencing| fencing.run == run.id) => "FENCE",
+            Some(service) if service.active_rollout().is_some_and(|(rollout, _)| rollout.run == run.id) => "ROLLOUT",
             Some(service) if service.drill().is_some_and(|drill| drill.run == run.id) => "DRILL",
             Some(service) if service.workflows.contains(&run.id) => "WORKFLOW",
             _ => "RUN",
@@ -88,12 +89,12 @@ impl Simulation {
         let service = self.service(line.service).ok_or("no such service")?;
         let id = match line.words.get(2).and_then(|word| word.split(':').next()) {
             Some("PROCEDURE") => service.procedure.as_ref(),
-            Some("ROLLOUT") => service.rolling().map(|(rollout, _)| &rollout.run),
+            Some("ROLLOUT") => service.active_rollout().map(|(rollout, _)| &rollout.run),
             Some("DRILL") => service.drill().map(|drill| &drill.run),
             Some("WORKFLOW") => service.workflows.last(),
-            Some("FENCE") => service.closing.values().next().map(|closing| &closing.run),
+            Some("FENCE") => service.fence_runs.values().next().map(|fencing| &fencing.run),
             _ => service.current_run.as_ref(),
         };
-        id.and_then(|id| self.fleet.runs.get(id)).ok_or("no such run")
+        id.and_then(|id| self.cluster.runs.get(id)).ok_or("no such run")
     }
 }

@@ -3,22 +3,22 @@
 use mesh_core::kinds::api_gateway::StageStep;
 use mesh_core::kinds::{ResourceStep, elasticache};
 use mesh_core::model::ids::{Generation, StepId};
-use mesh_core::plan::job::{Job, Observation};
-use mesh_core::plan::{Direction, Role};
+use mesh_core::plan::job::{Job, ResourceObservation};
+use mesh_core::plan::{Direction, StepRole};
 use serde_json::{Value, json};
 
 use super::{blocked, done_if};
 use crate::setup::{ORDERS, region_of};
 use crate::world::{Resource, World};
 
-pub fn observe(world: &World, job: &Job, step: &ResourceStep) -> Observation {
+pub fn observe(world: &World, job: &Job, step: &ResourceStep) -> ResourceObservation {
     let (resource, region, _) = target(job, step);
     if world.applications[ORDERS].destroyed[region] {
         return blocked("it does not exist");
     }
     let state = world.resource(resource, region);
     if job.action.mutates() && state.generation > Some(job.token.generation) {
-        return Observation::Superseded { found: "a newer generation".to_owned() };
+        return ResourceObservation::Superseded { current: "a newer generation".to_owned() };
     }
     let has_old_note = job.action.mutates()
         && resource == Resource::Stage
@@ -34,7 +34,7 @@ pub fn observe(world: &World, job: &Job, step: &ResourceStep) -> Observation {
                 }
                 _ => 1,
             };
-            Observation::Satisfied { read_back: json!({ "desired": size, "needed": needed }).to_string() }
+            ResourceObservation::Satisfied { read_back: json!({ "desired": size, "needed": needed }).to_string() }
         }
     }
 }
@@ -48,27 +48,27 @@ pub fn call(world: &mut World, job: &Job, step: &ResourceStep) {
 
 /// The resource, its region, and the check that recorded its former size.
 fn target<'s>(job: &Job, step: &'s ResourceStep) -> (Resource, usize, Option<&'s StepId>) {
-    let here = region_of(&job.region);
+    let local = region_of(&job.region);
     match step {
         ResourceStep::Elasticache(params) => {
-            let primary = if params.step == elasticache::Step::GiveBack { &params.from } else { &params.to };
+            let primary = if params.step == elasticache::ElasticacheStep::Rollback { &params.from } else { &params.to };
             (Resource::Cache, region_of(primary), None)
         }
-        ResourceStep::Ecs(params) => (Resource::Tasks, here, params.as_of.as_ref()),
+        ResourceStep::Ecs(params) => (Resource::Tasks, local, params.baseline_step.as_ref()),
         ResourceStep::Eks(params) => {
             let resource = if job.action.name().starts_with("eks-") { Resource::Nodes } else { Resource::Pods };
-            (resource, here, params.as_of.as_ref())
+            (resource, local, params.baseline_step.as_ref())
         }
-        ResourceStep::AutoScaling(params) => (Resource::Instances, here, params.as_of.as_ref()),
-        ResourceStep::LambdaEventSource(_) => (Resource::EventSource, here, None),
-        ResourceStep::ApiGateway(_) => (Resource::Stage, here, None),
+        ResourceStep::AutoScaling(params) => (Resource::Instances, local, params.baseline_step.as_ref()),
+        ResourceStep::LambdaEventSource(_) => (Resource::EventSource, local, None),
+        ResourceStep::ApiGateway(_) => (Resource::Stage, local, None),
         _ => panic!("the model has no provider for {}", job.action.name()),
     }
 }
 
 /// The generation that the call leaves on the resource.
 fn token(job: &Job, step: &ResourceStep) -> Option<Generation> {
-    let closes_stage = matches!(step, ResourceStep::ApiGateway(StageStep::Close { .. }));
+    let closes_stage = matches!(step, ResourceStep::ApiGateway(StageStep::Fence { .. }));
     (closes_stage || target(job, step).0 == Resource::Pods).then_some(job.token.generation)
 }
 
@@ -78,9 +78,9 @@ fn desired_size(world: &World, job: &Job, step: &ResourceStep) -> Option<u32> {
     let size = world.resource(resource, region).size;
     let needed = recorded(job, check, "needed").unwrap_or(1);
     match job.action.role() {
-        Role::Look => Some(size),
-        Role::StopRequests if resource != Resource::Cache => Some(0),
-        Role::Capacity if job.direction == Direction::Undo => {
+        StepRole::Preflight => Some(size),
+        StepRole::StopRequests if resource != Resource::Cache => Some(0),
+        StepRole::Capacity if job.direction == Direction::Undo => {
             let before = recorded(job, check, "desired")?;
             // Only these two providers know what a scaling has set if its end was not observed.
             let aim = matches!(resource, Resource::Pods | Resource::Instances).then_some(needed.max(before));

@@ -20,7 +20,7 @@ pub struct Database {
     pub old_sessions: bool,
     pub timeline: u32,
     /// The number of its writes when it was promoted.
-    pub left_at: u64,
+    pub promoted_at_position: u64,
     /// PostgreSQL: the token of the last fence, un-fence or promotion.
     pub token: Token,
     pub replication_paused: bool,
@@ -30,8 +30,8 @@ pub struct Database {
 }
 
 impl Database {
-    pub fn replica_of(source: usize, of: &Self, now: u64) -> Self {
-        let (timeline, writes) = (of.timeline, of.writes);
+    pub fn replica_of(source: usize, primary: &Self, now: u64) -> Self {
+        let (timeline, writes) = (primary.timeline, primary.writes);
         Self { exists: true, source: Some(source), timeline, writes, caught_up_at: now, ..Self::default() }
     }
 
@@ -45,7 +45,7 @@ impl Database {
 
     pub fn promote(&mut self) {
         self.former_source = self.source.take().filter(|_| !self.orphaned);
-        self.left_at = self.writes.count();
+        self.promoted_at_position = self.writes.count();
         self.timeline += 1;
         (self.orphaned, self.replication_paused) = (false, false);
     }

@@ -15,7 +15,9 @@ pub enum Membership {
 
 impl World {
     pub fn global_writer(&self) -> Option<usize> {
-        let writes = |it: &Database| it.exists && it.source.is_none() && it.membership == Membership::Member;
+        let writes = |database: &Database| {
+            database.exists && database.source.is_none() && database.membership == Membership::Member
+        };
         self.regions.iter().position(|region| writes(&region.database))
     }
 
@@ -28,7 +30,7 @@ impl World {
         let writer = self.regions[from].database;
         self.regions[to].database = writer;
         self.regions[from].database = Database::replica_of(to, &writer, self.now);
-        self.follow(to);
+        self.replicate_from(to);
         Ok(())
     }
 
@@ -42,7 +44,7 @@ impl World {
             self.regions[from].database.membership = Membership::Deposed;
         }
         self.regions[to].database.promote();
-        self.follow(to);
+        self.replicate_from(to);
         Ok(())
     }
 
@@ -52,12 +54,12 @@ impl World {
             let former = self.regions[region].database;
             let is_due = |writer: &usize| former.membership == Membership::Deposed && self.reaches(region, *writer);
             let Some(writer) = self.global_writer().filter(is_due).filter(|_| former.is_running()) else { continue };
-            self.regions[region].kept = self.regions[region].kept | former.writes;
+            self.regions[region].retained = self.regions[region].retained | former.writes;
             self.regions[region].database = Database::replica_of(writer, &self.regions[writer].database, self.now);
         }
     }
 
-    fn follow(&mut self, writer: usize) {
+    fn replicate_from(&mut self, writer: usize) {
         for replica in self.regions.iter_mut().filter(|region| region.database.source.is_some()) {
             replica.database.source = Some(writer);
         }

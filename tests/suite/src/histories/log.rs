@@ -3,44 +3,44 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use mesh_history::committed::Committed;
+use mesh_history::committed::CommittedEntry;
 use mesh_proto::v1;
 use prost::Message as _;
 use v1::log_command::Command;
 
 use super::objects::{freeze_of, manifest_of, value_in};
-use crate::Rig;
-use crate::rig::{LONG, POLL};
+use crate::Harness;
+use crate::harness::{LONG_TIMEOUT, POLL_INTERVAL};
 
 /// A log, read once or further.
 #[derive(Debug, Default)]
-pub struct Log {
+pub struct CommittedLog {
     next: u64,
-    pub entries: BTreeMap<String, Vec<Committed>>,
+    pub entries: BTreeMap<String, Vec<CommittedEntry>>,
     /// Commands that were refused when they were carried out.
     pub refused: usize,
 }
 
-impl Log {
+impl CommittedLog {
     /// Reads on to the end. A stream that breaks is asked for again from where it broke.
-    pub async fn read(&mut self, rig: &Rig) {
-        let deadline = Instant::now() + LONG;
-        while let Err(why) = self.read_once(rig).await {
-            assert!(Instant::now() < deadline, "the log cannot be read: {why}");
-            tokio::time::sleep(POLL).await;
+    pub async fn read(&mut self, harness: &Harness) {
+        let deadline = Instant::now() + LONG_TIMEOUT;
+        while let Err(reason) = self.read_once(rig).await {
+            assert!(Instant::now() < deadline, "the log cannot be read: {reason}");
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn read_once(&mut self, rig: &Rig) -> Result<(), String> {
+    async fn read_once(&mut self, harness: &Harness) -> Result<(), String> {
         let mut records = rig.mesh().audit(self.next).await.map_err(|failure| failure.to_string())?;
         while let Some(record) = records.next().await.map_err(|failure| failure.to_string())? {
             self.next = record.index + 1;
-            self.note(&record);
+            self.add(&record);
         }
         Ok(())
     }
 
-    fn note(&mut self, record: &v1::AuditRecord) {
+    fn add(&mut self, record: &v1::AuditRecord) {
         let command = v1::LogCommand::decode(record.command.as_slice()).expect("a command of ours");
         let (object, text) = match command.command {
             Some(Command::ApplyManifest(apply)) => (manifest_of(&record.service), apply.source),
@@ -53,7 +53,7 @@ impl Log {
         }
         let value = value_in(&text).unwrap_or_else(|| panic!("{object} has no value of ours: {text:?}"));
         let Some(version) = version(&object, &record.text) else { return };
-        self.entries.entry(object).or_default().push(Committed { index: record.index, value, version });
+        self.entries.entry(object).or_default().push(CommittedEntry { index: record.index, value, version });
     }
 }
 
@@ -62,8 +62,8 @@ fn version(object: &str, text: &str) -> Option<u64> {
     if object.ends_with("/freeze") {
         return Some(0);
     }
-    let told = text.split_once(": version ").map(|(_, rest)| rest);
-    let (version, made) = told.and_then(|told| told.split_once(' ')).unwrap_or_else(|| panic!("{text}"));
+    let suffix = text.split_once(": version ").map(|(_, rest)| rest);
+    let (version, subject) = suffix.and_then(|suffix| suffix.split_once(' ')).unwrap_or_else(|| panic!("{text}"));
     let version = version.parse().unwrap_or_else(|error| panic!("{text}: {error}"));
-    (made == "of the manifest").then_some(version)
+    (subject == "of the manifest").then_some(version)
 }

@@ -11,7 +11,7 @@ pub fn manifest(service: &str, value: u64) -> (v1::Manifest, String) {
          record: {service}.example.com\n    active:\n      us-east-1: [{{ type: CNAME, ttl: 60s, values: [v{value}.example.net] }}]\n      \
          us-west-2: [{{ type: CNAME, ttl: 60s, values: [b.example.net] }}]\n# {value}\n"
     );
-    let parsed = mesh_manifest::parse(&text, "history.yaml").unwrap_or_else(|found| panic!("{found:?}"));
+    let parsed = mesh_manifest::parse(&text, "history.yaml").unwrap_or_else(|diagnostics| panic!("{diagnostics:?}"));
     ((&parsed).into(), text)
 }
 
@@ -32,7 +32,7 @@ pub fn reason(value: u64) -> String {
 }
 
 /// What a reading shows of the manifest and of the freeze, or what is wrong with it.
-pub fn shown(service: &str, entity: Option<&v1::ServiceEntity>) -> Result<[(String, Outcome); 2], String> {
+pub fn read_outcomes(service: &str, entity: Option<&v1::ServiceEntity>) -> Result<[(String, Outcome); 2], String> {
     let Some(entity) = entity else {
         let nothing = Outcome::Found { version: 0, value: None };
         return Ok([(manifest_of(service), nothing), (freeze_of(service), nothing)]);
@@ -63,10 +63,10 @@ mod tests {
             freeze: Some(freeze),
             ..Default::default()
         };
-        let [(_, manifest_shown), (_, freeze_shown)] = shown("orders", Some(&whole)).expect("sound");
-        assert_eq!(manifest_shown, Outcome::Found { version: 4, value: Some(17) });
-        assert_eq!(freeze_shown, Outcome::Found { version: 0, value: Some(18) });
+        let [(_, manifest_outcome), (_, freeze_outcome)] = read_outcomes("orders", Some(&whole)).expect("sound");
+        assert_eq!(manifest_outcome, Outcome::Found { version: 4, value: Some(17) });
+        assert_eq!(freeze_outcome, Outcome::Found { version: 0, value: Some(18) });
         let torn = v1::ServiceEntity { source: manifest("orders", 16).1, ..whole };
-        assert!(shown("orders", Some(&torn)).is_err(), "half of one and half of another");
+        assert!(read_outcomes("orders", Some(&torn)).is_err(), "half of one and half of another");
     }
 }

@@ -3,7 +3,7 @@
 use crate::orders::SERVICE;
 
 /// These change nothing, or need files that a sequence does not have.
-const LEFT_OUT: [&str; 13] = [
+const IGNORED_COMMANDS: [&str; 13] = [
     "status",
     "why",
     "run watch",
@@ -24,14 +24,14 @@ const KNOWN_PLACEHOLDERS: [&str; 3] = ["RUN", "ACTIVE", "STANDBY"];
 
 /// The arguments of each command that changes something, once, in the order of the text.
 pub fn commands(text: &str) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut commands = Vec::new();
     for rest in text.split("meshctl ").skip(1) {
         let command = rest.split(['`', '\n']).next().and_then(|line| line.split("  ").next()).unwrap_or_default();
-        if let Some(command) = filled(command).filter(|command| !found.contains(command)) {
-            found.push(command);
+        if let Some(command) = fill_placeholders(command).filter(|command| !commands.contains(command)) {
+            commands.push(command);
         }
     }
-    found
+    commands
 }
 
 /// The command's name, with its subcommand if it has one.
@@ -40,7 +40,7 @@ pub fn verb(arguments: &str) -> String {
     arguments.split(' ').take(if is_group { 2 } else { 1 }).collect::<Vec<_>>().join(" ")
 }
 
-fn filled(command: &str) -> Option<String> {
+fn fill_placeholders(command: &str) -> Option<String> {
     // Every second part is in quotes: a reason or a note.
     let parts = command.split('"').enumerate().map(|(nth, part)| if nth % 2 == 0 { part } else { "TEXT" });
     let command = parts.collect::<String>().replace("--writer REGION", "--writer ACTIVE");
@@ -51,10 +51,11 @@ fn filled(command: &str) -> Option<String> {
         word => word,
     };
     let words: Vec<&str> = command.split_whitespace().map(fill).collect();
-    let is_blank = |word: &&str| word.chars().all(|it| it.is_ascii_uppercase()) && !KNOWN_PLACEHOLDERS.contains(word);
+    let is_blank =
+        |word: &&str| word.chars().all(|item| item.is_ascii_uppercase()) && !KNOWN_PLACEHOLDERS.contains(word);
     let line = words.join(" ");
     let only_reads = matches!(line.as_str(), "" | "run resolve")
-        || LEFT_OUT.iter().any(|verb| line.starts_with(verb))
+        || IGNORED_COMMANDS.iter().any(|verb| line.starts_with(verb))
         || words.iter().any(|word| READ_ONLY_FLAGS.contains(word));
     (!only_reads && !words.iter().any(is_blank)).then_some(line)
 }

@@ -17,7 +17,7 @@ const SHORT_FREEZE: Duration = Duration::from_secs(10);
 const ADMIN: &str = "profile";
 /// They ask nothing, and refuse `--yes`.
 const WITHOUT_YES: [&str; 3] = ["run resolve", "alert ack", "alert test"];
-const HELD: i32 = 6;
+const EXIT_BLOCKED: i32 = 6;
 
 struct Output {
     /// `None`: it was interrupted.
@@ -47,21 +47,21 @@ impl Testbed {
         if !WITHOUT_YES.contains(&verb.as_str()) && !words.contains(&"--yes") {
             words.push("--yes");
         }
-        let (began, mut is_accepted) = (self.observers.log.now(), false);
+        let (started_at, mut is_accepted) = (self.observers.log.now(), false);
         let people: &[&str] = if verb == "run approve" { &APPROVERS } else { &[ADMIN] };
         for person in people {
             let Output { code, stdout, stderr } = self.meshctl(person, &words).await?;
             self.last_output = format!("{stderr}{stdout}");
             self.note(format!("meshctl {} ended with {code:?}\n{}", words.join(" "), self.last_output));
-            is_accepted |= matches!(code, None | Some(0 | HELD));
+            is_accepted |= matches!(code, None | Some(0 | EXIT_BLOCKED));
         }
         if is_accepted {
             self.count(&format!("meshctl {verb}"));
             self.observers.log.with(|history| match words.as_slice() {
-                ["run", "approve", ..] => history.approvals.push(began),
+                ["run", "approve", ..] => history.approvals.push(started_at),
                 ["freeze", ..] => {
                     let until = if words.contains(&"10s") { history.now + SHORT_FREEZE } else { Duration::MAX };
-                    history.reprieves.insert(format!("freeze at {began:?}"), (began, until));
+                    history.grace_periods.insert(format!("freeze at {started_at:?}"), (started_at, until));
                 }
                 ["run", "resolve", run, ..] => {
                     history.moves.iter_mut().filter(|done| done.run == *run).for_each(|done| done.is_listed = true);
@@ -104,7 +104,7 @@ impl Testbed {
         Ok(self.json(&["run", "list", SERVICE, "-n", "100"]).await?.as_array().cloned().unwrap_or_default())
     }
 
-    async fn run_where(&self, wanted: fn(&Value) -> bool, or_newest: bool) -> Result<Option<String>, String> {
+    async fn run_where(&self, predicate: fn(&Value) -> bool, or_newest: bool) -> Result<Option<String>, String> {
         let runs = self.runs().await?;
         let run = runs.iter().find(|run| wanted(run)).or(runs.first().filter(|_| or_newest));
         Ok(run.and_then(|run| run["run"].as_str()).map(str::to_owned))
@@ -125,11 +125,11 @@ impl Testbed {
         let paths = ["stdout", "stderr"].map(|name| layout.dir.join(name));
         let mut command = self.orders.programs.meshctl(&layout.profile_of(person));
         command.args(arguments).env("NO_COLOR", "1").env("COLUMNS", "400");
-        let ended = async {
+        let result = async {
             command.stdout(File::create(&paths[0])?).stderr(File::create(&paths[1])?);
             tokio::time::timeout(WATCHED_FOR, command.status()).await.ok().transpose()
         };
-        let status = ended.await.map_err(|error| format!("meshctl {}: {error}", arguments.join(" ")))?;
+        let status = result.await.map_err(|error| format!("meshctl {}: {error}", arguments.join(" ")))?;
         let [stdout, stderr] = paths.map(|path| std::fs::read_to_string(path).unwrap_or_default());
         Ok(Output { code: status.and_then(|status| status.code()), stdout, stderr })
     }

@@ -1,4 +1,4 @@
-//! What a testbed adds to the files of [`Orders`].
+//! What a testbed adds to the files of [`OrdersHarness`].
 
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -7,13 +7,13 @@ use mesh_support::name_server::{KEY, NameServer, RECORD, ZONE};
 
 use super::faults::PROCESSES;
 use super::observers::{ADDRESSES, RECEIVER};
-use crate::orders::{OPERATOR_ADDRESS, Orders, PRIMARY, STANDBY};
+use crate::orders::{OPERATOR_ADDRESS, OrdersHarness, PRIMARY, STANDBY};
 
 /// Drills and an automatic `protect` wait for a readiness check, by default for minutes.
-const READINESS_EVERY_MS: u64 = 4_000;
+const READINESS_INTERVAL_MS: u64 = 4_000;
 
 /// Gives each agent the zone's key and the receiver's URL, and restarts all processes.
-pub(super) fn configure(orders: &mut Orders, name_server: &NameServer) -> io::Result<()> {
+pub(super) fn configure(orders: &mut OrdersHarness, name_server: &NameServer) -> io::Result<()> {
     let credentials = orders.layout.dir.join("credentials");
     std::fs::create_dir(&credentials)?;
     for (name, content) in [("key", KEY.to_owned()), ("pager", format!("http://{}:{}/", RECEIVER.0, RECEIVER.1))] {
@@ -23,7 +23,7 @@ pub(super) fn configure(orders: &mut Orders, name_server: &NameServer) -> io::Re
     let server = format!("\"{}\"", name_server.address);
     let zone = format!("[dns.zones.\"{ZONE}\"]\nservers = [{server}]\nkey_file = \"key\"\n");
     for [coordinator, agents @ ..] in PROCESSES {
-        let timed = |config: String| format!("{config}\n[timing]\nprotection = {READINESS_EVERY_MS}\n");
+        let timed = |config: String| format!("{config}\n[timing]\nprotection = {READINESS_INTERVAL_MS}\n");
         restart_with(orders, coordinator, "coordinator.toml", timed)?;
         for agent in agents {
             restart_with(orders, agent, "agent.toml", |config| {
@@ -35,7 +35,12 @@ pub(super) fn configure(orders: &mut Orders, name_server: &NameServer) -> io::Re
     Ok(())
 }
 
-fn restart_with(orders: &mut Orders, process: &str, file: &str, change: impl Fn(String) -> String) -> io::Result<()> {
+fn restart_with(
+    orders: &mut OrdersHarness,
+    process: &str,
+    file: &str,
+    change: impl Fn(String) -> String,
+) -> io::Result<()> {
     let path = orders.layout.dir.join(process).join(file);
     std::fs::write(&path, change(std::fs::read_to_string(&path)?))?;
     let restarted = orders.processes.kill(process).and_then(|()| orders.processes.restart(process));
@@ -43,7 +48,7 @@ fn restart_with(orders: &mut Orders, process: &str, file: &str, change: impl Fn(
 }
 
 /// With a DNS record and a webhook, and without `policy`.
-pub(super) fn manifest(orders: &Orders) -> io::Result<String> {
+pub(super) fn manifest(orders: &OrdersHarness) -> io::Result<String> {
     let applied = std::fs::read_to_string(orders.layout.dir.join("orders.yaml"))?;
     let (start, _) = applied.split_once("policy:\n").ok_or(io::ErrorKind::InvalidData)?;
     let [first, second] = ADDRESSES;
@@ -56,7 +61,7 @@ pub(super) fn manifest(orders: &Orders) -> io::Result<String> {
     active:
       {PRIMARY}: [{{ type: A, ttl: 5s, values: [{first}] }}]
       {STANDBY}: [{{ type: A, ttl: 5s, values: [{second}] }}]
-notices: [{{ name: pager, webhook: {{ payload: json, secret-file: pager }} }}]
+notifications: [{{ name: pager, webhook: {{ payload: json, secret-file: pager }} }}]
 "
     ))
 }

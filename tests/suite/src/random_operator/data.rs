@@ -7,8 +7,8 @@ use std::time::Duration;
 use mesh_support::postgres::Server;
 use serde_json::Value;
 
+use super::checker::{Rule, Violation};
 use super::history::{Move, spans};
-use super::judge::{Rule, Violation};
 use super::testbed::Testbed;
 use crate::orders::REGIONS;
 
@@ -26,8 +26,8 @@ impl Testbed {
         for run in runs.iter().filter(|run| run["kind"] != "fence" && !is_procedure(run)) {
             let name = run["run"].as_str().unwrap_or_default();
             let time = |key: &str| Some(Duration::from_millis(run[key].as_u64()?).saturating_sub(self.epoch));
-            let (started, ended) = (time("started_at").unwrap_or_default(), time("ended_at").unwrap_or(Duration::MAX));
-            log.with(|history| history.reprieves.insert(name.to_owned(), (started, ended)));
+            let (started, result) = (time("started_at").unwrap_or_default(), time("ended_at").unwrap_or(Duration::MAX));
+            log.with(|history| history.grace_periods.insert(name.to_owned(), (started, result)));
             let has_moved = run["state"] == "done" && (run["kind"] == "failover" || run["kind"] == "switchover");
             if !has_moved || log.with(|history| history.moves.iter().any(|done| done.run == name)) {
                 continue;
@@ -39,7 +39,7 @@ impl Testbed {
             let done = Move {
                 run: name.to_owned(),
                 started,
-                ended,
+                ended: result,
                 is_automatic_failover: run["kind"] == "failover" && run["requested_by"] == "mesh",
                 lost_rows: span.map_or(0, |span| span.rows.iter().filter(|row| !kept.contains(row)).count()),
                 reports_no_loss: self.read(&["run", "show", name]).await?.contains(NO_LOSS),
@@ -59,8 +59,8 @@ impl Testbed {
     pub(super) async fn find_rows(&mut self, mut missing: BTreeSet<i64>) -> Result<Option<Violation>, String> {
         let mut directories = data_directories(self.orders.pair.directory.path(), COPY_DEPTH_MAX);
         for server in [self.server(0), self.server(1)] {
-            if let Some(found) = rows(server).await {
-                missing.retain(|row| !found.contains(row));
+            if let Some(stored_rows) = rows(server).await {
+                missing.retain(|row| !stored_rows.contains(row));
                 directories.retain(|directory| *directory != server.data);
             }
         }
@@ -72,8 +72,8 @@ impl Testbed {
             let before = missing.len();
             match Server::start_on_copy(&self.server(0).bin_dir, &directory, scratch.path()).await {
                 Ok(copy) => {
-                    let found = rows(&copy).await.unwrap_or_default();
-                    missing.retain(|row| !found.contains(row));
+                    let stored_rows = rows(&copy).await.unwrap_or_default();
+                    missing.retain(|row| !stored_rows.contains(row));
                 }
                 Err(error) => self.note(format!("{} cannot be started: {error}", directory.display())),
             }

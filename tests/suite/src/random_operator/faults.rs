@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mesh_support::postgres::Server;
 
-use super::history::{Conditions, Opening};
+use super::history::{Conditions, ExternalUnfence};
 use super::observers::ADDRESSES;
 use super::sequence::Fault;
 use super::testbed::Testbed;
@@ -20,7 +20,7 @@ pub(super) const PROCESSES: [[&str; 3]; 3] = [
 ];
 /// For so long the mesh leaves a standby that was promoted by hand open, so that a failover can adopt it.
 const ADOPTABLE_FOR: Duration = Duration::from_secs(300);
-const IS_FENCED: &str =
+const IS_FENCE: &str =
     "SELECT NOT pg_is_in_recovery() AND datconnlimit = 0 FROM pg_database WHERE datname = 'postgres'";
 const REOPEN: [&str; 3] = [
     "ALTER SYSTEM RESET default_transaction_read_only",
@@ -55,11 +55,11 @@ impl Testbed {
             Fault::StopDatabase => self.stop_database(region, "fast"),
             Fault::StartDatabase => !self.is_rebuilding().await? && self.start_database(region).await,
             Fault::Promote => self.promote(region).await,
-            Fault::ReopenFence => self.open(region, IS_FENCED, &REOPEN).await,
+            Fault::ReopenFence => self.open(region, IS_FENCE, &REOPEN).await,
             Fault::MoveRecord => {
                 let moves = self.observers.log.with(|history| history.record_at(history.now)) != region;
                 if moves {
-                    self.name_server.set_by_hand(ADDRESSES[region]).await;
+                    self.name_server.set_manually(ADDRESSES[region]).await;
                 }
                 moves
             }
@@ -119,7 +119,9 @@ impl Testbed {
         }
         let from = self.observers.log.now();
         let has_started = self.server_mut(nth).start().await.is_ok();
-        self.observers.log.with(|history| history.openings.push(Opening { server: nth, from, until: history.now }));
+        self.observers
+            .log
+            .with(|history| history.external_unfences.push(ExternalUnfence { server: nth, from, until: history.now }));
         has_started
     }
 
@@ -134,7 +136,7 @@ impl Testbed {
         let has_fired = self.open(nth, "SELECT pg_is_in_recovery()", &["SELECT pg_promote(true, 20)"]).await;
         if has_fired {
             log.with(|history| {
-                history.reprieves.insert(format!("promotion at {from:?}"), (from, history.now + ADOPTABLE_FOR))
+                history.grace_periods.insert(format!("promotion at {from:?}"), (from, history.now + ADOPTABLE_FOR))
             });
         }
         has_fired
@@ -149,7 +151,9 @@ impl Testbed {
         for statement in statements {
             has_worked &= server.sql(statement).await.is_ok();
         }
-        self.observers.log.with(|history| history.openings.push(Opening { server: nth, from, until: history.now }));
+        self.observers
+            .log
+            .with(|history| history.external_unfences.push(ExternalUnfence { server: nth, from, until: history.now }));
         has_worked
     }
 

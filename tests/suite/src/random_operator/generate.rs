@@ -89,11 +89,11 @@ const WITH_A_STOPPED_DATABASE: Choices =
 
 /// What is likely after the actions so far.
 #[derive(Clone, Copy, Default)]
-struct Guess {
+struct PredictedState {
     run_in_progress: bool,
     run_stopped: bool,
     no_standby: bool,
-    promoted_by_hand: bool,
+    promoted_manually: bool,
     active_lost: bool,
     fault: bool,
     stopped_databases: u8,
@@ -107,19 +107,19 @@ pub fn sequence(seed: u64, length: usize) -> Sequence {
     if random.random_bool(0.5) {
         actions.push(Action::Policy("automatic".to_owned(), "full".to_owned()));
     }
-    let mut guess = Guess::default();
+    let mut state = PredictedState::default();
     while actions.len() < length {
-        let choices = guess.choices();
+        let choices = state.choices();
         let (_, text) = choices.choose_weighted(&mut random, |(weight, _)| *weight).expect("the weights are positive");
         for action in text.parse::<Sequence>().expect("the choices are actions").actions {
-            guess.record(&action);
+            state.record(&action);
             actions.push(action);
         }
     }
     Sequence { leased, actions }
 }
 
-impl Guess {
+impl PredictedState {
     fn choices(self) -> Vec<(u32, &'static str)> {
         let is_idle = !self.run_in_progress && !self.run_stopped;
         let tables = [
@@ -129,7 +129,7 @@ impl Guess {
             (self.run_stopped && !self.run_in_progress, WITH_A_STOPPED_RUN),
             (self.active_lost && !self.no_standby, WITHOUT_THE_ACTIVE_REGION),
             (self.no_standby && is_idle && !self.active_lost, AFTER_A_MOVE),
-            (self.promoted_by_hand && is_idle, AFTER_A_PROMOTION_BY_HAND),
+            (self.promoted_manually && is_idle, AFTER_A_PROMOTION_BY_HAND),
             (self.fault, AFTER_A_FAULT),
             (self.stopped_databases > 0, WITH_A_STOPPED_DATABASE),
         ];
@@ -143,7 +143,7 @@ impl Guess {
                 self.run_in_progress = arguments.ends_with("--no-wait");
                 match super::advice::verb(arguments).as_str() {
                     "failover" | "switchover" | "failback" => {
-                        self.run_stopped |= self.promoted_by_hand || self.stopped_databases > 0;
+                        self.run_stopped |= self.promoted_manually || self.stopped_databases > 0;
                         self.no_standby = true;
                     }
                     "service reprotect" => self.no_standby = false,
@@ -159,7 +159,7 @@ impl Guess {
             Action::Fault(Fault::KillAgent | Fault::KillCoordinator, _) | Action::KillLeader => self.fault = true,
             Action::Fault(Fault::StopDatabase, _) => self.stopped_databases += 1,
             Action::Fault(Fault::StartDatabase, _) => self.stopped_databases = self.stopped_databases.saturating_sub(1),
-            Action::Fault(Fault::Promote, _) => self.promoted_by_hand = true,
+            Action::Fault(Fault::Promote, _) => self.promoted_manually = true,
             Action::Advice(_) => self.run_stopped = false,
             Action::Recover => {
                 self.no_standby |= self.active_lost;

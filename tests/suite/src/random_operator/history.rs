@@ -17,25 +17,25 @@ pub struct History {
     pub notifications: Vec<Notification>,
     /// Each change.
     pub conditions: Vec<(Duration, Conditions)>,
-    pub openings: Vec<Opening>,
+    pub external_unfences: Vec<ExternalUnfence>,
     /// When two people signed something.
     pub approvals: Vec<Duration>,
     pub moves: Vec<Move>,
     /// From and until when the mesh only pages about a second writer, and leaves the decision to people or to a run
     /// (docs/failure-model.md): by the freeze, the run or the promotion by hand that causes it.
-    pub reprieves: BTreeMap<String, (Duration, Duration)>,
+    pub grace_periods: BTreeMap<String, (Duration, Duration)>,
 }
 
 /// One INSERT, or the connection for it.
 #[derive(Clone, Copy, Debug)]
 pub struct Attempt {
-    pub sent: Duration,
-    pub answered: Duration,
-    pub answer: Answer,
+    pub sent_at: Duration,
+    pub completed_at: Duration,
+    pub outcome: WriteOutcome,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum WriteOutcome {
     Acknowledged(i64),
     Refused,
     /// A timeout or a broken session: on a busy machine, also from a server that accepts writes.
@@ -60,7 +60,7 @@ pub struct Conditions {
 
 /// An outsider promoted a server, reopened its fence, or started it.
 #[derive(Clone, Copy, Debug)]
-pub struct Opening {
+pub struct ExternalUnfence {
     pub server: usize,
     pub from: Duration,
     pub until: Duration,
@@ -84,7 +84,7 @@ pub struct Move {
 #[derive(Clone, Debug)]
 pub struct Span {
     /// The server was closed at some time after this.
-    pub closed_after: Duration,
+    pub fenced_after: Duration,
     pub from: Duration,
     pub until: Duration,
     pub has_ended: bool,
@@ -126,40 +126,40 @@ impl History {
     }
 
     /// The longest part of this time without a new fault or recovery in which the conditions were as wanted.
-    pub fn longest(&self, from: Duration, until: Duration, wanted: impl Fn(&Conditions) -> bool) -> Duration {
+    pub fn longest(&self, from: Duration, until: Duration, predicate: impl Fn(&Conditions) -> bool) -> Duration {
         let changes = self.conditions.iter().map(|(at, _)| *at).filter(|at| from < *at && *at < until);
         let bounds: Vec<Duration> = std::iter::once(from).chain(changes).chain([until]).collect();
-        let parts = bounds.windows(2).filter(|part| wanted(&self.conditions_at(part[0])));
+        let parts = bounds.windows(2).filter(|part| predicate(&self.conditions_at(part[0])));
         parts.map(|part| part[1].saturating_sub(part[0])).max().unwrap_or_default()
     }
 }
 
 impl Attempt {
     pub fn row(&self) -> Option<i64> {
-        if let Answer::Acknowledged(row) = self.answer { Some(row) } else { None }
+        if let WriteOutcome::Acknowledged(row) = self.outcome { Some(row) } else { None }
     }
 }
 
 /// From the answer to the first write until the sending of the last one, so that a late client cannot lengthen a span.
 pub fn spans(attempts: &[Attempt]) -> Vec<Span> {
-    let (mut spans, mut closed_after) = (Vec::<Span>::new(), Duration::ZERO);
+    let (mut spans, mut fenced_after) = (Vec::<Span>::new(), Duration::ZERO);
     for attempt in attempts {
-        match (attempt.answer, spans.last_mut().filter(|span| !span.has_ended)) {
-            (Answer::Acknowledged(row), Some(span)) => {
-                span.until = attempt.sent;
+        match (attempt.outcome, spans.last_mut().filter(|span| !span.has_ended)) {
+            (WriteOutcome::Acknowledged(row), Some(span)) => {
+                span.until = attempt.sent_at;
                 span.rows.push(row);
             }
-            (Answer::Acknowledged(row), None) => {
-                let (from, until) = (attempt.answered, attempt.sent);
-                spans.push(Span { closed_after, from, until, has_ended: false, rows: vec![row] });
+            (WriteOutcome::Acknowledged(row), None) => {
+                let (from, until) = (attempt.completed_at, attempt.sent_at);
+                spans.push(Span { fenced_after, from, until, has_ended: false, rows: vec![row] });
             }
-            (Answer::Refused, open) => {
-                closed_after = attempt.sent;
+            (WriteOutcome::Refused, open) => {
+                fenced_after = attempt.sent_at;
                 if let Some(span) = open {
                     span.has_ended = true;
                 }
             }
-            (Answer::Unknown, _) => {}
+            (WriteOutcome::Unknown, _) => {}
         }
     }
     spans

@@ -1,4 +1,4 @@
-//! The service of [`Orders`] with a DNS record, a webhook and two approvers, on which actions are performed.
+//! The service of [`OrdersHarness`] with a DNS record, a webhook and two approvers, on which actions are performed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime};
@@ -8,13 +8,13 @@ use mesh_demo::configs::APPROVERS;
 use mesh_support::name_server::{Kind, NameServer};
 
 use super::Outcome;
+use super::checker::check;
 use super::configuration::{configure, manifest};
 use super::faults::{Faults, PROCESSES};
 use super::history::{History, spans};
-use super::judge::judge;
 use super::observers::Observers;
 use super::sequence::{Action, Fault, Role, Sequence};
-use crate::orders::{Fast, OPERATOR_ADDRESS, Orders, REGIONS, SERVICE, Setting};
+use crate::orders::{OPERATOR_ADDRESS, OrdersConfig, OrdersHarness, REGIONS, SERVICE, Timing};
 
 /// Makes a run long enough for the next action to meet it.
 const ROUND_TRIP: Duration = Duration::from_millis(60);
@@ -22,13 +22,13 @@ const ROUND_TRIP: Duration = Duration::from_millis(60);
 const POLICY: [(&str, &str); 6] = [
     ("automatic", "off"),
     ("sustained", "3s"),
-    ("cool-down", "10m"),
+    ("cooldown", "10m"),
     ("fence-timeout", "10s"),
     ("catch-up-timeout", "10s"),
     ("promote-timeout", "30s"),
 ];
-const POLL: Duration = Duration::from_millis(500);
-/// The clients notice the previous action within this time.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The clients notification the previous action within this time.
 const WAIT_MIN: Duration = Duration::from_millis(1_500);
 /// `wait` ends after this time although a run continues.
 const RUN_WAIT_MAX: Duration = Duration::from_secs(15);
@@ -37,7 +37,7 @@ pub struct Testbed {
     // Dropped in this order.
     pub(super) observers: Observers,
     pub(super) name_server: NameServer,
-    pub(super) orders: Orders,
+    pub(super) orders: OrdersHarness,
     /// Without its `policy`.
     pub(super) manifest: String,
     pub(super) policy: BTreeMap<String, String>,
@@ -48,7 +48,7 @@ pub struct Testbed {
     pub(super) faults: Faults,
     pub(super) last_output: String,
     /// The previous action did not wait for its run.
-    is_hurried: bool,
+    previous_was_no_wait: bool,
     bound: Duration,
     fired: BTreeMap<String, u32>,
     notes: Vec<(Duration, String)>,
@@ -56,14 +56,15 @@ pub struct Testbed {
 
 impl Testbed {
     pub fn skip_reason() -> Option<String> {
-        Orders::skip_reason().or((!Kind::Knot.is_installed()).then(|| "it needs Knot DNS (Debian: knot)".to_owned()))
+        OrdersHarness::skip_reason()
+            .or((!Kind::Knot.is_installed()).then(|| "it needs Knot DNS (Debian: knot)".to_owned()))
     }
 
-    /// On a runtime of one thread, as [`Orders::raise`].
+    /// On a runtime of one thread, as [`OrdersHarness::start`].
     pub async fn start(programs: &Programs, leased: bool, bound: Duration) -> Result<Self, String> {
-        let (round_trips, terms) = ([ROUND_TRIP; 3], Fast::default());
-        let setting = Setting { round_trips, automatic: "off", terms, fsync: false, proxied: leased };
-        let mut orders = Orders::raise(programs, &setting).await?;
+        let (round_trips, timing) = ([ROUND_TRIP; 3], Timing::default());
+        let config = OrdersConfig { round_trips, automatic: "off", timing, fsync: false, proxied: leased };
+        let mut orders = OrdersHarness::start(programs, &config).await?;
         for application in &mut orders.applications {
             application.writer.halt();
             if !leased {
@@ -72,7 +73,7 @@ impl Testbed {
         }
         let name_server = NameServer::start_at(Kind::Knot, OPERATOR_ADDRESS).await.ok_or("Knot DNS is missing")?;
         configure(&mut orders, &name_server).map_err(|error| format!("cannot configure the mesh: {error}"))?;
-        orders.until_well().await?;
+        orders.until_healthy().await?;
         for person in APPROVERS {
             let key = orders.layout.key(person).display().to_string();
             orders.ctl(&["admin", "key", "generate", "--name", person, "--owner", person, "--file", &key]).await?;
@@ -89,7 +90,7 @@ impl Testbed {
             leader: 0,
             faults: Faults::default(),
             last_output: String::new(),
-            is_hurried: false,
+            previous_was_no_wait: false,
             bound,
             fired: BTreeMap::new(),
             notes: Vec::new(),
@@ -98,7 +99,7 @@ impl Testbed {
             return Err(testbed.last_output.clone());
         }
         testbed.orders.ctl(&["--timeout", "60", "traffic", "init", SERVICE, "--yes"]).await?;
-        testbed.orders.until_well().await?;
+        testbed.orders.until_healthy().await?;
         testbed.fired.clear();
         testbed.notes.clear();
         testbed.last_output.clear();
@@ -107,13 +108,13 @@ impl Testbed {
 
     /// Whether the action changed something.
     pub async fn perform(&mut self, action: &Action) -> Result<bool, String> {
-        if !std::mem::take(&mut self.is_hurried) && !matches!(action, Action::Wait | Action::Recover) {
+        if !std::mem::take(&mut self.previous_was_no_wait) && !matches!(action, Action::Wait | Action::Recover) {
             self.read_roles().await?;
         }
         self.note(format!("> {action}"));
         let has_fired = match action {
             Action::Meshctl(arguments) => {
-                self.is_hurried = arguments.ends_with("--no-wait");
+                self.previous_was_no_wait = arguments.ends_with("--no-wait");
                 return self.command(arguments).await;
             }
             Action::Policy(key, value) => {
@@ -154,15 +155,15 @@ impl Testbed {
             let output = self.read(arguments).await?;
             self.note(format!("at the end, meshctl {}\n{output}", arguments.join(" ")));
         }
-        if let Some(ended) = self.orders.processes.first_ended() {
-            return Err(format!("{} ended by itself: {}", ended.name, ended.tail().join("\n")));
+        if let Some(result) = self.orders.processes.first_exited() {
+            return Err(format!("{} ended automatically: {}", result.name, result.tail().join("\n")));
         }
         let history = self.history();
         for name in PROCESSES.as_flattened() {
             self.orders.processes.kill(name).map_err(|failure| failure.to_string())?;
         }
         let rows: BTreeSet<i64> = history.rows().collect();
-        let mut violations = judge(&history, self.bound).violations;
+        let mut violations = check(&history, self.bound).violations;
         violations.extend(self.find_rows(rows.clone()).await?);
         Ok(Outcome { violations, rows: rows.len(), transcript: transcript(self.notes, &history), fired: self.fired })
     }
@@ -176,9 +177,9 @@ impl Testbed {
     }
 
     async fn wait(&mut self) -> Result<(), String> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         tokio::time::sleep(WAIT_MIN).await;
-        while began.elapsed() < RUN_WAIT_MAX + 2 * self.bound {
+        while started_at.elapsed() < RUN_WAIT_MAX + 2 * self.bound {
             let runs = self.runs().await?;
             self.record_runs(&runs).await?;
             let is_running = |run: &serde_json::Value| {
@@ -187,11 +188,11 @@ impl Testbed {
                     && run["kind"] != "fence"
                     && !super::data::is_procedure(run)
             };
-            let waits_for_run = runs.iter().any(is_running) && began.elapsed() < RUN_WAIT_MAX;
-            if !waits_for_run && !judge(&self.history(), self.bound).is_pending {
+            let waits_for_run = runs.iter().any(is_running) && started_at.elapsed() < RUN_WAIT_MAX;
+            if !waits_for_run && !check(&self.history(), self.bound).is_pending {
                 break;
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

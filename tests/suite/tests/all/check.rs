@@ -4,7 +4,7 @@
 
 use mesh_double::wire::Node;
 use mesh_double::wire::request::Service;
-use mesh_suite::copying::{EAST, FROM, Site, TO, WEST};
+use mesh_suite::copying::{CopyHarness, EAST, FROM, TO, WEST};
 use serde_json::{Value, json};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -32,36 +32,36 @@ fn findings(report: &Value, level: &str) -> Vec<(String, String)> {
     let parts = report["parts"].as_array().expect("parts").iter();
     let all = parts.flat_map(|part| part["findings"].as_array().expect("findings"));
     let text = |finding: &Value, key: &str| finding[key].as_str().expect("a text").to_owned();
-    all.filter(|one| one["level"] == level).map(|one| (text(one, "subject"), text(one, "mend"))).collect()
+    all.filter(|entry| entry["level"] == level).map(|entry| (text(entry, "subject"), text(entry, "mend"))).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_wrong_is_mended_by_the_command_beside_it_and_what_is_denied_is_unknown() {
+async fn each_problem_is_fixed_by_its_suggested_command_and_a_denied_check_is_unknown() {
     let Some(_) = mesh_suite::aws_command() else { return };
     let settings = json!({ "s3_replication_ms": 300, "dynamodb_table_ms": 100, "mfa": { ROLE: "123456" } });
-    let site = Site::raise(Some((5, 5)), &settings).await;
+    let site = CopyHarness::create(Some((5, 5)), &settings).await;
     site.fill(0, 12);
     site.double().world(|world| {
         let bucket = world.s3.buckets.get_mut(FROM).expect("it is there");
         bucket.objects.values_mut().flatten().for_each(|version| version.modified_ms -= HOUR_MS);
     });
     site.call(Service::S3, EAST, "DeletePublicAccessBlock", Node::map().with("Bucket", FROM));
-    std::fs::write(site.home().join("site-data.yaml"), MANIFEST).expect("it can be written");
-    std::fs::write(site.home().join("replication.json"), REPLICATION).expect("it can be written");
+    std::fs::write(site.home_dir().join("site-data.yaml"), MANIFEST).expect("it can be written");
+    std::fs::write(site.home_dir().join("replication.json"), REPLICATION).expect("it can be written");
 
     let check = "meshctl tools check site-data.yaml -e prod --json";
     let first = findings(&site.shell(check).await.expect(1).json(), "problem");
-    let wrong = |what: &str| first.iter().any(|(subject, _)| subject.ends_with(what));
+    let wrong = |description: &str| first.iter().any(|(subject, _)| subject.ends_with(description));
     assert!(["versioning", "public access", "replication", "billing"].into_iter().all(wrong), "{first:?}");
     let mut report = Value::Null;
     for _ in 0..ROUNDS {
-        let said = site.shell(check).await;
-        report = said.json();
-        if said.code == 0 {
+        let output = site.shell(check).await;
+        report = output.json();
+        if output.code == 0 {
             break;
         }
-        for (_, mend) in findings(&report, "problem") {
-            site.shell(&mend).await;
+        for (_, remedy) in findings(&report, "problem") {
+            site.shell(&remedy).await;
         }
     }
     assert_eq!((&report["problems"], &report["unknown"]), (&json!(0), &json!(0)), "{report}");
@@ -78,15 +78,15 @@ async fn what_is_wrong_is_mended_by_the_command_beside_it_and_what_is_denied_is_
     site.double().world(|world| world.access_keys.get_mut("test").expect("it is there").policy = Some(policy));
     let unknown = findings(&site.shell(check).await.expect(2).json(), "unknown");
     assert_eq!(unknown.len(), 1, "{unknown:?}");
-    assert!(unknown.iter().all(|(_, mend)| mend.contains("s3:GetEncryptionConfiguration")), "{unknown:?}");
+    assert!(unknown.iter().all(|(_, remedy)| remedy.contains("s3:GetEncryptionConfiguration")), "{unknown:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_that_the_account_has_not_opted_in_to_is_a_problem() {
-    let site = Site::raise(None, &json!({ "disabled_regions": [WEST] })).await;
+    let site = CopyHarness::create(None, &json!({ "disabled_regions": [WEST] })).await;
     let manifest = MANIFEST.split("  buckets:").next().expect("it has a beginning");
     let manifest = format!("{manifest}  tables: [{{ name: orders }}]\n");
-    std::fs::write(site.home().join("site-data.yaml"), manifest).expect("it can be written");
+    std::fs::write(site.home_dir().join("site-data.yaml"), manifest).expect("it can be written");
     let check = "meshctl tools check site-data.yaml -e prod --json";
     let enable = (format!("region {WEST}"), format!("aws account enable-region --region-name {WEST}"));
     assert_eq!(findings(&site.shell(check).await.expect(1).json(), "problem"), [enable]);

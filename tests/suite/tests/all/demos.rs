@@ -11,8 +11,8 @@ use mesh_demo::args::Scenario;
 use serde_json::Value;
 
 /// Longer than the longest of them on a busy machine.
-const WITHIN: Duration = Duration::from_secs(330);
-const HERE: [Scenario; 5] = [
+const TIMEOUT: Duration = Duration::from_secs(330);
+const TESTED_SCENARIOS: [Scenario; 5] = [
     Scenario::Incident,
     Scenario::Failover,
     Scenario::RegionLoss,
@@ -20,48 +20,48 @@ const HERE: [Scenario; 5] = [
     Scenario::PartitionNoFailover,
 ];
 
-async fn holds(scenario: Scenario) {
+async fn assert_passes(scenario: Scenario) {
     let demo: PathBuf = mesh_suite::binaries().join("mesh-demo");
-    let played = tokio::process::Command::new(demo)
+    let result = tokio::process::Command::new(demo)
         .args(["--json", "--scenario", scenario.name()])
         .env("NO_COLOR", "1")
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let played = tokio::time::timeout(WITHIN, played).await.expect("the scenario ends").expect("mesh-demo runs");
-    let story = String::from_utf8_lossy(&played.stderr);
-    let verdict: Value = serde_json::from_slice(&played.stdout).unwrap_or_default();
-    assert!(played.status.success() && verdict["held"] == true, "{}\n{story}", verdict["failures"]);
-    let wide = story.lines().find(|line| scenario == Scenario::Incident && line.chars().count() > 80);
-    assert_eq!(wide, None, "the story is told in 80 columns");
+    let result = tokio::time::timeout(TIMEOUT, result).await.expect("the scenario ends").expect("mesh-demo runs");
+    let stderr = String::from_utf8_lossy(&result.stderr);
+    let report: Value = serde_json::from_slice(&result.stdout).unwrap_or_default();
+    assert!(result.status.success() && report["held"] == true, "{}\n{stderr}", report["failures"]);
+    let long_line = stderr.lines().find(|line| scenario == Scenario::Incident && line.chars().count() > 80);
+    assert_eq!(long_line, None, "the story is told in 80 columns");
 }
 
 #[tokio::test]
 async fn a_region_dies_its_service_is_moved_and_the_region_is_fenced_when_it_comes_back() {
-    holds(Scenario::Incident).await;
+    assert_passes(Scenario::Incident).await;
 }
 
 #[tokio::test]
 async fn a_person_moves_the_service_under_load() {
-    holds(Scenario::Failover).await;
+    assert_passes(Scenario::Failover).await;
 }
 
 #[tokio::test]
 async fn a_dead_region_is_left_automatically() {
-    holds(Scenario::RegionLoss).await;
+    assert_passes(Scenario::RegionLoss).await;
 }
 
 #[tokio::test]
 async fn a_name_leaves_us_east_1_though_nobody_can_change_its_records() {
-    holds(Scenario::ControlPlaneLoss).await;
+    assert_passes(Scenario::ControlPlaneLoss).await;
 }
 
 #[tokio::test]
 async fn a_broken_network_moves_nothing() {
-    holds(Scenario::PartitionNoFailover).await;
+    assert_passes(Scenario::PartitionNoFailover).await;
 }
 
 #[test]
-fn every_scenario_is_played_here() {
-    assert_eq!(HERE.as_slice(), Scenario::value_variants());
+fn every_scenario_is_run_here() {
+    assert_eq!(TESTED_SCENARIOS.as_slice(), Scenario::value_variants());
 }

@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use mesh_core::state::run::Run;
-use mesh_suite::Rig;
+use mesh_suite::Harness;
+use mesh_suite::harness::LONG_TIMEOUT;
 use mesh_suite::mounts::{Mount, run, skip_reason};
-use mesh_suite::rig::LONG;
 
 const MIB: u64 = 1024 * 1024;
 /// Below a chunk of the log, so that no room can be reserved for it.
@@ -27,16 +27,16 @@ fn followers(leader: &str) -> Vec<String> {
     (1..=3).map(|node| format!("coordinator-{node}")).filter(|name| name != leader).collect()
 }
 
-async fn fail_over(rig: &Rig) -> Run {
+async fn fail_over(harness: &Harness) -> Run {
     let run = rig.begin_failover().await;
     let done = rig.until_settled(&run).await;
-    rig.judge_failover(&done).await;
+    rig.assert_failover(&done).await;
     done
 }
 
 /// Moves the data of an ended coordinator to a small file system of its own.
-fn move_to_small_disk(rig: &Rig, name: &str) -> Mount {
-    let data = rig.data_dir(name);
+fn move_to_small_disk(harness: &Harness, name: &str) -> Mount {
+    let data = harness.data_dir(name);
     let (at, old) = (data.display().to_string(), data.with_extension("old").display().to_string());
     run("mv", &[&at, &old]).expect("moved");
     std::fs::create_dir(&data).expect("a mount point");
@@ -63,43 +63,43 @@ async fn a_disk_is_full(leads: bool) {
         eprintln!("SKIPPED: a full disk needs a file system of its own: {reason}");
         return;
     }
-    let mut rig = Rig::raise().await;
-    let before = rig.leader().await;
+    let mut harness = Harness::start().await;
+    let before = harness.leader().await;
     let name = if leads { before } else { followers(&before)[0].clone() };
-    rig.kill(&name);
-    let disk = move_to_small_disk(&rig, &name);
-    rig.restart(&name);
-    rig.until_whole().await;
+    harness.kill(&name);
+    let disk = move_to_small_disk(&harness, &name);
+    harness.restart(&name);
+    harness.until_all_connected().await;
     if leads {
         let node = name.trim_start_matches("coordinator-");
-        let deadline = Instant::now() + LONG;
-        while rig.leader().await != name {
+        let deadline = Instant::now() + LONG_TIMEOUT;
+        while harness.leader().await != name {
             assert!(Instant::now() < deadline, "{name} never led");
-            let said = rig.ctl(&["admin", "cluster", "transfer-leader", node, "--yes"]).await;
-            assert!([0, 3, 5].contains(&said.code), "{said:?}");
+            let output = harness.ctl(&["admin", "cluster", "transfer-leader", node, "--yes"]).await;
+            assert!([0, 3, 5].contains(&output.code), "{output:?}");
         }
         // It would take the room that the log needs.
         let backup =
-            rig.ctl(&["admin", "cluster", "backup", "--file", &rig.path("backup").display().to_string()]).await;
+            harness.ctl(&["admin", "cluster", "backup", "--file", &harness.path("backup").display().to_string()]).await;
         assert!(backup.code != 0 && backup.stderr.contains("make room"), "{backup:?}");
     }
     let ballast = fill(disk.at());
-    let run = rig.begin_failover().await;
-    rig.until_ended(&name).await;
-    let said = rig.log(&name);
-    assert!(said.contains("storage failed; the process ends") && said.contains(EXIT_IO), "{said}");
-    assert!(!said.contains("panicked"), "it stops cleanly: {said}");
-    let done = rig.until_settled(&run).await;
-    rig.judge_failover(&done).await;
+    let run = harness.begin_failover().await;
+    harness.until_exited(&name).await;
+    let output = harness.log(&name);
+    assert!(output.contains("storage failed; the process ends") && output.contains(EXIT_IO), "{output}");
+    assert!(!output.contains("panicked"), "it stops cleanly: {output}");
+    let done = harness.until_settled(&run).await;
+    harness.assert_failover(&done).await;
 
     // Without room it does not pretend to run; with room it is a full member again.
     std::fs::remove_file(ballast).expect("room again");
-    rig.restart(&name);
-    rig.until_replicas_agree().await;
-    rig.kill(&followers(&name)[0]);
-    rig.leader().await;
-    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
-    rig.kill(&name);
+    harness.restart(&name);
+    harness.until_replicas_agree().await;
+    harness.kill(&followers(&name)[0]);
+    harness.leader().await;
+    harness.ctl(&["admin", "audit", "verify"]).await.expect(0);
+    harness.kill(&name);
     drop(disk);
 }
 
@@ -109,13 +109,13 @@ async fn a_follower_whose_disk_is_full_stops_cleanly_and_comes_back_when_there_i
 }
 
 #[tokio::test]
-async fn a_leader_whose_disk_is_full_stops_cleanly_and_the_others_go_on() {
+async fn a_leader_whose_disk_is_full_stops_cleanly_and_the_others_continue() {
     a_disk_is_full(true).await;
 }
 
 /// The newest chunk of the log of an ended coordinator.
-fn newest_chunk(rig: &Rig, name: &str) -> PathBuf {
-    let log = rig.data_dir(name).join("log");
+fn newest_chunk(harness: &Harness, name: &str) -> PathBuf {
+    let log = harness.data_dir(name).join("log");
     let files = std::fs::read_dir(&log).unwrap_or_else(|error| panic!("{}: {error}", log.display()));
     let mut chunks: Vec<PathBuf> = files
         .filter_map(|entry| Some(entry.ok()?.path()))
@@ -127,14 +127,14 @@ fn newest_chunk(rig: &Rig, name: &str) -> PathBuf {
 
 /// Of three coordinators one is gone and one was cut short: there must be no majority.
 #[tokio::test]
-async fn a_node_whose_log_was_cut_short_says_so_and_does_not_vote() {
-    let mut rig = Rig::raise().await;
-    fail_over(&rig).await;
-    let leader = rig.leader().await;
+async fn a_node_whose_log_was_truncated_reports_it_and_does_not_vote() {
+    let mut harness = Harness::start().await;
+    fail_over(&harness).await;
+    let leader = harness.leader().await;
     let [short, gone] = [0, 1].map(|at| followers(&leader)[at].clone());
-    rig.signal(&short, mesh_suite::processes::Signal::TERM);
-    rig.until_ended(&short).await;
-    let chunk = newest_chunk(&rig, &short);
+    harness.signal(&short, mesh_suite::processes::Signal::TERM);
+    harness.until_exited(&short).await;
+    let chunk = newest_chunk(&harness, &short);
     let bytes = std::fs::read(&chunk).expect("the chunk");
     let used = bytes.iter().rposition(|byte| *byte != 0).expect("something was written");
     std::fs::File::options()
@@ -145,18 +145,18 @@ async fn a_node_whose_log_was_cut_short_says_so_and_does_not_vote() {
             file.sync_all()
         })
         .expect("cut short");
-    rig.restart(&short);
-    rig.until_ended(&short).await;
-    let said = rig.log(&short);
-    let last = said.lines().last().unwrap_or_default();
+    harness.restart(&short);
+    harness.until_exited(&short).await;
+    let output = harness.log(&short);
+    let last = output.lines().last().unwrap_or_default();
     assert!(last.starts_with("mesh-coordinator: ") && last.contains("corrupt") && last.contains("new id"), "{last}");
 
-    rig.kill(&gone);
-    let alone = rig.ctl(&["--timeout", "6", "status"]).await;
+    harness.kill(&gone);
+    let alone = harness.ctl(&["--timeout", "6", "status"]).await;
     assert_eq!(alone.code, 5, "a node whose log was cut short has voted: {alone:?}");
-    rig.restart(&gone);
-    rig.leader().await;
-    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
+    harness.restart(&gone);
+    harness.leader().await;
+    harness.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 fn garble(path: &Path) {
@@ -174,13 +174,13 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 
 /// The applied state is only a cache: whatever becomes of its files, the log and the snapshots make it anew.
 #[tokio::test]
-async fn the_stored_state_is_built_anew_whatever_became_of_its_files() {
-    let mut rig = Rig::raise().await;
-    fail_over(&rig).await;
-    let name = followers(&rig.leader().await)[0].clone();
-    let state = rig.data_dir(&name).join("state");
+async fn the_stored_state_is_rebuilt_whatever_became_of_its_files() {
+    let mut harness = Harness::start().await;
+    fail_over(&harness).await;
+    let name = followers(&harness.leader().await)[0].clone();
+    let state = harness.data_dir(&name).join("state");
     for damage in ["deleted", "garbled", "emptied", "cut short"] {
-        rig.kill(&name);
+        harness.kill(&name);
         assert!(!files(&state).is_empty(), "there is something to damage");
         match damage {
             "deleted" => std::fs::remove_dir_all(&state).expect("removed"),
@@ -192,18 +192,18 @@ async fn the_stored_state_is_built_anew_whatever_became_of_its_files() {
                 open.set_len(length / 3).expect("cut short");
             }),
         }
-        rig.restart(&name);
-        rig.until_replicas_agree().await;
-        assert!(!rig.log(&name).contains("panicked"), "{damage}: {}", rig.log(&name));
-        rig.decide(damage).await;
-        rig.until_replicas_agree().await;
+        harness.restart(&name);
+        harness.until_replicas_agree().await;
+        assert!(!harness.log(&name).contains("panicked"), "{damage}: {}", harness.log(&name));
+        harness.commit_dummy_service(damage).await;
+        harness.until_replicas_agree().await;
     }
     // It can lead, and what it tells is what was decided.
     let node = name.trim_start_matches("coordinator-").to_owned();
-    let deadline = Instant::now() + LONG;
-    while rig.leader().await != name {
+    let deadline = Instant::now() + LONG_TIMEOUT;
+    while harness.leader().await != name {
         assert!(Instant::now() < deadline, "{name} never led");
-        rig.ctl(&["admin", "cluster", "transfer-leader", &node, "--yes"]).await;
+        harness.ctl(&["admin", "cluster", "transfer-leader", &node, "--yes"]).await;
     }
-    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
+    harness.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }

@@ -31,64 +31,73 @@ const PAGES: &[&str] = &[
 ];
 /// It sets up hosts: `tests/deploy/test_install.py` runs it.
 const INSTALL: &str = "docs/install.md";
-const WITHIN: Duration = Duration::from_secs(240);
+const TIMEOUT: Duration = Duration::from_secs(240);
 /// A command that goes on until Ctrl-C gets it after this time.
 const INTERRUPTED_AFTER: &str = "5";
 
-enum How {
+enum RunMode {
     /// It is only parsed. Why it cannot run here.
-    Parsed(&'static str),
+    ParseOnly(&'static str),
     /// These exit codes are right, too. Why.
-    OrEnds(&'static [i32], &'static str),
+    AllowExitCodes(&'static [i32], &'static str),
     UntilInterrupted,
     /// It runs with this at its end, too. Why.
-    With(&'static str, &'static str),
+    ExtraArgs(&'static str, &'static str),
 }
 
 /// What does not simply end with exit code 0. The first that a command begins with counts.
-const SPECIAL: &[(&str, How)] = &[
-    ("meshctl doctor", How::OrEnds(&[1], "something is missing in a new mesh, and is named")),
-    ("meshctl drill maip --rehearse", How::OrEnds(&[], "it changes nothing")),
-    ("meshctl drill maip", How::Parsed("drills.rs moves a service out and home")),
-    ("meshctl validate", How::OrEnds(&[1], "a draft has blanks that only a person can fill")),
-    ("meshctl tools lint-runbook", How::OrEnds(&[1], "the example has mistakes")),
-    ("meshctl simulate record", How::UntilInterrupted),
-    ("meshctl simulate scenario -f examples/postgres.yaml --list-scenarios", How::OrEnds(&[], "it plays nothing")),
-    ("meshctl simulate scenario", How::With("--runs 50", "ten thousand runs take minutes in a build for tests")),
-    ("meshctl admin cluster init", How::OrEnds(&[3], "the demo has founded its mesh")),
-    ("meshctl admin pki renew --dir DIR", How::Parsed("DIR stands for where you keep ca.key")),
-    ("meshctl admin pki issue --dir DIR", How::Parsed("DIR stands for where you keep ca.key")),
-    ("meshctl admin pki init --dir new-pki", How::Parsed("tests/deploy/test_install.py has the hosts for it")),
-    ("meshctl admin pki issue --dir new-pki", How::Parsed("tests/deploy/test_install.py has the hosts for it")),
-    ("meshctl admin audit erase", How::Parsed("the indexes stand for those that `admin audit list` shows")),
-    ("meshctl admin audit redact", How::Parsed("the indexes stand for those that `admin audit list` shows")),
-    ("meshctl admin audit verify audit.redacted", How::Parsed("nothing was redacted")),
-    ("meshctl admin pki revoke", How::Parsed("whoever is denied stays denied")),
-    ("meshctl admin key revoke ann-2026", How::Parsed("the key stands for the one that was lost")),
-    ("meshctl service enable maip --writer", How::Parsed("the demo was not restored")),
-    ("meshctl admin key sign --subject \"name-writer", How::Parsed("two people have the keys")),
-    ("meshctl emergency", How::Parsed("no agent carries an order out while a leader answers")),
-    ("meshctl admin cluster retire-agent", How::Parsed("the demo's agents live, and one that lives is not retired")),
-    ("meshctl admin cluster add 4", How::Parsed("the demo has no fourth host")),
-    ("meshctl admin cluster promote 4", How::Parsed("the demo has no fourth host")),
-    ("meshctl admin cluster transfer-leader 4", How::Parsed("the demo has no fourth host")),
-    ("meshctl admin cluster remove 2", How::Parsed("a group of three does not lose one before it has a fourth")),
-    ("meshctl admin cluster remove 3", How::Parsed("a group of three does not lose one before it has a fourth")),
+const SPECIAL: &[(&str, RunMode)] = &[
+    ("meshctl doctor", RunMode::AllowExitCodes(&[1], "something is missing in a new mesh, and is named")),
+    ("meshctl drill shop --rehearse", RunMode::AllowExitCodes(&[], "it changes nothing")),
+    ("meshctl drill shop", RunMode::ParseOnly("drills.rs moves a service out and home")),
+    ("meshctl validate", RunMode::AllowExitCodes(&[1], "a draft has blanks that only a person can fill")),
+    ("meshctl tools lint-runbook", RunMode::AllowExitCodes(&[1], "the example has mistakes")),
+    ("meshctl simulate record", RunMode::UntilInterrupted),
+    (
+        "meshctl simulate scenario -f examples/postgres.yaml --list-scenarios",
+        RunMode::AllowExitCodes(&[], "it plays nothing"),
+    ),
+    (
+        "meshctl simulate scenario",
+        RunMode::ExtraArgs("--runs 50", "ten thousand runs take minutes in a build for tests"),
+    ),
+    ("meshctl admin cluster init", RunMode::AllowExitCodes(&[3], "the demo has founded its mesh")),
+    ("meshctl admin pki renew --dir DIR", RunMode::ParseOnly("DIR stands for where you keep ca.key")),
+    ("meshctl admin pki issue --dir DIR", RunMode::ParseOnly("DIR stands for where you keep ca.key")),
+    ("meshctl admin pki init --dir new-pki", RunMode::ParseOnly("tests/deploy/test_install.py has the hosts for it")),
+    ("meshctl admin pki issue --dir new-pki", RunMode::ParseOnly("tests/deploy/test_install.py has the hosts for it")),
+    ("meshctl admin audit erase", RunMode::ParseOnly("the indexes stand for those that `admin audit list` shows")),
+    ("meshctl admin audit redact", RunMode::ParseOnly("the indexes stand for those that `admin audit list` shows")),
+    ("meshctl admin audit verify audit.redacted", RunMode::ParseOnly("nothing was redacted")),
+    ("meshctl admin pki revoke", RunMode::ParseOnly("whoever is denied stays denied")),
+    ("meshctl admin key revoke ann-2026", RunMode::ParseOnly("the key stands for the one that was lost")),
+    ("meshctl service enable shop --writer", RunMode::ParseOnly("the demo was not restored")),
+    ("meshctl admin key sign --subject \"name-writer", RunMode::ParseOnly("two people have the keys")),
+    ("meshctl emergency", RunMode::ParseOnly("no agent carries an order out while a leader answers")),
+    (
+        "meshctl admin cluster retire-agent",
+        RunMode::ParseOnly("the demo's agents live, and one that lives is not retired"),
+    ),
+    ("meshctl admin cluster add 4", RunMode::ParseOnly("the demo has no fourth host")),
+    ("meshctl admin cluster promote 4", RunMode::ParseOnly("the demo has no fourth host")),
+    ("meshctl admin cluster transfer-leader 4", RunMode::ParseOnly("the demo has no fourth host")),
+    ("meshctl admin cluster remove 2", RunMode::ParseOnly("a group of three does not lose one before it has a fourth")),
+    ("meshctl admin cluster remove 3", RunMode::ParseOnly("a group of three does not lose one before it has a fourth")),
     (
         "meshctl admin key sign --subject \"override-rule RULE",
-        How::Parsed("RULE and HASH stand for what a refusal names"),
+        RunMode::ParseOnly("RULE and HASH stand for what a refusal names"),
     ),
     (
         "meshctl generate aws-health us-east-1 us-west-2 --table mesh-aws-health --apply",
-        How::Parsed("it changes an AWS account"),
+        RunMode::ParseOnly("it changes an AWS account"),
     ),
-    ("meshctl tools copy", How::Parsed("copies.rs copies between two regions")),
-    ("meshctl admin key sign --subject \"erase", How::Parsed("two people have the keys")),
-    ("meshctl migrate", How::Parsed("migrations.rs moves two services")),
-    ("meshctl status serverless-app --migration", How::Parsed("migrations.rs moves two services")),
-    ("meshctl tools check", How::Parsed("check.rs looks at buckets and tables")),
-    ("meshctl tools terraform", How::Parsed("cli/tests/all/terraform.rs applies a configuration")),
-    ("meshctl failover maip --to us-west-2 --plan", How::Parsed("the demo has no safety rule to set aside")),
+    ("meshctl tools copy", RunMode::ParseOnly("copies.rs copies between two regions")),
+    ("meshctl admin key sign --subject \"erase", RunMode::ParseOnly("two people have the keys")),
+    ("meshctl migrate", RunMode::ParseOnly("migrations.rs moves two services")),
+    ("meshctl status serverless-app --migration", RunMode::ParseOnly("migrations.rs moves two services")),
+    ("meshctl tools check", RunMode::ParseOnly("check.rs looks at buckets and tables")),
+    ("meshctl tools terraform", RunMode::ParseOnly("cli/tests/all/terraform.rs applies a configuration")),
+    ("meshctl failover shop --to us-west-2 --plan", RunMode::ParseOnly("the demo has no safety rule to set aside")),
 ];
 
 fn root() -> PathBuf {
@@ -105,57 +114,61 @@ fn blocks(page: &str) -> Vec<Vec<String>> {
 fn command(line: &str) -> Option<String> {
     let line = line.trim();
     let line = line.strip_prefix("target/demo/").unwrap_or(line);
-    let known = ["meshctl ", "mesh-demo ", "make ", "export "].iter().any(|start| line.starts_with(start));
-    known.then(|| line.split("  #").next().unwrap_or(line).split(" # ").next().unwrap_or(line).trim().to_owned())
+    let prefixes = ["meshctl ", "mesh-demo ", "make ", "export "].iter().any(|start| line.starts_with(start));
+    prefixes.then(|| line.split("  #").next().unwrap_or(line).split(" # ").next().unwrap_or(line).trim().to_owned())
 }
 
 /// A place to run the commands of one block: a home with a demo in it, and a directory with files.
-struct Desk {
-    home: TempDir,
+struct Sandbox {
+    home_dir: TempDir,
     exports: Vec<(String, String)>,
 }
 
-impl Desk {
+impl Sandbox {
     async fn of(block: &[String]) -> Self {
-        let desk = Self { home: tempfile::tempdir().expect("a directory"), exports: Vec::new() };
-        std::os::unix::fs::symlink(root().join("examples"), desk.home.path().join("examples")).expect("a link");
+        let sandbox = Self { home_dir: tempfile::tempdir().expect("a directory"), exports: Vec::new() };
+        std::os::unix::fs::symlink(root().join("examples"), sandbox.home_dir.path().join("examples")).expect("a link");
         let has = |words: &str| block.iter().any(|command| command.contains(words));
         if !has("mesh-demo up") && block.iter().any(|command| command.starts_with("mesh")) {
             let new = has("meshctl import") || block.iter().any(|command| manages_keys(command));
-            desk.expect(if new { "mesh-demo up --empty" } else { "mesh-demo up" }).await;
+            sandbox.expect(if new { "mesh-demo up --empty" } else { "mesh-demo up" }).await;
         }
         if !has("meshctl import") {
-            desk.fill("maip.yaml", "maip");
+            sandbox.write_manifest("shop.yaml", "shop");
         }
-        desk
+        sandbox
     }
 
     fn demo(&self) -> PathBuf {
-        self.home.path().join(".local/state/mesh-demo")
+        self.home_dir.path().join(".local/state/mesh-demo")
     }
 
     /// Writes the manifest that fits the demo, under the name of this service.
-    fn fill(&self, file: &str, service: &str) {
-        let Ok(manifest) = std::fs::read_to_string(self.demo().join("maip.yaml")) else { return };
-        let manifest = manifest.replace("service: maip\n", &format!("service: {service}\n"));
-        std::fs::write(self.home.path().join(file), manifest).expect("a file");
+    fn write_manifest(&self, file: &str, service: &str) {
+        let Ok(manifest) = std::fs::read_to_string(self.demo().join("shop.yaml")) else { return };
+        let manifest = manifest.replace("service: shop\n", &format!("service: {service}\n"));
+        std::fs::write(self.home_dir.path().join(file), manifest).expect("a file");
     }
 
     async fn shell(&self, command: &str) -> Output {
         let path = format!("{}:{}", mesh_suite::binaries().display(), std::env::var("PATH").unwrap_or_default());
         let mut shell = tokio::process::Command::new("bash");
-        shell.args(["-c", command]).current_dir(self.home.path()).env("HOME", self.home.path()).env("PATH", path);
+        shell
+            .args(["-c", command])
+            .current_dir(self.home_dir.path())
+            .env("HOME", self.home_dir.path())
+            .env("PATH", path);
         shell.env_remove("XDG_STATE_HOME").env("NO_COLOR", "1").env("MESH_PROFILE", self.demo().join("profile.toml"));
-        let ended = shell.envs(self.exports.iter().cloned()).stdin(Stdio::null()).kill_on_drop(true).output();
-        let ended = tokio::time::timeout(WITHIN, ended).await.unwrap_or_else(|_| panic!("`{command}` did not end"));
-        ended.expect("bash runs")
+        let result = shell.envs(self.exports.iter().cloned()).stdin(Stdio::null()).kill_on_drop(true).output();
+        let result = tokio::time::timeout(TIMEOUT, result).await.unwrap_or_else(|_| panic!("`{command}` did not end"));
+        result.expect("bash runs")
     }
 
     /// What asks is answered with yes.
-    async fn answered(&self, command: &str) -> Output {
-        let ended = self.shell(command).await;
-        let asks = ended.status.code() == Some(2) && String::from_utf8_lossy(&ended.stderr).contains("--yes");
-        if asks { self.shell(&format!("{command} --yes")).await } else { ended }
+    async fn run_confirmed(&self, command: &str) -> Output {
+        let result = self.shell(command).await;
+        let prompts = result.status.code() == Some(2) && String::from_utf8_lossy(&result.stderr).contains("--yes");
+        if prompts { self.shell(&format!("{command} --yes")).await } else { result }
     }
 
     async fn expect(&self, command: &str) {
@@ -163,9 +176,9 @@ impl Desk {
     }
 
     async fn expect_code(&self, command: &str, others: &[i32]) {
-        let ended = self.answered(command).await;
-        let code = ended.status.code().unwrap_or(-1);
-        let (out, err) = (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
+        let result = self.run_confirmed(command).await;
+        let code = result.status.code().unwrap_or(-1);
+        let (out, err) = (String::from_utf8_lossy(&result.stdout), String::from_utf8_lossy(&result.stderr));
         assert!(code == 0 || others.contains(&code), "`{command}` ended with {code}:\n{out}{err}");
     }
 
@@ -182,28 +195,28 @@ impl Desk {
         parse(command);
         match SPECIAL.iter().find(|(start, _)| command.starts_with(start)).map(|(_, how)| how) {
             None => self.expect(command).await,
-            Some(How::Parsed(why)) => eprintln!("not run: `{command}`: {why}"),
-            Some(How::OrEnds(codes, why)) => {
-                eprintln!("`{command}` may end with {codes:?}: {why}");
+            Some(RunMode::ParseOnly(reason)) => eprintln!("not run: `{command}`: {reason}"),
+            Some(RunMode::AllowExitCodes(codes, reason)) => {
+                eprintln!("`{command}` may end with {codes:?}: {reason}");
                 self.expect_code(command, codes).await;
             }
-            Some(How::With(more, why)) => {
-                eprintln!("`{command}` runs with {more}: {why}");
+            Some(RunMode::ExtraArgs(more, reason)) => {
+                eprintln!("`{command}` runs with {more}: {reason}");
                 self.expect(&format!("{command} {more}")).await;
             }
-            Some(How::UntilInterrupted) => {
+            Some(RunMode::UntilInterrupted) => {
                 self.expect_code(&format!("timeout -s INT {INTERRUPTED_AFTER} {command}"), &[124, 130]).await;
             }
         }
         // A person fills the blanks at which `validate` points.
         if let Some(file) = command.strip_prefix("meshctl validate ") {
             let file = file.trim_start_matches("-f ");
-            self.fill(file, file.trim_end_matches(".yaml"));
+            self.write_manifest(file, file.trim_end_matches(".yaml"));
         }
     }
 }
 
-impl Drop for Desk {
+impl Drop for Sandbox {
     /// A demo outlives the command that started it, and would outlive a failing test.
     fn drop(&mut self) {
         let demo = mesh_suite::binaries().join("mesh-demo");
@@ -243,97 +256,97 @@ fn manages_keys(command: &str) -> bool {
 /// Needs no demo.
 fn is_only_parsed(command: &str) -> bool {
     let how = SPECIAL.iter().find(|(start, _)| command.starts_with(start)).map(|(_, how)| how);
-    matches!(how, Some(How::Parsed(_)))
+    matches!(how, Some(RunMode::ParseOnly(_)))
 }
 
-async fn all_run(page: &str) {
+async fn assert_all_run(page: &str) {
     let text = std::fs::read_to_string(root().join(page)).expect("the page");
     for block in blocks(&text) {
         if block.iter().all(|command| is_only_parsed(command)) {
             block.iter().for_each(|command| parse(command));
             continue;
         }
-        let mut desk = Desk::of(&block).await;
+        let mut sandbox = Sandbox::of(&block).await;
         for command in &block {
-            desk.run(command).await;
+            sandbox.run(command).await;
         }
-        desk.expect("mesh-demo down").await;
+        sandbox.expect("mesh-demo down").await;
     }
 }
 
 #[tokio::test]
 async fn the_commands_of_the_readme_run() {
-    all_run("README.md").await;
+    assert_all_run("README.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_meshctl_run() {
-    all_run("docs/cli.md").await;
+    assert_all_run("docs/cli.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_manifests_run() {
-    all_run("docs/manifest.md").await;
+    assert_all_run("docs/manifest.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_operations_run() {
-    all_run("docs/operations.md").await;
+    assert_all_run("docs/operations.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_traffic_run() {
-    all_run("docs/traffic.md").await;
+    assert_all_run("docs/traffic.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_notifications_run() {
-    all_run("docs/notifications.md").await;
+    assert_all_run("docs/notifications.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_simulation_run() {
-    all_run("docs/simulation.md").await;
+    assert_all_run("docs/simulation.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_simulated_outages_run() {
-    all_run("docs/what-if.md").await;
+    assert_all_run("docs/what-if.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_benchmarks_run() {
-    all_run("docs/benchmarks.md").await;
+    assert_all_run("docs/benchmarks.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_runbooks_run() {
-    all_run("docs/runbooks.md").await;
+    assert_all_run("docs/runbooks.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_drills_run() {
-    all_run("docs/drills.md").await;
+    assert_all_run("docs/drills.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_the_web_page_run() {
-    all_run("docs/web.md").await;
+    assert_all_run("docs/web.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_copies_run() {
-    all_run("docs/copy.md").await;
+    assert_all_run("docs/copy.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_migrations_run() {
-    all_run("docs/migrate.md").await;
+    assert_all_run("docs/migrate.md").await;
 }
 
 #[tokio::test]
 async fn the_commands_of_the_page_about_checks_run() {
-    all_run("docs/check.md").await;
+    assert_all_run("docs/check.md").await;
 }
 
 fn all_pages() -> Vec<String> {
@@ -361,7 +374,7 @@ fn tables_and_code_blocks_are_whole() {
         for (line, next) in text.lines().zip(text.lines().skip(1).chain([""])) {
             in_block ^= line.trim_start().starts_with("```");
             let begins_table = !in_block && line.starts_with('|') && !before.starts_with('|');
-            let is_rule = next.starts_with('|') && next.chars().all(|one| "|-: ".contains(one));
+            let is_rule = next.starts_with('|') && next.chars().all(|item| "|-: ".contains(item));
             assert!(!begins_table || is_rule, "{page}: a table has no line below its heads: {line}");
             before = line;
         }

@@ -9,11 +9,11 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_demo::verdict::writers_max;
+use mesh_demo::failover_report::writers_max;
 use mesh_demo::{ports, region_loss};
-use mesh_suite::Rig;
-use mesh_suite::ctl::Said;
-use mesh_suite::rig::LONG;
+use mesh_suite::Harness;
+use mesh_suite::ctl::CommandOutput;
+use mesh_suite::harness::LONG_TIMEOUT;
 use mesh_suite::writing::{LEASED, WRITES, until_written};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -21,16 +21,16 @@ use serde_json::Value;
 const LOST: &str = "us-east-1";
 const TARGET: &str = "us-west-2";
 const WITNESS: &str = "eu-central-1";
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// `meshctl` refuses with it what a rule or the present state forbids.
 const REFUSED: i32 = 3;
 
-fn agents(rig: &Rig, region: &str) -> Vec<String> {
-    rig.stand.world.callers(region).map(|key| key.name.clone()).collect()
+fn agents(harness: &Harness, region: &str) -> Vec<String> {
+    harness.deployment.world.agent_keys(region).map(|key| key.name.clone()).collect()
 }
 
 /// Where the first agent of the region gives promises from now on.
-async fn gives_promises(rig: &mut Rig, region: &str) -> String {
+async fn enable_promises(harness: &mut Harness, region: &str) -> String {
     let name = agents(rig, region).first().expect("an agent").clone();
     let address = ports::free(1).expect("a port")[0];
     let path = rig.path(&format!("agent-{name}")).join("agent.toml");
@@ -45,23 +45,23 @@ async fn gives_promises(rig: &mut Rig, region: &str) -> String {
 }
 
 /// What agents know when the coordinators are gone: whose signatures count, and where other agents are.
-async fn until_told_of(rig: &Rig, agent: &str, other: &str) {
+async fn until_peer_known(harness: &Harness, agent: &str, other: &str) {
     let path = rig.path(&format!("agent-{agent}")).join("data/watchlist");
-    let deadline = Instant::now() + LONG;
-    let tells = |bytes: &[u8], text: &str| bytes.windows(text.len()).any(|window| window == text.as_bytes());
-    while !std::fs::read(&path).is_ok_and(|bytes| tells(&bytes, other) && tells(&bytes, "maip")) {
+    let deadline = Instant::now() + LONG_TIMEOUT;
+    let reports = |bytes: &[u8], text: &str| bytes.windows(text.len()).any(|window| window == text.as_bytes());
+    while !std::fs::read(&path).is_ok_and(|bytes| reports(&bytes, other) && reports(&bytes, "shop")) {
         assert!(Instant::now() < deadline, "{agent} was never told of {other}: {}", rig.log(&format!("agent-{agent}")));
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn ctl(rig: &Rig, person: &str, args: Vec<String>) -> Said {
+async fn ctl(harness: &Harness, person: &str, args: Vec<String>) -> CommandOutput {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     rig.ctl_as(person, &args).await
 }
 
 fn plan(agent: &str, file: &str) -> Vec<String> {
-    ["emergency", "plan", "maip", "--to", TARGET, "--agent", agent, "--file", file].map(str::to_owned).to_vec()
+    ["emergency", "plan", "shop", "--to", TARGET, "--agent", agent, "--file", file].map(str::to_owned).to_vec()
 }
 
 fn sign(file: &str) -> Vec<String> {
@@ -73,149 +73,150 @@ fn run(agent: &str, file: &str) -> Vec<String> {
 }
 
 /// Gives the signed order until nobody has heard a leader for long enough, and waits for its end.
-async fn carried_out(rig: &Rig, agent: &str, file: &str) -> Value {
-    let deadline = Instant::now() + LONG;
+async fn execute_order(harness: &Harness, agent: &str, file: &str) -> Value {
+    let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let said = ctl(rig, "operator", run(agent, file)).await;
-        if said.code != REFUSED || Instant::now() > deadline {
-            return said.expect(0).json();
+        let output = ctl(rig, "operator", run(agent, file)).await;
+        if output.code != REFUSED || Instant::now() > deadline {
+            return output.expect(0).json();
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The old region's database is still open, so that takes two people.
-async fn name_target(rig: &Rig) {
-    let alone = ["service", "enable", "maip", "--writer", TARGET, "--force", "--yes"].map(str::to_owned).to_vec();
+async fn confirm_writer(harness: &Harness) {
+    let alone = ["service", "enable", "shop", "--writer", TARGET, "--force", "--yes"].map(str::to_owned).to_vec();
     ctl(rig, "operator", alone.clone()).await.expect(REFUSED);
-    let approvals = rig.approvals(&format!("name-writer maip {TARGET}")).await;
+    let approvals = rig.approvals(&format!("name-writer shop {TARGET}")).await;
     ctl(rig, "operator", [alone, approvals].concat()).await.expect(0);
 }
 
 /// Until people are asked which region writes, for this reason.
-async fn until_asked(rig: &Rig, reason: &str) {
-    let asks = |item: &Value| item["kind"] == "unconfirmed" && item.to_string().contains(reason);
-    let deadline = Instant::now() + LONG;
+async fn until_writer_unconfirmed(harness: &Harness, reason: &str) {
+    let is_unconfirmed = |item: &Value| item["kind"] == "unconfirmed" && item.to_string().contains(reason);
+    let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
         let status = rig.ctl(&["--json", "status"]).await.expect(0).json();
-        if status["attention"].as_array().is_some_and(|items| items.iter().any(asks)) {
+        if status["attention"].as_array().is_some_and(|items| items.iter().any(is_unconfirmed)) {
             return;
         }
         assert!(Instant::now() < deadline, "nobody is asked where the service is: {status}");
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 #[tokio::test]
-async fn without_coordinators_two_people_move_a_service_and_the_mesh_asks_where_it_is_when_it_returns() {
-    let mut rig = Rig::raise().await;
-    rig.post("settings", &serde_json::json!({ "route53_control_plane_region": TARGET })).await;
-    let agent = gives_promises(&mut rig, TARGET).await;
-    let witness = gives_promises(&mut rig, WITNESS).await;
-    rig.until_whole().await;
+async fn without_coordinators_two_people_move_a_service_and_the_mesh_requires_writer_confirmation_when_it_returns() {
+    let mut harness = Harness::start().await;
+    harness.post("settings", &serde_json::json!({ "route53_control_plane_region": TARGET })).await;
+    let agent = enable_promises(&mut harness, TARGET).await;
+    let witness = enable_promises(&mut harness, WITNESS).await;
+    harness.until_all_connected().await;
     let (name, _) = agent.split_once('=').expect("a name");
-    until_told_of(&rig, name, witness.split_once('=').expect("an address").1).await;
+    until_peer_known(&harness, name, witness.split_once('=').expect("an address").1).await;
 
     // While a leader answers, nothing of this is possible.
-    let file = rig.path("early.order").display().to_string();
-    ctl(&rig, "operator", plan(&agent, &file)).await.expect(0);
+    let file = harness.path("early.order").display().to_string();
+    ctl(&harness, "operator", plan(&agent, &file)).await.expect(0);
     for person in ["ann", "bob"] {
-        ctl(&rig, person, sign(&file)).await.expect(0);
+        ctl(&harness, person, sign(&file)).await.expect(0);
     }
-    let early = ctl(&rig, "operator", run(&agent, &file)).await.expect(REFUSED);
+    let early = ctl(&harness, "operator", run(&agent, &file)).await.expect(REFUSED);
     assert!(format!("{early:?}").contains("meshctl failover"), "{early:?}");
 
     for node in 1..=3 {
-        rig.kill(&format!("coordinator-{node}"));
+        harness.kill(&format!("coordinator-{node}"));
     }
-    for agent in agents(&rig, LOST) {
-        rig.kill(&format!("agent-{agent}"));
+    for agent in agents(&harness, LOST) {
+        harness.kill(&format!("agent-{agent}"));
     }
-    rig.region(LOST, "down").await;
+    harness.region(LOST, "down").await;
     // It knows on its own what it needs.
-    rig.kill(&format!("agent-{name}"));
-    rig.restart(&format!("agent-{name}"));
+    harness.kill(&format!("agent-{name}"));
+    harness.restart(&format!("agent-{name}"));
 
-    let file = rig.path("maip.order").display().to_string();
-    let deadline = Instant::now() + LONG;
-    while ctl(&rig, "operator", plan(&agent, &file)).await.code != 0 {
-        assert!(Instant::now() < deadline, "the agent never answered: {}", rig.log(&format!("agent-{name}")));
-        tokio::time::sleep(POLL).await;
+    let file = harness.path("shop.order").display().to_string();
+    let deadline = Instant::now() + LONG_TIMEOUT;
+    while ctl(&harness, "operator", plan(&agent, &file)).await.code != 0 {
+        assert!(Instant::now() < deadline, "the agent never answered: {}", harness.log(&format!("agent-{name}")));
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    ctl(&rig, "ann", sign(&file)).await.expect(0);
-    let alone = ctl(&rig, "operator", run(&agent, &file)).await.expect(REFUSED);
+    ctl(&harness, "ann", sign(&file)).await.expect(0);
+    let alone = ctl(&harness, "operator", run(&agent, &file)).await.expect(REFUSED);
     assert!(format!("{alone:?}").contains("signatures of 2 people"), "{alone:?}");
-    ctl(&rig, "bob", sign(&file)).await.expect(0);
+    ctl(&harness, "bob", sign(&file)).await.expect(0);
 
-    let moved = carried_out(&rig, &agent, &file).await;
+    let moved = execute_order(&harness, &agent, &file).await;
     assert_eq!(moved["run"]["state"], "done", "{moved}");
     assert_eq!(moved["run"]["to"], TARGET, "{moved}");
     let generation = moved["run"]["generation"].as_u64().expect("a number");
 
     // The coordinators return with their old state, and with them the lost region.
-    rig.region(LOST, "up").await;
+    harness.region(LOST, "up").await;
     for node in 1..=3 {
-        rig.restart(&format!("coordinator-{node}"));
+        harness.restart(&format!("coordinator-{node}"));
     }
-    for agent in agents(&rig, LOST) {
-        rig.restart(&format!("agent-{agent}"));
+    for agent in agents(&harness, LOST) {
+        harness.restart(&format!("agent-{agent}"));
     }
-    rig.until_whole().await;
-    until_asked(&rig, "has seen generation").await;
-    let refused = rig.ctl(&["failover", "--to", TARGET, "--service", "maip", "--yes"]).await;
+    harness.until_all_connected().await;
+    until_writer_unconfirmed(&harness, "has seen generation").await;
+    let refused = harness.ctl(&["failover", "--to", TARGET, "--service", "shop", "--yes"]).await;
     assert_ne!(refused.code, 0, "the mesh moves nothing that it does not know: {refused:?}");
-    name_target(&rig).await;
+    confirm_writer(&harness).await;
     let service =
-        rig.mesh().find_service(&"maip".parse().expect("a name")).await.expect("an answer").expect("it is there");
+        harness.mesh().find_service(&"shop".parse().expect("a name")).await.expect("an answer").expect("it is there");
     assert_eq!(service.active.as_str(), TARGET);
     assert!(service.generation.0 > generation, "what comes next is newer than what the agents did");
 }
 
 #[tokio::test]
 async fn where_leases_decide_the_region_that_took_over_writes_alone_also_when_everything_returns() {
-    let mut rig = Rig::raise_by_itself(LEASED).await;
+    let mut harness = Harness::start_automatic(LEASED).await;
     let lost = region_loss::LOST;
-    let writers = rig.writers(lost).await;
-    let agent = gives_promises(&mut rig, TARGET).await;
-    rig.until_whole().await;
-    until_told_of(&rig, agent.split_once('=').expect("a name").0, "bob").await;
+    let writers = harness.writers(lost).await;
+    let agent = enable_promises(&mut harness, TARGET).await;
+    harness.until_all_connected().await;
+    until_peer_known(&harness, agent.split_once('=').expect("a name").0, "bob").await;
     for node in 1..=3 {
-        rig.kill(&format!("coordinator-{node}"));
+        harness.kill(&format!("coordinator-{node}"));
     }
-    let gone = agents(&rig, lost);
+    let gone = agents(&harness, lost);
     for agent in &gone {
-        rig.kill(&format!("agent-{agent}"));
+        harness.kill(&format!("agent-{agent}"));
     }
-    rig.region(lost, "down").await;
-    let file = rig.path("maip.order").display().to_string();
-    ctl(&rig, "operator", plan(&agent, &file)).await.expect(0);
+    harness.region(lost, "down").await;
+    let file = harness.path("shop.order").display().to_string();
+    ctl(&harness, "operator", plan(&agent, &file)).await.expect(0);
     for person in ["ann", "bob"] {
-        ctl(&rig, person, sign(&file)).await.expect(0);
+        ctl(&harness, person, sign(&file)).await.expect(0);
     }
-    let moved = carried_out(&rig, &agent, &file).await;
+    let moved = execute_order(&harness, &agent, &file).await;
     assert_eq!(moved["run"]["state"], "done", "{moved}");
     until_written(&writers, TARGET, WRITES).await;
 
     // The coordinators and the old region return, and reach no agent that knows of the order.
-    let signal =
-        |rig: &Rig, signal| agents(rig, TARGET).iter().for_each(|it| rig.signal(&format!("agent-{it}"), signal));
-    signal(&rig, Signal::STOP);
+    let signal = |harness: &Harness, signal| {
+        agents(harness, TARGET).iter().for_each(|item| harness.signal(&format!("agent-{item}"), signal))
+    };
+    signal(&harness, Signal::STOP);
     let before = writers.accepted_in(lost);
     for node in 1..=3 {
-        rig.restart(&format!("coordinator-{node}"));
+        harness.restart(&format!("coordinator-{node}"));
     }
-    rig.region(lost, "up").await;
+    harness.region(lost, "up").await;
     for agent in &gone {
-        rig.restart(&format!("agent-{agent}"));
+        harness.restart(&format!("agent-{agent}"));
     }
-    until_asked(&rig, "have not reported").await;
-    rig.ctl(&["service", "enable", "maip", "--writer", lost, "--force", "--yes"]).await.expect(REFUSED);
+    until_writer_unconfirmed(&harness, "have not reported").await;
+    harness.ctl(&["service", "enable", "shop", "--writer", lost, "--force", "--yes"]).await.expect(REFUSED);
     assert_eq!(writers.accepted_in(lost), before, "the old region got no lease");
-    signal(&rig, Signal::CONT);
-    until_asked(&rig, "has seen generation").await;
-    rig.until_whole().await;
+    signal(&harness, Signal::CONT);
+    until_writer_unconfirmed(&harness, "has seen generation").await;
+    harness.until_all_connected().await;
     until_written(&writers, TARGET, WRITES).await;
-    name_target(&rig).await;
+    confirm_writer(&harness).await;
     until_written(&writers, TARGET, WRITES).await;
     let accepted = writers.stop().await;
     assert_eq!(writers_max(&accepted, lost, TARGET), Some(1), "OneWriter");
@@ -223,34 +224,34 @@ async fn where_leases_decide_the_region_that_took_over_writes_alone_also_when_ev
 
 #[tokio::test]
 async fn an_order_through_an_agent_that_missed_a_failover_is_refused_by_the_others() {
-    let mut rig = Rig::raise().await;
-    let agent = gives_promises(&mut rig, TARGET).await;
-    let witness = gives_promises(&mut rig, WITNESS).await;
-    rig.until_whole().await;
+    let mut harness = Harness::start().await;
+    let agent = enable_promises(&mut harness, TARGET).await;
+    let witness = enable_promises(&mut harness, WITNESS).await;
+    harness.until_all_connected().await;
     let (name, _) = agent.split_once('=').expect("a name");
-    until_told_of(&rig, name, witness.split_once('=').expect("an address").1).await;
-    rig.kill(&format!("agent-{name}"));
-    rig.ctl(&["failover", "--to", TARGET, "--service", "maip", "--yes"]).await.expect(0);
+    until_peer_known(&harness, name, witness.split_once('=').expect("an address").1).await;
+    harness.kill(&format!("agent-{name}"));
+    harness.ctl(&["failover", "--to", TARGET, "--service", "shop", "--yes"]).await.expect(0);
     for node in 1..=3 {
-        rig.kill(&format!("coordinator-{node}"));
+        harness.kill(&format!("coordinator-{node}"));
     }
-    rig.restart(&format!("agent-{name}"));
+    harness.restart(&format!("agent-{name}"));
 
-    let (file, deadline) = (rig.path("maip.order").display().to_string(), Instant::now() + LONG);
-    while ctl(&rig, "operator", plan(&agent, &file)).await.code != 0 {
-        assert!(Instant::now() < deadline, "the agent never answered: {}", rig.log(&format!("agent-{name}")));
-        tokio::time::sleep(POLL).await;
+    let (file, deadline) = (harness.path("shop.order").display().to_string(), Instant::now() + LONG_TIMEOUT);
+    while ctl(&harness, "operator", plan(&agent, &file)).await.code != 0 {
+        assert!(Instant::now() < deadline, "the agent never answered: {}", harness.log(&format!("agent-{name}")));
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     for person in ["ann", "bob"] {
-        ctl(&rig, person, sign(&file)).await.expect(0);
+        ctl(&harness, person, sign(&file)).await.expect(0);
     }
     // At first it is refused since the agent has just started.
-    let said = loop {
-        let said = ctl(&rig, "operator", run(&agent, &file)).await;
-        if said.code != REFUSED || Instant::now() > deadline {
-            break said;
+    let output = loop {
+        let output = ctl(&harness, "operator", run(&agent, &file)).await;
+        if output.code != REFUSED || Instant::now() > deadline {
+            break output;
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
-    assert!(said.code != 0 && format!("{said:?}").contains("knows us-west-2 as the active region"), "{said:?}");
+    assert!(output.code != 0 && format!("{output:?}").contains("knows us-west-2 as the active region"), "{output:?}");
 }

@@ -1,7 +1,7 @@
 //! Each mutating call with each way to fail: the run ends right and every effect happens once.
 
-use mesh_suite::Rig;
-use mesh_suite::rig::describe;
+use mesh_suite::Harness;
+use mesh_suite::harness::describe;
 
 const CALLS: [(&str, &str, &str); 5] = [
     ("rds", "us-east-1", "ModifyDBInstance"),
@@ -12,17 +12,17 @@ const CALLS: [(&str, &str, &str); 5] = [
 ];
 
 async fn every_call_fails_once(kind: &str) {
-    let rig = Rig::raise().await;
+    let harness = Harness::start().await;
     let mut faults = Vec::new();
     for (service, region, operation) in CALLS {
-        faults.push(rig.fault(service, region, operation, kind).await);
+        faults.push(harness.fault(service, region, operation, kind).await);
     }
-    let run = rig.begin_failover().await;
-    let run = rig.until_settled(&run).await;
+    let run = harness.begin_failover().await;
+    let run = harness.until_settled(&run).await;
     for (fault, (_, _, operation)) in faults.iter().zip(CALLS) {
-        assert_eq!(rig.fired(fault).await, 1, "the {kind} of {operation}: {}", describe(&run));
+        assert_eq!(harness.fired(fault).await, 1, "the {kind} of {operation}: {}", describe(&run));
     }
-    rig.judge_failover(&run).await;
+    harness.assert_failover(&run).await;
 }
 
 #[tokio::test]
@@ -41,6 +41,6 @@ async fn a_call_that_was_lost_is_repeated() {
 }
 
 #[tokio::test]
-async fn a_call_whose_reply_was_lost_is_looked_up_and_not_repeated() {
+async fn a_call_whose_reply_was_lost_is_read_back_and_not_repeated() {
     every_call_fails_once("timeout-applied").await;
 }

@@ -13,13 +13,13 @@ use std::path::PathBuf;
 use aws_sdk_route53::types::RrType;
 use mesh_core::model::ids::RunId;
 use mesh_core::state::run::{Run, RunState};
-use mesh_suite::Rig;
-use mesh_suite::foreign::{Foreign, ZONE, set};
-use mesh_suite::rig::describe;
+use mesh_suite::Harness;
+use mesh_suite::external_client::{ExternalClient, ZONE, set};
+use mesh_suite::harness::describe;
 use serde_json::{Value, json};
 
 const SHOP: &str = "shop";
-const NAME: &str = "store.maip.example.com";
+const NAME: &str = "store.shop.example.com";
 const TTL: u32 = 60;
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
@@ -27,13 +27,13 @@ const AGENTS: [&str; 6] = ["use1-a", "use1-b", "usw2-a", "usw2-b", "euc1-a", "eu
 
 /// Its gate is a file for each region, which is there while the region is closed. Each command writes down what it did,
 /// when, and for which generation; an older one is refused.
-fn hook(rig: &Rig) -> Value {
-    let dir = rig.path("gates").display().to_string();
-    let act = |what: &str, verb: &str| {
+fn hook(harness: &Harness) -> Value {
+    let dir = harness.path("gates").display().to_string();
+    let act = |description: &str, verb: &str| {
         let script = format!(
             "cd {dir} || exit 3; last=$(cat last-$MESH_REGION 2>/dev/null || echo 0); \
              [ \"$MESH_GENERATION\" -ge \"$last\" ] || {{ echo too old >&2; exit 4; }}; \
-             echo $MESH_GENERATION > last-$MESH_REGION; {what} closed-$MESH_REGION; \
+             echo $MESH_GENERATION > last-$MESH_REGION; {description} closed-$MESH_REGION; \
              echo {verb} $MESH_REGION $MESH_GENERATION $(date +%s%3N) >> log"
         );
         json!(["/bin/sh", "-c", script])
@@ -56,27 +56,27 @@ fn manifest() -> String {
 }
 
 /// With the hook in every agent's configuration, the policies that deploy/ has, and the service adopted.
-async fn raise() -> Rig {
-    let mut rig = Rig::raise_empty().await;
-    std::fs::create_dir_all(rig.path("gates")).expect("a directory");
-    std::fs::write(rig.path("gates").join(format!("closed-{WEST}")), "").expect("the standby is closed");
-    let hook = hook(&rig);
+async fn start() -> Harness {
+    let mut harness = Harness::start_empty().await;
+    std::fs::create_dir_all(harness.path("gates")).expect("a directory");
+    std::fs::write(harness.path("gates").join(format!("closed-{WEST}")), "").expect("the standby is closed");
+    let hook = hook(&harness);
     for agent in AGENTS {
-        let path = rig.path(&format!("agent-{agent}")).join("agent.toml");
+        let path = harness.path(&format!("agent-{agent}")).join("agent.toml");
         let text = std::fs::read_to_string(&path).expect("its configuration");
         // An array of texts is written alike in JSON and TOML.
         let table: String = ["fence", "unfence", "check"].map(|key| format!("{key} = {}\n", hook[key])).concat();
         std::fs::write(&path, format!("{text}\n[hooks.gate]\n{table}")).expect("it can be written");
-        rig.kill(&format!("agent-{agent}"));
-        rig.restart(&format!("agent-{agent}"));
-        rig.post(&format!("policies/{agent}"), &policy(agent)).await;
+        harness.kill(&format!("agent-{agent}"));
+        harness.restart(&format!("agent-{agent}"));
+        harness.post(&format!("policies/{agent}"), &policy(agent)).await;
     }
-    rig.until_whole().await;
+    harness.until_all_connected().await;
     let value = format!("{EAST}.example.net");
-    Foreign::new(&rig).await.upsert(set(NAME, RrType::Cname).values(TTL.into(), &[&value]).build()).await;
-    rig.adopt(SHOP, &manifest()).await;
-    rig.ctl(&["traffic", "init", "--service", SHOP, "--yes"]).await.expect(0);
-    rig
+    ExternalClient::new(&harness).await.upsert(set(NAME, RrType::Cname).values(TTL.into(), &[&value]).build()).await;
+    harness.register_service(SHOP, &manifest()).await;
+    harness.ctl(&["traffic", "init", "--service", SHOP, "--yes"]).await.expect(0);
+    harness
 }
 
 /// What the agent's own region needs, as an operator would fill it in; the acting policy names another record.
@@ -90,7 +90,7 @@ fn policy(agent: &str) -> Value {
         let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../deploy/iam").join(file);
         let text = std::fs::read_to_string(&path).expect("the policy is there");
         let text = text.replace("REGION", region).replace("ACCOUNT", "123456789012").replace("ZONE", ZONE);
-        let text = text.replace("API", api).replace("STAGE", "prod").replace("api.maip.example.com", NAME);
+        let text = text.replace("API", api).replace("STAGE", "prod").replace("api.shop.example.com", NAME);
         let policy: Value = serde_json::from_str(&text).expect("the policy is JSON");
         policy["Statement"].as_array().expect("statements").clone()
     };
@@ -98,37 +98,39 @@ fn policy(agent: &str) -> Value {
     json!({ "Version": "2012-10-17", "Statement": files.iter().flat_map(|file| read(file)).collect::<Vec<_>>() })
 }
 
-async fn move_to(rig: &Rig, region: &str) -> Run {
+async fn move_to(harness: &Harness, region: &str) -> Run {
     let begin = ["--json", "failover", "--to", region, "--yes", "--no-wait"];
-    let said = rig.ctl(&begin).await.expect(0);
-    let run = RunId::new(said.json()["runs"][0].as_str().expect("a run was started")).expect("a name");
+    let output = rig.ctl(&begin).await.expect(0);
+    let run = RunId::new(output.json()["runs"][0].as_str().expect("a run was started")).expect("a name");
     let run = rig.until_settled(&run).await;
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
     run
 }
 
-async fn stage(rig: &Rig, api: &str) -> Value {
+async fn stage(harness: &Harness, api: &str) -> Value {
     let state = rig.get("state").await;
     let all = state["apis"].as_array().expect("stages").clone();
-    all.into_iter().find(|one| one["api"] == api && one["stage"] == "prod").expect("it is there")
+    all.into_iter().find(|item| item["api"] == api && item["stage"] == "prod").expect("it is there")
 }
 
-fn is_closed(stage: &Value) -> bool {
+fn is_fenced(stage: &Value) -> bool {
     let shut = |of: &Value| of["rate"] == 0.0 && of["burst"] == 0;
     shut(&stage["default"]) && stage["routes"].as_object().expect("routes").values().all(shut)
 }
 
 /// When each change of a stage was applied: region and milliseconds.
-async fn changes(rig: &Rig) -> Vec<(String, u64)> {
+async fn changes(harness: &Harness) -> Vec<(String, u64)> {
     let effects = rig.get("effects").await;
-    let applied = effects.as_array().expect("effects").iter().filter(|one| one["outcome"] == "applied");
-    let changes = applied.filter(|one| one["operation"] == "UpdateStage");
-    changes.map(|one| (one["region"].as_str().expect("text").to_owned(), one["at_ms"].as_u64().expect("ms"))).collect()
+    let applied = effects.as_array().expect("effects").iter().filter(|item| item["outcome"] == "applied");
+    let changes = applied.filter(|item| item["operation"] == "UpdateStage");
+    changes
+        .map(|item| (item["region"].as_str().expect("text").to_owned(), item["at_ms"].as_u64().expect("ms")))
+        .collect()
 }
 
 /// What the hooks did: verb, region, generation, milliseconds.
-fn hooks(rig: &Rig) -> Vec<(String, String, u64, u64)> {
-    let log = std::fs::read_to_string(rig.path("gates").join("log")).unwrap_or_default();
+fn hooks(harness: &Harness) -> Vec<(String, String, u64, u64)> {
+    let log = std::fs::read_to_string(harness.path("gates").join("log")).unwrap_or_default();
     let line = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
         let number = |nth: usize| words[nth].parse().expect("a number");
@@ -139,19 +141,19 @@ fn hooks(rig: &Rig) -> Vec<(String, String, u64, u64)> {
 
 #[tokio::test]
 async fn requests_stop_beside_the_fence_and_come_back_with_their_limits_there_and_back() {
-    let rig = raise().await;
-    let (east, west) = (stage(&rig, "aeast12345").await, stage(&rig, "awest12345").await);
-    assert!(!is_closed(&east) && is_closed(&west));
-    let lost = rig.fault("apigateway", EAST, "UpdateStage", "timeout-applied").await;
+    let harness = start().await;
+    let (east, west) = (stage(&harness, "aeast12345").await, stage(&harness, "awest12345").await);
+    assert!(!is_fenced(&east) && is_fenced(&west));
+    let lost = harness.fault("apigateway", EAST, "UpdateStage", "timeout-applied").await;
 
-    let there = move_to(&rig, WEST).await;
-    assert_eq!(rig.fired(&lost).await, 1, "the reply to the close was lost");
-    let closed = stage(&rig, "aeast12345").await;
-    assert!(is_closed(&closed), "{closed}");
+    let failover = move_to(&harness, WEST).await;
+    assert_eq!(harness.fired(&lost).await, 1, "the reply to the close was lost");
+    let closed = stage(&harness, "aeast12345").await;
+    assert!(is_fenced(&closed), "{closed}");
     assert_eq!(closed["default"]["metrics"], true, "what is no limit stays: {closed}");
-    let opened = stage(&rig, "awest12345").await;
+    let opened = stage(&harness, "awest12345").await;
     assert_eq!((opened["default"]["rate"].as_f64(), opened["default"]["burst"].as_i64()), (Some(900.0), Some(450)));
-    let (applied, ran) = (changes(&rig).await, hooks(&rig));
+    let (applied, ran) = (changes(&harness).await, hooks(&harness));
     let [(first, stopped), (second, admitted)] = applied.as_slice() else { panic!("each once: {applied:?}") };
     assert_eq!((first.as_str(), second.as_str()), (EAST, WEST));
     let [fence, unfence] = ran.as_slice() else { panic!("each once: {ran:?}") };
@@ -159,31 +161,32 @@ async fn requests_stop_beside_the_fence_and_come_back_with_their_limits_there_an
         (fence.0.as_str(), fence.1.as_str(), unfence.0.as_str(), unfence.1.as_str()),
         ("fence", EAST, "unfence", WEST)
     );
-    assert_eq!(fence.2, there.plan.generation.0);
+    assert_eq!(fence.2, failover.plan.generation.0);
     assert!(stopped.max(&fence.3) <= admitted.min(&unfence.3), "open before closed: {applied:?} {ran:?}");
-    assert!(!rig.path("gates").join(format!("closed-{WEST}")).exists());
+    assert!(!harness.path("gates").join(format!("closed-{WEST}")).exists());
 
-    let back = move_to(&rig, EAST).await;
-    assert_eq!(stage(&rig, "aeast12345").await, east, "its limits are back, and nothing is left of the note");
-    let closed = stage(&rig, "awest12345").await;
-    assert!(is_closed(&closed), "{closed}");
-    assert_eq!(changes(&rig).await.len(), 4);
-    let ran = hooks(&rig);
-    let told: Vec<(&str, &str)> = ran.iter().map(|(verb, region, _, _)| (verb.as_str(), region.as_str())).collect();
-    assert_eq!(told, [("fence", EAST), ("unfence", WEST), ("fence", WEST), ("unfence", EAST)]);
+    let back = move_to(&harness, EAST).await;
+    assert_eq!(stage(&harness, "aeast12345").await, east, "its limits are back, and nothing is left of the note");
+    let closed = stage(&harness, "awest12345").await;
+    assert!(is_fenced(&closed), "{closed}");
+    assert_eq!(changes(&harness).await.len(), 4);
+    let ran = hooks(&harness);
+    let hook_calls: Vec<(&str, &str)> =
+        ran.iter().map(|(verb, region, _, _)| (verb.as_str(), region.as_str())).collect();
+    assert_eq!(hook_calls, [("fence", EAST), ("unfence", WEST), ("fence", WEST), ("unfence", EAST)]);
     assert!(ran[2].3 <= ran[3].3 && ran[3].2 == back.plan.generation.0, "{ran:?}");
 
-    let gate = rig.path("gates").join(format!("closed-{WEST}"));
+    let gate = harness.path("gates").join(format!("closed-{WEST}"));
     std::fs::remove_file(&gate).expect("somebody opens the gate");
-    let deadline = std::time::Instant::now() + mesh_suite::rig::LONG;
+    let deadline = std::time::Instant::now() + mesh_suite::harness::LONG_TIMEOUT;
     while !gate.exists() {
-        assert!(std::time::Instant::now() < deadline, "the hook was not run again: {:?}", hooks(&rig));
+        assert!(std::time::Instant::now() < deadline, "the hook was not run again: {:?}", hooks(&harness));
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
-    rig.ctl(&["status"]).await.says("Needs a person");
-    assert_eq!(changes(&rig).await.len(), 4, "the stage stayed closed");
-    let effects = rig.get("effects").await;
-    let denied = |one: &&Value| one["error"].as_str().is_some_and(|error| error.contains("Denied"));
+    harness.ctl(&["status"]).await.assert_contains("Needs a person");
+    assert_eq!(changes(&harness).await.len(), 4, "the stage stayed closed");
+    let effects = harness.get("effects").await;
+    let denied = |item: &&Value| item["error"].as_str().is_some_and(|error| error.contains("Denied"));
     let denied: Vec<&Value> = effects.as_array().expect("effects").iter().filter(denied).collect();
     assert!(denied.is_empty(), "the policies of deploy/ are enough: {denied:?}");
 }

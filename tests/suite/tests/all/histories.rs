@@ -16,15 +16,15 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use mesh_history::tally::Tally;
-use mesh_history::{Line, Op, Outcome, committed, judge};
+use mesh_history::{Line, Op, Outcome, check, committed};
 use mesh_proto::v1;
-use mesh_suite::histories::door::{Answer, Doors, ask};
-use mesh_suite::histories::log::Log;
-use mesh_suite::histories::nemesis::{ALL, Fault};
-use mesh_suite::histories::objects::{manifest, manifest_of, shown};
-use mesh_suite::histories::{Course, Recorded, keep};
-use mesh_suite::rig::LONG;
-use mesh_suite::{Rig, relay::Relays};
+use mesh_suite::harness::LONG_TIMEOUT;
+use mesh_suite::histories::connection::{CallResult, Connections, call_once};
+use mesh_suite::histories::log::CommittedLog;
+use mesh_suite::histories::nemesis::{ALL, CoordinatorFault};
+use mesh_suite::histories::objects::{manifest, manifest_of, read_outcomes};
+use mesh_suite::histories::{HistoryConfig, RecordedHistory, save};
+use mesh_suite::{Harness, relay::Relays};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -48,13 +48,13 @@ fn number(variable: &str, default: u64) -> u64 {
 struct Total {
     histories: usize,
     tally: Tally,
-    faults: BTreeMap<Fault, usize>,
+    faults: BTreeMap<CoordinatorFault, usize>,
     leader_changes: usize,
     refused_in_log: usize,
 }
 
 /// Of all histories the first has the same faults, so that the short form shows each time the same; others draw theirs.
-fn faults(nth: u64, rng: &mut StdRng) -> Vec<Fault> {
+fn faults(nth: u64, rng: &mut StdRng) -> Vec<CoordinatorFault> {
     let mut all = ALL;
     if nth > 0 {
         all.shuffle(rng);
@@ -63,23 +63,24 @@ fn faults(nth: u64, rng: &mut StdRng) -> Vec<Fault> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_fails_one_order_explains_every_answer() {
+async fn histories_are_linearizable_under_faults() {
     let (seed, histories) = (number(SEED, SEED_DEFAULT), number(HISTORIES, 1));
     let mut rng = StdRng::seed_from_u64(seed);
     let mut total = Total::default();
     let mut nth = 0;
     while nth < histories {
-        let (mut rig, relays) = Rig::raise_for_histories().await;
-        let mut log = Log::default();
+        let (mut harness, relays) = Harness::start_for_histories().await;
+        let mut log = CommittedLog::default();
         for _ in 0..HISTORIES_PER_MESH.min(histories - nth) {
             let services = (1..=SERVICES).map(|service| format!("h{nth}-s{service}")).collect();
-            let course = Course { seed: rng.random(), services, clients: CLIENTS, faults: faults(nth, &mut rng) };
-            one(&mut rig, &relays, &course, &mut log, &mut total).await;
+            let config =
+                HistoryConfig { seed: rng.random(), services, clients: CLIENTS, faults: faults(nth, &mut rng) };
+            run_history(&mut harness, &relays, &config, &mut log, &mut total).await;
             nth += 1;
         }
         total.refused_in_log += log.refused;
-        rig.until_replicas_agree().await;
-        rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
+        harness.until_replicas_agree().await;
+        harness.ctl(&["admin", "audit", "verify"]).await.expect(0);
     }
     let Total { histories, tally, faults, leader_changes, refused_in_log } = total;
     println!(
@@ -91,13 +92,19 @@ async fn whatever_fails_one_order_explains_every_answer() {
     assert!(tally.written > 0 && tally.applied > 0, "{tally}");
 }
 
-async fn one(rig: &mut Rig, relays: &Relays, course: &Course, log: &mut Log, total: &mut Total) {
+async fn run_history(
+    harness: &mut Harness,
+    relays: &Relays,
+    config: &HistoryConfig,
+    log: &mut CommittedLog,
+    total: &mut Total,
+) {
     let recorded = rig.history(relays, course).await;
     log.read(rig).await;
-    let (tally, wrong) = examine(&recorded, log);
+    let (tally, wrong) = check_history(&recorded, log);
     println!("{}: {tally}; the leader changed {} times", course.services[0], recorded.leader_changes);
     if !wrong.is_empty() {
-        let path = keep(env!("CARGO_TARGET_TMPDIR"), &format!("history-{}", course.seed), &recorded.lines);
+        let path = save(env!("CARGO_TARGET_TMPDIR"), &format!("history-{}", course.seed), &recorded.lines);
         panic!("{}\nthe history is kept: {}", wrong.join("\n"), path.display());
     }
     total.histories += 1;
@@ -109,46 +116,53 @@ async fn one(rig: &mut Rig, relays: &Relays, course: &Course, log: &mut Log, tot
 }
 
 /// What it consists of, and what is wrong with it.
-fn examine(recorded: &Recorded, log: &Log) -> (Tally, Vec<String>) {
+fn check_history(recorded: &RecordedHistory, log: &CommittedLog) -> (Tally, Vec<String>) {
     let mut wrong = recorded.unexpected.clone();
     let mut tally = Tally::default();
-    let judged = judge(&recorded.lines).unwrap_or_else(|malformed| panic!("the recording is at fault: {malformed}"));
-    for (object, judged) in judged {
-        if !judged.is_linearizable() {
-            wrong.push(format!("{object}: {judged}"));
+    let evaluation =
+        check(&recorded.lines).unwrap_or_else(|malformed| panic!("the recording is at fault: {malformed}"));
+    for (object, evaluation) in evaluation {
+        if !evaluation.is_linearizable() {
+            wrong.push(format!("{object}: {evaluation}"));
         }
         let entries = log.entries.get(&object).map(Vec::as_slice).unwrap_or_default();
-        wrong.extend(committed::check(&judged.operations, entries).into_iter().map(|why| format!("{object}: {why}")));
-        tally += Tally::of(&judged.operations);
+        wrong.extend(
+            committed::check(&evaluation.operations, entries).into_iter().map(|reason| format!("{object}: {reason}")),
+        );
+        tally += Tally::of(&evaluation.operations);
     }
     (tally, wrong)
 }
 
 /// The same recording with a reading that may be stale in it, as if it had promised more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stale_reading_of_an_old_leader_is_told_from_one_that_is_not() {
+async fn a_stale_read_from_an_old_leader_is_detected() {
     const SERVICE: &str = "planted";
-    let (rig, relays) = Rig::raise_for_histories().await;
+    let (harness, relays) = Harness::start_for_histories().await;
     let object = manifest_of(SERVICE);
-    let leader = rig.leader().await;
+    let leader = harness.leader().await;
     let node: usize = leader.trim_start_matches("coordinator-").parse().expect("a coordinator's number");
     let old = node - 1;
     let recorder = mesh_history::Recorder::default();
-    apply(&rig.doors(&relays), &recorder, &[old], 0, 1).await;
+    apply(&harness.connections(&relays), &recorder, &[old], 0, 1).await;
     for other in (1..=3).map(|node| format!("coordinator-{node}")).filter(|name| *name != leader) {
-        relays.part(&leader, &other);
+        relays.partition(&leader, &other);
     }
     let others: Vec<usize> = (0..3).filter(|at| *at != old).collect();
-    apply(&rig.doors(&relays), &recorder, &others, 1, 2).await;
+    apply(&harness.connections(&relays), &recorder, &others, 1, 2).await;
     assert!(!relays.delayed().is_empty(), "nothing was held up: the cut showed nothing");
-    let mut door = rig.doors(&relays).at(old);
-    let honest = ask(door.get_service(v1::GetServiceRequest { service: SERVICE.to_owned() })).await;
-    assert!(matches!(honest, Answer::Unknown), "it has no quorum and answers");
+    let mut connection = harness.connections(&relays).at(old);
+    let honest = call_once(connection.get_service(v1::GetServiceRequest { service: SERVICE.to_owned() })).await;
+    assert!(matches!(honest, CallResult::Unknown), "it has no quorum and answers");
     let sound = recorder.take();
-    let stale = ask(door.get_status(v1::GetStatusRequest { stale: true })).await;
-    let Answer::Ok(status) = stale else { panic!("{leader} says nothing at all") };
-    let entity = status.services.into_iter().find(|one| one.service == SERVICE).and_then(|one| one.entity);
-    let [(_, outcome), _] = shown(SERVICE, entity.as_ref()).expect("a manifest of ours");
+    let stale = call_once(connection.get_status(v1::GetStatusRequest { stale: true })).await;
+    let CallResult::Ok(status) = stale else { panic!("{leader} says nothing at all") };
+    let entity = status
+        .services
+        .into_iter()
+        .find(|run_history| run_history.service == SERVICE)
+        .and_then(|run_history| run_history.entity);
+    let [(_, outcome), _] = read_outcomes(SERVICE, entity.as_ref()).expect("a manifest of ours");
     assert_ne!(outcome, Outcome::Found { version: 2, value: Some(2) }, "{leader} was cut off before that");
     relays.heal();
     let process = u64::MAX;
@@ -157,17 +171,17 @@ async fn a_stale_reading_of_an_old_leader_is_told_from_one_that_is_not() {
         Line::Return { process, object: object.clone(), outcome },
     ];
     let planted: Vec<Line> = sound.iter().cloned().chain(reading).collect();
-    let [sound, planted] = [sound, planted].map(|lines| judge(&lines).expect("a sound recording").remove(&object));
+    let [sound, planted] = [sound, planted].map(|lines| check(&lines).expect("a sound recording").remove(&object));
     let (sound, planted) = (sound.expect("it was asked"), planted.expect("it was asked"));
     assert!(sound.is_linearizable(), "{sound}");
     assert!(planted.is_refuted(), "a stale reading passes for a good one: {planted}");
 }
 
 /// Asks these in turn until it is stored.
-async fn apply(doors: &Doors, recorder: &mesh_history::Recorder, at: &[usize], expected: u64, value: u64) {
+async fn apply(connections: &Connections, recorder: &mesh_history::Recorder, at: &[usize], expected: u64, value: u64) {
     let (stored, source) = manifest("planted", value);
     let object = manifest_of("planted");
-    let deadline = Instant::now() + LONG;
+    let deadline = Instant::now() + LONG_TIMEOUT;
     for process in 1000 * value.. {
         let at = at[usize::try_from(process).expect("small") % at.len()];
         let request = v1::ApplyManifestRequest {
@@ -176,8 +190,8 @@ async fn apply(doors: &Doors, recorder: &mesh_history::Recorder, at: &[usize], e
             expected_version: expected,
         };
         recorder.invoke(process, &object, Op::Apply { expected, value });
-        if let Answer::Ok(answer) = ask(doors.at(at).apply_manifest(request)).await {
-            return recorder.answer(process, &object, Outcome::Applied { version: answer.version });
+        if let CallResult::Ok(response) = call_once(doors.at(at).apply_manifest(request)).await {
+            return recorder.complete(process, &object, Outcome::Applied { version: response.version });
         }
         assert!(Instant::now() < deadline, "{value} was never stored");
         tokio::time::sleep(Duration::from_millis(50)).await;

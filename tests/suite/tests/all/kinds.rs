@@ -11,28 +11,28 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::RrType;
 use mesh_core::model::ids::{RunId, StepId};
-use mesh_core::state::run::{Need, Run, RunState, WorkState};
-use mesh_suite::Rig;
-use mesh_suite::foreign::{Foreign, ZONE, set};
+use mesh_core::state::run::{ExecutionState, RequiredAction, Run, RunState};
+use mesh_suite::Harness;
+use mesh_suite::external_client::{ExternalClient, ZONE, set};
+use mesh_suite::harness::describe;
 use mesh_suite::policies::limit_to_manifest;
-use mesh_suite::rig::describe;
 use serde_json::Value;
 
 const EXAMPLE: &str = include_str!("../../../../examples/aurora.yaml");
 const KINDS: &str = include_str!("../../../double/worlds/kinds.json");
 const STORE: &str = "store";
-const NAME: &str = "store.maip.example.com";
+const NAME: &str = "store.shop.example.com";
 const BALANCERS: [&str; 2] =
-    ["maip-prod-alb.us-east-1.elb.amazonaws.com", "maip-prod-dr-alb.us-west-2.elb.amazonaws.com"];
+    ["shop-prod-alb.us-east-1.elb.amazonaws.com", "shop-prod-dr-alb.us-west-2.elb.amazonaws.com"];
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
 const AGENTS: [&str; 2] = ["agent-use1-a", "agent-use1-b"];
-const WITHIN: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The demo's world, and what the example names.
 fn world() -> String {
     let read = |text: &str| -> Value { serde_json::from_str(text).expect("a world is JSON") };
-    let (mut world, kinds) = (read(mesh_demo::maip::WORLD), read(KINDS));
+    let (mut world, kinds) = (read(mesh_demo::shop::WORLD), read(KINDS));
     let kinds = kinds.as_object().expect("an object").clone();
     world.as_object_mut().expect("an object").extend(kinds);
     world.to_string()
@@ -49,12 +49,12 @@ fn manifest() -> String {
     format!("{head}\nresources:\n{rest}")
 }
 
-async fn begin(rig: &Rig, region: &str) -> RunId {
-    let said = rig.ctl(&["--json", "failover", STORE, "--to", region, "--yes", "--no-wait"]).await.expect(0);
-    RunId::new(said.json()["runs"][0].as_str().expect("a run was started")).expect("a name")
+async fn begin(harness: &Harness, region: &str) -> RunId {
+    let output = rig.ctl(&["--json", "failover", STORE, "--to", region, "--yes", "--no-wait"]).await.expect(0);
+    RunId::new(output.json()["runs"][0].as_str().expect("a run was started")).expect("a name")
 }
 
-async fn move_to(rig: &Rig, region: &str) {
+async fn move_to(harness: &Harness, region: &str) {
     let run = begin(rig, region).await;
     let run = rig.until_settled(&run).await;
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
@@ -62,27 +62,27 @@ async fn move_to(rig: &Rig, region: &str) {
 
 /// What the outside shows, whatever the mesh believes: which regions' databases take writes, which cache does, and where
 /// functions get events.
-async fn assert_served_from(rig: &Rig, region: &str) {
+async fn assert_served_from(harness: &Harness, region: &str) {
     let state = rig.get("state").await;
     let regions = |list: &str, flag: &str| -> Vec<String> {
-        let all = state[list].as_array().expect("a list").iter().filter(|one| one[flag] == true);
-        all.map(|one| one["region"].as_str().expect("a region").to_owned()).collect()
+        let all = state[list].as_array().expect("a list").iter().filter(|item| item[flag] == true);
+        all.map(|item| item["region"].as_str().expect("a region").to_owned()).collect()
     };
     assert_eq!(regions("aurora", "open"), [region], "OneWriter: {state}");
     assert_eq!(regions("event_sources", "works"), [region], "{state}");
     assert_eq!(state["caches"][0]["primary"], region, "{state}");
     let groups = state["auto_scaling"].as_array().expect("groups");
-    let group = groups.iter().find(|one| one["region"] == region).expect("a group");
+    let group = groups.iter().find(|item| item["region"] == region).expect("a group");
     assert!(group["healthy"].as_u64() >= Some(6), "{group}");
 }
 
 /// Operation and region of every change that AWS accepted, in their order.
-async fn changes(rig: &Rig) -> Vec<(String, String)> {
+async fn changes(harness: &Harness) -> Vec<(String, String)> {
     let effects = rig.get("effects").await;
-    let applied = effects.as_array().expect("effects").iter().filter(|one| one["outcome"] == "applied");
+    let applied = effects.as_array().expect("effects").iter().filter(|item| item["outcome"] == "applied");
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let names = ["SwitchoverGlobalCluster", "FailoverGlobalCluster", "UpdateEventSourceMapping"];
-    let all = applied.map(|one| (text(&one["operation"]), text(&one["region"])));
+    let all = applied.map(|item| (text(&item["operation"]), text(&item["region"])));
     all.filter(|(operation, _)| names.contains(&operation.as_str())).collect()
 }
 
@@ -91,18 +91,20 @@ fn change(operation: &str, region: &str) -> (String, String) {
 }
 
 fn is_promoted(run: &Run) -> bool {
-    let done = |id: &StepId| run.steps.get(id).is_some_and(|work| work.forward.state == WorkState::Done);
+    let done = |id: &StepId| run.steps.get(id).is_some_and(|work| work.forward.state == ExecutionState::Done);
     run.plan.steps.iter().any(|step| step.action.is_promotion() && done(&step.id))
 }
 
 /// Two people accept that the lost region is not proven closed, until the other region's database is promoted.
-async fn give_up(rig: &Rig, run: &RunId) {
-    let stands = |run: &Run| is_promoted(run) || matches!(run.state, RunState::Held { need: Need::Consent { .. }, .. });
-    let until = Instant::now() + WITHIN;
-    while !is_promoted(&rig.until(run, "a promotion or a wait for people", stands).await) {
+async fn approve_loss(harness: &Harness, run: &RunId) {
+    let is_stopped = |run: &Run| {
+        is_promoted(run) || matches!(run.state, RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. })
+    };
+    let until = Instant::now() + TIMEOUT;
+    while !is_promoted(&rig.until(run, "a promotion or a wait for people", is_stopped).await) {
         assert!(Instant::now() < until, "two people's consent did not move the service");
         for person in ["ann", "bob"] {
-            let key = rig.stand.layout.key(person).display().to_string();
+            let key = rig.deployment.layout.key(person).display().to_string();
             let _ = rig.ctl_as(person, &["run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
         }
     }
@@ -110,17 +112,17 @@ async fn give_up(rig: &Rig, run: &RunId) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_service_moves_there_and_back_without_loss_and_with_loss_only_when_two_people_accept_it() {
-    let mut rig = Rig::raise_in(&world()).await;
-    Foreign::new(&rig).await.upsert(set(NAME, RrType::Cname).values(30, &[BALANCERS[0]]).build()).await;
-    rig.adopt(STORE, &manifest()).await;
-    rig.ctl(&["traffic", "init", "--service", STORE, "--yes"]).await.expect(0);
-    limit_to_manifest(&rig, &rig.path("store.yaml").display().to_string()).await;
+    let mut harness = Harness::start_in(&world()).await;
+    ExternalClient::new(&harness).await.upsert(set(NAME, RrType::Cname).values(30, &[BALANCERS[0]]).build()).await;
+    harness.register_service(STORE, &manifest()).await;
+    harness.ctl(&["traffic", "init", "--service", STORE, "--yes"]).await.expect(0);
+    limit_to_manifest(&harness, &harness.path("store.yaml").display().to_string()).await;
 
-    move_to(&rig, WEST).await;
-    assert_served_from(&rig, WEST).await;
-    move_to(&rig, EAST).await;
-    assert_served_from(&rig, EAST).await;
-    let there_and_back = changes(&rig).await;
+    move_to(&harness, WEST).await;
+    assert_served_from(&harness, WEST).await;
+    move_to(&harness, EAST).await;
+    assert_served_from(&harness, EAST).await;
+    let there_and_back = changes(&harness).await;
     let switched: Vec<_> =
         there_and_back.iter().filter(|(operation, _)| operation.ends_with("GlobalCluster")).collect();
     let (east, west) = (change("SwitchoverGlobalCluster", EAST), change("SwitchoverGlobalCluster", WEST));
@@ -132,26 +134,26 @@ async fn a_service_moves_there_and_back_without_loss_and_with_loss_only_when_two
         .collect();
     assert_eq!(events, [EAST, WEST, WEST, EAST], "the old region's are disabled first");
 
-    rig.region(EAST, "down").await;
-    AGENTS.iter().for_each(|agent| rig.kill(agent));
-    let run = begin(&rig, WEST).await;
-    give_up(&rig, &run).await;
-    assert!(changes(&rig).await.contains(&change("FailoverGlobalCluster", WEST)));
+    harness.region(EAST, "down").await;
+    AGENTS.iter().for_each(|agent| harness.kill(agent));
+    let run = begin(&harness, WEST).await;
+    approve_loss(&harness, &run).await;
+    assert!(changes(&harness).await.contains(&change("FailoverGlobalCluster", WEST)));
 
-    rig.region(EAST, "up").await;
-    AGENTS.iter().for_each(|agent| rig.restart(agent));
+    harness.region(EAST, "up").await;
+    AGENTS.iter().for_each(|agent| harness.restart(agent));
     let closing = RunId::new(format!("{run}-fence")).expect("a run's name");
-    let closed = rig.until(&closing, "the end of the fence", |run| run.state.is_terminal()).await;
+    let closed = harness.until(&closing, "the end of the fence", |run| run.state.is_terminal()).await;
     assert_eq!(closed.state, RunState::Done, "{}", describe(&closed));
-    let moved = rig.until_settled(&run).await;
+    let moved = harness.until_settled(&run).await;
     assert_eq!(moved.state, RunState::Done, "{}", describe(&moved));
-    assert_served_from(&rig, WEST).await;
-    rig.ctl(&["run", "resolve"]).await.expect(0).says("rds:unplanned-global-failover-shop-east-");
+    assert_served_from(&harness, WEST).await;
+    harness.ctl(&["run", "resolve"]).await.expect(0).assert_contains("rds:unplanned-global-failover-shop-east-");
 
-    let effects = rig.get("effects").await;
-    let denied = |one: &&Value| one["error"].as_str().is_some_and(|error| error.contains("Denied"));
-    let ours = |one: &&Value| {
-        let of = |key: &str| one[key].as_str().unwrap_or_default();
+    let effects = harness.get("effects").await;
+    let denied = |item: &&Value| item["error"].as_str().is_some_and(|error| error.contains("Denied"));
+    let ours = |item: &&Value| {
+        let of = |key: &str| item[key].as_str().unwrap_or_default();
         ["elasticache", "autoscaling", "elasticloadbalancing", "lambda"].contains(&of("service"))
             || of("operation").contains("Cluster") && of("service") == "rds"
     };

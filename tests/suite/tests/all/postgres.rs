@@ -1,78 +1,89 @@
 //! A real PostgreSQL pair through the whole mesh: coordinators, agents, servers, proxies and applications in regions far
 //! apart. What an application was told is written stays written through a planned move and back; when a region is lost, the
-//! service moves by itself, and comes home when the region is back; and never do two regions take writes.
+//! service moves automatically, and comes home when the region is back; and never do two regions take writes.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 
 use std::time::{Duration, Instant};
 
 use mesh_core::model::ids::{RunId, StepId};
-use mesh_core::state::run::{Cause, Run, RunState};
+use mesh_core::state::run::{Run, RunCause, RunState};
 use mesh_demo::child::Programs;
-use mesh_suite::orders::{Orders, PRIMARY, SERVICE, STANDBY, Setting, service};
-use mesh_suite::rig::describe;
-use mesh_support::postgres::{APP, Pair, Server, Written};
+use mesh_suite::harness::describe;
+use mesh_suite::orders::{OrdersConfig, OrdersHarness, PRIMARY, SERVICE, STANDBY, service};
+use mesh_support::postgres::{APP, Pair, RowIds, Server};
 
-const FAR: [Duration; 3] = [Duration::from_millis(60), Duration::from_millis(100), Duration::from_millis(150)];
-const SETTLES_WITHIN: Duration = Duration::from_secs(120);
+const WAN_ROUND_TRIPS: [Duration; 3] =
+    [Duration::from_millis(60), Duration::from_millis(100), Duration::from_millis(150)];
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Written after each move.
 const WRITES: usize = 50;
 
-async fn raise(automatic: &'static str) -> Option<Orders> {
-    if let Some(reason) = Orders::skip_reason() {
+async fn start(automatic: &'static str) -> Option<OrdersHarness> {
+    if let Some(reason) = OrdersHarness::skip_reason() {
         eprintln!("SKIPPED: {reason}");
         return None;
     }
-    let programs = Programs::beside(&mesh_suite::binaries().join("meshctl")).expect("the programs are built");
-    let setting = Setting { round_trips: FAR, automatic, terms: Default::default(), fsync: false, proxied: true };
-    Some(Orders::raise(&programs, &setting).await.unwrap_or_else(|why| panic!("{why}")))
+    let programs = Programs::next_to(&mesh_suite::binaries().join("meshctl")).expect("the programs are built");
+    let config = OrdersConfig {
+        round_trips: WAN_ROUND_TRIPS,
+        automatic,
+        timing: Default::default(),
+        fsync: false,
+        proxied: true,
+    };
+    Some(OrdersHarness::start(&programs, &config).await.unwrap_or_else(|explanation| panic!("{explanation}")))
 }
 
-async fn done(orders: &Orders, run: &RunId) -> Run {
-    let run = orders.until_settled(run, SETTLES_WITHIN).await.unwrap_or_else(|why| panic!("{why}"));
+async fn until_done(orders: &OrdersHarness, run: &RunId) -> Run {
+    let run = orders.until_settled(run, SETTLE_TIMEOUT).await.unwrap_or_else(|reason| panic!("{reason}"));
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
     run
 }
 
 /// Moves it as a person would, and waits until the new region has taken some writes.
-async fn move_to(orders: &Orders, command: &str, from: &str, to: &str) {
+async fn move_to(orders: &OrdersHarness, command: &str, from: &str, to: &str) {
     let before = orders.application(to).writer.acknowledged().0.len();
-    let began = Instant::now();
-    orders.ctl(&[command, "--to", to, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
+    let started_at = Instant::now();
+    orders.ctl(&[command, "--to", to, "--yes"]).await.unwrap_or_else(|reason| panic!("{reason}"));
     orders.application(to).writer.until(|written| written.len() >= before + WRITES).await;
-    let first = orders.application(to).first_after(began).expect("it was written there");
+    let first = orders.application(to).first_after(started_at).expect("it was written there");
     let last = orders.application(from).last().expect("it was written there before");
     assert!(last < first, "OneWriter: {from} took a write {:?} after {to} had begun", last.duration_since(first));
 }
 
-async fn missing(acknowledged: &Written, server: &Server) -> Vec<u64> {
-    let held = Pair::written(server).await;
-    acknowledged.0.difference(&held.0).copied().collect()
+async fn missing(acknowledged: &RowIds, server: &Server) -> Vec<u64> {
+    let stored = Pair::stored_ids(server).await;
+    acknowledged.0.difference(&stored.0).copied().collect()
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_outlives_a_planned_move_and_the_way_back() {
-    let Some(orders) = raise("off").await else { return };
+async fn what_was_acknowledged_outlives_a_planned_move_and_the_failback() {
+    let Some(orders) = start("off").await else { return };
     move_to(&orders, "switchover", PRIMARY, STANDBY).await;
-    let there = orders.application(PRIMARY).writer.acknowledged();
-    assert_eq!(missing(&there, &orders.pair.replica).await, [0u64; 0], "acknowledged in {PRIMARY}, not in {STANDBY}");
+    let primary_writes = orders.application(PRIMARY).writer.acknowledged();
+    assert_eq!(
+        missing(&primary_writes, &orders.pair.replica).await,
+        [0u64; 0],
+        "acknowledged in {PRIMARY}, not in {STANDBY}"
+    );
     reopen_and_see_it_fenced(&orders).await;
-    orders.ctl(&["service", "reprotect", SERVICE, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
-    orders.until_well().await.unwrap_or_else(|why| panic!("{why}"));
+    orders.ctl(&["service", "reprotect", SERVICE, "--yes"]).await.unwrap_or_else(|reason| panic!("{reason}"));
+    orders.until_healthy().await.unwrap_or_else(|reason| panic!("{reason}"));
     move_to(&orders, "failover", STANDBY, PRIMARY).await;
     let mut all = orders.application(STANDBY).writer.acknowledged();
-    all.0.extend(there.0);
+    all.0.extend(primary_writes.0);
     assert_eq!(missing(&all, &orders.pair.primary).await, [0u64; 0], "acknowledged, and not there after the way back");
     orders
         .ctl(&["service", "reprotect", "--postgresql-only", "--in", STANDBY, "--yes"])
         .await
-        .unwrap_or_else(|why| panic!("{why}"));
-    orders.ctl(&["admin", "audit", "verify"]).await.unwrap_or_else(|why| panic!("{why}"));
+        .unwrap_or_else(|reason| panic!("{reason}"));
+    orders.ctl(&["admin", "audit", "verify"]).await.unwrap_or_else(|reason| panic!("{reason}"));
 }
 
 /// Waits until the old primary admits no application, and `status` says that it had to be fenced.
-async fn until_fenced_again(orders: &Orders) {
-    let deadline = Instant::now() + SETTLES_WITHIN;
+async fn until_fenced_again(orders: &OrdersHarness) {
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {
         let status = orders.ctl(&["--json", "status"]).await.unwrap_or_default();
         if status.contains("two databases accepted writes") {
@@ -84,13 +95,16 @@ async fn until_fenced_again(orders: &Orders) {
 }
 
 /// Somebody lifts the fence's limits. The read-only default stays, but any session can override that.
-async fn reopen_and_see_it_fenced(orders: &Orders) {
+async fn reopen_and_see_it_fenced(orders: &OrdersHarness) {
     let lift = "BEGIN READ WRITE; ALTER DATABASE postgres CONNECTION LIMIT -1; COMMIT";
     orders.pair.primary.sql(lift).await.expect("a superuser can");
     until_fenced_again(orders).await;
     let service = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");
-    let left = service.unreconciled().next().expect("it may have accepted writes");
-    orders.ctl(&["run", "resolve", left.run.as_str(), "--note", "none"]).await.unwrap_or_else(|why| panic!("{why}"));
+    let left = service.unresolved_lost_writes().next().expect("it may have accepted writes");
+    orders
+        .ctl(&["run", "resolve", left.run.as_str(), "--note", "none"])
+        .await
+        .unwrap_or_else(|reason| panic!("{reason}"));
 }
 
 /// What a step read back when it was done.
@@ -102,15 +116,15 @@ fn read_back(run: &Run, step: &str) -> String {
 
 #[tokio::test]
 async fn a_primary_that_somebody_makes_read_only_is_an_outage_although_its_checks_pass() {
-    let Some(orders) = raise("off").await else { return };
+    let Some(orders) = start("off").await else { return };
     for (read_only, is_outage) in [("on", true), ("off", false)] {
         let set = format!("ALTER SYSTEM SET default_transaction_read_only = {read_only}");
         for statement in [set.as_str(), "SELECT pg_reload_conf()"] {
             orders.pair.primary.sql(statement).await.expect("a superuser can");
         }
-        let deadline = Instant::now() + SETTLES_WITHIN;
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
-            let status = orders.ctl(&["status"]).await.unwrap_or_else(|why| why);
+            let status = orders.ctl(&["status"]).await.unwrap_or_else(|reason| reason);
             if status.contains("accepts no writes") == is_outage {
                 break;
             }
@@ -122,29 +136,29 @@ async fn a_primary_that_somebody_makes_read_only_is_an_outage_although_its_check
 
 #[tokio::test]
 async fn a_move_ends_when_no_client_is_left_in_the_old_region() {
-    let Some(orders) = raise("off").await else { return };
+    let Some(orders) = start("off").await else { return };
     let stored = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");
     let manifest = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(manifest.path(), format!("{}clients: [psycopg]\n", stored.source)).expect("it is written");
     let path = manifest.path().display().to_string();
-    orders.ctl(&["apply", "-f", &path, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
+    orders.ctl(&["apply", "-f", &path, "--yes"]).await.unwrap_or_else(|reason| panic!("{reason}"));
     move_to(&orders, "failover", PRIMARY, STANDBY).await;
     let run = orders.newest_run().await.expect("it moved");
-    let run = done(&orders, &run).await;
+    let run = until_done(&orders, &run).await;
     let left = read_back(&run, "postgres-clients-database");
     assert!(left.contains("\"left\":[]"), "{left}");
 }
 
 #[tokio::test]
-async fn a_lost_region_s_database_moves_by_itself_and_comes_home_with_one_writer_throughout() {
-    let Some(orders) = raise("full").await else { return };
-    orders.lead_from(PRIMARY).await.unwrap_or_else(|why| panic!("{why}"));
-    orders.until_well().await.unwrap_or_else(|why| panic!("{why}"));
+async fn a_lost_region_s_database_moves_automatically_and_fails_back_with_one_writer_throughout() {
+    let Some(orders) = start("full").await else { return };
+    orders.move_leader_to(PRIMARY).await.unwrap_or_else(|reason| panic!("{reason}"));
+    orders.until_healthy().await.unwrap_or_else(|reason| panic!("{reason}"));
     let before = orders.application(PRIMARY).writer.acknowledged();
     let cut = Instant::now();
     orders.isolate(PRIMARY);
     orders.application(STANDBY).writer.until(|written| written.len() >= WRITES).await;
-    assert!(orders.stopped(PRIMARY) > 0, "the cut met nothing");
+    assert!(orders.dropped_packets(PRIMARY) > 0, "the cut met nothing");
     let first = orders.application(STANDBY).first().expect("it was written there");
     let last = orders.application(PRIMARY).last().expect("it was written there before");
     assert!(last > cut, "nobody wrote in the lost region: that it stopped would show nothing");
@@ -154,52 +168,53 @@ async fn a_lost_region_s_database_moves_by_itself_and_comes_home_with_one_writer
         last.duration_since(first)
     );
     let run = orders.newest_run().await.expect("it moved");
-    let run = done(&orders, &run).await;
-    assert!(matches!(run.cause, Cause::Automatic { .. }), "{:?}", run.cause);
+    let run = until_done(&orders, &run).await;
+    assert!(matches!(run.cause, RunCause::Automatic { .. }), "{:?}", run.cause);
     let lost = missing(&before, &orders.pair.replica).await;
     // What was on its way when the region was cut off; an application writes a row every 5 ms.
     assert!(lost.len() < 50, "{} of {} writes before the cut are missing", lost.len(), before.0.len());
-    let held = Pair::written(&orders.pair.replica).await;
+    let stored = Pair::stored_ids(&orders.pair.replica).await;
     assert!(
-        !orders.application(STANDBY).writer.acknowledged().0.is_disjoint(&held.0),
+        !orders.application(STANDBY).writer.acknowledged().0.is_disjoint(&stored.0),
         "the new primary has its writes"
     );
-    come_home(&orders, held).await;
+    fail_back(&orders, stored).await;
 }
 
 /// The lost region is back. `kept`: the rows that the new primary had by then.
-async fn come_home(orders: &Orders, kept: Written) {
-    let (home, away) = (&orders.application(PRIMARY).writer, &orders.application(STANDBY).writer);
-    let left = home.acknowledged();
+async fn fail_back(orders: &OrdersHarness, kept: RowIds) {
+    let (primary_writer, standby_writer) = (&orders.application(PRIMARY).writer, &orders.application(STANDBY).writer);
+    let left = primary_writer.acknowledged();
     let stranded = missing(&left, &orders.pair.replica).await;
     assert!(!stranded.is_empty(), "the old primary has no rows of its own: its rebuild would show nothing");
     orders.wan.heal();
-    orders.until_well().await.unwrap_or_else(|why| panic!("{why}"));
-    assert_eq!(home.acknowledged(), left, "{PRIMARY} is back, and must stay closed");
+    orders.until_healthy().await.unwrap_or_else(|reason| panic!("{reason}"));
+    assert_eq!(primary_writer.acknowledged(), left, "{PRIMARY} is back, and must stay closed");
     // The lease closed only the proxy.
     until_fenced_again(orders).await;
 
     let entries = async || {
-        let known = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");
-        known.unreconciled().cloned().collect::<Vec<_>>()
+        let stored_service = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");
+        stored_service.unresolved_lost_writes().cloned().collect::<Vec<_>>()
     };
     assert_eq!(entries().await.len(), 1, "an automatic failover by lease records its lost writes");
 
-    orders.ctl(&["failback", SERVICE, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
+    orders.ctl(&["failback", SERVICE, "--yes"]).await.unwrap_or_else(|reason| panic!("{reason}"));
     let copies: Vec<String> = entries().await.into_iter().flat_map(|left| left.data_directories).collect();
     assert_eq!(copies, [format!("{}.before-rejoin-t2", orders.pair.primary.data.display())]);
-    home.until(|written| written.len() >= left.0.len() + WRITES).await;
+    primary_writer.until(|written| written.len() >= left.0.len() + WRITES).await;
     assert_eq!(writers(orders), [PRIMARY, STANDBY, PRIMARY], "OneWriter: the regions took writes in turns");
     let mut all = kept;
-    all.0.extend(away.acknowledged().0);
-    all.0.extend(home.acknowledged().0.difference(&left.0));
+    all.0.extend(standby_writer.acknowledged().0);
+    all.0.extend(primary_writer.acknowledged().0.difference(&left.0));
     assert_eq!(missing(&all, &orders.pair.primary).await, [0u64; 0], "acknowledged, and not there at home");
     assert_eq!(missing(&left, &orders.pair.primary).await, stranded, "{PRIMARY} has the history of {STANDBY}");
 }
 
 /// The regions that acknowledged writes, in their order: one entry for each stay.
-fn writers(orders: &Orders) -> Vec<&'static str> {
-    let of = |region| orders.application(region).writer.moments().into_iter().map(move |(_, at)| (at, region));
+fn writers(orders: &OrdersHarness) -> Vec<&'static str> {
+    let of =
+        |region| orders.application(region).writer.acknowledgement_times().into_iter().map(move |(_, at)| (at, region));
     let mut writes: Vec<(Instant, &str)> = [PRIMARY, STANDBY].into_iter().flat_map(of).collect();
     writes.sort_unstable();
     let mut regions: Vec<&str> = writes.into_iter().map(|(_, region)| region).collect();

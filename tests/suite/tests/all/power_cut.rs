@@ -19,10 +19,10 @@ use std::time::{Duration, Instant};
 
 use mesh_demo::child::{Processes, Programs};
 use mesh_demo::configs::Layout;
-use mesh_demo::stand;
+use mesh_demo::deployment;
+use mesh_suite::harness::LONG_TIMEOUT;
 use mesh_suite::mounts::{Mount, skip_reason};
-use mesh_suite::power::{Left, Loop, Mark, PROGRAMS, Record, Recorder};
-use mesh_suite::rig::LONG;
+use mesh_suite::power::{BlockLog, DiskRecorder, LoopDevice, Mark, PROGRAMS, SurvivingWrites};
 use meshctl::mesh::Mesh;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -36,7 +36,7 @@ const SEED: &str = "MESH_SOAK_SEED";
 const SEED_DEFAULT: u64 = 20_261_121;
 const DISK_BYTES: u64 = 512 * 1024 * 1024;
 /// One manifest in so many is large: its write spans many sectors, and a cut can tear it.
-const LARGE_EVERY: usize = 2;
+const LARGE_INTERVAL: usize = 2;
 const LARGE_BYTES: usize = 100 * 1024;
 const NAME: &str = "coordinator-1";
 
@@ -54,7 +54,7 @@ fn skipped() -> bool {
 }
 
 /// One coordinator that is a mesh alone.
-struct Site {
+struct SingleNode {
     layout: Layout,
     programs: Programs,
     config: PathBuf,
@@ -62,16 +62,16 @@ struct Site {
     _dir: TempDir,
 }
 
-impl Site {
+impl SingleNode {
     fn new() -> Self {
         let dir = tempfile::Builder::new().prefix("mesh-power-").tempdir().expect("a temporary directory");
-        let programs = Programs::beside(&mesh_suite::binaries().join("meshctl")).expect("the programs are built");
+        let programs = Programs::next_to(&mesh_suite::binaries().join("meshctl")).expect("the programs are built");
         let layout = Layout::create(dir.path()).expect("a layout");
         let addresses = mesh_demo::ports::free(1).expect("a free port");
-        let world = mesh_demo::maip::World::read().expect("the demo's world");
+        let world = mesh_demo::shop::World::read().expect("the demo's world");
         let config = layout.coordinators(&addresses, &world).expect("a configuration").remove(0).1;
         layout.profiles(&addresses).expect("profiles");
-        let processes = Processes::tied_to_us(&programs);
+        let processes = Processes::attached(&programs);
         std::fs::create_dir_all(layout.dir.join(NAME).join("data")).expect("a mount point");
         Self { layout, programs, config, processes, _dir: dir }
     }
@@ -103,13 +103,13 @@ impl Site {
     /// Services that it knows, as soon as it leads.
     async fn services(&mut self) -> BTreeSet<String> {
         let mesh = self.mesh();
-        let deadline = Instant::now() + LONG;
+        let deadline = Instant::now() + LONG_TIMEOUT;
         loop {
             match mesh.status(false).await {
                 Ok(status) => return status.services.into_iter().map(|service| service.service).collect(),
                 Err(failure) => {
                     let process = self.processes.all.first_mut().expect("it was started");
-                    assert!(!process.ended(), "it ended: {}", process.tail().join("\n"));
+                    assert!(!process.has_exited(), "it ended: {}", process.tail().join("\n"));
                     assert!(Instant::now() < deadline, "it never led: {failure}");
                 }
             }
@@ -130,10 +130,10 @@ async fn commit(mesh: &Mesh, nth: usize) {
          record: {name}.example.com\n    active:\n      us-east-1: [{{ type: CNAME, ttl: 60s, values: [a.example.net] }}]\n      \
          us-west-2: [{{ type: CNAME, ttl: 60s, values: [b.example.net] }}]\n"
     );
-    while nth.is_multiple_of(LARGE_EVERY) && text.len() < LARGE_BYTES {
+    while nth.is_multiple_of(LARGE_INTERVAL) && text.len() < LARGE_BYTES {
         text.push_str(&format!("# a comment of {name} at byte {}, which is stored with the manifest\n", text.len()));
     }
-    let manifest = mesh_manifest::parse(&text, "power.yaml").unwrap_or_else(|found| panic!("{found:?}"));
+    let manifest = mesh_manifest::parse(&text, "power.yaml").unwrap_or_else(|diagnostics| panic!("{diagnostics:?}"));
     mesh.apply(&manifest, &text, 0).await.unwrap_or_else(|failure| panic!("{name}: {failure}"));
 }
 
@@ -156,17 +156,17 @@ fn survival(rng: &mut StdRng) -> impl FnMut(u64) -> u64 {
 }
 
 /// The disk of a cut, mounted where the coordinator has its data.
-struct Restored {
+struct RestoredDisk {
     _mount: Mount,
-    _device: Loop,
-    left: Left,
+    _device: LoopDevice,
+    left: SurvivingWrites,
 }
 
-fn restore(record: &Record, bytes: u64, mark: Mark, rng: &mut StdRng, image: &Path, at: &Path) -> Restored {
+fn restore(record: &BlockLog, bytes: u64, mark: Mark, rng: &mut StdRng, image: &Path, at: &Path) -> RestoredDisk {
     let left = record.image(mark, bytes, image, survival(rng)).expect("an image");
-    let device = Loop::attach(image).expect("a loop device");
+    let device = LoopDevice::attach(image).expect("a loop device");
     let mount = Mount::device(&device.0, at, "noatime").expect("ext4 repairs itself from its journal");
-    Restored { _mount: mount, _device: device, left }
+    RestoredDisk { _mount: mount, _device: device, left }
 }
 
 #[tokio::test]
@@ -181,42 +181,42 @@ async fn what_was_acknowledged_before_a_power_cut_is_there_after_it() {
         "repeat it: {SEED}={seed} {CUTS}={cuts} {COMMITS}={commits} cargo test -p mesh-suite --test all power_cut::"
     );
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut site = Site::new();
-    let mut recorder = Recorder::start(&site.path("disk"), DISK_BYTES, &site.data()).expect("a recording disk");
-    site.start();
-    stand::found(&site.layout, &mut site.processes).await.expect("it founds a mesh alone");
-    site.services().await;
-    let mesh = site.mesh();
+    let mut node = SingleNode::new();
+    let mut recorder = DiskRecorder::start(&node.path("disk"), DISK_BYTES, &node.data()).expect("a recording disk");
+    node.start();
+    deployment::bootstrap(&node.layout, &mut node.processes).await.expect("it founds a mesh alone");
+    node.services().await;
+    let mesh = node.mesh();
     // Where the disk stood when each commit was acknowledged.
     let mut acknowledged = vec![recorder.mark().expect("the record")];
     // On the same disk somebody writes and never syncs.
-    let careless = site.data().join("careless");
+    let careless = node.data().join("careless");
     for nth in 0..commits {
         let mut file = std::fs::File::options().create(true).append(true).open(&careless).expect("a file");
         writeln!(file, "record {nth}").expect("written");
         commit(&mesh, nth).await;
         acknowledged.push(recorder.mark().expect("the record"));
     }
-    site.kill();
+    node.kill();
     let (record, bytes) = recorder.stop().expect("the record");
-    let (mut all, mut forgotten) = (Left::default(), 0);
+    let (mut all, mut forgotten) = (SurvivingWrites::default(), 0);
     for nth in 0..cuts {
         // At once after an acknowledgement, or anywhere before the next one.
         let done = if nth == 0 { commits } else { rng.random_range(1..=commits) };
         let next = acknowledged.get(done + 1).copied().unwrap_or(acknowledged[done]);
         let mark = if rng.random_bool(0.5) { acknowledged[done] } else { rng.random_range(acknowledged[done]..=next) };
-        let image = site.path("image");
-        let restored = restore(&record, bytes, mark, &mut rng, &image, &site.data());
+        let image = node.path("image");
+        let restored = restore(&record, bytes, mark, &mut rng, &image, &node.data());
         let careless = std::fs::read_to_string(&careless).unwrap_or_default();
         forgotten += done.saturating_sub(careless.lines().filter(|line| line.starts_with("record ")).count());
-        site.start();
-        let there = site.services().await;
-        let missing: Vec<String> = (0..done).map(service).filter(|name| !there.contains(name)).collect();
+        node.start();
+        let recovered = node.services().await;
+        let missing: Vec<String> = (0..done).map(service).filter(|name| !recovered.contains(name)).collect();
         assert_eq!(missing, Vec::<String>::new(), "cut {nth} at {mark}, after {done} commits: {:?}", restored.left);
-        let said = mesh_suite::ctl::meshctl(&site.layout.profile(), &["admin", "audit", "verify"]).await;
-        said.expect(0);
-        commit(&site.mesh(), commits + 1).await;
-        site.kill();
+        let output = mesh_suite::ctl::meshctl(&node.layout.profile(), &["admin", "audit", "verify"]).await;
+        output.expect(0);
+        commit(&node.mesh(), commits + 1).await;
+        node.kill();
         all.lost += restored.left.lost;
         all.torn += restored.left.torn;
         all.kept += restored.left.kept;
@@ -240,7 +240,7 @@ fn a_disk_without_power_forgets_what_was_not_synced_and_keeps_what_was() {
     let [at, image] = ["disk-here", "image"].map(|name| dir.path().join(name));
     std::fs::create_dir(&at).expect("a mount point");
     for syncs in [false, true] {
-        let mut recorder = Recorder::start(&dir.path().join("disk"), DISK_BYTES, &at).expect("a recording disk");
+        let mut recorder = DiskRecorder::start(&dir.path().join("disk"), DISK_BYTES, &at).expect("a recording disk");
         let mut file = std::fs::File::create(at.join("records")).expect("created");
         file.sync_all().expect("synced");
         std::fs::File::open(&at).and_then(|dir| dir.sync_all()).expect("synced");
@@ -258,8 +258,8 @@ fn a_disk_without_power_forgets_what_was_not_synced_and_keeps_what_was() {
         for done in [1, RECORDS / 2, RECORDS] {
             let mut rng = StdRng::seed_from_u64(number(SEED, SEED_DEFAULT));
             let restored = restore(&record, bytes, acknowledged[done - 1], &mut rng, &image, &at);
-            let there = std::fs::read_to_string(at.join("records")).expect("the file itself was synced");
-            missing += (0..done).filter(|nth| !there.lines().any(|line| line == format!("record {nth}"))).count();
+            let recovered = std::fs::read_to_string(at.join("records")).expect("the file itself was synced");
+            missing += (0..done).filter(|nth| !recovered.lines().any(|line| line == format!("record {nth}"))).count();
             drop(restored);
         }
         match syncs {

@@ -2,21 +2,21 @@
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 
-mod judge;
+mod checker;
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
 use mesh_demo::child::Programs;
-use mesh_suite::random_operator::{Action, Outcome, Sequence, Testbed, generate, play, shrink};
+use mesh_suite::random_operator::{Action, Outcome, Sequence, Testbed, generate, run_sequence, shrink};
 
 /// Its sequence is short, and has the actions that `MUST_FIRE` names.
 const SEED: u64 = 4138;
 const MUST_FIRE: [&str; 6] =
     ["cut", "meshctl failover", "meshctl run approve", "reopen-fence", "meshctl service reprotect", "stop-database"];
 const ACTIONS: usize = 12;
-/// Twice the time between two readings of a DNS record, the slowest thing that the mesh must notice. A mesh that passes does not wait for it.
+/// Twice the time between two readings of a DNS record, the slowest thing that the mesh must notification. A mesh that passes does not wait for it.
 const BOUND_S: u64 = 60;
 
 fn setting<T: FromStr>(name: &str) -> Option<T> {
@@ -24,9 +24,9 @@ fn setting<T: FromStr>(name: &str) -> Option<T> {
 }
 
 /// Each with its name.
-fn chosen() -> Option<Vec<(String, Sequence)>> {
+fn selected_sequences() -> Option<Vec<(String, Sequence)>> {
     if let Some(text) = setting::<String>("MESH_SEQUENCE") {
-        return Some(vec![("MESH_SEQUENCE".to_owned(), text.parse().unwrap_or_else(|why| panic!("{why}")))]);
+        return Some(vec![("MESH_SEQUENCE".to_owned(), text.parse().unwrap_or_else(|reason| panic!("{reason}")))]);
     }
     let (first, count) = (setting("MESH_SOAK_SEED").unwrap_or(SEED), setting::<u64>("MESH_SOAK_SEQUENCES")?);
     let length = setting("MESH_SOAK_ACTIONS").unwrap_or(ACTIONS);
@@ -39,19 +39,19 @@ fn random_commands_and_faults_destroy_no_row_leave_one_writer_and_page_every_out
         eprintln!("SKIPPED: {reason}");
         return;
     }
-    let programs = Programs::beside(&mesh_suite::binaries().join("meshctl")).expect("the programs are built");
+    let programs = Programs::next_to(&mesh_suite::binaries().join("meshctl")).expect("the programs are built");
     let bound = Duration::from_secs(setting("MESH_BOUND_SECONDS").unwrap_or(BOUND_S));
-    let (sequences, must_fire) = match chosen() {
+    let (sequences, must_fire) = match selected_sequences() {
         Some(sequences) => (sequences, &[][..]),
         None => (vec![(format!("seed {SEED}"), generate::sequence(SEED, ACTIONS))], &MUST_FIRE[..]),
     };
     let (mut all_fired, mut failures) = (BTreeMap::<String, u32>::new(), Vec::new());
     for (name, sequence) in sequences {
         eprintln!("{name}: {sequence}");
-        let Outcome { violations, fired, rows, transcript } = match play(&programs, &sequence, bound) {
+        let Outcome { violations, fired, rows, transcript } = match run_sequence(&programs, &sequence, bound) {
             Ok(outcome) => outcome,
-            Err(why) => {
-                failures.push(format!("{name}: {why}\n{}", to_repeat(&sequence)));
+            Err(explanation) => {
+                failures.push(format!("{name}: {explanation}\n{}", replay_command(&sequence)));
                 continue;
             }
         };
@@ -63,10 +63,11 @@ fn random_commands_and_faults_destroy_no_row_leave_one_writer_and_page_every_out
         fired.into_iter().for_each(|(kind, count)| *all_fired.entry(kind).or_default() += count);
         if let Some(first) = violations.first() {
             let fails = |shorter: &Sequence| {
-                play(&programs, shorter, bound).is_ok_and(|it| it.violations.iter().any(|it| it.rule == first.rule))
+                run_sequence(&programs, shorter, bound)
+                    .is_ok_and(|item| item.violations.iter().any(|item| item.rule == first.rule))
             };
             let shortest = shrink(&sequence, setting("MESH_SHRINK_REPLAYS").unwrap_or(0), fails);
-            failures.push(format!("{name}: {:?}: {}\n{}", first.rule, first.text, to_repeat(&shortest)));
+            failures.push(format!("{name}: {:?}: {}\n{}", first.rule, first.text, replay_command(&shortest)));
         }
     }
     eprintln!("fired: {all_fired:?}");
@@ -74,7 +75,7 @@ fn random_commands_and_faults_destroy_no_row_leave_one_writer_and_page_every_out
     assert!(must_fire.iter().all(|kind| all_fired.contains_key(*kind)), "not all of {must_fire:?} fired");
 }
 
-fn to_repeat(sequence: &Sequence) -> String {
+fn replay_command(sequence: &Sequence) -> String {
     format!(
         "  repeat and shrink it: MESH_SEQUENCE='{sequence}' MESH_SHRINK_REPLAYS=20 \
          cargo test -p mesh-suite --test all random_operator::random -- --nocapture"

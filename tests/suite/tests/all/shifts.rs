@@ -11,18 +11,18 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::RrType;
 use mesh_demo::lookup;
-use mesh_suite::Rig;
-use mesh_suite::foreign::{Foreign, NEW_ALB, OLD_ALB, ZONE, set};
-use mesh_suite::rig::LONG;
+use mesh_suite::Harness;
+use mesh_suite::external_client::{ExternalClient, NEW_ALB, OLD_ALB, ZONE, set};
+use mesh_suite::harness::LONG_TIMEOUT;
 use serde_json::{Value, json};
 
 const EAST: &str = "192.0.2.1";
 const WEST: &str = "192.0.2.2";
 /// At 10 % so many draws lie within 2.7 points of it, but for one test in ten thousand.
-const DRAWS: u32 = 2_000;
+const SAMPLES: u32 = 2_000;
 
 /// Weights of the name's record sets, by what they answer; none for a simple one.
-async fn weights(rig: &Rig, record: &str) -> Vec<(String, Option<u64>)> {
+async fn weights(harness: &Harness, record: &str) -> Vec<(String, Option<u64>)> {
     let target = |set: &Value| {
         let value = set["values"][0].as_str().or_else(|| set["alias"]["name"].as_str());
         value.unwrap_or_else(|| panic!("{set} answers nothing")).trim_end_matches('.').to_owned()
@@ -32,8 +32,8 @@ async fn weights(rig: &Rig, record: &str) -> Vec<(String, Option<u64>)> {
     all
 }
 
-async fn until_ttl(rig: &Rig, record: &str, ttl: u64) {
-    let deadline = Instant::now() + LONG;
+async fn until_ttl(harness: &Harness, record: &str, ttl: u64) {
+    let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
         let sets = rig.records(record).await;
         if !sets.is_empty() && sets.iter().all(|set| set["ttl"] == ttl) {
@@ -44,56 +44,56 @@ async fn until_ttl(rig: &Rig, record: &str, ttl: u64) {
     }
 }
 
-async fn adopt(rig: &Rig, service: &str, record: &str, east: &str, yaml: &str) {
+async fn register_service(harness: &Harness, service: &str, record: &str, east: &str, yaml: &str) {
     let existing = match east == OLD_ALB.1 {
         true => set(record, RrType::A).alias(OLD_ALB, false),
         false => set(record, RrType::A).values(30, &[east]),
     };
-    Foreign::new(rig).await.upsert(existing.build()).await;
-    rig.adopt(service, yaml).await;
+    ExternalClient::new(rig).await.upsert(existing.build()).await;
+    rig.register_service(service, yaml).await;
     rig.ctl(&["traffic", "init", "--service", service, "--yes"]).await.expect(0);
 }
 
 #[tokio::test]
 async fn clients_get_the_stated_share_and_a_failover_leaves_no_weight() {
-    let rig = Rig::raise_empty().await;
-    let record = "web.maip.example.com";
+    let harness = Harness::start_empty().await;
+    let record = "web.shop.example.com";
     let yaml = format!(
         "apiVersion: mesh/v1\nservice: web\nwriter: multi\nregions: {{ us-east-1: primary, us-west-2: standby }}\n\
          objectives: {{ rto: 2m, rpo: 0s }}\ntraffic:\n  - name: www\n    zone-id: {ZONE}\n    record: {record}\n    active:\n      \
          us-east-1: [{{ type: A, ttl: 30s, values: [{EAST}] }}]\n      us-west-2: [{{ type: A, ttl: 30s, values: [{WEST}] }}]\n\
          policy: {{ ttl-before-move: 10s }}\n"
     );
-    adopt(&rig, "web", record, EAST, &yaml).await;
+    register_service(&harness, "web", record, EAST, &yaml).await;
 
-    let none = rig.ctl(&["traffic", "shift", "web", "us-east-1=0", "us-west-2=0", "--yes"]).await;
+    let none = harness.ctl(&["traffic", "shift", "web", "us-east-1=0", "us-west-2=0", "--yes"]).await;
     assert!(none.code != 0 && none.stderr.contains("every weight is 0"), "{}", none.stderr);
-    let said = rig.ctl(&["traffic", "shift", "web", "us-east-1=90", "us-west-2=10", "--yes"]).await.expect(0);
-    assert!(said.stderr.contains("before  A 192.0.2.1 (TTL 30 s)"), "the plan shows the records: {}", said.stderr);
-    assert!(said.stderr.contains("A weight 10 192.0.2.2"), "{}", said.stderr);
-    assert_eq!(weights(&rig, record).await, [(EAST.to_owned(), Some(90)), (WEST.to_owned(), Some(10))]);
-    rig.ctl(&["status"]).await.expect(0).says("us-east-1 90 %, us-west-2 10 %");
+    let output = harness.ctl(&["traffic", "shift", "web", "us-east-1=90", "us-west-2=10", "--yes"]).await.expect(0);
+    assert!(output.stderr.contains("before  A 192.0.2.1 (TTL 30 s)"), "the plan shows the records: {}", output.stderr);
+    assert!(output.stderr.contains("A weight 10 192.0.2.2"), "{}", output.stderr);
+    assert_eq!(weights(&harness, record).await, [(EAST.to_owned(), Some(90)), (WEST.to_owned(), Some(10))]);
+    harness.ctl(&["status"]).await.expect(0).assert_contains("us-east-1 90 %, us-west-2 10 %");
 
     let mut west = 0;
-    for _ in 0..DRAWS {
-        let address = lookup::resolve(&rig.stand.ready.dns, record).await.expect("an address");
+    for _ in 0..SAMPLES {
+        let address = lookup::resolve(&harness.deployment.ready.dns, record).await.expect("an address");
         west += u32::from(address.to_string() == WEST);
     }
-    let percent = f64::from(west) * 100.0 / f64::from(DRAWS);
+    let percent = f64::from(west) * 100.0 / f64::from(SAMPLES);
     assert!((7.3..12.7).contains(&percent), "{percent} % of the answers are {WEST}");
 
     // From a day before a planned move on, resolvers forget the answers sooner.
-    let now = rig.ctl(&["--json", "status"]).await.expect(0).json()["now"].as_u64().expect("the mesh's time");
+    let now = harness.ctl(&["--json", "status"]).await.expect(0).json()["now"].as_u64().expect("the mesh's time");
     let later = format!("{:02}:00", (now / 3_600_000 + 2) % 24);
     for (at, ttl) in [(later.as_str(), 10), ("never", 30)] {
-        rig.ctl(&["switchover", "web", "--to", "us-west-2", "--yes", "--at", at]).await.expect(0);
-        until_ttl(&rig, record, ttl).await;
+        harness.ctl(&["switchover", "web", "--to", "us-west-2", "--yes", "--at", at]).await.expect(0);
+        until_ttl(&harness, record, ttl).await;
     }
-    assert_eq!(weights(&rig, record).await, [(EAST.to_owned(), Some(90)), (WEST.to_owned(), Some(10))]);
+    assert_eq!(weights(&harness, record).await, [(EAST.to_owned(), Some(90)), (WEST.to_owned(), Some(10))]);
 
-    let moved = rig.ctl(&["failover", "web", "--to", "us-west-2", "--yes"]).await.expect(0);
+    let moved = harness.ctl(&["failover", "web", "--to", "us-west-2", "--yes"]).await.expect(0);
     assert!(moved.stderr.contains("this ends the shift"), "{}", moved.stderr);
-    assert_eq!(weights(&rig, record).await, [(WEST.to_owned(), None)]);
+    assert_eq!(weights(&harness, record).await, [(WEST.to_owned(), None)]);
 }
 
 /// The example with the names of the double's world, and each soak time a second long.
@@ -110,7 +110,7 @@ fn example(text: &str, record: (&str, &str), replaced: &[(&str, &str)]) -> Strin
     yaml.lines().map(soak).collect::<Vec<_>>().join("\n")
 }
 
-async fn publish(rig: &Rig, metric: &str, value: f64) {
+async fn publish(harness: &Harness, metric: &str, value: f64) {
     let body = json!({
         "region": "us-east-1", "namespace": "AWS/ApiGateway", "metric": metric,
         "dimensions": { "ApiId": "a1b2c3d4e5" }, "value": value, "minutes": 12,
@@ -119,8 +119,8 @@ async fn publish(rig: &Rig, metric: &str, value: f64) {
 }
 
 /// Polls `meshctl status SERVICE --rollout` until it is in this phase.
-async fn until_phase(rig: &Rig, service: &str, phase: &str) -> Value {
-    let deadline = Instant::now() + LONG;
+async fn until_phase(harness: &Harness, service: &str, phase: &str) -> Value {
+    let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
         let status = rig.ctl(&["--json", "status", service, "--rollout"]).await.expect(0).json();
         if status["rollout"]["phase"] == phase {
@@ -133,8 +133,8 @@ async fn until_phase(rig: &Rig, service: &str, phase: &str) -> Value {
 
 #[tokio::test]
 async fn the_blue_green_runbook_goes_to_lambda_and_back_when_errors_rise() {
-    let mut rig = Rig::raise_empty().await;
-    let record = "store.maip.example.com";
+    let mut harness = Harness::start_empty().await;
+    let record = "store.shop.example.com";
     let yaml = example(
         include_str!("../../../../examples/blue-green.yaml"),
         ("api.shop.example.com", record),
@@ -151,45 +151,45 @@ async fn the_blue_green_runbook_goes_to_lambda_and_back_when_errors_rise() {
     );
     let slow = yaml.replacen("soak: 1s", "soak: 48h", 1);
     for (metric, value) in [("5xx", 0.0), ("Count", 100.0), ("Latency", 120.0)] {
-        publish(&rig, metric, value).await;
+        publish(&harness, metric, value).await;
     }
-    adopt(&rig, "shop", record, OLD_ALB.1, &slow).await;
-    rig.ctl(&["traffic", "rollout", "shop", "--yes"]).await.expect(0);
-    until_phase(&rig, "shop", "soaking").await;
+    register_service(&harness, "shop", record, OLD_ALB.1, &slow).await;
+    harness.ctl(&["traffic", "rollout", "shop", "--yes"]).await.expect(0);
+    until_phase(&harness, "shop", "soaking").await;
     let ecs = |weight| (OLD_ALB.1.to_owned(), weight);
     let lambda = |weight| (NEW_ALB.1.to_owned(), weight);
     let mut ten = vec![ecs(Some(90)), lambda(Some(10))];
     ten.sort();
-    assert_eq!(weights(&rig, record).await, ten);
+    assert_eq!(weights(&harness, record).await, ten);
 
     // The soak time is the mesh's, not that of whoever leads.
-    let before = until_phase(&rig, "shop", "soaking").await["rollout"]["since"].clone();
-    let leader = rig.leader().await;
-    rig.kill(&leader);
-    rig.restart(&leader);
-    assert_eq!(until_phase(&rig, "shop", "soaking").await["rollout"]["since"], before);
+    let before = until_phase(&harness, "shop", "soaking").await["rollout"]["since"].clone();
+    let leader = harness.leader().await;
+    harness.kill(&leader);
+    harness.restart(&leader);
+    assert_eq!(until_phase(&harness, "shop", "soaking").await["rollout"]["since"], before);
 
     // Shorter soak times take effect at once, and the rollout goes on to the end.
-    rig.adopt("shop", &yaml).await;
-    until_phase(&rig, "shop", "done").await;
-    assert_eq!(weights(&rig, record).await, [lambda(None)]);
+    harness.register_service("shop", &yaml).await;
+    until_phase(&harness, "shop", "done").await;
+    assert_eq!(weights(&harness, record).await, [lambda(None)]);
 
-    rig.ctl(&["traffic", "shift", "shop", "us-east-1=100", "--yes"]).await.expect(0);
-    rig.adopt("shop", &slow).await;
-    rig.ctl(&["traffic", "rollout", "shop", "--yes"]).await.expect(0);
-    until_phase(&rig, "shop", "soaking").await;
-    publish(&rig, "5xx", 50.0).await;
-    let status = until_phase(&rig, "shop", "rolled-back").await;
+    harness.ctl(&["traffic", "shift", "shop", "us-east-1=100", "--yes"]).await.expect(0);
+    harness.register_service("shop", &slow).await;
+    harness.ctl(&["traffic", "rollout", "shop", "--yes"]).await.expect(0);
+    until_phase(&harness, "shop", "soaking").await;
+    publish(&harness, "5xx", 50.0).await;
+    let status = until_phase(&harness, "shop", "rolled-back").await;
     let note = status["rollout"]["note"].as_str().unwrap_or_default();
     assert!(note.starts_with("lambda-errors-high: "), "{note}");
-    assert_eq!(weights(&rig, record).await, [ecs(None)], "all traffic is back, and no weight is left");
+    assert_eq!(weights(&harness, record).await, [ecs(None)], "all traffic is back, and no weight is left");
 }
 
 #[tokio::test]
-async fn the_failback_goes_home_in_four_steps_and_makes_the_old_region_active() {
-    let rig = Rig::raise_empty().await;
-    let record = "www.maip.example.com";
-    let app = |region: &str| rig.stand.ready.apps[region].clone();
+async fn the_failback_returns_in_four_steps_and_makes_the_old_region_active() {
+    let harness = Harness::start_empty().await;
+    let record = "www.shop.example.com";
+    let app = |region: &str| harness.deployment.ready.apps[region].clone();
     let yaml = example(
         include_str!("../../../../examples/failback.yaml"),
         ("www.web.example.com", record),
@@ -203,30 +203,30 @@ async fn the_failback_goes_home_in_four_steps_and_makes_the_old_region_active() 
             ("interval: 10s", "interval: 1s"),
         ],
     );
-    adopt(&rig, "web", record, OLD_ALB.1, &yaml).await;
-    rig.ctl(&["failover", "web", "--to", "us-west-2", "--yes"]).await.expect(0);
-    rig.ctl(&["traffic", "rollout", "web", "failback", "--yes"]).await.expect(0);
-    until_phase(&rig, "web", "done").await;
-    let history = rig.ctl(&["--json", "run", "list", "web"]).await.expect(0).json();
+    register_service(&harness, "web", record, OLD_ALB.1, &yaml).await;
+    harness.ctl(&["failover", "web", "--to", "us-west-2", "--yes"]).await.expect(0);
+    harness.ctl(&["traffic", "rollout", "web", "failback", "--yes"]).await.expect(0);
+    until_phase(&harness, "web", "done").await;
+    let history = harness.ctl(&["--json", "run", "list", "web"]).await.expect(0).json();
     let shifts =
         history.as_array().expect("runs").iter().filter(|run| run["kind"] == "shift" && run["state"] == "done");
     assert_eq!(shifts.count(), 4, "10, 50, 90 and 100 %: {history}");
-    assert_eq!(weights(&rig, record).await, [(OLD_ALB.1.to_owned(), None)]);
-    let web = rig.ctl(&["--json", "status", "web"]).await.expect(0).json();
+    assert_eq!(weights(&harness, record).await, [(OLD_ALB.1.to_owned(), None)]);
+    let web = harness.ctl(&["--json", "status", "web"]).await.expect(0).json();
     assert_eq!(web["active"], "us-east-1", "{web}");
 
     // The records lead home, and a tenth of the requests still comes to the other load balancer.
     for (region, balancer, requests) in
-        [("us-east-1", "app/maip-prod-alb/1", 900.0), ("us-west-2", "app/maip-prod-dr-alb/2", 100.0)]
+        [("us-east-1", "app/shop-prod-alb/1", 900.0), ("us-west-2", "app/shop-prod-dr-alb/2", 100.0)]
     {
         let body = json!({
             "region": region, "namespace": "AWS/ApplicationELB", "metric": "RequestCount",
             "dimensions": { "LoadBalancer": balancer }, "value": requests, "minutes": 12,
         });
-        rig.post("metrics", &body).await;
+        harness.post("metrics", &body).await;
     }
-    let found = rig.ctl(&["--json", "traffic", "shift", "web"]).await.expect(0).json();
-    let text = found["measured"][0]["text"].as_str().unwrap_or_default();
-    assert!(text.contains("us-west-2 gets 10.0 % (0 % set)"), "{found}");
-    assert_eq!(found["measured"][0]["level"], "warning", "{found}");
+    let result = harness.ctl(&["--json", "traffic", "shift", "web"]).await.expect(0).json();
+    let text = result["measured"][0]["text"].as_str().unwrap_or_default();
+    assert!(text.contains("us-west-2 gets 10.0 % (0 % set)"), "{result}");
+    assert_eq!(result["measured"][0]["level"], "warning", "{result}");
 }

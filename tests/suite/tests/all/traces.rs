@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use mesh_demo::maip::NEW;
-use mesh_suite::Rig;
-use mesh_suite::rig::LONG;
+use mesh_demo::shop::NEW;
+use mesh_suite::Harness;
+use mesh_suite::harness::LONG_TIMEOUT;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
 use opentelemetry_proto::tonic::collector::trace::v1::{ExportTraceServiceRequest, ExportTraceServiceResponse};
 use opentelemetry_proto::tonic::common::v1::{KeyValue, any_value};
@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// By span id: the program that sent the span, and the span.
 type Spans = BTreeMap<Vec<u8>, (String, Span)>;
@@ -47,52 +47,53 @@ async fn a_failover_is_one_trace_from_the_command_through_its_commit_to_each_cal
     let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
     let server = tonic::transport::Server::builder().add_service(TraceServiceServer::new(collector.clone()));
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-    let mut rig = Rig::raise().await;
-    export_to(&mut rig, &endpoint).await;
-    let before = effects(&rig).await.len();
+    let mut harness = Harness::start().await;
+    export_to(&mut harness, &endpoint).await;
+    let before = effects(&harness).await.len();
 
     // Via a follower, which has to pass the trace on.
-    let leader = rig.leader().await;
-    let mut followers = rig.addresses().await;
+    let leader = harness.leader().await;
+    let mut followers = harness.addresses().await;
     followers.retain(|(id, _)| format!("coordinator-{id}") != leader);
-    let profile = rig.profile_with("via-follower", &[followers.remove(0).1]);
-    let mut command = rig.stand.programs.meshctl(&profile);
+    let profile = harness.profile_with("via-follower", &[followers.remove(0).1]);
+    let mut command = harness.deployment.programs.meshctl(&profile);
     command.args(["--timeout", "40", "--json", "failover", "--to", NEW, "--yes", "--no-wait"]);
-    let ended = command.env("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint).output().await.expect("it starts");
-    assert!(ended.status.success(), "{ended:?}");
-    let said: Value = serde_json::from_slice(&ended.stdout).expect("JSON");
-    let run = rig.until_settled(&said["runs"][0].as_str().expect("a run").parse().expect("a name")).await;
-    rig.judge_failover(&run).await;
+    let result = command.env("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint).output().await.expect("it starts");
+    assert!(result.status.success(), "{result:?}");
+    let output: Value = serde_json::from_slice(&result.stdout).expect("JSON");
+    let run = harness.until_settled(&output["runs"][0].as_str().expect("a run").parse().expect("a name")).await;
+    harness.assert_failover(&run).await;
 
-    let changes = effects(&rig).await.into_iter().skip(before).filter(|effect| effect["mutating"] == true);
+    let changes = effects(&harness).await.into_iter().skip(before).filter(|effect| effect["mutating"] == true);
     let changes = changes.filter(|effect| effect["service"] != "kubernetes");
     let changes: BTreeSet<String> =
         changes.map(|effect| effect["operation"].as_str().expect("a name").into()).collect();
     assert!(changes.contains("PromoteReadReplica") && changes.contains("ChangeResourceRecordSets"), "{changes:?}");
     let root = format!("mesh-coordinator: failover {}", run.id);
-    let mut wanted: Vec<[String; 2]> = changes
+    let mut expected: Vec<[String; 2]> = changes
         .iter()
         .map(|operation| [format!("{root} > "), format!(" > mesh-agent: call > mesh-agent: aws {operation}")])
         .collect();
-    wanted.push([format!("{root} > "), " > mesh-agent: look > mesh-agent: aws DescribeDBInstances".to_owned()]);
-    wanted.push([format!("{root} > meshctl: start > mesh-coordinator: rpc"), " > mesh-coordinator: commit".to_owned()]);
+    expected.push([format!("{root} > "), " > mesh-agent: look > mesh-agent: aws DescribeDBInstances".to_owned()]);
+    expected
+        .push([format!("{root} > meshctl: start > mesh-coordinator: rpc"), " > mesh-coordinator: commit".to_owned()]);
 
     // The programs send their spans in batches.
-    let deadline = Instant::now() + LONG;
+    let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
         let paths = paths(&collector.0.lock().expect("nobody panics with the lock"));
-        wanted.retain(|[first, last]| !paths.iter().any(|path| path.starts_with(first) && path.ends_with(last)));
-        if wanted.is_empty() {
+        expected.retain(|[first, last]| !paths.iter().any(|path| path.starts_with(first) && path.ends_with(last)));
+        if expected.is_empty() {
             return;
         }
-        assert!(Instant::now() < deadline, "no spans {wanted:#?} among {paths:#?}");
-        tokio::time::sleep(POLL).await;
+        assert!(Instant::now() < deadline, "no spans {expected:#?} among {paths:#?}");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Restarts all coordinators and agents with this `otlp_endpoint`.
-async fn export_to(rig: &mut Rig, endpoint: &str) {
-    let names = rig.stand.mesh.all.iter().map(|process| process.name.clone());
+async fn export_to(harness: &mut Harness, endpoint: &str) {
+    let names = rig.deployment.mesh.all.iter().map(|process| process.name.clone());
     let names: Vec<String> =
         names.filter(|name| name.starts_with("coordinator-") || name.starts_with("agent-")).collect();
     for name in &names {
@@ -106,14 +107,14 @@ async fn export_to(rig: &mut Rig, endpoint: &str) {
     for name in &names {
         rig.restart(name);
     }
-    rig.until_whole().await;
+    rig.until_all_connected().await;
 }
 
-async fn effects(rig: &Rig) -> Vec<Value> {
+async fn effects(harness: &Harness) -> Vec<Value> {
     rig.get("effects").await.as_array().expect("a list").clone()
 }
 
-/// Each span behind its ancestors in the same trace: `mesh-coordinator: failover maip-g2 > meshctl: start`.
+/// Each span behind its ancestors in the same trace: `mesh-coordinator: failover shop-g2 > meshctl: start`.
 fn paths(spans: &Spans) -> BTreeSet<String> {
     let parent = |(_, child): &&(String, Span)| {
         spans.get(&child.parent_span_id).filter(|(_, parent)| parent.trace_id == child.trace_id)
@@ -141,7 +142,7 @@ fn name(span: &Span) -> String {
 }
 
 fn text(attributes: &[KeyValue], key: &str) -> String {
-    match attributes.iter().find(|one| one.key == key).and_then(|one| one.value.clone()?.value) {
+    match attributes.iter().find(|item| item.key == key).and_then(|item| item.value.clone()?.value) {
         Some(any_value::Value::StringValue(text)) => text,
         _ => String::new(),
     }

@@ -9,70 +9,70 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_suite::Rig;
-use mesh_suite::rig::LONG;
+use mesh_suite::Harness;
+use mesh_suite::harness::LONG_TIMEOUT;
 use reqwest::header::{CONTENT_SECURITY_POLICY, COOKIE, LOCATION, SET_COOKIE};
 use reqwest::{Certificate, Client, ClientBuilder, Identity, Response, StatusCode, redirect};
 use serde_json::Value;
 
-mod acting;
+mod actions;
 
 /// A browser that knows the mesh's authority, and goes nowhere without being told.
-fn browser(rig: &Rig) -> ClientBuilder {
-    let profile = meshctl::profile::load(Some(&rig.stand.layout.profile())).expect("the profile was written");
+fn browser(harness: &Harness) -> ClientBuilder {
+    let profile = meshctl::profile::load(Some(&harness.deployment.layout.profile())).expect("the profile was written");
     let authorities = std::fs::read(&profile.tls.authorities).expect("the authority's certificate");
     let authorities = Certificate::from_pem(&authorities).expect("a certificate");
     Client::builder().tls_certs_only([authorities]).redirect(redirect::Policy::none())
 }
 
 /// With the client certificate of these two files.
-fn certified(rig: &Rig, certificate: &std::path::Path, key: &std::path::Path) -> Client {
+fn with_certificate(harness: &Harness, certificate: &std::path::Path, key: &std::path::Path) -> Client {
     let mut pem = std::fs::read(certificate).expect("a certificate");
     pem.extend(std::fs::read(key).expect("a key"));
-    browser(rig).identity(Identity::from_pem(&pem).expect("a pair")).build().expect("a browser")
+    browser(harness).identity(Identity::from_pem(&pem).expect("a pair")).build().expect("a browser")
 }
 
-async fn json(answer: Response) -> Value {
+async fn json(response: Response) -> Value {
     answer.json().await.expect("JSON")
 }
 
 /// A signed-in browser.
-struct Visit {
+struct BrowserSession {
     client: Client,
     base: String,
     cookie: String,
 }
 
-impl Visit {
+impl BrowserSession {
     async fn get(&self, path: &str) -> Response {
         let request = self.client.get(format!("{}{path}", self.base)).header(COOKIE, &self.cookie);
         request.send().await.unwrap_or_else(|error| panic!("{path}: {error:?}"))
     }
 
     async fn page(&self, path: &str) -> String {
-        let answer = self.get(path).await;
-        assert_eq!(answer.status(), StatusCode::OK, "{path}");
-        let policy = answer.headers()[CONTENT_SECURITY_POLICY].to_str().expect("text").to_owned();
+        let response = self.get(path).await;
+        assert_eq!(response.status(), StatusCode::OK, "{path}");
+        let policy = response.headers()[CONTENT_SECURITY_POLICY].to_str().expect("text").to_owned();
         assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
-        answer.text().await.expect("text")
+        response.text().await.expect("text")
     }
 
     async fn value(&self, path: &str) -> Value {
-        let answer = self.get(path).await;
-        assert_eq!(answer.status(), StatusCode::OK, "{path}");
-        assert_eq!(answer.headers()["mesh-quorum"], "yes", "{path}");
-        json(answer).await
+        let response = self.get(path).await;
+        assert_eq!(response.status(), StatusCode::OK, "{path}");
+        assert_eq!(response.headers()["mesh-quorum"], "yes", "{path}");
+        json(response).await
     }
 }
 
 /// Follows a link of `meshctl ui`, which works once.
-async fn sign_in(rig: &Rig) -> Visit {
+async fn sign_in(harness: &Harness) -> BrowserSession {
     let client = browser(rig).build().expect("a browser");
     let link =
         rig.ctl_as("operator", &["--json", "ui"]).await.expect(0).json()["url"].as_str().expect("a link").to_owned();
     let (base, token) = link.split_once("/enter/").expect("a token");
-    let asked = client.get(&link).send().await.expect("an answer");
-    assert!(asked.text().await.expect("text").contains("operator"), "it says who is signed in");
+    let request = client.get(&link).send().await.expect("an answer");
+    assert!(request.text().await.expect("text").contains("operator"), "it says who is signed in");
     let enter = || client.post(format!("{base}/enter")).form(&[("token", token)]).send();
     let entered = enter().await.expect("an answer");
     assert_eq!(
@@ -85,38 +85,38 @@ async fn sign_in(rig: &Rig) -> Visit {
     }
     assert_eq!(enter().await.expect("an answer").status(), StatusCode::UNAUTHORIZED, "the link is used up");
     let cookie = cookie.split(';').next().expect("a cookie").to_owned();
-    Visit { client, base: base.to_owned(), cookie }
+    BrowserSession { client, base: base.to_owned(), cookie }
 }
 
 /// Who is not signed in learns how, and nothing else.
-async fn assert_closed(rig: &Rig, base: &str) {
+async fn assert_sign_in_required(harness: &Harness, base: &str) {
     let stranger = browser(rig).build().expect("a browser");
     let page = stranger.get(format!("{base}/")).send().await.expect("an answer");
     assert_eq!(page.status(), StatusCode::UNAUTHORIZED);
     let text = page.text().await.expect("text");
-    assert!(text.contains("meshctl ui") && !text.contains("maip"), "{text}");
+    assert!(text.contains("meshctl ui") && !text.contains("shop"), "{text}");
     let api =
         stranger.get(format!("{base}/api/status")).header(COOKIE, "__Host-mesh-1=00").send().await.expect("an answer");
     assert_eq!(api.status(), StatusCode::UNAUTHORIZED);
     assert!(json(api).await["error"].is_string());
 }
 
-async fn assert_same_as_meshctl(rig: &Rig, visit: &Visit) {
+async fn assert_same_as_meshctl(harness: &Harness, session: &BrowserSession) {
     let history = rig.ctl(&["--json", "run", "list"]).await.expect(0).json();
     assert_eq!(visit.value("/api/runs").await, history);
     let run = history[0]["run"].as_str().expect("the traffic record was set up by a run").to_owned();
-    let why = rig.ctl(&["--json", "why", &run]).await.expect(0).json();
-    assert_eq!(visit.value(&format!("/api/runs/{run}")).await, why);
-    assert_eq!(visit.value("/api/notices").await, rig.ctl(&["--json", "alert", "list"]).await.expect(0).json());
+    let reason = rig.ctl(&["--json", "why", &run]).await.expect(0).json();
+    assert_eq!(visit.value(&format!("/api/runs/{run}")).await, reason);
+    assert_eq!(visit.value("/api/notifications").await, rig.ctl(&["--json", "alert", "list"]).await.expect(0).json());
     // These change from one moment to the next: they have the same members.
     for (path, command) in [
         ("/api/status", vec!["status"]),
-        ("/api/services/maip", vec!["status", "maip"]),
-        ("/api/services/maip/why-not", vec!["why", "maip"]),
+        ("/api/services/shop", vec!["status", "shop"]),
+        ("/api/services/shop/why-not", vec!["why", "shop"]),
     ] {
         let members = |value: &Value| value.as_object().expect("an object").keys().cloned().collect::<Vec<_>>();
-        let said = rig.ctl(&[&["--json"], command.as_slice()].concat()).await.expect(0).json();
-        assert_eq!(members(&visit.value(path).await), members(&said), "{path}");
+        let output = rig.ctl(&[&["--json"], command.as_slice()].concat()).await.expect(0).json();
+        assert_eq!(members(&visit.value(path).await), members(&output), "{path}");
     }
     let audit = visit.value("/api/audit?limit=5").await;
     assert_eq!(audit.as_array().map(Vec::len), Some(5), "{audit}");
@@ -124,64 +124,64 @@ async fn assert_same_as_meshctl(rig: &Rig, visit: &Visit) {
 }
 
 #[tokio::test]
-async fn a_link_opens_the_page_once_and_without_a_quorum_it_shows_what_was() {
-    let mut rig = Rig::raise().await;
-    let visit = sign_in(&rig).await;
-    assert_closed(&rig, &visit.base).await;
-    assert_same_as_meshctl(&rig, &visit).await;
-    for (path, said) in
-        [("/", "Regions"), ("/services/maip", "Who sees what"), ("/runs", "Runs"), ("/audit", "start-run")]
+async fn a_link_opens_the_page_once_and_without_a_quorum_it_shows_stale_state() {
+    let mut harness = Harness::start().await;
+    let session = sign_in(&harness).await;
+    assert_sign_in_required(&harness, &session.base).await;
+    assert_same_as_meshctl(&harness, &session).await;
+    for (path, output) in
+        [("/", "Regions"), ("/services/shop", "Who sees what"), ("/runs", "Runs"), ("/audit", "start-run")]
     {
-        let page = visit.page(path).await;
-        assert!(page.contains(said) && page.contains("operator (viewer)"), "{path}: {page}");
+        let page = session.page(path).await;
+        assert!(page.contains(output) && page.contains("operator (viewer)"), "{path}: {page}");
     }
-    assert!(visit.page("/notices").await.contains("Notices"));
+    assert!(session.page("/notifications").await.contains("Notifications"));
 
-    let page = visit.page("/").await;
+    let page = session.page("/").await;
     let answers = (1..=3).find(|node| page.contains(&format!("from coordinator {node} in"))).expect("its name");
     for other in (1..=3).filter(|node| *node != answers) {
-        rig.kill(&format!("coordinator-{other}"));
+        harness.kill(&format!("coordinator-{other}"));
     }
-    let deadline = Instant::now() + LONG;
-    while !visit.page("/").await.contains("No quorum") {
+    let deadline = Instant::now() + LONG_TIMEOUT;
+    while !session.page("/").await.contains("No quorum") {
         assert!(Instant::now() < deadline, "it never says that the quorum is lost");
     }
-    let page = visit.page("/").await;
-    assert!(page.contains("maip") && page.contains("What the agents see is from <b>"), "{page}");
-    let status = visit.get("/api/status").await;
+    let page = session.page("/").await;
+    assert!(page.contains("shop") && page.contains("What the agents see is from <b>"), "{page}");
+    let status = session.get("/api/status").await;
     assert_eq!(
         (&status.headers()["mesh-quorum"], status.headers().contains_key("mesh-seen-at")),
         (&"no".parse().expect("a header"), true)
     );
     let status = json(status).await;
-    assert!(status["stale"] == true && status["services"][0]["service"] == "maip", "{status}");
-    assert!(visit.page("/runs").await.contains("traffic"));
+    assert!(status["stale"] == true && status["services"][0]["service"] == "shop", "{status}");
+    assert!(session.page("/runs").await.contains("traffic"));
 }
 
 #[tokio::test]
 async fn a_link_comes_from_a_coordinator_that_serves_the_page_though_others_do_not() {
-    let mut rig = Rig::raise_empty().await;
+    let mut harness = Harness::start_empty().await;
     for name in ["coordinator-1", "coordinator-2"] {
-        let path = rig.path(name).join("coordinator.toml");
+        let path = harness.path(name).join("coordinator.toml");
         let config = std::fs::read_to_string(&path).expect("its configuration");
         let (before, table) = config.split_once("[web]\n").expect("it has the table");
         let after = table.find("\n[").and_then(|next| table.get(next..)).unwrap_or_default();
         std::fs::write(&path, format!("{before}{after}")).expect("written");
-        rig.kill(name);
-        rig.restart(name);
-        rig.until_whole().await;
+        harness.kill(name);
+        harness.restart(name);
+        harness.until_all_connected().await;
     }
-    rig.ctl(&["ui"]).await.expect(0);
+    harness.ctl(&["ui"]).await.expect(0);
 }
 
 #[tokio::test]
 async fn a_session_ends_when_its_person_is_denied() {
-    let rig = Rig::raise_empty().await;
-    let visit = sign_in(&rig).await;
-    assert_eq!(visit.get("/api/status").await.status(), StatusCode::OK);
-    rig.ctl(&["admin", "pki", "revoke", "operator", "--reason", "laptop stolen", "--yes"]).await.expect(0);
-    let deadline = Instant::now() + LONG;
-    while visit.get("/api/status").await.status() != StatusCode::FORBIDDEN {
+    let harness = Harness::start_empty().await;
+    let session = sign_in(&harness).await;
+    assert_eq!(session.get("/api/status").await.status(), StatusCode::OK);
+    harness.ctl(&["admin", "pki", "revoke", "operator", "--reason", "laptop stolen", "--yes"]).await.expect(0);
+    let deadline = Instant::now() + LONG_TIMEOUT;
+    while session.get("/api/status").await.status() != StatusCode::FORBIDDEN {
         assert!(Instant::now() < deadline, "the session goes on");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -189,14 +189,15 @@ async fn a_session_ends_when_its_person_is_denied() {
 
 #[tokio::test]
 async fn a_client_certificate_of_a_person_opens_the_page_and_one_of_a_program_does_not() {
-    let rig = Rig::raise_empty().await;
-    let link = rig.ctl(&["--json", "ui"]).await.expect(0).json()["url"].as_str().expect("a link").to_owned();
+    let harness = Harness::start_empty().await;
+    let link = harness.ctl(&["--json", "ui"]).await.expect(0).json()["url"].as_str().expect("a link").to_owned();
     let status = format!("{}/api/status", link.split_once("/enter/").expect("a token").0);
-    let profile = meshctl::profile::load(Some(&rig.stand.layout.profile_of("ann"))).expect("the profile was written");
-    let ann = certified(&rig, &profile.tls.certificate, &profile.tls.key);
+    let profile =
+        meshctl::profile::load(Some(&harness.deployment.layout.profile_of("ann"))).expect("the profile was written");
+    let ann = with_certificate(&harness, &profile.tls.certificate, &profile.tls.key);
     assert_eq!(ann.get(&status).send().await.expect("an answer").status(), StatusCode::OK);
-    let home = rig.path("agent-usw2-a");
-    let agent = certified(&rig, &home.join("agent.pem"), &home.join("agent.key"));
+    let config_dir = harness.path("agent-usw2-a");
+    let agent = with_certificate(&harness, &config_dir.join("agent.pem"), &config_dir.join("agent.key"));
     let refused = agent.get(&status).send().await.expect("an answer");
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
     assert!(json(refused).await["error"].as_str().expect("a reason").contains("for people"));

@@ -12,14 +12,14 @@ const USERS: [&str; 2] = ["postgres", "nobody"];
 
 /// The newest installed version's programs.
 pub fn bin_dir() -> Option<PathBuf> {
-    let mut found: Vec<(u32, PathBuf)> = std::fs::read_dir(DEBIAN)
+    let mut versions: Vec<(u32, PathBuf)> = std::fs::read_dir(DEBIAN)
         .ok()?
         .flatten()
         .filter_map(|entry| Some((entry.file_name().to_str()?.parse().ok()?, entry.path().join("bin"))))
         .filter(|(_, bin)| bin.join("initdb").exists())
         .collect();
-    found.sort();
-    found.pop().map(|(_, bin)| bin)
+    versions.sort();
+    versions.pop().map(|(_, bin)| bin)
 }
 
 /// User and group ids to run as, when this process is root.
@@ -35,7 +35,7 @@ pub(super) fn other_user() -> Option<(u32, u32)> {
 }
 
 /// A program of PostgreSQL, which ends when this process does, in a network namespace if there is one.
-pub(super) fn program(bin_dir: &Path, name: &str, dies_with_us: bool, namespace: Option<&Path>) -> Command {
+pub(super) fn program(bin_dir: &Path, name: &str, dies_with_parent: bool, namespace: Option<&Path>) -> Command {
     let mut command = match namespace {
         Some(namespace) => {
             let mut command = Command::new("nsenter");
@@ -44,7 +44,7 @@ pub(super) fn program(bin_dir: &Path, name: &str, dies_with_us: bool, namespace:
         }
         None => Command::new("setpriv"),
     };
-    if dies_with_us {
+    if dies_with_parent {
         command.args(["--pdeathsig", "KILL"]);
     }
     if let Some((user, group)) = other_user() {

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use super::server::{APP, MESH, PASSWORD, Place, Server, hand_over};
-use super::{Writer, Written, bin_dir};
+use super::server::{APP, MESH, PASSWORD, Server, ServerLocation, chown_to_postgres};
+use super::{RowIds, Writer, bin_dir};
 
 /// How the servers of a pair are set up.
 #[derive(Clone, Debug, Default)]
@@ -48,12 +48,13 @@ impl Pair {
             eprintln!("SKIPPED: it needs PostgreSQL (Debian: postgresql)");
             return None;
         };
-        let places = [Place::here(), Place::here()].map(|place| place.expect("a free port"));
-        Some(make(&bin_dir, settings, &places).await.expect("a pair of servers starts"))
+        let locations =
+            [ServerLocation::local(), ServerLocation::local()].map(|location| location.expect("a free port"));
+        Some(make(&bin_dir, settings, &locations).await.expect("a pair of servers starts"))
     }
 
     /// Primary and replica where they are told to be.
-    pub async fn start_at(bin_dir: &Path, settings: &Settings, places: &[Place; 2]) -> io::Result<Self> {
+    pub async fn start_at(bin_dir: &Path, settings: &Settings, locations: &[ServerLocation; 2]) -> io::Result<Self> {
         make(bin_dir, settings, places).await
     }
 
@@ -63,18 +64,18 @@ impl Pair {
     }
 
     /// The numbers that a server holds.
-    pub async fn written(server: &Server) -> Written {
+    pub async fn stored_ids(server: &Server) -> RowIds {
         let rows = server.sql("SELECT id FROM ledger").await.expect("it can be read");
         let ids = rows.into_iter().flatten().flatten().filter_map(|id| id.parse().ok());
-        Written(ids.collect())
+        RowIds(ids.collect())
     }
 }
 
-async fn make(bin_dir: &Path, settings: &Settings, places: &[Place; 2]) -> io::Result<Pair> {
+async fn make(bin_dir: &Path, settings: &Settings, locations: &[ServerLocation; 2]) -> io::Result<Pair> {
     let [first, second] = places;
     let directory = tempfile::Builder::new().prefix("mesh-postgres-").tempdir()?;
     fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755))?;
-    hand_over(directory.path())?;
+    chown_to_postgres(directory.path())?;
     let password_file = directory.path().join("password");
     fs::write(&password_file, PASSWORD)?;
     fs::set_permissions(&password_file, fs::Permissions::from_mode(0o644))?;
@@ -91,7 +92,7 @@ async fn make(bin_dir: &Path, settings: &Settings, places: &[Place; 2]) -> io::R
         let lines = format!("host all all {network} {method}\nhost replication all {network} {method}\n");
         io::Write::write_all(&mut hba, lines.as_bytes())?;
     }
-    primary.place()?;
+    primary.configure_address()?;
     primary.start().await?;
     let prepare = format!(
         "CREATE ROLE {APP} LOGIN PASSWORD '{PASSWORD}'; CREATE TABLE ledger (id bigint PRIMARY KEY); \
@@ -99,8 +100,8 @@ async fn make(bin_dir: &Path, settings: &Settings, places: &[Place; 2]) -> io::R
     );
     primary.sql(&prepare).await?;
     let mut replica = Server::new(bin_dir, directory.path().join("b"), second);
-    follow(&primary, &mut replica)?;
-    replica.place()?;
+    create_replica(&primary, &mut replica)?;
+    replica.configure_address()?;
     replica.start().await?;
     let pair = Pair { primary, replica, directory };
     pair.until_streaming().await?;
@@ -108,7 +109,7 @@ async fn make(bin_dir: &Path, settings: &Settings, places: &[Place; 2]) -> io::R
 }
 
 /// A base backup of `source`, with the settings that make it its replica.
-fn follow(source: &Server, replica: &mut Server) -> io::Result<()> {
+fn create_replica(source: &Server, replica: &mut Server) -> io::Result<()> {
     let (host, port) = (source.host.to_string(), source.port.to_string());
     let data = replica.data.display().to_string();
     replica.run(

@@ -16,14 +16,14 @@ use tokio::time::{sleep, timeout};
 
 /// Sessions at once.
 const SESSIONS_MAX: usize = 256;
-const YES: &[u8] = b"HTTP/1.1 200";
+const HTTP_OK: &[u8] = b"HTTP/1.1 200";
 
 #[derive(Clone, Copy, Debug)]
-pub struct Checks {
+pub struct LeasePolling {
     /// While sessions pass.
-    pub every: Duration,
+    pub interval: Duration,
     /// While none do: it holds up nobody's safety, and the next writer.
-    pub every_closed: Duration,
+    pub fenced_interval: Duration,
     pub timeout: Duration,
 }
 
@@ -39,7 +39,7 @@ impl Proxy {
         server: SocketAddr,
         endpoints: Vec<SocketAddr>,
         path: String,
-        checks: Checks,
+        checks: LeasePolling,
     ) -> io::Result<Self> {
         let listener = TcpListener::bind(listen).await?;
         let (opens, open) = watch::channel(false);
@@ -59,34 +59,34 @@ impl Proxy {
     }
 }
 
-async fn check(endpoints: Vec<SocketAddr>, path: String, checks: Checks, opens: watch::Sender<bool>) {
+async fn check(endpoints: Vec<SocketAddr>, path: String, checks: LeasePolling, opens: watch::Sender<bool>) {
     loop {
-        let yes = matches!(timeout(checks.timeout, any_says_yes(&endpoints, &path)).await, Ok(true));
+        let yes = matches!(timeout(checks.timeout, any_has_lease(&endpoints, &path)).await, Ok(true));
         opens.send_if_modified(|open| std::mem::replace(open, yes) != yes);
-        sleep(if yes { checks.every } else { checks.every_closed }).await;
+        sleep(if yes { checks.interval } else { checks.fenced_interval }).await;
     }
 }
 
-async fn any_says_yes(endpoints: &[SocketAddr], path: &str) -> bool {
-    let mut asked = JoinSet::new();
+async fn any_has_lease(endpoints: &[SocketAddr], path: &str) -> bool {
+    let mut requests = JoinSet::new();
     for endpoint in endpoints {
-        asked.spawn(says_yes(*endpoint, path.to_owned()));
+        requests.spawn(has_lease(*endpoint, path.to_owned()));
     }
-    while let Some(answer) = asked.join_next().await {
-        if matches!(answer, Ok(Ok(true))) {
+    while let Some(response) = requests.join_next().await {
+        if matches!(response, Ok(Ok(true))) {
             return true;
         }
     }
     false
 }
 
-async fn says_yes(endpoint: SocketAddr, path: String) -> io::Result<bool> {
+async fn has_lease(endpoint: SocketAddr, path: String) -> io::Result<bool> {
     let mut stream = TcpStream::connect(endpoint).await?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: {endpoint}\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut status = [0u8; YES.len()];
+    let mut status = [0u8; HTTP_OK.len()];
     stream.read_exact(&mut status).await?;
-    Ok(status == YES)
+    Ok(status == HTTP_OK)
 }
 
 async fn serve(listener: TcpListener, server: SocketAddr, open: watch::Receiver<bool>) {
@@ -94,12 +94,12 @@ async fn serve(listener: TcpListener, server: SocketAddr, open: watch::Receiver<
     while let Ok((client, _)) = listener.accept().await {
         while sessions.try_join_next().is_some() {}
         if *open.borrow() && sessions.len() < SESSIONS_MAX {
-            sessions.spawn(pass(client, server, open.clone()));
+            sessions.spawn(forward(client, server, open.clone()));
         }
     }
 }
 
-async fn pass(mut client: TcpStream, server: SocketAddr, mut open: watch::Receiver<bool>) {
+async fn forward(mut client: TcpStream, server: SocketAddr, mut open: watch::Receiver<bool>) {
     let session = async {
         let mut server = TcpStream::connect(server).await?;
         client.set_nodelay(true)?;
@@ -121,9 +121,9 @@ mod tests {
 
     use super::*;
 
-    const QUICK: Checks = Checks {
-        every: Duration::from_millis(5),
-        every_closed: Duration::from_millis(5),
+    const QUICK: LeasePolling = LeasePolling {
+        interval: Duration::from_millis(5),
+        fenced_interval: Duration::from_millis(5),
         timeout: Duration::from_millis(500),
     };
 
@@ -160,7 +160,7 @@ mod tests {
         address
     }
 
-    async fn until(proxy: &Proxy, wanted: bool) {
+    async fn until(proxy: &Proxy, expected: bool) {
         let mut open = proxy.open.clone();
         timeout(Duration::from_secs(20), open.wait_for(|open| *open == wanted))
             .await
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_session_that_is_open_ends_when_nobody_says_yes_any_more() {
+    async fn a_session_that_is_open_ends_when_no_agent_has_a_lease() {
         let (yes, no) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
         let endpoints = vec![endpoint(Arc::clone(&no)).await, endpoint(Arc::clone(&yes)).await];
         let (free, listen) = bound().await;
@@ -184,8 +184,8 @@ mod tests {
         session.read_exact(&mut byte).await.expect("one of two says yes: it passes");
         yes.store(false, Ordering::SeqCst);
         until(&proxy, false).await;
-        let ended = timeout(Duration::from_secs(20), session.read(&mut byte)).await.expect("it ends");
-        assert!(matches!(ended, Ok(0) | Err(_)), "the session outlived the right");
+        let result = timeout(Duration::from_secs(20), session.read(&mut byte)).await.expect("it ends");
+        assert!(matches!(result, Ok(0) | Err(_)), "the session outlived the right");
         let mut late = TcpStream::connect(listen).await.expect("it listens");
         let refused = timeout(Duration::from_secs(20), late.read(&mut byte)).await.expect("it ends");
         assert!(matches!(refused, Ok(0) | Err(_)), "a new session was let through");

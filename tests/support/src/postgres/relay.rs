@@ -29,7 +29,7 @@ impl Relay {
         let shared = Arc::clone(&fault);
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(pass(client, server, Arc::clone(&shared)));
+                tokio::spawn(forward(client, server, Arc::clone(&shared)));
             }
         });
         Self { address, fault, task }
@@ -52,7 +52,7 @@ impl Drop for Relay {
     }
 }
 
-async fn pass(mut client: TcpStream, server: SocketAddr, fault: Arc<Fault>) {
+async fn forward(mut client: TcpStream, server: SocketAddr, fault: Arc<Fault>) {
     let Ok(mut server) = TcpStream::connect(server).await else { return };
     let _ = client.set_nodelay(true);
     let _ = server.set_nodelay(true);

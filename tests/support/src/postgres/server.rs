@@ -21,23 +21,23 @@ pub const APP: &str = "app";
 /// Of both.
 pub const PASSWORD: &str = "a password for tests";
 
-const READY_WITHIN: Duration = Duration::from_secs(60);
-const END_WITHIN: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const END_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Where a server listens.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct ServerLocation {
     pub host: Ipv4Addr,
     pub port: u16,
     /// The network namespace in which that address is.
     pub namespace: Option<PathBuf>,
 }
 
-impl Place {
+impl ServerLocation {
     /// An address of its own on this machine, so that no other test takes its port between two starts.
-    pub fn here() -> io::Result<Self> {
-        let host = own_address();
+    pub fn local() -> io::Result<Self> {
+        let host = unique_address();
         let port = TcpListener::bind((host, 0))?.local_addr()?.port();
         Ok(Self { host, port, namespace: None })
     }
@@ -52,7 +52,7 @@ pub struct Server {
     child: Option<Child>,
 }
 
-fn own_address() -> Ipv4Addr {
+fn unique_address() -> Ipv4Addr {
     static NEXT: AtomicU16 = AtomicU16::new(1);
     let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
     let process = std::process::id().to_be_bytes();
@@ -60,8 +60,8 @@ fn own_address() -> Ipv4Addr {
 }
 
 impl Server {
-    pub(super) fn new(bin_dir: &Path, data: PathBuf, place: &Place) -> Self {
-        let Place { host, port, namespace } = place.clone();
+    pub(super) fn new(bin_dir: &Path, data: PathBuf, location: &ServerLocation) -> Self {
+        let ServerLocation { host, port, namespace } = location.clone();
         Self { bin_dir: bin_dir.to_owned(), data, host, port, namespace, child: None }
     }
 
@@ -75,7 +75,7 @@ impl Server {
         writeln!(file, "{lines}")
     }
 
-    pub(super) fn place(&self) -> io::Result<()> {
+    pub(super) fn configure_address(&self) -> io::Result<()> {
         self.configure(&format!(
             "listen_addresses = '{}'\nport = {}\nunix_socket_directories = ''",
             self.host, self.port
@@ -106,25 +106,25 @@ impl Server {
             .spawn()?;
         self.child = Some(child);
         let started = Instant::now();
-        while started.elapsed() < READY_WITHIN {
+        while started.elapsed() < READY_TIMEOUT {
             if let Ok(client) = self.connect(MESH).await {
                 drop(client);
                 return Ok(());
             }
             if let Some(Some(status)) = self.child.as_mut().map(Child::try_wait).transpose()? {
-                let said = std::fs::read_to_string(self.log()).unwrap_or_default();
-                return Err(io::Error::other(format!("postgres ended with {status}: {said}")));
+                let output = std::fs::read_to_string(self.log()).unwrap_or_default();
+                return Err(io::Error::other(format!("postgres ended with {status}: {output}")));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let said = std::fs::read_to_string(self.log()).unwrap_or_default();
-        Err(io::Error::other(format!("postgres does not answer: {said}")))
+        let output = std::fs::read_to_string(self.log()).unwrap_or_default();
+        Err(io::Error::other(format!("postgres does not answer: {output}")))
     }
 
     /// A server on a copy of any data directory, in `scratch`. It replays the directory's own WAL, and follows nobody.
     pub async fn start_on_copy(bin_dir: &Path, data: &Path, scratch: &Path) -> io::Result<Self> {
-        let mut server = Self::new(bin_dir, scratch.join("copy"), &Place::here()?);
-        hand_over(scratch)?;
+        let mut server = Self::new(bin_dir, scratch.join("copy"), &ServerLocation::local()?);
+        chown_to_postgres(scratch)?;
         // Owners and modes are kept: a copy that PostgreSQL's user cannot start is of no use.
         let copied = std::process::Command::new("cp").arg("-a").arg(data).arg(&server.data).output()?;
         if !copied.status.success() {
@@ -133,7 +133,7 @@ impl Server {
         for name in ["postmaster.pid", "standby.signal"] {
             let _ = std::fs::remove_file(server.data.join(name));
         }
-        server.place()?;
+        server.configure_address()?;
         server.start().await?;
         Ok(server)
     }
@@ -159,12 +159,12 @@ impl Server {
 
     /// SIGKILL: as if the machine was lost. Waits until the process is gone.
     pub fn kill(&mut self) {
-        self.end(Signal::KILL);
+        self.terminate(Signal::KILL);
     }
 
     /// A fast shutdown: sessions are ended, a last checkpoint is sent to the replica.
     pub fn stop(&mut self) {
-        self.end(Signal::INT);
+        self.terminate(Signal::INT);
     }
 
     /// Neither answers nor breaks connections until [`Server::thaw`]: as a stopped machine.
@@ -183,15 +183,15 @@ impl Server {
         }
     }
 
-    fn end(&mut self, signal: Signal) {
+    fn terminate(&mut self, signal: Signal) {
         self.signal(signal);
         let Some(mut child) = self.child.take() else { return };
         let started = Instant::now();
-        while started.elapsed() < END_WITHIN {
+        while started.elapsed() < END_TIMEOUT {
             if matches!(child.try_wait(), Ok(Some(_)) | Err(_)) {
                 return;
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let _ = child.kill();
         let _ = child.wait();
@@ -199,7 +199,7 @@ impl Server {
 
     /// Ends a server that something else has started over the same data. The pid file may be stale, and its number
     /// somebody else's by now: the process has to name the directory.
-    fn end_foreign(&self) {
+    fn stop_external(&self) {
         let pid_file = std::fs::read_to_string(self.data.join("postmaster.pid")).unwrap_or_default();
         let Some(number) = pid_file.lines().next().and_then(|line| line.trim().parse::<i32>().ok()) else { return };
         let command = std::fs::read(format!("/proc/{number}/cmdline")).unwrap_or_default();
@@ -215,10 +215,10 @@ impl Drop for Server {
         if self.child.is_some() {
             self.thaw();
             // SIGQUIT: at once, without a checkpoint; its children end too.
-            self.end(Signal::QUIT);
+            self.terminate(Signal::QUIT);
         }
         // A rejoin has started another one meanwhile.
-        self.end_foreign();
+        self.stop_external();
     }
 }
 
@@ -243,7 +243,7 @@ pub(super) async fn rows(client: &Client, statements: &str) -> io::Result<Vec<Ve
 }
 
 /// Hands a directory to the user that PostgreSQL runs as.
-pub(super) fn hand_over(path: &Path) -> io::Result<()> {
+pub(super) fn chown_to_postgres(path: &Path) -> io::Result<()> {
     match binaries::other_user() {
         Some((user, group)) => chown(path, Some(user), Some(group)),
         None => Ok(()),

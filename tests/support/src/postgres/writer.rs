@@ -14,52 +14,52 @@ use super::server::{APP, connect};
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 /// How often, and which numbers.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct WriterOptions {
     /// The first number; two writers need ranges of their own.
-    pub from: u64,
+    pub first_id: u64,
     /// After a write.
-    pub every: Duration,
+    pub interval: Duration,
     /// After an attempt that failed.
-    pub again_after: Duration,
+    pub retry_delay: Duration,
 }
 
-impl Default for Pace {
+impl Default for WriterOptions {
     fn default() -> Self {
-        Self { from: 1, every: Duration::ZERO, again_after: Duration::from_millis(2) }
+        Self { first_id: 1, interval: Duration::ZERO, retry_delay: Duration::from_millis(2) }
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Written(pub BTreeSet<u64>);
+pub struct RowIds(pub BTreeSet<u64>);
 
 #[derive(Default)]
-struct Seen {
+struct WriteLog {
     acknowledged: Vec<(u64, Instant, SocketAddr)>,
     refused: u64,
 }
 
 pub struct Writer {
-    seen: Arc<Mutex<Seen>>,
+    log: Arc<Mutex<WriteLog>>,
     task: JoinHandle<()>,
 }
 
 impl Writer {
     /// Writes to the first of them that takes it.
     pub async fn start(servers: Vec<SocketAddr>) -> Self {
-        let writer = Self::begin(servers, Pace::default());
+        let writer = Self::begin(servers, WriterOptions::default());
         writer.until(|written| !written.is_empty()).await;
         writer
     }
 
     /// Tries, on the runtime that this is called on, and waits for nothing.
-    pub fn begin(servers: Vec<SocketAddr>, pace: Pace) -> Self {
-        let seen = Arc::new(Mutex::new(Seen::default()));
-        let task = tokio::spawn(write(servers, Arc::clone(&seen), pace));
-        Self { seen, task }
+    pub fn begin(servers: Vec<SocketAddr>, options: WriterOptions) -> Self {
+        let log = Arc::new(Mutex::new(WriteLog::default()));
+        let task = tokio::spawn(write(servers, Arc::clone(&log), options));
+        Self { log, task }
     }
 
     /// Waits until the acknowledged writes are as wanted; a minute at most.
-    pub async fn until(&self, wanted: impl Fn(&[(u64, Instant, SocketAddr)]) -> bool) {
+    pub async fn until(&self, predicate: impl Fn(&[(u64, Instant, SocketAddr)]) -> bool) {
         for _ in 0..30_000 {
             if wanted(&self.lock().acknowledged) {
                 return;
@@ -74,8 +74,8 @@ impl Writer {
         self.until(|written| written.last().is_some_and(|(_, _, at)| *at == server)).await;
     }
 
-    pub fn acknowledged(&self) -> Written {
-        Written(self.lock().acknowledged.iter().map(|(id, _, _)| *id).collect())
+    pub fn acknowledged(&self) -> RowIds {
+        RowIds(self.lock().acknowledged.iter().map(|(id, _, _)| *id).collect())
     }
 
     pub fn acknowledged_by(&self, server: SocketAddr) -> usize {
@@ -83,7 +83,7 @@ impl Writer {
     }
 
     /// Each number with the moment of its acknowledgement, in this order.
-    pub fn moments(&self) -> Vec<(u64, Instant)> {
+    pub fn acknowledgement_times(&self) -> Vec<(u64, Instant)> {
         self.lock().acknowledged.iter().map(|(id, at, _)| (*id, *at)).collect()
     }
 
@@ -92,9 +92,9 @@ impl Writer {
     }
 
     /// The longest time between two acknowledged writes.
-    pub fn gap(&self) -> Duration {
-        let seen = self.lock();
-        let pairs = seen.acknowledged.iter().zip(seen.acknowledged.iter().skip(1));
+    pub fn longest_gap(&self) -> Duration {
+        let log = self.lock();
+        let pairs = log.acknowledged.iter().zip(log.acknowledged.iter().skip(1));
         pairs.map(|((_, before, _), (_, after, _))| after.duration_since(*before)).max().unwrap_or_default()
     }
 
@@ -104,13 +104,13 @@ impl Writer {
     }
 
     /// Writes no more; what was acknowledged.
-    pub fn stop(self) -> Written {
+    pub fn stop(self) -> RowIds {
         self.halt();
         self.acknowledged()
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, WriteLog> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -120,9 +120,9 @@ impl Drop for Writer {
     }
 }
 
-async fn write(servers: Vec<SocketAddr>, seen: Arc<Mutex<Seen>>, pace: Pace) {
+async fn write(servers: Vec<SocketAddr>, log: Arc<Mutex<WriteLog>>, options: WriterOptions) {
     let mut client: Option<(Client, SocketAddr)> = None;
-    let mut id = pace.from;
+    let mut id = pace.first_id;
     let mut turn = 0usize;
     loop {
         let Some((open, at)) = client.take() else {
@@ -131,17 +131,17 @@ async fn write(servers: Vec<SocketAddr>, seen: Arc<Mutex<Seen>>, pace: Pace) {
             let Some(at) = at else { return };
             match tokio::time::timeout(ATTEMPT_MAX, connect(at, APP)).await {
                 Ok(Ok(open)) => client = Some((open, at)),
-                Ok(Err(_)) | Err(_) => tokio::time::sleep(pace.again_after).await,
+                Ok(Err(_)) | Err(_) => tokio::time::sleep(pace.retry_delay).await,
             }
             continue;
         };
         let insert = format!("INSERT INTO ledger VALUES ({id})");
         let done = tokio::time::timeout(ATTEMPT_MAX, open.simple_query(&insert)).await;
         let acknowledged = matches!(done, Ok(Ok(_)));
-        note(&seen, id, at, acknowledged);
+        record(&seen, id, at, acknowledged);
         // A number is never tried twice: an attempt without an answer may have been committed.
         id += 1;
-        let pause = if acknowledged { pace.every } else { pace.again_after };
+        let pause = if acknowledged { pace.interval } else { pace.retry_delay };
         client = Some((open, at)).filter(|_| acknowledged);
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
@@ -149,11 +149,11 @@ async fn write(servers: Vec<SocketAddr>, seen: Arc<Mutex<Seen>>, pace: Pace) {
     }
 }
 
-fn note(seen: &Mutex<Seen>, id: u64, at: SocketAddr, acknowledged: bool) {
-    let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+fn record(log: &Mutex<WriteLog>, id: u64, at: SocketAddr, acknowledged: bool) {
+    let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
     if acknowledged {
-        seen.acknowledged.push((id, Instant::now(), at));
+        log.acknowledged.push((id, Instant::now(), at));
     } else {
-        seen.refused += 1;
+        log.refused += 1;
     }
 }

@@ -34,7 +34,7 @@ fn run() -> io::Result<()> {
     frame::write(&mut output, &[])?;
     let arriving = Arc::clone(&device);
     std::thread::spawn(move || {
-        let code = match arrive(&arriving) {
+        let code = match forward_inbound(&arriving) {
             Ok(()) => 0,
             Err(error) => {
                 eprintln!("mesh-wan-port: {error}");
@@ -50,7 +50,7 @@ fn run() -> io::Result<()> {
     }
 }
 
-fn arrive(device: &SyncDevice) -> io::Result<()> {
+fn forward_inbound(device: &SyncDevice) -> io::Result<()> {
     let mut input = BufReader::new(io::stdin().lock());
     while let Some(packet) = frame::read(&mut input)? {
         // The kernel refuses what is no packet; that is the router's fault and nobody else's.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::model::ids::RegionId;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, ResourceStep};
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -116,16 +116,16 @@ impl Databases {
         (!server.primary).then(|| now.saturating_sub(server.written).min(LAG))
     }
 
-    pub fn observe(&self, job: &Job) -> Observation {
+    pub fn observe(&self, job: &Job) -> ResourceObservation {
         let server = &self.0[&job.region];
-        let satisfied = |read_back: String| Observation::Satisfied { read_back };
-        let ready = || Observation::Ready { before: "{}".to_owned() };
+        let satisfied = |read_back: String| ResourceObservation::Satisfied { read_back };
+        let ready = || ResourceObservation::Ready { before: "{}".to_owned() };
         let timeline = || format!("{{\"timeline\":{}}}", server.timeline);
         match &job.action {
             Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica { promoted_ok, .. }))
                 if server.primary && !promoted_ok =>
             {
-                Observation::blocked("it is a primary")
+                ResourceObservation::blocked("it is a primary")
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica { .. })) => satisfied(timeline()),
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) if server.fenced => {
@@ -140,13 +140,13 @@ impl Databases {
                 let last = self.0.values().filter(|other| other.primary).map(|other| other.written).max();
                 match last.is_none_or(|last| server.written >= last) {
                     true => satisfied("{}".to_owned()),
-                    false => Observation::Pending { note: "behind".to_owned() },
+                    false => ResourceObservation::Pending { note: "behind".to_owned() },
                 }
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { source, .. })) => {
                 let of = &self.0[&region_of(&source.host)];
                 if !of.primary || of.timeline < server.timeline {
-                    return Observation::blocked("the source is no primary, or an older one");
+                    return ResourceObservation::blocked("the source is no primary, or an older one");
                 }
                 match !server.primary && server.timeline == of.timeline {
                     true => satisfied("{}".to_owned()),
@@ -159,7 +159,7 @@ impl Databases {
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. }))
                 if server.promoted_at.is_some() =>
             {
-                Observation::Pending { note: "promoting".to_owned() }
+                ResourceObservation::Pending { note: "promoting".to_owned() }
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => ready(),
             other => panic!("the model has no {}", other.name()),

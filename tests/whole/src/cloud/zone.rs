@@ -8,7 +8,7 @@ use mesh_core::manifest::RecordSet;
 use mesh_core::model::ids::{Generation, IntentSeq, RunId, Token};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Direction;
-use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -33,7 +33,7 @@ pub struct Zone {
     /// What was observed, for the calls that refer to it; and when each accepted batch is in sync.
     looks: Vec<Published>,
     changes: Vec<Duration>,
-    notices: BTreeSet<String>,
+    notifications: BTreeSet<String>,
     /// Of each run: would Route 53 refuse its change, as when the target's load balancer is gone? And the intent that met it first.
     obstacles: BTreeMap<RunId, (bool, IntentSeq)>,
 }
@@ -44,7 +44,13 @@ impl Default for Zone {
         let sets = manifest(MOVED, false).traffic[0].active[&region(REGIONS[0])].clone();
         let token = Token { generation: Generation(0), intent: IntentSeq(0) };
         let names = BTreeMap::from([(RECORD.to_owned(), Published { token, sets, in_sync: Duration::ZERO })]);
-        Self { names, looks: Vec::new(), changes: Vec::new(), notices: BTreeSet::new(), obstacles: BTreeMap::new() }
+        Self {
+            names,
+            looks: Vec::new(),
+            changes: Vec::new(),
+            notifications: BTreeSet::new(),
+            obstacles: BTreeMap::new(),
+        }
     }
 }
 
@@ -54,14 +60,14 @@ impl Zone {
     }
 
     /// Before anything is closed. By the next intent somebody has mended it.
-    pub fn look(&mut self, job: &Job, rng: &mut StdRng, planted: Planted) -> Observation {
+    pub fn look(&mut self, job: &Job, rng: &mut StdRng, planted: Planted) -> ResourceObservation {
         let intent = job.token.intent;
         let drawn = || (rng.random_ratio(OBSTACLES.0, OBSTACLES.1), intent);
         let (refused, first) = self.obstacles.entry(job.run.clone()).or_insert_with(drawn);
         *refused &= intent == *first;
         match *refused && planted != Planted::NamesUnlooked {
-            true => Observation::blocked("there is no such load balancer"),
-            false => Observation::Satisfied { read_back: "{}".to_owned() },
+            true => ResourceObservation::blocked("there is no such load balancer"),
+            false => ResourceObservation::Satisfied { read_back: "{}".to_owned() },
         }
     }
 
@@ -80,25 +86,25 @@ impl Zone {
         wanted: &[RecordSet],
         accepted: Option<&str>,
         now: Duration,
-    ) -> Observation {
-        let pending = || Observation::Pending { note: "PENDING".to_owned() };
+    ) -> ResourceObservation {
+        let pending = || ResourceObservation::Pending { note: "PENDING".to_owned() };
         let change = accepted.and_then(|id| id.parse::<usize>().ok()).and_then(|id| self.changes.get(id));
         if change.is_some_and(|in_sync| *in_sync > now) {
             return pending();
         }
         let seen = self.names[record].clone();
         if seen.token > job.token {
-            return Observation::Superseded { found: seen.token.to_string() };
+            return ResourceObservation::Superseded { current: seen.token.to_string() };
         }
         if seen.token.generation == job.token.generation {
             return match same(&seen.sets, wanted) {
                 true if seen.in_sync > now => pending(),
-                true => Observation::Satisfied { read_back: "{}".to_owned() },
-                false => Observation::blocked("it was changed by someone"),
+                true => ResourceObservation::Satisfied { read_back: "{}".to_owned() },
+                false => ResourceObservation::blocked("it was changed by someone"),
             };
         }
         self.looks.push(seen);
-        Observation::Ready { before: (self.looks.len() - 1).to_string() }
+        ResourceObservation::Ready { before: (self.looks.len() - 1).to_string() }
     }
 
     /// The token goes as it was observed, so do the sets; then ours come.
@@ -133,21 +139,21 @@ impl Zone {
         CallResult::Accepted { reference: (self.changes.len() - 1).to_string() }
     }
 
-    pub fn observe_notice(&self, job: &Job, accepted: Option<&str>, wall: Timestamp) -> Observation {
+    pub fn observe_notification(&self, job: &Job, accepted: Option<&str>, wall: Timestamp) -> ResourceObservation {
         if accepted.is_some() {
-            return Observation::Satisfied { read_back: "{}".to_owned() };
+            return ResourceObservation::Satisfied { read_back: "{}".to_owned() };
         }
-        match repeat::within_reach(job, None, wall) {
-            Ok(_) => Observation::Ready { before: "{}".to_owned() },
-            Err(reason) => Observation::Ambiguous { reason },
+        match repeat::check_dedup_window(job, None, wall) {
+            Ok(_) => ResourceObservation::Ready { before: "{}".to_owned() },
+            Err(reason) => ResourceObservation::Ambiguous { reason },
         }
     }
 
     pub fn notify(&mut self, job: &Job, now: Duration, site: &Site) -> CallResult {
         let mut judge = site.judge();
         judge.effect(now, job);
-        if self.notices.insert(job.key.clone()) {
-            judge.happens(now, job, "a notice was delivered");
+        if self.notifications.insert(job.key.clone()) {
+            judge.happens(now, job, "a notification was delivered");
         }
         CallResult::Accepted { reference: "message".to_owned() }
     }

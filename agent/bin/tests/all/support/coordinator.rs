@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use mesh_core::auth::Role;
+use mesh_core::auth::AccessRole;
 use mesh_proto::v1;
 use mesh_proto::v1::agent_session_server::{AgentSession, AgentSessionServer};
 use mesh_runtime::grpc;
@@ -21,18 +21,18 @@ use v1::to_agent::Message as Say;
 use super::pki::Mesh;
 
 /// A bound on waiting, not a measure: a loaded machine is slow.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
-pub enum Stance {
-    Leads {
+pub enum RaftRole {
+    Leader {
         term: u64,
     },
-    Follows {
+    Follower {
         leader: Option<String>,
     },
     /// Welcomes whoever asks to be passed on to this leader, as if it were there.
-    PassesOn {
+    Forwarding {
         leader: String,
         term: u64,
     },
@@ -40,7 +40,7 @@ pub enum Stance {
 
 /// What one session brought.
 #[derive(Clone, Debug, Default)]
-pub struct Heard {
+pub struct SessionLog {
     pub hello: v1::Hello,
     pub pings: u64,
     pub outcomes: Vec<v1::OutcomeReport>,
@@ -49,103 +49,104 @@ pub struct Heard {
     pub signals: Vec<v1::Signal>,
 }
 
-pub struct Told {
-    pub stance: Stance,
+pub struct FakeState {
+    pub role: RaftRole,
     pub answers_pings: bool,
     pub acknowledges: bool,
     pub paused: Vec<String>,
-    pub sessions: Vec<Heard>,
+    pub sessions: Vec<SessionLog>,
     outbound: Option<mpsc::Sender<Result<v1::ToAgent, Status>>>,
 }
 
 #[derive(Clone)]
-struct Fake {
-    told: Arc<Mutex<Told>>,
+struct FakeService {
+    state: Arc<Mutex<FakeState>>,
     changed: watch::Sender<()>,
 }
 
 pub struct Coordinator {
-    fake: Fake,
+    fake: FakeService,
     pub address: String,
-    serving: JoinHandle<()>,
+    server: JoinHandle<()>,
 }
 
 impl Drop for Coordinator {
     fn drop(&mut self) {
-        self.serving.abort();
+        self.server.abort();
     }
 }
 
 impl Coordinator {
-    pub async fn start(mesh: &Mesh, name: &str, stance: Stance) -> Self {
+    pub async fn start(mesh: &Mesh, name: &str, role: RaftRole) -> Self {
         let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
-        let told = Told {
-            stance,
+        let state = FakeState {
+            role: stance,
             answers_pings: true,
             acknowledges: true,
             paused: Vec::new(),
             sessions: Vec::new(),
             outbound: None,
         };
-        let fake = Fake { told: Arc::new(Mutex::new(told)), changed: watch::Sender::new(()) };
-        let identities = mesh.identities(Role::Coordinator, "us-east-1", name);
+        let fake = FakeService { state: Arc::new(Mutex::new(state)), changed: watch::Sender::new(()) };
+        let identities = mesh.identities(AccessRole::Coordinator, "us-east-1", name);
         let routes = Routes::new(AgentSessionServer::new(fake.clone()));
-        let serving = tokio::spawn(async move {
+        let server = tokio::spawn(async move {
             let shutdown = Shutdown::manual(Duration::ZERO);
             grpc::serve(listener, identities, routes, shutdown).await.expect("serves");
         });
-        Self { fake, address, serving }
+        Self { fake, address, server }
     }
 
-    pub fn told(&self) -> MutexGuard<'_, Told> {
-        self.fake.told()
+    pub fn state(&self) -> MutexGuard<'_, FakeState> {
+        self.fake.state()
     }
 
-    pub fn say(&self, message: Say) {
-        let outbound = self.told().outbound.clone().expect("a session is open");
+    pub fn send(&self, message: Say) {
+        let outbound = self.state().outbound.clone().expect("a session is open");
         outbound.try_send(Ok(v1::ToAgent { message: Some(message) })).expect("the agent reads");
     }
 
     /// Ends the present session.
-    pub fn kick(&self) {
-        self.told().outbound = None;
+    pub fn disconnect(&self) {
+        self.state().outbound = None;
     }
 
-    pub async fn until<T>(&self, what: &str, mut find: impl FnMut(&Told) -> Option<T>) -> T {
+    pub async fn wait_for<T>(&self, description: &str, mut find: impl FnMut(&FakeState) -> Option<T>) -> T {
         let mut changed = self.fake.changed.subscribe();
-        let found = async {
+        let result = async {
             loop {
-                if let Some(found) = find(&self.told()) {
-                    return found;
+                if let Some(result) = find(&self.state()) {
+                    return result;
                 }
                 changed.changed().await.expect("the fake lives");
             }
         };
-        tokio::time::timeout(PATIENCE, found).await.unwrap_or_else(|_| panic!("never came: {what}"))
+        tokio::time::timeout(TIMEOUT, result).await.unwrap_or_else(|_| panic!("never came: {description}"))
     }
 
     /// The session with this number, once it has pinged.
-    pub async fn session(&self, number: usize) -> Heard {
-        let what = format!("session {number}");
-        self.until(&what, |told| told.sessions.get(number).filter(|heard| heard.pings > 0).cloned()).await
+    pub async fn session(&self, number: usize) -> SessionLog {
+        let description = format!("session {number}");
+        self.wait_for(&description, |state| state.sessions.get(number).filter(|session| session.pings > 0).cloned())
+            .await
     }
 }
 
-impl Fake {
-    fn told(&self) -> MutexGuard<'_, Told> {
-        self.told.lock().expect("no test panics while it holds this")
+impl FakeService {
+    fn state(&self) -> MutexGuard<'_, FakeState> {
+        self.state.lock().expect("no test panics while it holds this")
     }
 
-    fn hear(&self, number: usize, message: Said) {
-        let mut told = self.told();
-        let (answers, acknowledges, paused) = (told.answers_pings, told.acknowledges, told.paused.clone());
-        let answer = match &message {
+    fn handle_message(&self, number: usize, message: Said) {
+        let mut state = self.state();
+        let (answers, acknowledges, paused) = (state.answers_pings, state.acknowledges, state.paused.clone());
+        let response = match &message {
             Said::Ping(ping) if answers => Some(Say::Pong(v1::Pong {
                 nonce: ping.nonce,
                 paused_runs: paused,
                 leases: Vec::new(),
-                steered: Vec::new(),
+                routing: Vec::new(),
                 served: None,
                 orders_ruled_out: true,
             })),
@@ -154,30 +155,34 @@ impl Fake {
             }
             _ => None,
         };
-        if let (Some(answer), Some(outbound)) = (answer, &told.outbound) {
-            let _ = outbound.try_send(Ok(v1::ToAgent { message: Some(answer) }));
+        if let (Some(response), Some(outbound)) = (response, &state.outbound) {
+            let _ = outbound.try_send(Ok(v1::ToAgent { message: Some(response) }));
         }
-        let heard = &mut told.sessions[number];
+        let session = &mut state.sessions[number];
         match message {
-            Said::Hello(hello) => heard.hello = hello,
-            Said::Ping(_) => heard.pings += 1,
-            Said::Signals(signals) => heard.signals.extend(signals.signals),
-            Said::Outcome(report) => heard.outcomes.push(report),
-            Said::HaltAck(ack) => heard.halted.push(ack.run),
-            Said::Check(report) => heard.checks.push(report),
-            Said::Survey(_) | Said::Standings(_) | Said::Stalls(_) | Said::AwsEvent(_) => {}
+            Said::Hello(hello) => session.hello = hello,
+            Said::Ping(_) => session.pings += 1,
+            Said::Signals(signals) => session.signals.extend(signals.signals),
+            Said::Outcome(report) => session.outcomes.push(report),
+            Said::HaltAck(ack) => session.halted.push(ack.run),
+            Said::Check(report) => session.checks.push(report),
+            Said::Diagnostics(_) | Said::LeaseStatuses(_) | Said::Stalls(_) | Said::AwsEvent(_) => {}
         }
-        drop(told);
+        drop(state);
         self.changed.send_replace(());
     }
 
-    async fn attend(self, mut inbound: Streaming<v1::FromAgent>, outbound: mpsc::Sender<Result<v1::ToAgent, Status>>) {
-        let stance = self.told().stance.clone();
-        let (first, hello) = match stance {
-            Stance::Leads { term } => (welcome(term, false), v1::Hello::default()),
-            Stance::Follows { leader } => (not_leader(leader), v1::Hello::default()),
-            Stance::PassesOn { leader, term } => match hello(&mut inbound).await {
-                hello if hello.pass_on_to.as_ref() == Some(&leader) => (welcome(term, true), hello),
+    async fn serve_session(
+        self,
+        mut inbound: Streaming<v1::FromAgent>,
+        outbound: mpsc::Sender<Result<v1::ToAgent, Status>>,
+    ) {
+        let role = self.state().role.clone();
+        let (first, hello) = match role {
+            RaftRole::Leader { term } => (welcome(term, false), v1::Hello::default()),
+            RaftRole::Follower { leader } => (not_leader(leader), v1::Hello::default()),
+            RaftRole::Forwarding { leader, term } => match hello(&mut inbound).await {
+                hello if hello.forward_to.as_ref() == Some(&leader) => (welcome(term, true), hello),
                 _ => (not_leader(Some(leader)), v1::Hello::default()),
             },
         };
@@ -187,21 +192,21 @@ impl Fake {
             return;
         }
         let number = {
-            let mut told = self.told();
-            told.outbound = Some(outbound);
-            told.sessions.push(Heard { hello, ..Heard::default() });
-            told.sessions.len() - 1
+            let mut state = self.state();
+            state.outbound = Some(outbound);
+            state.sessions.push(SessionLog { hello, ..SessionLog::default() });
+            state.sessions.len() - 1
         };
         while let Ok(Some(message)) = inbound.message().await {
             if let Some(message) = message.message {
-                self.hear(number, message);
+                self.handle_message(number, message);
             }
         }
     }
 }
 
-fn welcome(term: u64, passed_on: bool) -> Say {
-    Say::Welcome(v1::Welcome { term, leader: 1, version: "test".to_owned(), passed_on, ..Default::default() })
+fn welcome(term: u64, forwarded: bool) -> Say {
+    Say::Welcome(v1::Welcome { term, leader: 1, version: "test".to_owned(), forwarded, ..Default::default() })
 }
 
 fn not_leader(leader: Option<String>) -> Say {
@@ -216,12 +221,12 @@ async fn hello(inbound: &mut Streaming<v1::FromAgent>) -> v1::Hello {
 }
 
 #[tonic::async_trait]
-impl AgentSession for Fake {
+impl AgentSession for FakeService {
     type OpenStream = ReceiverStream<Result<v1::ToAgent, Status>>;
 
     async fn open(&self, request: Request<Streaming<v1::FromAgent>>) -> Result<Response<Self::OpenStream>, Status> {
         let (outbound, messages) = mpsc::channel(64);
-        tokio::spawn(self.clone().attend(request.into_inner(), outbound));
+        tokio::spawn(self.clone().serve_session(request.into_inner(), outbound));
         Ok(Response::new(ReceiverStream::new(messages)))
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::auth::{Identity, Role};
+use mesh_core::auth::{AccessRole, Identity};
 use mesh_runtime::pki::{Authority, write_pair};
 use mesh_runtime::tls::{Identities, TlsFiles};
 
@@ -25,7 +25,7 @@ impl Mesh {
         self.directory.path()
     }
 
-    pub fn issue(&self, role: Role, region: &str, name: &str) -> TlsFiles {
+    pub fn issue(&self, role: AccessRole, region: &str, name: &str) -> TlsFiles {
         let files = TlsFiles {
             certificate: self.path().join(format!("{name}.pem")),
             key: self.path().join(format!("{name}.key")),
@@ -43,7 +43,7 @@ impl Mesh {
         files
     }
 
-    pub fn identities(&self, role: Role, region: &str, name: &str) -> Arc<Identities> {
+    pub fn identities(&self, role: AccessRole, region: &str, name: &str) -> Arc<Identities> {
         Identities::load(&self.issue(role, region, name), "demo").expect("usable")
     }
 }

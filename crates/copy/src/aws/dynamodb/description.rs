@@ -7,9 +7,9 @@ use aws_sdk_dynamodb::types::{
 };
 use mesh_core::model::ids::RegionId;
 
-use crate::plan::pace::Units;
+use crate::plan::budget::CapacityUnits;
 use crate::plan::settings::Settings;
-use crate::plan::speed::number;
+use crate::plan::throughput::to_f64;
 
 /// What a new on-demand table takes in a second (Developer Guide, "Warm throughput").
 const ON_DEMAND_READS: u64 = 12_000;
@@ -79,15 +79,15 @@ impl Description {
     }
 
     /// Units a second.
-    pub fn reads(&self) -> Units {
-        Units::of_table(capacity(
+    pub fn read_capacity(&self) -> CapacityUnits {
+        CapacityUnits::of_table(capacity(
             self.0.provisioned_throughput().and_then(|provisioned| provisioned.read_capacity_units),
             positive(self.0.warm_throughput().and_then(|warm| warm.read_units_per_second)).unwrap_or(ON_DEMAND_READS),
             self.0.on_demand_throughput().and_then(|limit| limit.max_read_request_units),
         ))
     }
 
-    pub fn writes(&self) -> Units {
+    pub fn write_capacity(&self) -> CapacityUnits {
         let table = capacity(
             self.0.provisioned_throughput().and_then(|provisioned| provisioned.write_capacity_units),
             positive(self.0.warm_throughput().and_then(|warm| warm.write_units_per_second)).unwrap_or(ON_DEMAND_WRITES),
@@ -102,7 +102,7 @@ impl Description {
             );
             Some((index.index_name.clone()?, units))
         };
-        Units { table, indexes: self.0.global_secondary_indexes().iter().filter_map(of_index).collect() }
+        CapacityUnits { table, indexes: self.0.global_secondary_indexes().iter().filter_map(of_index).collect() }
     }
 
     /// The keys and the indexes.
@@ -142,12 +142,12 @@ impl Description {
 
 /// Provisioned capacity is 0 for a table on demand, which takes its warm throughput up to its limit.
 fn capacity(provisioned: Option<i64>, warm: u64, limit: Option<i64>) -> f64 {
-    number(positive(provisioned).unwrap_or_else(|| warm.min(positive(limit).unwrap_or(warm))))
+    to_f64(positive(provisioned).unwrap_or_else(|| warm.min(positive(limit).unwrap_or(warm))))
 }
 
 /// DynamoDB reports a figure that is not set as 0 or -1.
-fn positive(figure: Option<i64>) -> Option<u64> {
-    u64::try_from(figure?).ok().filter(|figure| *figure > 0)
+fn positive(value: Option<i64>) -> Option<u64> {
+    u64::try_from(value?).ok().filter(|value| *value > 0)
 }
 
 #[cfg(test)]
@@ -159,7 +159,7 @@ mod tests {
     use crate::aws::fake::{Fake, region, response};
     use crate::plan::settings::differences;
 
-    async fn described(more: Value) -> Description {
+    async fn describe(more: Value) -> Description {
         let mut table = json!({
             "TableStatus": "ACTIVE", "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
             "ProvisionedThroughput": {"ReadCapacityUnits": 0, "WriteCapacityUnits": 0},
@@ -170,13 +170,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_capacity_is_what_was_bought_or_what_the_table_is_warm_for() {
+    async fn the_capacity_is_the_provisioned_or_the_warm_throughput() {
         let capacity = async |more| {
-            let table = described(more).await;
-            (table.reads().table, table.writes().table)
+            let table = describe(more).await;
+            (table.read_capacity().table, table.write_capacity().table)
         };
-        let bought = json!({"ProvisionedThroughput": {"ReadCapacityUnits": 10, "WriteCapacityUnits": 5}});
-        assert_eq!(capacity(bought).await, (10.0, 5.0));
+        let provisioned = json!({"ProvisionedThroughput": {"ReadCapacityUnits": 10, "WriteCapacityUnits": 5}});
+        assert_eq!(capacity(provisioned).await, (10.0, 5.0));
         assert_eq!(capacity(json!({})).await, (12_000.0, 4000.0));
         let mut warm = json!({"WarmThroughput": {"ReadUnitsPerSecond": 90_000, "WriteUnitsPerSecond": 30_000}});
         assert_eq!(capacity(warm.clone()).await, (90_000.0, 30_000.0));
@@ -188,7 +188,7 @@ mod tests {
     async fn an_index_that_is_missing_unfinished_or_narrower_and_another_type_of_key_are_differences() {
         let schema = async |kind: &str, indexes: Value| {
             let attributes = json!([{ "AttributeName": "pk", "AttributeType": kind }, { "AttributeName": "user", "AttributeType": "S" }]);
-            described(json!({ "AttributeDefinitions": attributes, "GlobalSecondaryIndexes": indexes })).await.schema()
+            describe(json!({ "AttributeDefinitions": attributes, "GlobalSecondaryIndexes": indexes })).await.schema()
         };
         let index = |projection: &str, status: &str| {
             json!([{
@@ -197,7 +197,8 @@ mod tests {
             }])
         };
         let source = schema("S", index("ALL", "ACTIVE")).await;
-        let named = |target| differences(&source, &target).into_iter().map(|one| one.setting).collect::<Vec<_>>();
+        let named =
+            |target| differences(&source, &target).into_iter().map(|difference| difference.setting).collect::<Vec<_>>();
         for indexes in [json!([]), index("ALL", "CREATING"), index("KEYS_ONLY", "ACTIVE")] {
             assert_eq!(named(schema("S", indexes.clone()).await), ["global index by-user"], "{indexes}");
         }

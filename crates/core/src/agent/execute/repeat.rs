@@ -19,7 +19,7 @@ const SKEW_MAX: Duration = Duration::from_secs(30);
 
 /// Returns whether the call is a repeat, or an error if the provider might not drop the duplicate. `sent_ago`: how long
 /// ago this process first sent it. `job` comes from [`Job::for_provider`].
-pub fn within_reach(job: &Job, sent_ago: Option<Duration>, wall: Timestamp) -> Result<bool, String> {
+pub fn check_dedup_window(job: &Job, sent_ago: Option<Duration>, wall: Timestamp) -> Result<bool, String> {
     let since = job.maybe_sent_since;
     if sent_ago.is_none() && since.is_none() {
         return Ok(false);
@@ -34,11 +34,11 @@ pub fn within_reach(job: &Job, sent_ago: Option<Duration>, wall: Timestamp) -> R
     if since.is_some_and(|since| since.since(wall) > SKEW_MAX) {
         return Err("the call is newer than this agent's clock".to_owned());
     }
-    let by_clocks = [Some(wall), job.mesh_time].into_iter().flatten();
-    let by_clocks = by_clocks.filter_map(|now| Some(now.since(since?))).max().unwrap_or_default();
-    let by_own = sent_ago.unwrap_or_default();
-    if by_clocks >= REPEAT_WITHIN_BY_CLOCKS || by_own >= REPEAT_WITHIN {
-        return Err(format!("{} s ago", by_clocks.max(by_own).as_secs()));
+    let clock_age = [Some(wall), job.mesh_time].into_iter().flatten();
+    let clock_age = clock_age.filter_map(|now| Some(now.since(since?))).max().unwrap_or_default();
+    let local_age = sent_ago.unwrap_or_default();
+    if clock_age >= REPEAT_WITHIN_BY_CLOCKS || local_age >= REPEAT_WITHIN {
+        return Err(format!("{} s ago", clock_age.max(local_age).as_secs()));
     }
     Ok(true)
 }
@@ -54,13 +54,13 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn told(sent_ago: Option<u64>, since: Option<u64>, mesh: Option<Timestamp>) -> Option<bool> {
+    fn is_repeat(sent_ago: Option<u64>, since: Option<u64>, mesh: Option<Timestamp>) -> Option<bool> {
         let maybe_sent_since = since.map(|ago| NOW.minus(seconds(ago)));
-        within_reach(&Job { maybe_sent_since, mesh_time: mesh, ..job() }, sent_ago.map(seconds), NOW).ok()
+        check_dedup_window(&Job { maybe_sent_since, mesh_time: mesh, ..job() }, sent_ago.map(seconds), NOW).ok()
     }
 
     #[test]
-    fn what_may_have_been_sent_is_repeated_only_soon() {
+    fn a_possibly_sent_call_is_repeated_only_within_the_dedup_window() {
         for mesh in [None, Some(NOW)] {
             for (sent, since, expected) in [
                 (None, None, Some(false)),
@@ -70,21 +70,21 @@ mod tests {
                 (Some(1), Some(120), None),
                 (None, Some(100), Some(true)),
             ] {
-                assert_eq!(told(sent, since, mesh), expected, "{sent:?} {since:?}");
+                assert_eq!(is_repeat(sent, since, mesh), expected, "{sent:?} {since:?}");
             }
         }
         let ahead = Job { maybe_sent_since: Some(NOW.plus(seconds(31))), ..job() };
-        assert!(within_reach(&ahead, None, NOW).is_err());
+        assert!(check_dedup_window(&ahead, None, NOW).is_err());
     }
 
     #[test]
-    fn clocks_that_disagree_say_nothing_of_an_age() {
+    fn clock_skew_makes_the_age_unknown() {
         for mesh in [NOW.plus(seconds(31)), NOW.minus(seconds(31))] {
-            assert_eq!(told(Some(1), Some(10), Some(mesh)), None);
-            assert_eq!(told(None, None, Some(mesh)), Some(false), "what was certainly not sent may be sent");
+            assert_eq!(is_repeat(Some(1), Some(10), Some(mesh)), None);
+            assert_eq!(is_repeat(None, None, Some(mesh)), Some(false), "what was certainly not sent may be sent");
         }
-        assert_eq!(told(None, Some(100), Some(NOW.plus(seconds(29)))), None, "the greater age counts");
-        assert_eq!(told(None, Some(90), Some(NOW.plus(seconds(29)))), Some(true));
+        assert_eq!(is_repeat(None, Some(100), Some(NOW.plus(seconds(29)))), None, "the greater age counts");
+        assert_eq!(is_repeat(None, Some(90), Some(NOW.plus(seconds(29)))), Some(true));
     }
 
     fn stepped(at: Timestamp, by: i64) -> Timestamp {
@@ -98,12 +98,15 @@ mod tests {
             // When the call was written down, now, or from before the one until after the other.
             for (then, now) in [(step, 0), (0, step), (step, step)] {
                 let called = offered.plus(seconds(5));
-                let of_wall =
+                let wall_step_job =
                     Job { mesh_time: Some(offered), ..job() }.for_provider(Some(stepped(called, then)), Some(NOW));
-                assert!(within_reach(&of_wall, None, stepped(NOW, now)).is_err(), "the agent's clock: {then} {now}");
-                let of_mesh = Job { mesh_time: Some(stepped(offered, then)), ..job() };
-                let of_mesh = of_mesh.for_provider(Some(called), Some(stepped(NOW, now)));
-                assert!(within_reach(&of_mesh, None, NOW).is_err(), "the mesh's time: {then} {now}");
+                assert!(
+                    check_dedup_window(&wall_step_job, None, stepped(NOW, now)).is_err(),
+                    "the agent's clock: {then} {now}"
+                );
+                let mesh_step_job = Job { mesh_time: Some(stepped(offered, then)), ..job() };
+                let mesh_step_job = mesh_step_job.for_provider(Some(called), Some(stepped(NOW, now)));
+                assert!(check_dedup_window(&mesh_step_job, None, NOW).is_err(), "the mesh's time: {then} {now}");
             }
         }
     }
@@ -116,7 +119,7 @@ mod tests {
                 let (opened, wall) = (NOW.plus(seconds(ahead)), NOW.plus(seconds(real)));
                 let mesh = opened.plus(seconds(real / 2)).max(wall);
                 let job = Job { maybe_sent_since: Some(opened), mesh_time: Some(mesh), ..job() };
-                assert!(within_reach(&job, None, wall).is_err(), "{ahead} s ahead, {real} s later");
+                assert!(check_dedup_window(&job, None, wall).is_err(), "{ahead} s ahead, {real} s later");
             }
         }
     }

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::kinds::SETTLE;
+use crate::kinds::SETTLE_TIME;
 use crate::kinds::rds::RdsStep;
 use crate::model::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use crate::model::time::Timestamp;
@@ -9,16 +9,20 @@ use crate::plan::{Action, Direction, ResourceStep};
 
 pub(super) fn job() -> Job {
     Job {
-        service: ServiceId::new("maip").expect("a name"),
-        run: RunId::new("maip-g7").expect("a name"),
+        service: ServiceId::new("shop").expect("a name"),
+        run: RunId::new("shop-g7").expect("a name"),
         step: StepId::new("rds-promote-database").expect("a name"),
         direction: Direction::Forward,
         token: Token { generation: Generation(7), intent: IntentSeq(12) },
-        key: "maip-g7/rds-promote-database".to_owned(),
+        key: "shop-g7/rds-promote-database".to_owned(),
         region: RegionId::new("us-west-2").expect("a name"),
         action: Action::Resource(ResourceStep::Rds(RdsStep::Reboot { instance: "db".to_owned() })),
         time_left: Duration::from_secs(300),
-        retry: Retry { attempts_max: 3, backoff_min: Duration::from_millis(200), backoff_max: Duration::from_secs(5) },
+        retry: RetryPolicy {
+            attempts_max: 3,
+            backoff_min: Duration::from_millis(200),
+            backoff_max: Duration::from_secs(5),
+        },
         maybe_sent_since: None,
         mesh_time: None,
         retried_by_person: false,
@@ -31,8 +35,8 @@ fn maybe_sent_before() -> Job {
 }
 
 /// After these calls, `since` after the last one.
-fn after(results: &[Option<CallResult>], since: Duration) -> Progress {
-    let mut progress = Progress { since_call: since, elapsed: since, ..Progress::default() };
+fn after(results: &[Option<CallResult>], since: Duration) -> IntentProgress {
+    let mut progress = IntentProgress { since_call: since, elapsed: since, ..IntentProgress::default() };
     for result in results {
         progress.record_call_started("{}");
         if let Some(result) = result {
@@ -42,8 +46,8 @@ fn after(results: &[Option<CallResult>], since: Duration) -> Progress {
     progress
 }
 
-fn late(progress: Progress) -> Progress {
-    Progress { elapsed: Duration::from_secs(301), ..progress }
+fn late(progress: IntentProgress) -> IntentProgress {
+    IntentProgress { elapsed: Duration::from_secs(301), ..progress }
 }
 
 fn accepted() -> Option<CallResult> {
@@ -67,7 +71,7 @@ fn text(text: &str) -> String {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Want {
+enum Expected {
     Call,
     Wait,
     Done,
@@ -76,54 +80,54 @@ enum Want {
     Unknown,
 }
 
-fn kind(next: &Next) -> Want {
+fn kind(next: &NextAction) -> Expected {
     match next {
-        Next::Call { .. } => Want::Call,
-        Next::Wait(_) => Want::Wait,
-        Next::Finish(outcome) => match outcome.result {
-            OutcomeResult::Done => Want::Done,
-            OutcomeResult::Refused { retry: true } => Want::Retry,
-            OutcomeResult::Refused { retry: false } => Want::Refused,
-            OutcomeResult::Unknown => Want::Unknown,
+        NextAction::Call { .. } => Expected::Call,
+        NextAction::Wait(_) => Expected::Wait,
+        NextAction::Finish(outcome) => match outcome.result {
+            OutcomeResult::Done => Expected::Done,
+            OutcomeResult::Refused { retry: true } => Expected::Retry,
+            OutcomeResult::Refused { retry: false } => Expected::Refused,
+            OutcomeResult::Unknown => Expected::Unknown,
         },
     }
 }
 
 #[test]
-fn every_rule_gives_its_next_move() {
+fn every_rule_yields_the_expected_action() {
     let soon = Duration::from_secs(1);
-    let settled = SETTLE;
-    let ready = || Observation::Ready { before: text("{}") };
-    let pending = || Observation::Pending { note: text("modifying") };
-    let satisfied = || Observation::Satisfied { read_back: text("{}") };
-    let blocked = || Observation::blocked(text("no instance"));
-    let unreadable = || Observation::Unreadable { reason: text("timeout") };
-    let superseded = || Observation::Superseded { found: text("8.1") };
-    let ambiguous = || Observation::Ambiguous { reason: text("no read-back") };
-    let fresh = Progress::default;
-    let rules: Vec<(&str, Job, Progress, Observation, bool, Want)> = vec![
-        ("a fresh job calls when ready", job(), fresh(), ready(), true, Want::Call),
-        ("without permission nothing is called", job(), fresh(), ready(), false, Want::Wait),
-        ("what is there already is done", job(), fresh(), satisfied(), false, Want::Done),
-        ("a failed precondition refuses", job(), fresh(), blocked(), true, Want::Refused),
-        ("another's change is waited for", job(), fresh(), pending(), true, Want::Wait),
-        ("a silent provider is asked again", job(), fresh(), unreadable(), true, Want::Wait),
-        ("a newer mutation refuses", job(), fresh(), superseded(), true, Want::Refused),
-        ("what cannot be told is unknown", job(), fresh(), ambiguous(), true, Want::Unknown),
-        ("time over before a call: try again", job(), late(fresh()), ready(), true, Want::Retry),
-        ("time over, never readable: try again", job(), late(fresh()), unreadable(), true, Want::Retry),
-        ("time over while another changes it", job(), late(fresh()), pending(), true, Want::Refused),
-        ("an unknown call is looked up, not repeated", job(), after(&[unknown()], soon), ready(), true, Want::Wait),
-        ("settled and not applied: repeat", job(), after(&[unknown()], settled), ready(), true, Want::Call),
-        ("a call lost in a crash is looked up", job(), after(&[None], soon), ready(), true, Want::Wait),
-        ("a lost call, settled: repeat", job(), after(&[None], settled), ready(), true, Want::Call),
+    let settled = SETTLE_TIME;
+    let ready = || ResourceObservation::Ready { before: text("{}") };
+    let pending = || ResourceObservation::Pending { note: text("modifying") };
+    let satisfied = || ResourceObservation::Satisfied { read_back: text("{}") };
+    let blocked = || ResourceObservation::blocked(text("no instance"));
+    let unreadable = || ResourceObservation::Unreadable { reason: text("timeout") };
+    let superseded = || ResourceObservation::Superseded { current: text("8.1") };
+    let ambiguous = || ResourceObservation::Ambiguous { reason: text("no read-back") };
+    let fresh = IntentProgress::default;
+    let rules: Vec<(&str, Job, IntentProgress, ResourceObservation, bool, Expected)> = vec![
+        ("a fresh job calls when ready", job(), fresh(), ready(), true, Expected::Call),
+        ("without permission nothing is called", job(), fresh(), ready(), false, Expected::Wait),
+        ("what is there already is done", job(), fresh(), satisfied(), false, Expected::Done),
+        ("a failed precondition refuses", job(), fresh(), blocked(), true, Expected::Refused),
+        ("another's change is waited for", job(), fresh(), pending(), true, Expected::Wait),
+        ("a silent provider is asked again", job(), fresh(), unreadable(), true, Expected::Wait),
+        ("a newer mutation refuses", job(), fresh(), superseded(), true, Expected::Refused),
+        ("what cannot be told is unknown", job(), fresh(), ambiguous(), true, Expected::Unknown),
+        ("time over before a call: try again", job(), late(fresh()), ready(), true, Expected::Retry),
+        ("time over, never readable: try again", job(), late(fresh()), unreadable(), true, Expected::Retry),
+        ("time over while another changes it", job(), late(fresh()), pending(), true, Expected::Refused),
+        ("an unknown call is looked up, not repeated", job(), after(&[unknown()], soon), ready(), true, Expected::Wait),
+        ("settled and not applied: repeat", job(), after(&[unknown()], settled), ready(), true, Expected::Call),
+        ("a call lost in a crash is looked up", job(), after(&[None], soon), ready(), true, Expected::Wait),
+        ("a lost call, settled: repeat", job(), after(&[None], settled), ready(), true, Expected::Call),
         (
             "an unknown call and no time: unknown",
             job(),
             late(after(&[unknown()], settled)),
             ready(),
             true,
-            Want::Unknown,
+            Expected::Unknown,
         ),
         (
             "an accepted call and no time: unknown",
@@ -131,19 +135,19 @@ fn every_rule_gives_its_next_move() {
             late(after(&[accepted()], soon)),
             pending(),
             true,
-            Want::Unknown,
+            Expected::Unknown,
         ),
-        ("a lost call may explain a failed precondition", job(), after(&[None], soon), blocked(), true, Want::Wait),
-        ("... until the time is over", job(), late(after(&[None], soon)), blocked(), true, Want::Unknown),
-        ("throttled: after a pause again", job(), after(&[not_applied()], soon), ready(), true, Want::Call),
-        ("throttled: not at once", job(), after(&[not_applied()], Duration::ZERO), ready(), true, Want::Wait),
+        ("a lost call may explain a failed precondition", job(), after(&[None], soon), blocked(), true, Expected::Wait),
+        ("... until the time is over", job(), late(after(&[None], soon)), blocked(), true, Expected::Unknown),
+        ("throttled: after a pause again", job(), after(&[not_applied()], soon), ready(), true, Expected::Call),
+        ("throttled: not at once", job(), after(&[not_applied()], Duration::ZERO), ready(), true, Expected::Wait),
         (
             "throttled to the end: certainly nothing changed",
             job(),
             after(&[not_applied(), not_applied(), not_applied()], soon),
             ready(),
             true,
-            Want::Retry,
+            Expected::Retry,
         ),
         (
             "an unknown call is not forgotten by a throttled one",
@@ -151,16 +155,16 @@ fn every_rule_gives_its_next_move() {
             after(&[unknown(), not_applied(), not_applied()], soon),
             ready(),
             true,
-            Want::Unknown,
+            Expected::Unknown,
         ),
-        ("a refusal is final", job(), after(&[rejected()], soon), ready(), true, Want::Refused),
+        ("a refusal is final", job(), after(&[rejected()], soon), ready(), true, Expected::Refused),
         (
             "a refusal after an unknown call is read back again",
             job(),
             after(&[unknown(), rejected()], soon),
             ready(),
             true,
-            Want::Wait,
+            Expected::Wait,
         ),
         (
             "a refusal after an unknown call proves nothing",
@@ -168,16 +172,16 @@ fn every_rule_gives_its_next_move() {
             after(&[unknown(), rejected()], settled),
             ready(),
             true,
-            Want::Unknown,
+            Expected::Unknown,
         ),
-        ("an earlier intent may have called: look first", maybe_sent_before(), fresh(), ready(), true, Want::Wait),
+        ("an earlier intent may have called: look first", maybe_sent_before(), fresh(), ready(), true, Expected::Wait),
         (
             "an earlier intent's call did not appear: call",
             maybe_sent_before(),
             after(&[], settled),
             ready(),
             true,
-            Want::Call,
+            Expected::Call,
         ),
         (
             "an earlier intent's call, no time: unknown",
@@ -185,27 +189,27 @@ fn every_rule_gives_its_next_move() {
             late(fresh()),
             ready(),
             true,
-            Want::Unknown,
+            Expected::Unknown,
         ),
     ];
-    for (rule, job, progress, observation, permitted, want) in rules {
-        let got = next(&job, &progress, &observation, permitted);
-        assert_eq!(kind(&got), want, "{rule}: {got:?}");
+    for (rule, job, progress, observation, permitted, expected) in rules {
+        let actual = next(&job, &progress, &observation, permitted);
+        assert_eq!(kind(&actual), expected, "{rule}: {actual:?}");
     }
 }
 
 #[test]
-fn a_job_given_up_before_any_call_changed_nothing() {
-    let refused = give_up(&job(), &Progress::default(), "stale generation");
+fn a_job_abandoned_before_any_call_changed_nothing() {
+    let refused = abandon(&job(), &IntentProgress::default(), "stale generation");
     assert_eq!(refused.result, OutcomeResult::Refused { retry: false });
-    assert_eq!(give_up(&job(), &after(&[None], SETTLE), "stale generation").result, OutcomeResult::Unknown);
-    let throttled = give_up(&job(), &after(&[not_applied()], SETTLE), "stale generation");
+    assert_eq!(abandon(&job(), &after(&[None], SETTLE_TIME), "stale generation").result, OutcomeResult::Unknown);
+    let throttled = abandon(&job(), &after(&[not_applied()], SETTLE_TIME), "stale generation");
     assert_eq!(throttled.result, OutcomeResult::Refused { retry: false });
 }
 
 #[test]
 fn the_state_before_the_first_call_that_may_have_been_applied_is_what_the_outcome_reports() {
-    let mut progress = Progress::default();
+    let mut progress = IntentProgress::default();
     progress.record_call_started("first");
     progress.record_call_ended(CallResult::NotApplied { reason: text("someone changed it meanwhile") });
     progress.record_call_started("second");
@@ -216,12 +220,12 @@ fn the_state_before_the_first_call_that_may_have_been_applied_is_what_the_outcom
 }
 
 #[test]
-fn a_pause_follows_the_time_spent_and_the_time_that_a_look_takes() {
-    let pause = |elapsed_ms: u64, look_ms: u64| {
-        let (elapsed, look_took) = (Duration::from_millis(elapsed_ms), Duration::from_millis(look_ms));
-        let progress = Progress { elapsed, look_took, ..Progress::default() };
-        match next(&job(), &progress, &Observation::Pending { note: String::new() }, true) {
-            Next::Wait(pause) => u64::try_from(pause.as_millis()).expect("it is short"),
+fn the_poll_interval_grows_with_elapsed_time_and_observation_latency() {
+    let pause = |elapsed_ms: u64, observation_ms: u64| {
+        let (elapsed, observation_time) = (Duration::from_millis(elapsed_ms), Duration::from_millis(observation_ms));
+        let progress = IntentProgress { elapsed, observation_time, ..IntentProgress::default() };
+        match next(&job(), &progress, &ResourceObservation::Pending { note: String::new() }, true) {
+            NextAction::Wait(pause) => u64::try_from(pause.as_millis()).expect("it is short"),
             other => panic!("it has to wait, not {other:?}"),
         }
     };
@@ -231,40 +235,49 @@ fn a_pause_follows_the_time_spent_and_the_time_that_a_look_takes() {
     assert_eq!(pause(3_000, 60_000), 1_000, "one slow look does not make the agent blind");
     assert_eq!(pause(299_000, 150), 2_990);
     let long = Job { time_left: Duration::from_secs(3600), ..job() };
-    let late = Progress { elapsed: Duration::from_secs(3000), ..Progress::default() };
-    let waits = next(&long, &late, &Observation::Pending { note: String::new() }, true);
-    assert_eq!(waits, Next::Wait(POLL_MAX));
+    let late = IntentProgress { elapsed: Duration::from_secs(3000), ..IntentProgress::default() };
+    let waits = next(&long, &late, &ResourceObservation::Pending { note: String::new() }, true);
+    assert_eq!(waits, NextAction::Wait(POLL_MAX));
 }
 
 #[test]
-fn a_program_of_which_nobody_knows_the_outcome_waits_for_a_person() {
+fn a_program_with_an_unknown_outcome_waits_for_an_operator() {
     let program = crate::plan::Program {
         name: "copy".to_owned(),
         run: vec!["aws".to_owned()],
         check: Vec::new(),
         expect: None,
         repeatable: false,
-        saves: false,
-        undoes: false,
+        saves_output: false,
+        is_undo: false,
         inputs: BTreeMap::new(),
-        on_failure: crate::manifest::steps::OnFailure::Hold,
-        again: None,
+        on_failure: crate::manifest::steps::OnFailure::Block,
+        repeat: None,
     };
     let job = Job { action: Action::RunProgram { program }, ..maybe_sent_before() };
-    let doubt = Observation::Ambiguous { reason: text("nobody can tell") };
-    assert_eq!(kind(&next(&job, &Progress::default(), &doubt, true)), Want::Refused, "this attempt has run nothing");
-    assert_eq!(kind(&next(&job, &after(&[None], SETTLE), &doubt, true)), Want::Unknown, "this one may have");
+    let ambiguous = ResourceObservation::Ambiguous { reason: text("nobody can tell") };
+    assert_eq!(
+        kind(&next(&job, &IntentProgress::default(), &ambiguous, true)),
+        Expected::Refused,
+        "this attempt has run nothing"
+    );
+    assert_eq!(
+        kind(&next(&job, &after(&[None], SETTLE_TIME), &ambiguous, true)),
+        Expected::Unknown,
+        "this one may have"
+    );
     let failed = || Some(CallResult::Rejected { reason: text("aws ended with exit code 254") });
-    let ready = Observation::Ready { before: text("{}") };
-    let failed_here = next(&job, &after(&[failed()], SETTLE), &ready, true);
+    let ready = ResourceObservation::Ready { before: text("{}") };
+    let failed_here = next(&job, &after(&[failed()], SETTLE_TIME), &ready, true);
     assert_eq!(
         kind(&failed_here),
-        Want::Refused,
+        Expected::Refused,
         "this agent saw it fail: a lost one before it changes nothing of that"
     );
-    let not_applied = after(&[not_applied(), not_applied(), not_applied()], SETTLE);
-    assert_eq!(kind(&next(&job, &not_applied, &ready, true)), Want::Refused, "nor if it was repeated");
-    let Next::Finish(failed) = next(&Job { maybe_sent_since: None, ..job }, &after(&[failed()], SETTLE), &ready, true)
+    let not_applied = after(&[not_applied(), not_applied(), not_applied()], SETTLE_TIME);
+    assert_eq!(kind(&next(&job, &not_applied, &ready, true)), Expected::Refused, "nor if it was repeated");
+    let NextAction::Finish(failed) =
+        next(&Job { maybe_sent_since: None, ..job }, &after(&[failed()], SETTLE_TIME), &ready, true)
     else {
         panic!("it is not repeated")
     };
@@ -272,7 +285,7 @@ fn a_program_of_which_nobody_knows_the_outcome_waits_for_a_person() {
 }
 
 #[test]
-fn a_promotion_that_has_waited_too_long_is_given_back_to_the_guard() {
+fn a_promotion_that_waited_too_long_is_rechecked_by_the_guard() {
     let job = Job {
         action: Action::Resource(ResourceStep::Rds(RdsStep::Promote {
             instance: "db".to_owned(),
@@ -280,9 +293,9 @@ fn a_promotion_that_has_waited_too_long_is_given_back_to_the_guard() {
         })),
         ..job()
     };
-    let ready = Observation::Ready { before: "{}".to_owned() };
-    assert!(matches!(next(&job, &after(&[], GUARD_VALID_FOR), &ready, true), Next::Call { .. }));
+    let ready = ResourceObservation::Ready { before: "{}".to_owned() };
+    assert!(matches!(next(&job, &after(&[], GUARD_VALID_FOR), &ready, true), NextAction::Call { .. }));
     let paused = after(&[], GUARD_VALID_FOR + Duration::from_secs(1));
-    let Next::Finish(outcome) = next(&job, &paused, &ready, true) else { panic!("it calls") };
+    let NextAction::Finish(outcome) = next(&job, &paused, &ready, true) else { panic!("it calls") };
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: true });
 }

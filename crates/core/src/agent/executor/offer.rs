@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::agent::journal::{Book, IntentId};
+use crate::agent::journal::{IntentId, JournalState};
 use crate::model::ids::RegionId;
 use crate::plan::job::Job;
 use crate::state::run::{Outcome, OutcomeResult};
@@ -14,51 +14,51 @@ const ENTRIES_MAX: usize = 256;
 
 /// The result of an offer.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Offered {
-    Taken,
+pub enum OfferResult {
+    Accepted,
     /// The agent is already working on the intent.
-    Known,
+    InProgress,
     /// Its outcome is in the journal: report it again.
-    Finished(Box<Report>),
+    Finished(Box<OutcomeReport>),
     /// It was finished and acknowledged before.
-    Settled,
+    Acknowledged,
     /// Refused, and not in the journal: report this once.
-    Refused(Box<Report>),
+    Refused(Box<OutcomeReport>),
 }
 
-impl Offered {
+impl OfferResult {
     /// The answer to an offer that needs no work from this agent of `region`. With `None` the agent records the offer in its gate
-    /// and asks [`Self::by_load`].
-    pub fn without_work(job: &Job, book: &Book, region: &RegionId) -> Option<Self> {
+    /// and asks [`Self::admit`].
+    pub fn precheck(job: &Job, journal: &JournalState, region: &RegionId) -> Option<Self> {
         let intent = IntentId::from(job);
-        if book.is_settled(&intent) {
-            return Some(Self::Settled);
+        if journal.is_acknowledged(&intent) {
+            return Some(Self::Acknowledged);
         }
-        if let Some(outcome) = book.entry(&intent).and_then(|entry| entry.outcome.clone()) {
-            return Some(Self::Finished(Box::new(Report { job: job.clone(), outcome })));
+        if let Some(outcome) = journal.entry(&intent).and_then(|entry| entry.outcome.clone()) {
+            return Some(Self::Finished(Box::new(OutcomeReport { job: job.clone(), outcome })));
         }
         (job.region != *region)
             .then(|| Self::refused(job, format!("this agent serves {region}, not {}", job.region), false))
     }
 
     /// `running` intents have a task, and `entries` are in the journal. `is_running`: this job is one of them.
-    pub fn by_load(job: &Job, is_running: bool, running: usize, entries: usize) -> Self {
+    pub fn admit(job: &Job, is_running: bool, running: usize, entries: usize) -> Self {
         if is_running {
-            return Self::Known;
+            return Self::InProgress;
         }
         if running >= JOBS_MAX || entries >= ENTRIES_MAX {
             let detail = format!("{running} intents running, {entries} in the journal: the agent accepts no more");
             return Self::refused(job, detail, true);
         }
-        Self::Taken
+        Self::Accepted
     }
 
     pub const fn name(&self) -> &'static str {
         match self {
-            Self::Taken => "taken",
-            Self::Known => "known",
+            Self::Accepted => "taken",
+            Self::InProgress => "known",
             Self::Finished(_) => "finished",
-            Self::Settled => "settled",
+            Self::Acknowledged => "settled",
             Self::Refused(_) => "refused",
         }
     }
@@ -72,12 +72,12 @@ impl Offered {
             calls: 0,
             provider_wait: Duration::ZERO,
         };
-        Self::Refused(Box::new(Report { job: job.clone(), outcome }))
+        Self::Refused(Box::new(OutcomeReport { job: job.clone(), outcome }))
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
+pub struct OutcomeReport {
     pub job: Job,
     pub outcome: Outcome,
 }

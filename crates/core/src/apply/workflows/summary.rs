@@ -3,17 +3,17 @@
 
 use crate::model::ids::{RunId, ServiceId};
 use crate::model::time::Timestamp;
-use crate::plan::workflow::{MOVE, PROTECT_SOURCE, REHEARSE, RETURN, STAY, Workflow};
+use crate::plan::workflow::{FAILBACK, MOVE, PREFLIGHT, REPROTECT_SOURCE, SOAK, Workflow};
 use crate::plan::{Action, Step};
 use crate::policy::progress::timing;
-use crate::state::drill::{DRILLS_KEPT, Drill, Ended, Outcome, Stage};
-use crate::state::rollout::{Phase, Rollout};
-use crate::state::run::{BY_MESH, Run, RunState, Work, WorkState};
-use crate::state::schedule::Scheduled;
+use crate::state::drill::{DRILLS_KEPT, Drill, DrillEnd, DrillOutcome, DrillStage};
+use crate::state::rollout::{Rollout, RolloutPhase};
+use crate::state::run::{BY_MESH, ExecutionState, Run, RunState, StepExecution};
+use crate::state::schedule::ScheduledMove;
 use crate::state::soak::GateResult;
-use crate::state::{Entity, Fleet, Service};
+use crate::state::{ClusterState, Entity, Service};
 
-impl Fleet {
+impl ClusterState {
     pub(in crate::apply) fn summarize_workflows(&mut self, service: &ServiceId) -> Vec<Entity> {
         self.workflow_ids(service, |_| true).iter().filter_map(|run| self.summarize(run)).collect()
     }
@@ -29,10 +29,10 @@ impl Fleet {
             }
             Workflow::Drill { .. } => {
                 let summary = drill(run, service)?;
-                let former = service.drills.pop_if(|last| last.run == *id);
-                forget_oldest(service);
+                let previous = service.drills.pop_if(|last| last.run == *id);
+                prune_drills(service);
                 service.drills.push(summary);
-                former.as_ref() != service.drills.last()
+                previous.as_ref() != service.drills.last()
             }
             Workflow::ScheduledSwitchover { .. } | Workflow::Failback { .. } => {
                 update(&mut service.scheduled, scheduled(run))
@@ -47,34 +47,35 @@ fn update<T: PartialEq>(stored: &mut T, new: T) -> bool {
 }
 
 /// The first step that is not done, or else the last one.
-fn current(run: &Run) -> Option<(&Step, &Work)> {
+fn current(run: &Run) -> Option<(&Step, &StepExecution)> {
     let steps = || run.plan.steps.iter().filter_map(|step| Some((step, &run.steps.get(&step.id)?.forward)));
-    steps().find(|(_, work)| work.state != WorkState::Done).or_else(|| steps().next_back())
+    steps().find(|(_, work)| work.state != ExecutionState::Done).or_else(|| steps().next_back())
 }
 
-fn note(run: &Run, work: &Work) -> String {
-    match (&run.state, &run.unwind) {
-        (RunState::Refused { reason }, _) | (RunState::Held { reason, .. }, None) => reason.clone(),
-        (_, Some(unwind)) if unwind.by == BY_MESH => unwind.reason.clone(),
-        (_, Some(unwind)) => format!("aborted by {}: {}", unwind.by, unwind.reason),
+fn status_message(run: &Run, work: &StepExecution) -> String {
+    match (&run.state, &run.rollback) {
+        (RunState::Refused { reason }, _) | (RunState::Blocked { reason, .. }, None) => reason.clone(),
+        (_, Some(rollback)) if rollback.by == BY_MESH => rollback.reason.clone(),
+        (_, Some(rollback)) => format!("aborted by {}: {}", rollback.by, rollback.reason),
         (_, None) => work.gates.as_ref().map(|report| report.detail.clone()).unwrap_or_default(),
     }
 }
 
-fn rollout(run: &Run, name: &str, former: Option<&Rollout>, now: Timestamp) -> Option<Rollout> {
+fn rollout(run: &Run, name: &str, previous: Option<&Rollout>, now: Timestamp) -> Option<Rollout> {
     let (step, work) = current(run)?;
     let phase = match (&run.state, work.gates.as_ref().map(|report| report.result)) {
-        (RunState::Done, _) => Phase::Done,
-        (RunState::Compensated, _) => Phase::RolledBack,
-        (RunState::Refused { .. }, _) => Phase::Ended,
-        _ if run.unwind.is_some() => Phase::RollingBack,
-        _ if matches!(step.action, Action::OtherRun { .. }) => Phase::Shifting,
-        (_, Some(GateResult::Passing) | None) => Phase::Soaking,
-        (_, Some(GateResult::Failing)) => Phase::Failing,
-        (_, Some(GateResult::Unknown | GateResult::Unobserved)) => Phase::Unknown,
+        (RunState::Done, _) => RolloutPhase::Done,
+        (RunState::Compensated, _) => RolloutPhase::RolledBack,
+        (RunState::Refused { .. }, _) => RolloutPhase::Ended,
+        _ if run.rollback.is_some() => RolloutPhase::RollingBack,
+        _ if matches!(step.action, Action::ChildRun { .. }) => RolloutPhase::Shifting,
+        (_, Some(GateResult::Passing) | None) => RolloutPhase::Soaking,
+        (_, Some(GateResult::Failing)) => RolloutPhase::Failing,
+        (_, Some(GateResult::Unknown | GateResult::Unobserved)) => RolloutPhase::Unknown,
     };
     let stage = u32::try_from(timing::stage(run, step)).ok()?;
-    let unchanged = former.filter(|former| (&former.run, former.stage, former.phase) == (&run.id, stage, phase));
+    let unchanged =
+        previous.filter(|previous| (&previous.run, previous.stage, previous.phase) == (&run.id, stage, phase));
     Some(Rollout {
         run: run.id.clone(),
         name: name.to_owned(),
@@ -83,11 +84,11 @@ fn rollout(run: &Run, name: &str, former: Option<&Rollout>, now: Timestamp) -> O
         before: run.plan.rollback_shares()?.clone(),
         stage,
         phase,
-        since: unchanged.map_or(now, |former| former.since),
+        since: unchanged.map_or(now, |previous| previous.since),
         soak: work.soak,
         paused: run.paused.clone().filter(|_| !phase.has_ended()),
-        held: matches!(run.state, RunState::Held { .. }),
-        note: note(run, work),
+        blocked: matches!(run.state, RunState::Blocked { .. }),
+        note: status_message(run, work),
     })
 }
 
@@ -95,50 +96,51 @@ fn drill(run: &Run, service: &Service) -> Option<Drill> {
     let Some(Workflow::Drill { kind, until }) = run.plan.workflow else { return None };
     let (step, work) = current(run)?;
     let result = match run.failed_step() {
-        Some(_) => Outcome::Failed,
-        None if run.state == RunState::Done => Outcome::Passed,
-        None => Outcome::EndedEarly,
+        Some(_) => DrillOutcome::Failed,
+        None if run.state == RunState::Done => DrillOutcome::Passed,
+        None => DrillOutcome::EndedEarly,
     };
-    let left_away = service.active == run.plan.to;
+    let failback_pending = service.active == run.plan.to;
     Some(Drill {
         run: run.id.clone(),
         kind,
-        home: run.plan.from.clone(),
-        away: run.plan.to.clone(),
+        source: run.plan.from.clone(),
+        target: run.plan.to.clone(),
         by: run.requested_by.clone(),
         started_at: run.started_at,
         until,
         stage: match step.id.as_str() {
-            REHEARSE => Stage::Look,
-            MOVE => Stage::Out,
-            PROTECT_SOURCE => Stage::FollowAway,
-            STAY => Stage::Stay,
-            RETURN => Stage::Home,
-            _ => Stage::FollowHome,
+            PREFLIGHT => DrillStage::Preflight,
+            MOVE => DrillStage::Switchover,
+            REPROTECT_SOURCE => DrillStage::ReprotectSource,
+            SOAK => DrillStage::Soak,
+            FAILBACK => DrillStage::Failback,
+            _ => DrillStage::ReprotectTarget,
         },
         runs: run.started_runs().cloned().collect(),
-        ended: run.ended_at.map(|at| Ended { at, result, reason: note(run, work), left_away }),
+        ended: run.ended_at.map(|at| DrillEnd { at, result, reason: status_message(run, work), failback_pending }),
     })
 }
 
 /// Drops the oldest drill, with two exceptions: the last one that passed, which may allow automatic failover, and the
 /// last one that the manifest requires, from which the next is scheduled.
-fn forget_oldest(service: &mut Service) {
-    let (passed, wanted) = (service.drilled_at(), service.last_wanted_drill().map(|drill| drill.started_at));
-    let is_needed = |drill: &Drill| passed.is_some() && drill.passed() == passed || Some(drill.started_at) == wanted;
-    let forgotten = service.drills.iter().position(|drill| !is_needed(drill));
-    if let Some(at) = forgotten.filter(|_| service.drills.len() >= DRILLS_KEPT) {
+fn prune_drills(service: &mut Service) {
+    let (passed, required) = (service.drill_passed_at(), service.last_required_drill().map(|drill| drill.started_at));
+    let is_needed =
+        |drill: &Drill| passed.is_some() && drill.passed_at() == passed || Some(drill.started_at) == required;
+    let evicted = service.drills.iter().position(|drill| !is_needed(drill));
+    if let Some(at) = evicted.filter(|_| service.drills.len() >= DRILLS_KEPT) {
         service.drills.remove(at);
     }
 }
 
 /// `None` once the switchover has started.
-fn scheduled(run: &Run) -> Option<Scheduled> {
+fn scheduled(run: &Run) -> Option<ScheduledMove> {
     let at = run.plan.workflow.as_ref()?.scheduled_at()?;
     let (_, step) = run.steps.iter().find(|(id, _)| id.as_str() == MOVE)?;
     let missed = run.failed_step().map(|(_, reason)| reason.to_owned());
     let is_pending = !run.state.is_terminal() && step.forward.runs.is_empty();
-    is_pending.then(|| Scheduled {
+    is_pending.then(|| ScheduledMove {
         run: run.id.clone(),
         to: run.plan.to.clone(),
         at,

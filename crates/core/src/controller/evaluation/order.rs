@@ -4,22 +4,22 @@
 use std::collections::BTreeSet;
 
 use crate::model::ids::{RegionId, RunId, ServiceId};
-use crate::state::run::{Cause, Run, RunState};
-use crate::state::{Fleet, Service, WAVE_SIZE};
+use crate::state::run::{Run, RunCause, RunState};
+use crate::state::{ClusterState, Service, WAVE_SIZE};
 
 /// Automatic runs that are moving something now. One that is held or paused waits for a person, and one that has moved its
 /// service waits for clients: neither may keep others from being moved.
-pub fn moving(fleet: &Fleet) -> Vec<&Run> {
-    let current = fleet.services.values().filter_map(|service| fleet.runs.get(service.current_run.as_ref()?));
+pub fn moving_runs(cluster: &ClusterState) -> Vec<&Run> {
+    let current = cluster.services.values().filter_map(|service| cluster.runs.get(service.current_run.as_ref()?));
     current
-        .filter(|run| matches!(run.cause, Cause::Automatic { .. }) && run.paused.is_none())
-        .filter(|run| matches!(run.state, RunState::Running | RunState::Unwinding) && !run.has_moved())
+        .filter(|run| matches!(run.cause, RunCause::Automatic { .. }) && run.paused.is_none())
+        .filter(|run| matches!(run.state, RunState::Running | RunState::RollingBack) && !run.has_moved())
         .collect()
 }
 
 /// Why no further automatic run may leave `from` now, or `None` if one may.
-pub fn full(fleet: &Fleet, from: &RegionId) -> Option<String> {
-    let moving = moving(fleet);
+pub fn wave_blocker(cluster: &ClusterState, from: &RegionId) -> Option<String> {
+    let moving = moving_runs(cluster);
     if let Some(other) = moving.iter().find(|run| run.plan.from != *from) {
         return Some(format!(
             "run {} is already moving a service out of {}. If a second region is lost, a person has to decide: wait \
@@ -35,26 +35,26 @@ pub fn full(fleet: &Fleet, from: &RegionId) -> Option<String> {
 
 /// The first of the services that this one depends on whose run has not moved it out of `from` yet.
 pub fn dependency_moving<'f>(
-    fleet: &'f Fleet,
+    cluster: &'f ClusterState,
     service: &'f Service,
     from: &RegionId,
 ) -> Option<(&'f ServiceId, &'f RunId)> {
     service.manifest.depends_on.iter().find_map(|id| {
-        let run = fleet.runs.get(fleet.services.get(id)?.current_run.as_ref()?)?;
+        let run = cluster.runs.get(cluster.services.get(id)?.current_run.as_ref()?)?;
         (run.plan.kind.moves() && run.plan.from == *from && !run.has_moved()).then_some((id, &run.id))
     })
 }
 
 /// The direct and indirect dependencies of the service that are active in `from`. Includes the service if they form a
 /// cycle.
-pub fn dependencies_in(fleet: &Fleet, service: &Service, from: &RegionId) -> BTreeSet<ServiceId> {
-    let mut found = BTreeSet::new();
-    let mut open: Vec<&ServiceId> = service.manifest.depends_on.iter().collect();
-    while let Some(id) = open.pop() {
-        let Some(other) = fleet.services.get(id) else { continue };
-        if other.active == *from && found.insert(id.clone()) {
-            open.extend(&other.manifest.depends_on);
+pub fn dependencies_in(cluster: &ClusterState, service: &Service, from: &RegionId) -> BTreeSet<ServiceId> {
+    let mut dependencies = BTreeSet::new();
+    let mut pending: Vec<&ServiceId> = service.manifest.depends_on.iter().collect();
+    while let Some(id) = pending.pop() {
+        let Some(other) = cluster.services.get(id) else { continue };
+        if other.active == *from && dependencies.insert(id.clone()) {
+            pending.extend(&other.manifest.depends_on);
         }
     }
-    found
+    dependencies
 }

@@ -35,24 +35,24 @@ impl Rng {
 }
 
 /// One observer: its link, its little hysteresis, and what the leader has of it.
-struct Watcher {
+struct SimObserver {
     id: &'static str,
     link_up: bool,
     toggles_every: u64,
     loses_one_in: u64,
     silent_until: u64,
-    doubts: bool,
+    is_degraded: bool,
     /// Every answer: second and whether it passed.
-    answers: Vec<(u64, bool)>,
+    results: Vec<(u64, bool)>,
     failing: bool,
-    alternations: Vec<u64>,
+    flaps: Vec<u64>,
     /// On their way: arrival, age when sent, duration of the row when sent, failing, alternations.
-    mail: Vec<(u64, u64, Option<u64>, bool, u32)>,
-    sight: Option<Sight>,
-    heard_at: Option<u64>,
+    in_flight: Vec<(u64, u64, Option<u64>, bool, u32)>,
+    observation: Option<Observation>,
+    last_seen_at: Option<u64>,
 }
 
-impl Watcher {
+impl SimObserver {
     fn new(id: &'static str, rng: &mut Rng) -> Self {
         let toggles_every = [5, 10, 20, 43, 90, 1_000_000][usize::try_from(rng.below(6)).expect("small")];
         Self {
@@ -61,73 +61,73 @@ impl Watcher {
             toggles_every,
             loses_one_in: [2, 3, 10, 1_000_000][usize::try_from(rng.below(4)).expect("small")],
             silent_until: 0,
-            doubts: false,
-            answers: Vec::new(),
+            is_degraded: false,
+            results: Vec::new(),
             failing: false,
-            alternations: Vec::new(),
-            mail: Vec::new(),
-            sight: None,
-            heard_at: None,
+            flaps: Vec::new(),
+            in_flight: Vec::new(),
+            observation: None,
+            last_seen_at: None,
         }
     }
 
     fn heal(&mut self) {
         (self.link_up, self.toggles_every, self.loses_one_in) = (true, 1_000_000, 1_000_000);
-        (self.silent_until, self.doubts) = (0, false);
+        (self.silent_until, self.is_degraded) = (0, false);
     }
 
     /// Seconds since the row of failures began, if the last answer was one.
-    fn row(&self) -> Option<u64> {
-        let row = self.answers.iter().rev().take_while(|(_, passed)| !passed).map(|(second, _)| *second);
-        row.last()
+    fn streak(&self) -> Option<u64> {
+        let streak = self.results.iter().rev().take_while(|(_, passed)| !passed).map(|(second, _)| *second);
+        streak.last()
     }
 
-    fn answer(&mut self, second: u64, target_up: bool, rng: &mut Rng) {
+    fn probe(&mut self, second: u64, target_up: bool, rng: &mut Rng) {
         if rng.one_in(self.toggles_every) {
             self.link_up = !self.link_up;
         }
         let passed = target_up && self.link_up && !rng.one_in(self.loses_one_in);
-        let begins = !passed && self.answers.last().is_none_or(|(_, passed)| *passed);
-        self.answers.push((second, passed));
-        let last = |count: usize, wanted: bool| {
-            self.answers.len() >= count && self.answers.iter().rev().take(count).all(|(_, passed)| *passed == wanted)
+        let begins = !passed && self.results.last().is_none_or(|(_, passed)| *passed);
+        self.results.push((second, passed));
+        let last = |count: usize, expected: bool| {
+            self.results.len() >= count && self.results.iter().rev().take(count).all(|(_, passed)| *passed == expected)
         };
         let (fails, passes) = (last(3, false), last(2, true));
         if (fails && !self.failing) || (begins && self.failing) {
-            self.alternations.push(second);
+            self.flaps.push(second);
         }
         self.failing = fails || (self.failing && !passes);
-        self.alternations.retain(|at| second - at < 240);
+        self.flaps.retain(|at| second - at < 240);
     }
 
     fn send(&mut self, second: u64, rng: &mut Rng) {
-        let Some((answered, _)) = self.answers.last() else { return };
+        let Some((answered, _)) = self.results.last() else { return };
         let arrives = second + rng.below(DELAY_MAX + 1);
-        let failing_for = self.row().map(|since| second - since);
-        let alternations = u32::try_from(self.alternations.len()).expect("few");
-        self.mail.push((arrives, second - answered, failing_for, self.failing, alternations));
+        let failing_for = self.streak().map(|since| second - since);
+        let flaps = u32::try_from(self.flaps.len()).expect("few");
+        self.in_flight.push((arrives, second - answered, failing_for, self.failing, flaps));
         // Sent again, and overtaken.
         if rng.one_in(10) {
-            self.mail.extend(self.mail.last().copied());
+            self.in_flight.extend(self.in_flight.last().copied());
         }
     }
 
     fn deliver(&mut self, second: u64) {
-        let arrived: Vec<_> = self.mail.iter().copied().filter(|mail| mail.0 == second).collect();
-        self.mail.retain(|mail| mail.0 > second);
-        for (_, age, failing_for, failing, alternations) in arrived {
+        let arrived: Vec<_> = self.in_flight.iter().copied().filter(|in_flight| in_flight.0 == second).collect();
+        self.in_flight.retain(|in_flight| in_flight.0 > second);
+        for (_, age, failing_for, failing, flaps) in arrived {
             let since = fixtures::at(7);
             let reading = if failing {
                 Reading::Failing { reason: "refused".to_owned(), since }
             } else {
                 Reading::Passing { latency: Duration::ZERO }
             };
-            self.heard_at = Some(second);
-            self.sight = Some(Sight {
+            self.last_seen_at = Some(second);
+            self.observation = Some(Observation {
                 signal: Arc::new(Signal {
                     observer: fixtures::agent(self.id),
-                    observer_region: fixtures::region(place(self.id)),
-                    service: fixtures::service("maip"),
+                    observer_region: fixtures::region(region_of(self.id)),
+                    service: fixtures::service("shop"),
                     region: fixtures::region(EAST),
                     subject: "api".to_owned(),
                     reading,
@@ -136,133 +136,134 @@ impl Watcher {
                 }),
                 observed_at: fixtures::at(second - age),
                 failing_since: failing_for.filter(|_| failing).map(|failing_for| fixtures::at(second - failing_for)),
-                heard_at: fixtures::at(second),
-                alternations,
+                received_at: fixtures::at(second),
+                flaps,
             });
         }
     }
 
     /// Has it really failed for all of the time, up to a moment ago?
     fn really_fails(&self, second: u64) -> bool {
-        let heard_of = |(at, _): &&(u64, bool)| second <= at + DELAY_MAX + FRESH;
+        let is_recent = |(at, _): &&(u64, bool)| second <= at + DELAY_MAX + FRESH;
         (0..=DELAY_MAX + FRESH).any(|back| {
-            let known = self.answers.iter().rev().filter(|(at, _)| at + back <= second);
-            let last = known.clone().next().filter(heard_of);
-            let first = known.take_while(|(_, passed)| !passed).last();
+            let history = self.results.iter().rev().filter(|(at, _)| at + back <= second);
+            let last = history.clone().next().filter(is_recent);
+            let first = history.take_while(|(_, passed)| !passed).last();
             matches!((first, last), (Some((first, _)), Some((last, _))) if last - first >= SUSTAINED)
         })
     }
 }
 
-struct World {
+struct Simulation {
     rng: Rng,
-    watchers: Vec<Watcher>,
+    agents: Vec<SimObserver>,
     service: Service,
     /// As the detector is told; the oracle knows better.
     region_of: fn(&str) -> &'static str,
 }
 
 /// When it was said to be down and was not; and whether it was down at the end.
-struct Course {
-    wrong: Vec<u64>,
-    found: bool,
+struct SimResult {
+    false_positives: Vec<u64>,
+    detected: bool,
 }
 
-impl World {
+impl Simulation {
     fn new(seed: u64) -> Self {
         let mut rng = Rng(seed);
-        let watchers = OBSERVERS.iter().map(|id| Watcher::new(id, &mut rng)).collect();
-        Self { rng, watchers, service: Scene::new().service, region_of: place }
+        let agents = OBSERVERS.iter().map(|id| SimObserver::new(id, &mut rng)).collect();
+        Self { rng, agents, service: Scenario::new().service, region_of }
     }
 
-    fn run(mut self) -> Course {
-        let mut course = Course { wrong: Vec::new(), found: false };
+    fn run(mut self) -> SimResult {
+        let mut result = SimResult { false_positives: Vec::new(), detected: false };
         for second in 20..NOISE + OUTAGE {
             if second == NOISE {
-                self.watchers.iter_mut().for_each(Watcher::heal);
+                self.agents.iter_mut().for_each(SimObserver::heal);
             }
             self.step(second, second < NOISE);
             let down = self.is_down(second);
             if down && !self.is_really_down(second) {
-                course.wrong.push(second);
+                result.false_positives.push(second);
             }
-            course.found = down;
+            result.detected = down;
         }
-        course
+        result
     }
 
     fn step(&mut self, second: u64, noise: bool) {
-        for watcher in &mut self.watchers {
+        for agent in &mut self.agents {
             // Its region is lost with it.
-            if !noise && place(watcher.id) == EAST {
-                watcher.deliver(second);
+            if !noise && region_of(agent.id) == EAST {
+                agent.deliver(second);
                 continue;
             }
             if noise && self.rng.one_in(60) {
-                watcher.silent_until = second + self.rng.below(40);
+                agent.silent_until = second + self.rng.below(40);
             }
             if noise && self.rng.one_in(50) {
-                watcher.doubts = !watcher.doubts;
+                agent.is_degraded = !agent.is_degraded;
             }
-            watcher.answer(second, noise, &mut self.rng);
-            if second >= watcher.silent_until {
-                watcher.send(second, &mut self.rng);
+            agent.probe(second, noise, &mut self.rng);
+            if second >= agent.silent_until {
+                agent.send(second, &mut self.rng);
             }
-            watcher.deliver(second);
+            agent.deliver(second);
         }
     }
 
     fn is_down(&self, second: u64) -> bool {
-        let observers = self.watchers.iter().map(|watcher| {
+        let observers = self.agents.iter().map(|agent| {
             let observer = Observer {
-                region: fixtures::region((self.region_of)(watcher.id)),
-                heard_at: watcher.heard_at.map(fixtures::at),
-                doubt: watcher.doubts.then_some(Doubt::TimersSlip),
+                region: fixtures::region((self.region_of)(agent.id)),
+                last_seen_at: agent.last_seen_at.map(fixtures::at),
+                degradation: agent.is_degraded.then_some(Degradation::TimersLate),
             };
-            (fixtures::agent(watcher.id), observer)
+            (fixtures::agent(agent.id), observer)
         });
-        let sights = self.watchers.iter().filter_map(|watcher| watcher.sight.clone()).collect::<Vec<_>>();
+        let observations = self.agents.iter().filter_map(|agent| agent.observation.clone()).collect::<Vec<_>>();
         let evidence =
-            Evidence::new(fixtures::at(second), fixtures::at(0), observers.collect::<BTreeMap<_, _>>(), sights);
-        assess(&self.service, &evidence)[&fixtures::region(EAST)].verdict == Verdict::Down
+            Evidence::new(fixtures::at(second), fixtures::at(0), observers.collect::<BTreeMap<_, _>>(), observations);
+        assess(&self.service, &evidence)[&fixtures::region(EAST)].health == HealthStatus::Down
     }
 
     /// Two regions, and more than see it well, have had nothing but failures for the whole time.
     fn is_really_down(&self, second: u64) -> bool {
-        let votes = || self.watchers.iter().filter(|watcher| place(watcher.id) != EAST && !watcher.doubts);
-        let failing: Vec<&Watcher> = votes().filter(|watcher| watcher.really_fails(second)).collect();
-        let voices = votes().filter(|watcher| watcher.heard_at.is_some_and(|heard| heard + 6 >= second)).filter(|it| {
-            it.sight
-                .as_ref()
-                .is_some_and(|sight| sight.observed_at.plus(Duration::from_secs(FRESH)) >= fixtures::at(second))
-        });
-        let voices = voices.count();
-        let regions: std::collections::BTreeSet<&str> = failing.iter().map(|watcher| place(watcher.id)).collect();
-        regions.len() >= 2 && failing.len() * 2 > voices
+        let votes = || self.agents.iter().filter(|agent| region_of(agent.id) != EAST && !agent.is_degraded);
+        let failing: Vec<&SimObserver> = votes().filter(|agent| agent.really_fails(second)).collect();
+        let voters =
+            votes().filter(|agent| agent.last_seen_at.is_some_and(|last_seen| last_seen + 6 >= second)).filter(|it| {
+                it.observation.as_ref().is_some_and(|observation| {
+                    observation.observed_at.plus(Duration::from_secs(FRESH)) >= fixtures::at(second)
+                })
+            });
+        let voters = voters.count();
+        let regions: std::collections::BTreeSet<&str> = failing.iter().map(|agent| region_of(agent.id)).collect();
+        regions.len() >= 2 && failing.len() * 2 > voters
     }
 }
 
 #[test]
 fn random_histories_give_no_down_without_a_quorum_for_the_whole_time() {
     for seed in 0..SEEDS {
-        let course = World::new(seed).run();
-        assert!(course.wrong.is_empty(), "seed {seed}: down at {:?}", course.wrong);
+        let result = Simulation::new(seed).run();
+        assert!(result.false_positives.is_empty(), "seed {seed}: down at {:?}", result.false_positives);
     }
 }
 
 #[test]
 fn noise_hides_no_outage_for_ever() {
     for seed in 0..SEEDS {
-        assert!(World::new(seed).run().found, "seed {seed}: {OUTAGE} s of outage after {NOISE} s of noise");
+        assert!(Simulation::new(seed).run().detected, "seed {seed}: {OUTAGE} s of outage after {NOISE} s of noise");
     }
 }
 
 #[test]
 fn the_oracle_catches_a_detector_that_does_not_wait() {
     let caught = (0..SEEDS).any(|seed| {
-        let mut world = World::new(seed);
-        world.service.manifest.policy.sustained = Duration::from_secs(SUSTAINED / 3);
-        !world.run().wrong.is_empty()
+        let mut simulation = Simulation::new(seed);
+        simulation.service.manifest.policy.sustained = Duration::from_secs(SUSTAINED / 3);
+        !simulation.run().false_positives.is_empty()
     });
     assert!(caught);
 }
@@ -276,36 +277,36 @@ fn the_oracle_catches_a_detector_that_takes_every_observer_for_a_region() {
         _ => EU,
     };
     let caught = (0..SEEDS).any(|seed| {
-        let mut world = World::new(seed);
-        world.region_of = regions;
+        let mut simulation = Simulation::new(seed);
+        simulation.region_of = regions;
         // Only the west sees it fail.
-        for watcher in world.watchers.iter_mut().filter(|watcher| place(watcher.id) == EU) {
-            watcher.silent_until = u64::MAX;
+        for agent in simulation.agents.iter_mut().filter(|agent| region_of(agent.id) == EU) {
+            agent.silent_until = u64::MAX;
         }
-        for watcher in world.watchers.iter_mut().filter(|watcher| place(watcher.id) == WEST) {
-            (watcher.toggles_every, watcher.loses_one_in, watcher.link_up) = (1_000_000, 1_000_000, false);
+        for agent in simulation.agents.iter_mut().filter(|agent| region_of(agent.id) == WEST) {
+            (agent.toggles_every, agent.loses_one_in, agent.link_up) = (1_000_000, 1_000_000, false);
         }
-        !world.run().wrong.is_empty()
+        !simulation.run().false_positives.is_empty()
     });
     assert!(caught);
 }
 
 /// A link that is up and down for so long each: half of the period.
 fn flapping(half: u64, seed: u64) -> Vec<u64> {
-    let mut world = World::new(seed);
-    world.watchers.iter_mut().for_each(Watcher::heal);
+    let mut simulation = Simulation::new(seed);
+    simulation.agents.iter_mut().for_each(SimObserver::heal);
     let mut down = Vec::new();
     for second in 20..600 {
         let up = (second / half).is_multiple_of(2);
-        for watcher in &mut world.watchers {
-            watcher.answer(second, up, &mut world.rng);
+        for agent in &mut simulation.agents {
+            agent.probe(second, up, &mut simulation.rng);
             // The region's own word does not help it.
-            if place(watcher.id) != EAST {
-                watcher.send(second, &mut world.rng);
+            if region_of(agent.id) != EAST {
+                agent.send(second, &mut simulation.rng);
             }
-            watcher.deliver(second);
+            agent.deliver(second);
         }
-        if world.is_down(second) {
+        if simulation.is_down(second) {
             down.push(second);
         }
     }

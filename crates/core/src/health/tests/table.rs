@@ -2,15 +2,15 @@
 
 use super::*;
 
-fn rows(rows: &[(&str, &str)]) {
-    for (script, expected) in rows {
-        assert_eq!(Scene::east(script).judged(EAST), *expected, "{script}");
+fn cases(cases: &[(&str, &str)]) {
+    for (script, expected) in cases {
+        assert_eq!(Scenario::east(script).summary(EAST), *expected, "{script}");
     }
 }
 
 #[test]
 fn without_fresh_data_nothing_is_down() {
-    rows(&[
+    cases(&[
         ("", "unknown blind"),
         ("w1-90@5 w2-90@5 x1-90@5 x2-90@5", "unknown blind"),
         ("w1-90@3600 x1-90@3600", "unknown blind"),
@@ -24,7 +24,7 @@ fn without_fresh_data_nothing_is_down() {
 
 #[test]
 fn down_needs_a_majority_outside_in_two_regions_for_the_whole_time() {
-    rows(&[
+    cases(&[
         ("w1-30 w2-30 x1-30 x2-30", "down outage"),
         ("w1-30 w2-30 x1-30 x2+", "down outage"),
         ("w1-30 w2-30 x1+ x2+", "suspect asymmetric"),
@@ -45,8 +45,8 @@ fn down_needs_a_majority_outside_in_two_regions_for_the_whole_time() {
 }
 
 #[test]
-fn what_has_not_been_seen_for_the_whole_time_is_not_sustained() {
-    rows(&[
+fn a_failure_shorter_than_the_period_is_not_sustained() {
+    cases(&[
         // 31 s ago to 1 s ago: failures lie 30 s apart.
         ("w1-31@1 x1-31@1", "down outage"),
         // The last failure was seen 29 s after the first; that more time has passed shows nothing.
@@ -59,7 +59,7 @@ fn what_has_not_been_seen_for_the_whole_time_is_not_sustained() {
 
 #[test]
 fn a_failure_that_the_region_alone_sees_is_suspect() {
-    rows(&[
+    cases(&[
         ("e1-90 e2-90 w1+ w2+ x1+ x2+", "suspect local-only"),
         ("e1-90 w1+", "suspect local-only"),
         ("e1+ e2+ w1+ x1+", "healthy well"),
@@ -69,7 +69,7 @@ fn a_failure_that_the_region_alone_sees_is_suspect() {
 
 #[test]
 fn a_failure_that_the_region_does_not_see_is_suspect() {
-    rows(&[
+    cases(&[
         ("e1+ e2+ w1-90 w2-90 x1-90 x2-90", "suspect outside-only"),
         ("e1+ e2-90 w1-90 x1-90", "down outage"),
         ("e1+ e2+ e3-90 w1-90 x1-90", "suspect outside-only"),
@@ -85,63 +85,63 @@ fn a_failure_that_the_region_does_not_see_is_suspect() {
 fn the_regions_last_pass_from_before_the_outage_contradicts_nothing() {
     let slow = Check { interval: Duration::from_secs(10), ..http("api") };
     // Fresh for 31 s, overdue after 17 s.
-    let judged = |script: &str| Scene::east(script).set_checks(vec![slow.clone()]).judged(EAST);
-    assert_eq!(judged("e1+@31 w1-30 x1-30"), "down outage", "from before, and overdue");
-    assert_eq!(judged("e1+@29 w1-30 x1-30"), "suspect outside-only", "from after its beginning");
-    assert_eq!(judged("e1+@16 w1-30 x1-30"), "suspect outside-only");
+    let evaluate = |script: &str| Scenario::east(script).set_checks(vec![slow.clone()]).summary(EAST);
+    assert_eq!(evaluate("e1+@31 w1-30 x1-30"), "down outage", "from before, and overdue");
+    assert_eq!(evaluate("e1+@29 w1-30 x1-30"), "suspect outside-only", "from after its beginning");
+    assert_eq!(evaluate("e1+@16 w1-30 x1-30"), "suspect outside-only");
 }
 
 #[test]
 fn an_asymmetric_link_is_named() {
-    let verdict = Scene::east("w1-90 w2-90 x1+ x2+").of(EAST);
+    let health = Scenario::east("w1-90 w2-90 x1+ x2+").health_of(EAST);
     let link = "agreement: us-west-2 → us-east-1 fails, eu-central-1 → us-east-1 passes";
-    assert!(verdict.missing.iter().any(|missing| missing == link), "{:?}", verdict.missing);
+    assert!(health.missing.iter().any(|missing| missing == link), "{:?}", health.missing);
 }
 
 #[test]
-fn an_observer_that_doubts_itself_has_no_vote() {
-    rows(&[
+fn a_degraded_observer_has_no_vote() {
+    cases(&[
         ("w1-30! w2-30! x1-30 x2-30", "suspect outage"),
         ("w1-30! w2-30 x1-30 x2+!", "down outage"),
         ("w1-30! x1-30!", "unknown blind"),
         ("w1+! x1-30 w2-30", "down outage"),
     ]);
-    let view = Scene::east("w1-30!").of(EAST).views.remove(0);
-    assert!(!view.counts);
-    assert_eq!(view.because, "the observer doubts itself: its timers run late");
+    let view = Scenario::east("w1-30!").health_of(EAST).reports.remove(0);
+    assert!(!view.has_vote);
+    assert_eq!(view.reason, "the observer doubts itself: its timers run late");
 }
 
 #[test]
-fn when_most_regions_look_dead_nothing_is_down() {
+fn when_most_regions_are_unreachable_nothing_is_down() {
     let outside = "x1-90 x2-90 y1-90 y2-90";
-    let scene = Scene::east(outside).and(WEST, "api", outside);
-    assert_eq!(scene.judged(EAST), "suspect most-regions-down");
-    assert_eq!(scene.judged(WEST), "suspect most-regions-down");
-    let one = Scene::east(outside).and(WEST, "api", "x1+ x2+ y1+ y2+");
-    assert_eq!((one.judged(EAST), one.judged(WEST)), ("down outage".to_owned(), "healthy well".to_owned()));
+    let scenario = Scenario::east(outside).and(WEST, "api", outside);
+    assert_eq!(scenario.summary(EAST), "suspect most-regions-down");
+    assert_eq!(scenario.summary(WEST), "suspect most-regions-down");
+    let one = Scenario::east(outside).and(WEST, "api", "x1+ x2+ y1+ y2+");
+    assert_eq!((one.summary(EAST), one.summary(WEST)), ("down outage".to_owned(), "healthy well".to_owned()));
     let three = |west: &str| {
         let role = (fixtures::region(EU), crate::manifest::RegionRole::Standby);
-        let scene = Scene::east(outside).and(WEST, "api", west).and(EU, "api", "w1+ y1+");
-        scene.set(|service| service.manifest.regions.extend([role])).judged(EAST)
+        let scenario = Scenario::east(outside).and(WEST, "api", west).and(EU, "api", "w1+ y1+");
+        scenario.set(|service| service.manifest.regions.extend([role])).summary(EAST)
     };
     assert_eq!(three("x1-90 y1-90"), "suspect most-regions-down", "two of three");
     assert_eq!(three("x1+ y1+"), "down outage", "one of three");
-    let beginning = Scene::east(outside).and(WEST, "api", "x1-1 x2-1 y1-1 y2-1");
-    assert_eq!(beginning.judged(EAST), "suspect most-regions-down", "however short the second");
+    let beginning = Scenario::east(outside).and(WEST, "api", "x1-1 x2-1 y1-1 y2-1");
+    assert_eq!(beginning.summary(EAST), "suspect most-regions-down", "however short the second");
 }
 
 #[test]
-fn a_region_that_answers_is_seen_and_no_reason_to_doubt_our_sight() {
+fn a_failing_region_that_responds_does_not_count_as_unreachable() {
     let dead = "x1-90 x2-90 y1-90 y2-90";
-    let idle = Scene::east(dead).and(WEST, "api", "x1-90a x2-90a y1-90a y2-90a");
-    assert_eq!(idle.judged(EAST), "down outage", "its idle standby fails the same check, and answers");
-    let half = Scene::east(dead).and(WEST, "api", "x1-90a x2-90a y1-90 y2-90");
-    assert_eq!(half.judged(EAST), "suspect most-regions-down", "as many get no answer from either");
+    let idle = Scenario::east(dead).and(WEST, "api", "x1-90a x2-90a y1-90a y2-90a");
+    assert_eq!(idle.summary(EAST), "down outage", "its idle standby fails the same check, and answers");
+    let half = Scenario::east(dead).and(WEST, "api", "x1-90a x2-90a y1-90 y2-90");
+    assert_eq!(half.summary(EAST), "suspect most-regions-down", "as many get no answer from either");
 }
 
 #[test]
-fn the_loss_of_an_observer_region_makes_no_verdict_and_leaves_the_others_theirs() {
-    rows(&[
+fn losing_an_observer_region_leaves_the_decision_to_the_others() {
+    cases(&[
         // Those of x fell silent: they say nothing, and one region is left.
         ("w1+ w2+ x1-90z x2-90z", "healthy well"),
         ("w1-90 w2-90 x1-90z x2-90z", "suspect outage"),
@@ -150,23 +150,23 @@ fn the_loss_of_an_observer_region_makes_no_verdict_and_leaves_the_others_theirs(
 }
 
 #[test]
-fn a_slow_observer_is_not_counted_and_holds_nobody_up() {
-    rows(&[("w1-30 x1-30 x2-90@9", "down outage"), ("w1-30 x1+ w2-90@9", "suspect asymmetric")]);
+fn a_slow_observer_is_not_counted_and_blocks_nothing() {
+    cases(&[("w1-30 x1-30 x2-90@9", "down outage"), ("w1-30 x1+ w2-90@9", "suspect asymmetric")]);
 }
 
 #[test]
 fn clocks_of_observers_change_nothing() {
     let skewed = |at: u64| {
-        let mut scene = Scene::east("w1-30 w2-29 x1-30 x2+");
-        for sight in &mut scene.sights {
-            let mut signal = (*sight.signal).clone();
+        let mut scenario = Scenario::east("w1-30 w2-29 x1-30 x2+");
+        for observation in &mut scenario.observations {
+            let mut signal = (*observation.signal).clone();
             signal.at = Timestamp::from_millis(at);
             if let Reading::Failing { since, .. } = &mut signal.reading {
                 *since = Timestamp::from_millis(at / 2);
             }
-            sight.signal = Arc::new(signal);
+            observation.signal = Arc::new(signal);
         }
-        scene.judged(EAST)
+        scenario.summary(EAST)
     };
     assert_eq!(skewed(0), skewed(u64::MAX));
     assert_eq!(skewed(0), "suspect asymmetric");
@@ -174,9 +174,9 @@ fn clocks_of_observers_change_nothing() {
 
 #[test]
 fn a_new_leader_needs_a_quorum_and_no_new_window() {
-    let new = |script: &str, unheard: &str, seconds: u64| {
-        let scene = Scene::east(script).with_unheard(unheard);
-        Scene { led_since: ago(seconds), ..scene }.judged(EAST)
+    let new = |script: &str, unseen: &str, seconds: u64| {
+        let scenario = Scenario::east(script).with_unseen(unseen);
+        Scenario { leader_since: ago(seconds), ..scenario }.summary(EAST)
     };
     assert_eq!(new("w1-40 w2-40 x1-40", "x2", 0), "down outage", "three of the four that are registered");
     assert_eq!(new("w1-40 x1-40", "w2 x2", 5), "suspect outage", "the two others may see it well");
@@ -185,82 +185,85 @@ fn a_new_leader_needs_a_quorum_and_no_new_window() {
 }
 
 #[test]
-fn an_observer_that_is_not_registered_is_none() {
-    let mut scene = Scene::east("w1-90 x1-90");
-    scene.observers.remove(&fixtures::agent("x1"));
-    assert_eq!(scene.judged(EAST), "suspect outage");
+fn an_unregistered_observer_has_no_vote() {
+    let mut scenario = Scenario::east("w1-90 x1-90");
+    scenario.observers.remove(&fixtures::agent("x1"));
+    assert_eq!(scenario.summary(EAST), "suspect outage");
 }
 
 #[test]
 fn a_critical_check_vetoes_and_others_do_not() {
     let other = |name: &str| Check { critical: false, ..http(name) };
     let both = |checks: [Check; 2], api: &str, web: &str| {
-        Scene::east(api).and(EAST, "web", web).set_checks(checks.to_vec()).judged(EAST)
+        Scenario::east(api).and(EAST, "web", web).set_checks(checks.to_vec()).summary(EAST)
     };
-    let (down, well) = ("w1-30 x1-30", "w1+ x1+");
-    assert_eq!(both([http("api"), http("web")], down, well), "down outage", "one critical check is enough");
-    assert_eq!(both([http("api"), other("web")], down, well), "down outage");
-    assert_eq!(both([other("web"), http("api")], well, down), "suspect grey", "web is not critical");
-    assert_eq!(both([other("api"), other("web")], down, well), "suspect grey");
+    let (down, healthy) = ("w1-30 x1-30", "w1+ x1+");
+    assert_eq!(both([http("api"), http("web")], down, healthy), "down outage", "one critical check is enough");
+    assert_eq!(both([http("api"), other("web")], down, healthy), "down outage");
+    assert_eq!(both([other("web"), http("api")], healthy, down), "suspect grey", "web is not critical");
+    assert_eq!(both([other("api"), other("web")], down, healthy), "suspect grey");
     assert_eq!(both([other("api"), other("web")], down, down), "down outage", "nothing of it is left");
     assert_eq!(both([other("api"), other("web")], down, "w1-30 x1+"), "suspect outage");
-    assert_eq!(both([http("api"), other("web")], well, well), "healthy well");
-    assert_eq!(both([http("api"), other("web")], "", well), "unknown blind", "the critical one is not known");
+    assert_eq!(both([http("api"), other("web")], healthy, healthy), "healthy well");
+    assert_eq!(both([http("api"), other("web")], "", healthy), "unknown blind", "the critical one is not known");
     // Different observers see different checks fail: no quorum for either.
     assert_eq!(both([http("api"), http("web")], "w1-30 x1+", "w1+ x1-30"), "suspect asymmetric");
 }
 
 #[test]
-fn what_is_only_observed_counts_for_nothing() {
+fn an_observe_only_check_does_not_count() {
     let watched = Check { observe_only: true, ..http("web") };
-    let scene = |api: &str| Scene::east(api).and(EAST, "web", "w1-90 w2-90 x1-90 x2-90");
-    let judged = |api: &str| scene(api).set_checks(vec![http("api"), watched.clone()]).judged(EAST);
-    assert_eq!(judged("w1+ x1+"), "healthy well");
-    assert_eq!(judged("w1-90 x1+"), "suspect asymmetric");
-    let alone = scene("").set_checks(vec![watched.clone()]);
-    assert_eq!(alone.judged(EAST), "unknown blind");
-    assert!(alone.of(EAST).views.iter().all(|view| !view.counts && view.because == "the check is observed only"));
+    let scenario = |api: &str| Scenario::east(api).and(EAST, "web", "w1-90 w2-90 x1-90 x2-90");
+    let evaluate = |api: &str| scenario(api).set_checks(vec![http("api"), watched.clone()]).summary(EAST);
+    assert_eq!(evaluate("w1+ x1+"), "healthy well");
+    assert_eq!(evaluate("w1-90 x1+"), "suspect asymmetric");
+    let alone = scenario("").set_checks(vec![watched.clone()]);
+    assert_eq!(alone.summary(EAST), "unknown blind");
+    assert!(
+        alone.health_of(EAST).reports.iter().all(|view| !view.has_vote && view.reason == "the check is observed only")
+    );
 }
 
 #[test]
-fn a_check_that_is_no_more_or_not_asked_from_there_has_no_say() {
-    let scene = Scene::east("w1+ x1+").and(EAST, "gone", "w1-90 w2-90 x1-90 x2-90");
-    assert_eq!(scene.judged(EAST), "healthy well");
-    assert_eq!(scene.of(EAST).views.len(), 2);
+fn a_removed_check_or_an_excluded_observer_has_no_vote() {
+    let scenario = Scenario::east("w1+ x1+").and(EAST, "gone", "w1-90 w2-90 x1-90 x2-90");
+    assert_eq!(scenario.summary(EAST), "healthy well");
+    assert_eq!(scenario.health_of(EAST).reports.len(), 2);
     let own = Check { from: Vantage::Own, ..http("api") };
-    let judged = |script: &str| Scene::east(script).set_checks(vec![own.clone()]).judged(EAST);
-    assert_eq!(judged("w1-90 w2-90 x1-90 x2-90"), "unknown blind", "they are not asked any more");
-    assert_eq!(judged("e1-90 e2-90"), "suspect local-only");
-    assert_eq!(judged("e1+ e2+"), "healthy well");
+    let evaluate = |script: &str| Scenario::east(script).set_checks(vec![own.clone()]).summary(EAST);
+    assert_eq!(evaluate("w1-90 w2-90 x1-90 x2-90"), "unknown blind", "they are not asked any more");
+    assert_eq!(evaluate("e1-90 e2-90"), "suspect local-only");
+    assert_eq!(evaluate("e1+ e2+"), "healthy well");
     let others = Check { from: Vantage::Others, ..http("api") };
-    let judged = |script: &str| Scene::east(script).set_checks(vec![others.clone()]).judged(EAST);
-    assert_eq!(judged("e1+ e2+ w1-30 x1-30"), "down outage", "the region's own word is not asked");
+    let evaluate = |script: &str| Scenario::east(script).set_checks(vec![others.clone()]).summary(EAST);
+    assert_eq!(evaluate("e1+ e2+ w1-30 x1-30"), "down outage", "the region's own word is not asked");
 }
 
 #[test]
-fn what_was_seen_before_the_checks_were_changed_is_of_another_check() {
-    let judged = |since| Scene::east("w1-90@2 x1-90@2").set(|service| service.checks_since = ago(since)).judged(EAST);
-    assert_eq!(judged(3), "down outage");
-    assert_eq!(judged(1), "unknown blind");
+fn observations_from_before_a_check_changed_do_not_count() {
+    let evaluate =
+        |since| Scenario::east("w1-90@2 x1-90@2").set(|service| service.checks_since = ago(since)).summary(EAST);
+    assert_eq!(evaluate(3), "down outage");
+    assert_eq!(evaluate(1), "unknown blind");
 }
 
 #[test]
 fn those_that_answer_a_new_check_first_are_no_majority() {
     // Two see the region fail through a bad link. The others have not answered since the checks were changed.
-    let scene = |since: u64| {
-        let scene = Scene::east("w1-90 x1-90 w2+@2 x2+@2 y1+@2 y2+@2");
-        scene.set(|service| service.checks_since = ago(since))
+    let scenario = |since: u64| {
+        let scenario = Scenario::east("w1-90 x1-90 w2+@2 x2+@2 y1+@2 y2+@2");
+        scenario.set(|service| service.checks_since = ago(since))
     };
-    assert_eq!(scene(1).judged(EAST), "suspect outage");
-    assert!(scene(1).of(EAST).missing.iter().any(|missing| missing.ends_with("the check is new")));
-    assert_eq!(scene(3).judged(EAST), "suspect asymmetric");
-    let gone = Scene::east("w1-90 x1-90 w2+@9z x2+@9z y1+@9z").set(|service| service.checks_since = ago(1));
-    assert_eq!(gone.judged(EAST), "down outage", "who is silent is not waited for");
+    assert_eq!(scenario(1).summary(EAST), "suspect outage");
+    assert!(scenario(1).health_of(EAST).missing.iter().any(|missing| missing.ends_with("the check is new")));
+    assert_eq!(scenario(3).summary(EAST), "suspect asymmetric");
+    let gone = Scenario::east("w1-90 x1-90 w2+@9z x2+@9z y1+@9z").set(|service| service.checks_since = ago(1));
+    assert_eq!(gone.summary(EAST), "down outage", "who is silent is not waited for");
 }
 
 #[test]
-fn several_sights_of_one_observer_are_one_vote_and_the_newest() {
-    rows(&[
+fn only_the_newest_observation_of_an_observer_votes() {
+    cases(&[
         ("w1-90 w1-90 w1-90@1 x1+ x2+", "suspect asymmetric"),
         ("w1-90@2 w1+ x1-90@2 x1+", "healthy well"),
         ("w1+@2 w1-32 x1-32 x1+@2", "down outage"),
@@ -268,20 +271,20 @@ fn several_sights_of_one_observer_are_one_vote_and_the_newest() {
 }
 
 #[test]
-fn an_explicit_quorum_is_asked_for_and_never_against_those_who_see_it_well() {
-    let judged = |quorum: u32, script: &str| {
-        Scene::east(script).set(|service| service.manifest.policy.quorum = Some(quorum)).judged(EAST)
+fn an_explicit_quorum_must_also_outnumber_the_passing_votes() {
+    let evaluate = |quorum: u32, script: &str| {
+        Scenario::east(script).set(|service| service.manifest.policy.quorum = Some(quorum)).summary(EAST)
     };
-    assert_eq!(judged(4, "w1-30 w2-30 x1-30 x2+"), "suspect asymmetric");
-    assert_eq!(judged(4, "w1-30 w2-30 x1-30 x2-30"), "down outage");
-    assert_eq!(judged(2, "w1-30 x1-30 w2+ x2+"), "suspect asymmetric", "as many see it well");
-    assert_eq!(judged(1, "w1-30 w2-30"), "suspect outage", "two regions whatever the number");
-    assert_eq!(judged(9, "w1-30 w2-30 x1-30 x2-30"), "suspect outage");
+    assert_eq!(evaluate(4, "w1-30 w2-30 x1-30 x2+"), "suspect asymmetric");
+    assert_eq!(evaluate(4, "w1-30 w2-30 x1-30 x2-30"), "down outage");
+    assert_eq!(evaluate(2, "w1-30 x1-30 w2+ x2+"), "suspect asymmetric", "as many see it well");
+    assert_eq!(evaluate(1, "w1-30 w2-30"), "suspect outage", "two regions whatever the number");
+    assert_eq!(evaluate(9, "w1-30 w2-30 x1-30 x2-30"), "suspect outage");
 }
 
 #[test]
-fn an_alternating_check_must_fail_for_longer_and_not_for_ever() {
-    rows(&[
+fn a_flapping_check_must_fail_for_longer_up_to_a_limit() {
+    cases(&[
         ("w1-30~1 w2-30~1 x1-30~1 x2-30~1", "down outage"),
         ("w1-59~2 w2-59~2 x1-59~2 x2-59~2", "suspect flapping"),
         ("w1-60~2 w2-60~2 x1-60~2 x2-60~2", "down outage"),
@@ -293,8 +296,8 @@ fn an_alternating_check_must_fail_for_longer_and_not_for_ever() {
 }
 
 #[test]
-fn what_is_missing_is_said_in_words() {
-    let missing = |script: &str| Scene::east(script).of(EAST).missing;
+fn missing_evidence_is_described() {
+    let missing = |script: &str| Scenario::east(script).health_of(EAST).missing;
     assert_eq!(missing("w1-30 w2-30 x1-30 x2-30"), Vec::<String>::new());
     assert_eq!(missing("w1+ x1+"), Vec::<String>::new());
     assert_eq!(missing("w1-11 w2-11 x1-14 x2-14"), ["11 s of 30 s"]);
@@ -313,9 +316,9 @@ fn what_is_missing_is_said_in_words() {
         missing("e1-40 w1+ x1+"),
         ["2 observers outside us-east-1 to see api fail: only its own region does, 2 observers see it pass"]
     );
-    let new = Scene { led_since: ago(2), ..Scene::east("w1-40 x1-40").with_unheard("w2 x2") };
+    let new = Scenario { leader_since: ago(2), ..Scenario::east("w1-40 x1-40").with_unseen("w2 x2") };
     assert_eq!(
-        new.of(EAST).missing,
+        new.health_of(EAST).missing,
         ["1 more observer outside us-east-1", "a first report from 2 observers, or 4 s more: this leader is new"]
     );
 }
@@ -323,52 +326,55 @@ fn what_is_missing_is_said_in_words() {
 #[test]
 fn an_outage_is_dated_by_the_quorum_that_saw_it() {
     // One has had trouble for an hour; the outage is of half a minute ago.
-    let verdict = Scene::east("w1-900 w2-31 x1-33 x2-32").of(EAST);
-    assert_eq!(verdict.since, Some(ago(32)));
+    let health = Scenario::east("w1-900 w2-31 x1-33 x2-32").health_of(EAST);
+    assert_eq!(health.since, Some(ago(32)));
     assert_eq!(
-        verdict.quorum,
+        health.quorum,
         Quorum { needed: 3, fresh: 4, failing: 4, regions_failing: 2, regions_needed: REGIONS_NEEDED }
     );
 }
 
 #[test]
-fn a_view_says_why_it_counts() {
-    let scene = Scene::east("w1-30 w2+ x1-30@9 x2? e1-2 y1/ y2-30z").with_unheard("w9");
-    let views = scene.of(EAST).views;
-    let because: BTreeMap<&str, (bool, &str)> =
-        views.iter().map(|view| (view.observer.as_str(), (view.counts, view.because.as_str()))).collect();
-    assert_eq!(because["w1"], (true, "fresh; failures seen over 30 s"));
-    assert_eq!(because["w2"], (true, "fresh"));
-    assert_eq!(because["x1"], (false, "seen 9 s ago, too old"));
-    assert_eq!(because["x2"], (false, "the observer could not determine a result"));
-    assert_eq!(because["e1"], (false, "the region's own view is compared, not counted"));
-    assert_eq!(because["y1"], (true, "fresh; its last answer was a pass, but recovery needs more passes"));
-    assert_eq!(because["y2"], (false, "the observer has been silent for 7 s"));
+fn an_observer_report_explains_why_it_counts() {
+    let scenario = Scenario::east("w1-30 w2+ x1-30@9 x2? e1-2 y1/ y2-30z").with_unseen("w9");
+    let views = scenario.health_of(EAST).reports;
+    let reasons: BTreeMap<&str, (bool, &str)> =
+        views.iter().map(|view| (view.observer.as_str(), (view.has_vote, view.reason.as_str()))).collect();
+    assert_eq!(reasons["w1"], (true, "fresh; failures seen over 30 s"));
+    assert_eq!(reasons["w2"], (true, "fresh"));
+    assert_eq!(reasons["x1"], (false, "seen 9 s ago, too old"));
+    assert_eq!(reasons["x2"], (false, "the observer could not determine a result"));
+    assert_eq!(reasons["e1"], (false, "the region's own view is compared, not counted"));
+    assert_eq!(reasons["y1"], (true, "fresh; its last answer was a pass, but recovery needs more passes"));
+    assert_eq!(reasons["y2"], (false, "the observer has been silent for 7 s"));
 }
 
 #[test]
-fn people_are_shown_so_many_views_and_all_are_counted() {
+fn observer_reports_are_truncated_but_all_are_counted() {
     let observers: Vec<String> = (0..40).flat_map(|n| [format!("w{n:02}"), format!("x{n:02}")]).collect();
-    let mut scene = Scene::new();
+    let mut scenario = Scenario::new();
     for observer in &observers {
         // Three characters: `take` wants two.
-        scene.take(EAST, "api", "w1-30");
-        let mut sight = scene.sights.pop().expect("just taken");
-        let mut signal = (*sight.signal).clone();
+        scenario.add_observation(EAST, "api", "w1-30");
+        let mut observation = scenario.observations.pop().expect("just taken");
+        let mut signal = (*observation.signal).clone();
         signal.observer = fixtures::agent(observer);
-        sight.signal = Arc::new(signal);
-        scene.sights.push(sight);
-        let region = fixtures::region(place(observer));
-        let heard_at = Some(fixtures::at(NOW));
-        scene.observers.insert(fixtures::agent(observer), Observer { region, heard_at, doubt: None });
+        observation.signal = Arc::new(signal);
+        scenario.observations.push(observation);
+        let region = fixtures::region(region_of(observer));
+        let last_seen_at = Some(fixtures::at(NOW));
+        scenario.observers.insert(fixtures::agent(observer), Observer { region, last_seen_at, degradation: None });
     }
-    let verdict = scene.of(EAST);
-    assert_eq!((verdict.verdict, verdict.quorum.fresh, verdict.views.len()), (Verdict::Down, 80, VIEWS_MAX));
+    let health = scenario.health_of(EAST);
+    assert_eq!(
+        (health.health, health.quorum.fresh, health.reports.len()),
+        (HealthStatus::Down, 80, OBSERVER_REPORTS_MAX)
+    );
 }
 
 #[test]
-fn what_is_short_is_what_the_quorum_still_lacks() {
-    for (script, short) in [
+fn the_shortfall_is_the_number_of_votes_missing_for_a_quorum() {
+    for (script, observers_missing) in [
         ("w1+ x1+", None),
         ("e1-30 w1+ x1+", None),
         ("w1-30 x1-30", None),
@@ -379,19 +385,19 @@ fn what_is_short_is_what_the_quorum_still_lacks() {
         // As many as are needed, of one region: whoever comes next may be of another.
         ("w1-90 w2-90 w3-90 w4-90 w5-90", Some(1)),
     ] {
-        assert_eq!(Scene::east(script).of(EAST).short, short, "{script}");
+        assert_eq!(Scenario::east(script).health_of(EAST).observers_missing, observers_missing, "{script}");
     }
 }
 
 #[test]
-fn of_many_views_those_are_kept_that_fail_and_count_in_the_order_of_their_names() {
+fn truncation_keeps_failing_votes_first_in_name_order() {
     let digits = || "0123456789abcdefghijklmnopqrstuv".chars();
-    let well = ['w', 'x', 'y'].into_iter().flat_map(|place| digits().map(move |digit| format!("{place}{digit}+")));
-    let mut words: Vec<String> = well.filter(|word| !["x3+", "x7+", "y9+"].contains(&word.as_str())).collect();
-    words.extend(["y9-30", "e1-30", "x7-30", "x3-30"].map(str::to_owned));
-    let views = Scene::east(&words.join(" ")).of(EAST).views;
+    let healthy = ['w', 'x', 'y'].into_iter().flat_map(|prefix| digits().map(move |digit| format!("{prefix}{digit}+")));
+    let mut tokens: Vec<String> = healthy.filter(|word| !["x3+", "x7+", "y9+"].contains(&word.as_str())).collect();
+    tokens.extend(["y9-30", "e1-30", "x7-30", "x3-30"].map(str::to_owned));
+    let views = Scenario::east(&tokens.join(" ")).health_of(EAST).reports;
     let names: Vec<&str> = views.iter().map(|view| view.observer.as_str()).collect();
-    assert_eq!(views.len(), VIEWS_MAX);
+    assert_eq!(views.len(), OBSERVER_REPORTS_MAX);
     assert_eq!(names.get(..4), Some(["x3", "x7", "y9", "e1"].as_slice()));
     assert!(names.get(4..).is_some_and(|rest| rest.is_sorted()), "{names:?}");
 }

@@ -72,8 +72,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_read_is_written_again_and_nothing_is_rounded() {
-        for (text, millionths, shown) in [
+    fn decimals_round_trip_without_rounding() {
+        for (text, millionths, formatted) in [
             ("0.05", 50_000, "0.05"),
             ("5", 5_000_000, "5"),
             ("-1.5", -1_500_000, "-1.5"),
@@ -82,7 +82,7 @@ mod tests {
             ("1000000000", 1_000_000_000_000_000, "1000000000"),
         ] {
             let read: Decimal = text.parse().expect(text);
-            assert_eq!((read.millionths(), read.to_string().as_str()), (millionths, shown), "{text}");
+            assert_eq!((read.millionths(), read.to_string().as_str()), (millionths, formatted), "{text}");
         }
         for text in
             ["", "-", ".", ".5", "1.", "1e3", "0.0000001", "1000000001", "+1", "1_0", "99999999999999999", "nan"]

@@ -1,14 +1,14 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::fixtures::{EAST, WEST, maip, region};
+use crate::fixtures::{EAST, WEST, region, shop};
 use crate::manifest::{RecordData, Variant};
 
 fn shares(weights: &[(&str, u32)]) -> Shares {
     Shares::new(weights.iter().map(|(name, weight)| ((*name).to_owned(), *weight))).expect("valid weights")
 }
 
-fn set(kind: RecordKind, id: Option<&str>, routing: Routing, value: &str) -> RecordSet {
+fn set(kind: RecordKind, id: Option<&str>, routing: RoutingPolicy, value: &str) -> RecordSet {
     RecordSet {
         kind,
         set_identifier: id.map(str::to_owned),
@@ -19,24 +19,24 @@ fn set(kind: RecordKind, id: Option<&str>, routing: Routing, value: &str) -> Rec
 }
 
 fn manifest(east: Vec<RecordSet>, west: Vec<RecordSet>) -> Manifest {
-    let mut manifest = maip();
+    let mut manifest = shop();
     manifest.writer = WriterMode::Multi;
     manifest.resources.clear();
     manifest.traffic[0].active = BTreeMap::from([(region(EAST), east), (region(WEST), west)]);
     manifest
 }
 
-fn weights(manifest: &Manifest, given: &[(&str, u32)]) -> Vec<(String, u8)> {
-    let sets = answers(manifest, &manifest.traffic[0], &shares(given)).expect("a mixture");
+fn weights(manifest: &Manifest, input: &[(&str, u32)]) -> Vec<(String, u8)> {
+    let sets = answers(manifest, &manifest.traffic[0], &shares(input)).expect("a mixture");
     let weight = |set: RecordSet| match (set.set_identifier, set.routing) {
-        (Some(id), Routing::Weighted(weight)) => (id, weight),
+        (Some(id), RoutingPolicy::Weighted(weight)) => (id, weight),
         other => panic!("{other:?} is no weighted set"),
     };
     sets.into_iter().map(weight).collect()
 }
 
 fn plain(value: &str) -> Vec<RecordSet> {
-    vec![set(RecordKind::A, None, Routing::Simple, value)]
+    vec![set(RecordKind::A, None, RoutingPolicy::Simple, value)]
 }
 
 #[test]
@@ -59,8 +59,9 @@ fn one_destination_alone_leaves_no_weight_behind() {
 #[test]
 fn a_region_that_has_weighted_records_of_its_own_keeps_their_proportion() {
     let two = |weights: [u8; 2]| {
-        let of = |id: &str, weight, value: &str| set(RecordKind::A, Some(id), Routing::Weighted(weight), value);
-        vec![of("east", weights[0], "192.0.2.1"), of("west", weights[1], "192.0.2.2")]
+        let weighted_set =
+            |id: &str, weight, value: &str| set(RecordKind::A, Some(id), RoutingPolicy::Weighted(weight), value);
+        vec![weighted_set("east", weights[0], "192.0.2.1"), weighted_set("west", weights[1], "192.0.2.2")]
     };
     let manifest = manifest(two([255, 0]), two([0, 255]));
     assert_eq!(weights(&manifest, &[(EAST, 50), (WEST, 50)]), [("east".to_owned(), 50), ("west".to_owned(), 50)]);
@@ -74,17 +75,17 @@ fn what_route_53_cannot_mix_is_refused_with_the_reason() {
         let manifest = manifest(east, west);
         answers(&manifest, &manifest.traffic[0], &shares(&[(EAST, 1), (WEST, 1)])).expect_err("it cannot be mixed")
     };
-    let failover = vec![set(RecordKind::A, Some("a"), Routing::FailoverSecondary, "192.0.2.1")];
+    let failover = vec![set(RecordKind::A, Some("a"), RoutingPolicy::FailoverSecondary, "192.0.2.1")];
     assert!(refused(failover, plain("192.0.2.2")).contains("one routing policy"));
-    let six = set(RecordKind::Aaaa, None, Routing::Simple, "2001:db8::1");
-    let both_types = [plain("192.0.2.1"), vec![six]].concat();
+    let ipv6 = set(RecordKind::Aaaa, None, RoutingPolicy::Simple, "2001:db8::1");
+    let both_types = [plain("192.0.2.1"), vec![ipv6]].concat();
     assert!(
         refused(both_types, plain("192.0.2.2")).contains("AAAA records for some destinations and none for us-west-2")
     );
 }
 
 #[test]
-fn weights_that_say_nothing_are_refused() {
+fn invalid_weights_are_refused() {
     let none: [(String, u32); 2] = [(EAST.to_owned(), 0), (WEST.to_owned(), 0)];
     assert_eq!(Shares::new(none), Err(SharesError::AllZero));
     let high = Shares::new([(EAST.to_owned(), 256)]);
@@ -105,19 +106,19 @@ fn a_variant_takes_its_part_from_the_region_that_it_is_in() {
 }
 
 #[test]
-fn a_region_without_the_writer_serves_only_if_the_manifest_says_what() {
-    let mut manifest = maip();
+fn a_region_without_the_writer_serves_only_if_the_manifest_allows_it() {
+    let mut manifest = shop();
     let shift = shares(&[(EAST, 90), (WEST, 10)]);
-    let why = check(&manifest, &region(EAST), &shift).expect_err("it has no writer");
-    assert!(why.contains("`standby-serves: reads`"), "{why}");
+    let reason = check(&manifest, &region(EAST), &shift).expect_err("it has no writer");
+    assert!(reason.contains("`standby-serves: reads`"), "{reason}");
     manifest.standby_serves = StandbyServes::Reads;
     assert_eq!(check(&manifest, &region(EAST), &shift), Ok(()));
-    let why = check(&manifest, &region(EAST), &shares(&[("lambda", 1)])).expect_err("there is none");
-    assert!(why.contains("can go to us-east-1, us-west-2"), "{why}");
+    let reason = check(&manifest, &region(EAST), &shares(&[("lambda", 1)])).expect_err("there is none");
+    assert!(reason.contains("can go to us-east-1, us-west-2"), "{reason}");
 }
 
 #[test]
-fn shares_are_written_in_hundredths() {
+fn shares_are_displayed_as_percentages() {
     assert_eq!(shares(&[(EAST, 9), (WEST, 1)]).to_string(), "us-east-1 90 %, us-west-2 10 %");
     assert_eq!(shares(&[(EAST, 2), (WEST, 1)]).to_string(), "us-east-1 66.6 %, us-west-2 33.3 %");
 }

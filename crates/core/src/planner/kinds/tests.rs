@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
+use crate::fixtures::{EAST, WEST, cluster, region, service, shop};
 use crate::kinds::*;
 use crate::manifest::{Manifest, RegionRole, Resource, WriterMode};
 use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Action, Plan, PredictedLoss, Reversibility};
 use crate::planner::validation::check;
-use crate::planner::{Evidence, plan_closing, plan_failover, plan_protect, plan_switchover};
+use crate::planner::{LossEvidence, plan_failover, plan_fence, plan_reprotect, plan_switchover};
 use crate::state::Service;
 
 mod api_gateway;
@@ -29,7 +29,7 @@ fn elasticache() -> ResourceSpec {
 
 fn auto_scaling() -> ResourceSpec {
     let (groups, percent) = (both("web-east", "web-west"), crate::manifest::Percent(100));
-    ResourceSpec::AutoScaling(auto_scaling::AutoScaling { groups, at_least: 2, percent })
+    ResourceSpec::AutoScaling(auto_scaling::AutoScaling { groups, min_capacity: 2, percent })
 }
 
 fn lambda() -> ResourceSpec {
@@ -42,11 +42,11 @@ fn table(regions: &[&str]) -> ResourceSpec {
     ResourceSpec::DynamodbGlobalTable(dynamodb::DynamodbGlobalTable { table: "orders".to_owned(), regions })
 }
 
-fn cluster() -> eks::EksCluster {
+fn eks_cluster() -> eks::EksCluster {
     eks::EksCluster {
         cluster: "shop".to_owned(),
         node_group: Some("nodes".to_owned()),
-        nodes: Some(eks::Nodes { min: 4, max: 20, desired: 8 }),
+        nodes: Some(eks::NodeScaling { min: 4, max: 20, desired: 8 }),
         namespace: "web".to_owned(),
         replicas: 4,
         deployments: [("api".to_owned(), 6), ("worker.v2".to_owned(), 2)].into(),
@@ -64,18 +64,18 @@ fn ecs() -> ResourceSpec {
 
 fn all() -> Vec<ResourceSpec> {
     let msk = ResourceSpec::Msk(msk::Msk { clusters: both("kafka-east", "kafka-west") });
-    vec![table(&[EAST, WEST]), eks(cluster()), ecs(), msk, aurora(), elasticache(), auto_scaling(), lambda()]
+    vec![table(&[EAST, WEST]), eks(eks_cluster()), ecs(), msk, aurora(), elasticache(), auto_scaling(), lambda()]
 }
 
-fn served(resources: Vec<ResourceSpec>) -> Service {
-    written_in(WriterMode::Single, resources)
+fn single_writer(resources: Vec<ResourceSpec>) -> Service {
+    service_with(WriterMode::Single, resources)
 }
 
-fn written_in(writer: WriterMode, resources: Vec<ResourceSpec>) -> Service {
-    let resources = resources.into_iter().map(|declared| Resource { name: declared.key().to_owned(), kind: declared });
-    let manifest = Manifest { writer, resources: resources.collect(), ..maip() };
+fn service_with(writer: WriterMode, resources: Vec<ResourceSpec>) -> Service {
+    let resources = resources.into_iter().map(|spec| Resource { name: spec.key().to_owned(), kind: spec });
+    let manifest = Manifest { writer, resources: resources.collect(), ..shop() };
     assert_eq!(check(&manifest), Vec::new());
-    let before = fleet().services[&service("maip")].clone();
+    let before = cluster().services[&service("shop")].clone();
     Service { manifest, ..before }
 }
 
@@ -93,24 +93,25 @@ fn every_kind_is_read_back_from_what_it_writes_and_its_steps_from_their_names() 
     let (from, to) = (region(EAST), region(WEST));
     let mut names = BTreeSet::new();
     let postgresql = ResourceSpec::Postgresql(postgres::Postgresql { instances: BTreeMap::new() });
-    let all = [all(), vec![maip().resources.remove(0).kind, postgresql]].concat();
+    let all = [all(), vec![shop().resources.remove(0).kind, postgresql]].concat();
     assert_eq!(all.len(), KEYS.len(), "each kind is in this test");
-    for declared in all {
-        assert_eq!(ResourceSpec::read(declared.key(), &declared.write()).as_ref(), Some(&declared));
-        assert_eq!(declared.database().is_some(), declared.writer("db", &from, &to).is_some());
-        let templates = declared.templates(&from, &to);
-        assert_eq!(templates.is_empty(), declared.database().is_some(), "{} has steps in one way", declared.key());
+    for spec in all {
+        assert_eq!(ResourceSpec::read(spec.key(), &spec.write()).as_ref(), Some(&spec));
+        assert_eq!(spec.database().is_some(), spec.writer("db", &from, &to).is_some());
+        let templates = spec.templates(&from, &to);
+        assert_eq!(templates.is_empty(), spec.database().is_some(), "{} has steps in one way", spec.key());
         for template in &templates {
-            let (info, Draft { title, action, undo }) = (template.info(), template.draft(None, Duration::ZERO));
+            let (info, StepDraft { title, action, undo }) = (template.info(), template.draft(None, Duration::ZERO));
             assert!(names.insert(info.name), "{} names two steps", info.name);
-            assert_eq!(ResourceStep::read(declared.key(), action.write()).as_ref(), Some(&action));
+            assert_eq!(ResourceStep::read(spec.key(), action.write()).as_ref(), Some(&action));
             let json = serde_json::to_value(Action::from(action.clone())).expect("JSON");
             assert_eq!(json["type"], info.name);
             assert_eq!(serde_json::from_value::<Action>(json).ok(), Some(action.clone().into()));
-            let is_undo = |name| templates.iter().any(|it| it.info().name == name && it.info().part_of == PartOf::Undo);
+            let is_undo =
+                |name| templates.iter().any(|it| it.info().name == name && it.info().scope == PlanScope::Undo);
             assert!(undo.is_none_or(|undo| is_undo(undo.name())), "{}", info.name);
-            let words = format!("{title} {}", action.details(|lag| format!("{lag:?}")));
-            assert!(!words.contains(['{', '}']), "{}: {words}", info.name);
+            let text = format!("{title} {}", action.details(|lag| format!("{lag:?}")));
+            assert!(!text.contains(['{', '}']), "{}: {text}", info.name);
             // With the longest name of a resource behind it.
             assert!(info.name.len() + 1 + 32 <= 63 - "second-".len(), "{} is too long", info.name);
         }
@@ -119,8 +120,8 @@ fn every_kind_is_read_back_from_what_it_writes_and_its_steps_from_their_names() 
 
 #[test]
 fn aurora_is_switched_over_before_the_grant_and_promoted_after_it() {
-    let service = served(vec![aurora()]);
-    let plan = plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan");
+    let service = single_writer(vec![aurora()]);
+    let plan = plan_failover(&service, &region(WEST), &LossEvidence::default()).expect("a plan");
     assert!(after(&plan, "aurora-switchover-aurora").contains("aurora-check-aurora"));
     assert_eq!(after(&plan, "aurora-await-writer-aurora"), set(&["aurora-switchover-aurora"]));
     assert_eq!(after(&plan, "grant"), set(&["aurora-await-writer-aurora"]));
@@ -134,17 +135,17 @@ fn aurora_is_switched_over_before_the_grant_and_promoted_after_it() {
 }
 
 #[test]
-fn a_planned_switchover_of_aurora_begins_when_the_target_is_near() {
-    let plan = plan_switchover(&served(vec![aurora()]), &region(WEST)).expect("a plan");
+fn an_aurora_switchover_begins_when_the_lag_is_low() {
+    let plan = plan_switchover(&single_writer(vec![aurora()]), &region(WEST)).expect("a plan");
     assert!(after(&plan, "aurora-switchover-aurora").contains("aurora-await-lag-aurora"));
 }
 
 #[test]
 fn a_region_that_was_not_named_as_the_writer_hands_its_cluster_over_to_the_one_that_was() {
-    let mut service = served(vec![aurora()]);
+    let mut service = single_writer(vec![aurora()]);
     service.active = region(WEST);
     service.manifest.regions.insert(region("eu-central-1"), RegionRole::Standby);
-    let plan = plan_closing(&service, &region(EAST)).expect("a plan");
+    let plan = plan_fence(&service, &region(EAST)).expect("a plan");
     let Some(Action::Resource(ResourceStep::Aurora(step))) = plan.steps.first().map(|step| &step.action) else {
         panic!("no switchover")
     };
@@ -152,8 +153,8 @@ fn a_region_that_was_not_named_as_the_writer_hands_its_cluster_over_to_the_one_t
 }
 
 #[test]
-fn aws_makes_the_old_cluster_a_replica_and_protect_waits_for_it() {
-    let plan = plan_protect(&served(vec![aurora()]), Some(&region(WEST))).expect("a plan");
+fn aws_makes_the_old_cluster_a_replica_and_reprotect_waits_for_it() {
+    let plan = plan_reprotect(&single_writer(vec![aurora()]), Some(&region(WEST))).expect("a plan");
     let steps: Vec<&str> = plan.steps.iter().map(|step| step.id.as_str()).collect();
     assert_eq!(steps, ["aurora-await-replica-aurora"]);
     assert_eq!(plan.steps[0].title, "wait until shop-west follows shop-east again");
@@ -161,8 +162,8 @@ fn aws_makes_the_old_cluster_a_replica_and_protect_waits_for_it() {
 
 #[test]
 fn traffic_waits_for_the_capacity_of_the_target() {
-    let service = served(vec![aurora(), auto_scaling()]);
-    let plan = plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan");
+    let service = single_writer(vec![aurora(), auto_scaling()]);
+    let plan = plan_failover(&service, &region(WEST), &LossEvidence::default()).expect("a plan");
     let scaled = after(&plan, "auto-scaling-scale-auto-scaling");
     assert!(
         scaled.contains("auto-scaling-check-auto-scaling") && !scaled.contains("grant"),
@@ -173,43 +174,49 @@ fn traffic_waits_for_the_capacity_of_the_target() {
 
 #[test]
 fn events_are_worked_on_in_one_region_at_a_time() {
-    let plan = plan_failover(&served(vec![aurora(), lambda()]), &region(WEST), &Evidence::default()).expect("a plan");
+    let plan = plan_failover(&single_writer(vec![aurora(), lambda()]), &region(WEST), &LossEvidence::default())
+        .expect("a plan");
     assert!(after(&plan, "grant").contains("lambda-disable-lambda-event-source"));
     assert!(after(&plan, "lambda-enable-lambda-event-source").contains("grant"));
-    let multi = written_in(WriterMode::Multi, vec![lambda()]);
-    let plan = plan_failover(&multi, &region(WEST), &Evidence::default()).expect("a plan");
+    let multi = service_with(WriterMode::Multi, vec![lambda()]);
+    let plan = plan_failover(&multi, &region(WEST), &LossEvidence::default()).expect("a plan");
     assert!(after(&plan, "lambda-enable-lambda-event-source").contains("lambda-disable-lambda-event-source"));
 }
 
 #[test]
-fn a_cache_takes_writes_after_the_grant_and_before_traffic_comes() {
-    let service = served(vec![aurora(), elasticache()]);
-    let plan = plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan");
+fn a_cache_accepts_writes_after_the_grant_and_before_traffic_comes() {
+    let service = single_writer(vec![aurora(), elasticache()]);
+    let plan = plan_failover(&service, &region(WEST), &LossEvidence::default()).expect("a plan");
     let cache = after(&plan, "elasticache-failover-elasticache");
     assert!(cache.contains("grant"), "{cache:?}");
     assert!(after(&plan, "route53-replace-api").contains("elasticache-failover-elasticache"));
 }
 
 #[test]
-fn nodes_and_pods_are_two_objects_and_each_is_restored_from_its_own_look() {
+fn nodes_and_pods_are_each_restored_from_their_own_preflight_check() {
     let plan =
-        plan_failover(&served(vec![aurora(), eks(cluster())]), &region(WEST), &Evidence::default()).expect("a plan");
+        plan_failover(&single_writer(vec![aurora(), eks(eks_cluster())]), &region(WEST), &LossEvidence::default())
+            .expect("a plan");
     assert_eq!(after(&plan, "kubernetes-scale-eks"), set(&["eks-scale-nodegroup-eks"]));
-    for (id, thing, look) in [
+    for (id, resource, preflight) in [
         ("eks-scale-nodegroup-eks", "eks/us-west-2/shop/nodes", "eks-check-nodegroup-eks"),
         ("kubernetes-scale-eks", "kubernetes/us-west-2/shop/web", "kubernetes-check-eks"),
     ] {
         let step = plan.step(&StepId::new(id).expect("a name")).expect("it is there");
-        let Some(Action::Resource(act)) = &step.undo else { panic!("{id} has no undo") };
-        assert_eq!((act.resource(&step.region).as_str(), act.write()["as_of"].as_str()), (thing, Some(look)));
+        let Some(Action::Resource(resource_step)) = &step.undo else { panic!("{id} has no undo") };
+        assert_eq!(
+            (resource_step.resource(&step.region).as_str(), resource_step.write()["as_of"].as_str()),
+            (resource, Some(preflight))
+        );
     }
 }
 
 #[test]
 fn a_cluster_without_a_node_group_has_no_step_for_nodes() {
-    let declared = eks(eks::EksCluster { node_group: None, nodes: None, deployments: BTreeMap::new(), ..cluster() });
-    assert_eq!(ResourceSpec::read("eks", &declared.write()).as_ref(), Some(&declared));
-    let plan = plan_failover(&served(vec![aurora(), declared]), &region(WEST), &Evidence::default()).expect("a plan");
+    let spec = eks(eks::EksCluster { node_group: None, nodes: None, deployments: BTreeMap::new(), ..eks_cluster() });
+    assert_eq!(ResourceSpec::read("eks", &spec.write()).as_ref(), Some(&spec));
+    let plan =
+        plan_failover(&single_writer(vec![aurora(), spec]), &region(WEST), &LossEvidence::default()).expect("a plan");
     assert!(after(&plan, "kubernetes-scale-eks").contains("kubernetes-check-eks"));
     assert!(plan.steps.iter().all(|step| !step.id.as_str().contains("nodegroup")));
 }
@@ -218,12 +225,12 @@ fn a_cluster_without_a_node_group_has_no_step_for_nodes() {
 fn a_table_is_awaited_within_the_objective_if_both_regions_have_it() {
     let wait = StepId::new("dynamodb-await-lag-dynamodb-global-table").expect("a name");
     let planned = |regions: &[&str]| {
-        let service = written_in(WriterMode::Multi, vec![table(regions)]);
-        plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan").step(&wait).cloned()
+        let service = service_with(WriterMode::Multi, vec![table(regions)]);
+        plan_failover(&service, &region(WEST), &LossEvidence::default()).expect("a plan").step(&wait).cloned()
     };
     let step = planned(&[EAST, WEST]).expect("a step");
-    let Action::Resource(ResourceStep::DynamodbGlobalTable(act)) = &step.action else { panic!("{step:?}") };
-    assert_eq!((act.lag_max, step.timeout), (maip().objectives.rpo, maip().policy.gate_timeout));
+    let Action::Resource(ResourceStep::DynamodbGlobalTable(resource_step)) = &step.action else { panic!("{step:?}") };
+    assert_eq!((resource_step.lag_max, step.timeout), (shop().objectives.rpo, shop().policy.gate_timeout));
     assert_eq!(planned(&[WEST]), None);
 }
 

@@ -2,17 +2,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::advice;
-use crate::fixtures::{EAST, WEST, fleet, region, service};
-use crate::health::Verdict;
+use crate::fixtures::{EAST, WEST, cluster, region, service};
+use crate::health::HealthStatus;
 use crate::manifest::{Fence, StandbyServes};
 use crate::model::ids::StepId;
 use crate::plan::shift::Shares;
 use crate::plan::{Plan, PlanKind, PredictedLoss};
-use crate::planner::{Evidence, plan_failover, plan_shift, plan_switchover, reopens_within};
+use crate::planner::{LossEvidence, plan_failover, plan_shift, plan_switchover, rollback_timeout};
 use crate::state::Service;
 
 fn plan() -> Plan {
-    plan_switchover(&fleet().services[&service("maip")], &region(WEST)).expect("a plan")
+    plan_switchover(&cluster().services[&service("shop")], &region(WEST)).expect("a plan")
 }
 
 fn after(plan: &Plan, id: &str) -> BTreeSet<String> {
@@ -21,7 +21,7 @@ fn after(plan: &Plan, id: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn writers_are_closed_only_when_the_replica_is_near() {
+fn writers_are_fenced_only_when_the_lag_is_low() {
     let plan = plan();
     assert_eq!(plan.loss, PredictedLoss::Nothing);
     assert!(after(&plan, "rds-await-lag-database").contains("rds-check-replica-database"));
@@ -30,17 +30,17 @@ fn writers_are_closed_only_when_the_replica_is_near() {
 }
 
 #[test]
-fn the_plan_states_after_how_long_the_old_region_is_opened_again() {
+fn the_plan_states_its_rollback_timeout() {
     let plan = plan();
-    assert_eq!(reopens_within(&plan), Some(Duration::from_secs(900)));
+    assert_eq!(rollback_timeout(&plan), Some(Duration::from_secs(900)));
     assert!(plan.warnings.iter().any(|text| text.contains("more than 900 s")), "{:?}", plan.warnings);
 }
 
-/// `maip` with a name for its database.
+/// `shop` with a name for its database.
 fn with_writer_name() -> Service {
-    let mut service = fleet().services[&service("maip")].clone();
+    let mut service = cluster().services[&service("shop")].clone();
     let mut record = service.manifest.traffic[0].clone();
-    (record.name, record.record, record.follows_writer) = ("db".to_owned(), "db.maip.example.com".to_owned(), true);
+    (record.name, record.record, record.tracks_writer) = ("db".to_owned(), "db.shop.example.com".to_owned(), true);
     service.manifest.traffic.push(record);
     service
 }
@@ -53,7 +53,7 @@ fn the_writers_name_moves_before_a_fence_that_drops_packets_and_after_the_promot
     assert!(after(&planned, "rds-fence-database").contains("writer-name-settles"));
     assert!(after(&planned, "http-verify-api").contains("route53-replace-db"), "clients are looked for after both");
     assert!(after(&planned, "route53-replace-api").contains("rds-promote-database"), "other names wait");
-    let forced = plan_failover(&with_writer_name(), &region(WEST), &Evidence::default()).expect("a plan");
+    let forced = plan_failover(&with_writer_name(), &region(WEST), &LossEvidence::default()).expect("a plan");
     assert_eq!(after(&forced, "route53-replace-db"), BTreeSet::from(["rds-promote-database".to_owned()]));
 }
 
@@ -67,10 +67,10 @@ fn the_writers_name_moves_beside_a_fence_that_refuses() {
 }
 
 #[test]
-fn the_writers_name_does_not_move_before_the_looks_where_the_mesh_promotes_nothing() {
+fn the_writer_name_moves_after_preflight_even_without_a_promotion() {
     let mut service = with_writer_name();
     service.manifest.resources.clear();
-    let plan = plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan");
+    let plan = plan_failover(&service, &region(WEST), &LossEvidence::default()).expect("a plan");
     assert!(
         after(&plan, "route53-replace-db").contains("route53-check-db"),
         "a run that cannot go on has changed nothing"
@@ -78,13 +78,13 @@ fn the_writers_name_does_not_move_before_the_looks_where_the_mesh_promotes_nothi
 }
 
 #[test]
-fn clients_are_looked_for_after_the_promotion_where_no_name_of_theirs_moves() {
+fn verification_follows_the_promotion_when_no_shared_name_moves() {
     let mut service = with_writer_name();
     service.manifest.traffic.remove(0);
     let only_writer = service.clone();
     service.manifest.traffic.clear();
     for service in [only_writer, service] {
-        let forced = plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan");
+        let forced = plan_failover(&service, &region(WEST), &LossEvidence::default()).expect("a plan");
         for plan in [plan_switchover(&service, &region(WEST)).expect("a plan"), forced] {
             let names = service.manifest.traffic.len();
             assert!(after(&plan, "http-verify-api").contains("rds-promote-database"), "{}, {names} names", plan.kind);
@@ -102,16 +102,16 @@ fn no_share_of_the_writers_name_goes_to_a_standby() {
     assert!(changed.is_empty(), "{changed:?}");
     service.shares = shares;
     let record = &service.manifest.traffic[1];
-    assert_eq!(service.answers_now(record).as_ref(), Ok(&record.active[&region(EAST)]));
+    assert_eq!(service.current_answers(record).as_ref(), Ok(&record.active[&region(EAST)]));
 }
 
 #[test]
 fn each_move_names_the_other_where_that_fits_better() {
-    let of = |kind, seen| advice(kind, &service("maip"), &region(EAST), &region(WEST), Some(seen));
-    let better = of(PlanKind::Failover, Verdict::Healthy).expect("possible").expect("advice");
-    assert!(better.contains("meshctl switchover maip --to us-west-2"), "{better}");
-    let only = of(PlanKind::Switchover, Verdict::Down).expect_err("impossible");
-    assert!(only.contains("meshctl failover maip --to us-west-2"), "{only}");
-    assert_eq!(of(PlanKind::Failover, Verdict::Down), Ok(None));
-    assert_eq!(of(PlanKind::Switchover, Verdict::Healthy), Ok(None));
+    let advise = |kind, health| advice(kind, &service("shop"), &region(EAST), &region(WEST), Some(health));
+    let better = advise(PlanKind::Failover, HealthStatus::Healthy).expect("possible").expect("advice");
+    assert!(better.contains("meshctl switchover shop --to us-west-2"), "{better}");
+    let only = advise(PlanKind::Switchover, HealthStatus::Down).expect_err("impossible");
+    assert!(only.contains("meshctl failover shop --to us-west-2"), "{only}");
+    assert_eq!(advise(PlanKind::Failover, HealthStatus::Down), Ok(None));
+    assert_eq!(advise(PlanKind::Switchover, HealthStatus::Healthy), Ok(None));
 }

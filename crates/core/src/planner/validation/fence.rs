@@ -17,10 +17,10 @@ const MARGIN: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::
 /// A check interval, the killing of sessions and the longest request, together.
 const REACTION: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(600);
 
-pub(super) fn check_fence(manifest: &Manifest, found: &mut Problems) {
+pub(super) fn check_fence(manifest: &Manifest, problems: &mut Problems) {
     let fencing = &manifest.fence;
     if fencing.fences.is_empty() {
-        found.unless(
+        problems.require(
             *fencing == Fencing::default(),
             "lease",
             "`lease` has no effect without a `fence`",
@@ -28,18 +28,18 @@ pub(super) fn check_fence(manifest: &Manifest, found: &mut Problems) {
         );
         return;
     }
-    found.unless(
+    problems.require(
         manifest.writer == WriterMode::Single,
         "fence",
         "a service that is written in every region needs no fence",
         "say `writer: single`, or leave `fence` out",
     );
-    found.unless(fencing.fences.len() <= ITEMS_MAX, "fence", "too many", format!("at most {ITEMS_MAX}"));
-    within(found, "lease.length", fencing.length, &LENGTH);
-    within(found, "lease.margin", fencing.margin, &MARGIN);
+    problems.require(fencing.fences.len() <= ITEMS_MAX, "fence", "too many", format!("at most {ITEMS_MAX}"));
+    check_range(problems, "lease.length", fencing.length, &LENGTH);
+    check_range(problems, "lease.margin", fencing.margin, &MARGIN);
     for (i, fence) in fencing.fences.iter().enumerate() {
         let path = format!("fence[{i}]");
-        found.unless(
+        problems.require(
             !fencing.fences.iter().take(i).any(|earlier| earlier == fence),
             &path,
             "it is listed twice",
@@ -47,55 +47,57 @@ pub(super) fn check_fence(manifest: &Manifest, found: &mut Problems) {
         );
         match fence {
             Fence::LeaseEndpoint { reaction } => {
-                within(found, &format!("{path}.lease-endpoint.reaction"), *reaction, &REACTION);
+                check_range(problems, &format!("{path}.lease-endpoint.reaction"), *reaction, &REACTION);
             }
-            Fence::Watchdog { reaction } => within(found, &format!("{path}.watchdog.reaction"), *reaction, &REACTION),
-            Fence::PostgresqlReadOnly => found.unless(
-                manifest.databases().any(|database| database.active_fence),
+            Fence::Watchdog { reaction } => {
+                check_range(problems, &format!("{path}.watchdog.reaction"), *reaction, &REACTION)
+            }
+            Fence::PostgresqlReadOnly => problems.require(
+                manifest.databases().any(|database| database.database_fence),
                 &format!("{path}.active"),
                 "no `postgresql` resource could be made read-only",
                 "name the server under resources",
             ),
-            Fence::Hook { name } => found.unless(
+            Fence::Hook { name } => problems.require(
                 StepId::new(name.as_str()).is_ok() && name.len() <= FENCE_NAME_MAX,
                 &format!("{path}.hook"),
                 format!("{name:?} is not a valid hook name"),
                 format!("a-z, 0-9, '-', '.' and '_', at most {FENCE_NAME_MAX}: as the agents' configuration has it"),
             ),
             Fence::ApiGatewayThrottle { name, stages } => {
-                check_throttle(manifest, ApiGateway { name, stages }, &path, found)
+                check_throttle(manifest, ApiGateway { name, stages }, &path, problems)
             }
             Fence::Unfenced => {}
         }
     }
 }
 
-fn within(found: &mut Problems, path: &str, given: Duration, bounds: &RangeInclusive<Duration>) {
-    let (least, most) = (bounds.start(), bounds.end());
-    found.unless(
-        bounds.contains(&given),
+fn check_range(problems: &mut Problems, path: &str, value: Duration, bounds: &RangeInclusive<Duration>) {
+    let (min, max) = (bounds.start(), bounds.end());
+    problems.require(
+        bounds.contains(&value),
         path,
-        format!("{given:?} is out of bounds"),
-        format!("from {least:?} to {most:?}; a lease is waited out for its length, {DRIFT_PERCENT} % and the margin"),
+        format!("{value:?} is out of bounds"),
+        format!("from {min:?} to {max:?}; a lease is waited out for its length, {DRIFT_PERCENT} % and the margin"),
     );
 }
 
-fn check_throttle(manifest: &Manifest, throttle: ApiGateway<'_>, path: &str, found: &mut Problems) {
+fn check_throttle(manifest: &Manifest, throttle: ApiGateway<'_>, path: &str, problems: &mut Problems) {
     let name = throttle.name;
     let path = format!("{path}.api-gateway-throttle");
     let databases = manifest.promoted().count();
-    found.unless(
+    problems.require(
         databases > 0 || manifest.fence.is_leased(),
         &path,
         "a throttle is not enough: API Gateway applies it on a best-effort basis, and requests may still get through",
         "name beside it the fence that closes the region: `lease-endpoint`, `watchdog` or `hook`, or a database",
     );
-    let twice = manifest.fence.throttled().filter(|(other, _)| *other == name).count() > 1;
-    found.unless(
-        !twice,
+    let is_duplicate = manifest.fence.throttled().filter(|(other, _)| *other == name).count() > 1;
+    problems.require(
+        !is_duplicate,
         &format!("{path}.name"),
         format!("{name:?} is the name of another throttle"),
         "choose another",
     );
-    throttle.check(&manifest.context(), &path, found);
+    throttle.check(&manifest.context(), &path, problems);
 }

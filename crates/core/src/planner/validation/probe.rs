@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Problems, TEXT_MAX, check_body, check_status, check_url, is_host};
-use crate::kinds::postgres::{Postgresql, is_file_name, is_here};
+use crate::kinds::postgres::{Postgresql, is_file_name, is_loopback};
 use crate::kinds::{ResourceSpec, keys_with_status};
 use crate::manifest::problems::{check_regions, check_text};
 use crate::manifest::{Check, Manifest, Metric, Probe, Threshold};
@@ -16,41 +16,48 @@ const DATAPOINTS_MAX: u32 = 10;
 /// The shortest interval: a negligible load for a service, and long enough for several round trips.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
 
-pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found: &mut Problems) {
-    check_times(check, path, found);
+pub(super) fn check_health_check(manifest: &Manifest, check: &Check, path: &str, problems: &mut Problems) {
+    check_times(check, path, problems);
     let at = format!("{path}.{}", check.probe.kind());
     match &check.probe {
         Probe::Http { urls, expect_status, body_contains, latency_max, ca_file, host, server_name } => {
-            check_urls(manifest, urls, &format!("{at}.urls"), found);
-            check_status(*expect_status, &format!("{at}.expect-status"), found);
-            check_body(body_contains.as_deref(), &format!("{at}.body-contains"), found);
-            check_latency(check, *latency_max, &at, found);
-            check_file(ca_file.as_deref(), &format!("{at}.ca-file"), found);
-            check_host(host.as_deref(), &format!("{at}.host"), found);
-            check_host(server_name.as_deref(), &format!("{at}.server-name"), found);
+            check_urls(manifest, urls, &format!("{at}.urls"), problems);
+            check_status(*expect_status, &format!("{at}.expect-status"), problems);
+            check_body(body_contains.as_deref(), &format!("{at}.body-contains"), problems);
+            check_latency(check, *latency_max, &at, problems);
+            check_file(ca_file.as_deref(), &format!("{at}.ca-file"), problems);
+            check_host(host.as_deref(), &format!("{at}.host"), problems);
+            check_host(server_name.as_deref(), &format!("{at}.server-name"), problems);
         }
         Probe::Tcp { addresses } => {
             let at = format!("{at}.addresses");
-            check_regions(&manifest.context(), addresses.keys(), &at, found);
-            check_addresses(addresses, &at, found);
+            check_regions(&manifest.context(), addresses.keys(), &at, problems);
+            check_addresses(addresses, &at, problems);
         }
         Probe::Grpc { targets, service, latency_max, ca_file, server_name } => {
-            check_urls(manifest, targets, &format!("{at}.targets"), found);
+            check_urls(manifest, targets, &format!("{at}.targets"), problems);
             if !service.is_empty() {
-                check_text(service, &format!("{at}.service"), found);
+                check_text(service, &format!("{at}.service"), problems);
             }
-            check_latency(check, *latency_max, &at, found);
-            check_file(ca_file.as_deref(), &format!("{at}.ca-file"), found);
-            check_host(server_name.as_deref(), &format!("{at}.server-name"), found);
+            check_latency(check, *latency_max, &at, problems);
+            check_file(ca_file.as_deref(), &format!("{at}.ca-file"), problems);
+            check_host(server_name.as_deref(), &format!("{at}.server-name"), problems);
         }
         Probe::Dns { names, servers, record: _, answer } => {
-            check_names(manifest, names, servers, &at, found);
-            check_body(answer.as_deref(), &format!("{at}.answer"), found);
+            check_names(manifest, names, servers, &at, problems);
+            check_body(answer.as_deref(), &format!("{at}.answer"), problems);
         }
         Probe::Postgresql { resource, role: _, lag_max, lag_bytes_max: _ } => {
-            let is_one = |kind: &ResourceSpec| Postgresql::of(kind).is_some();
-            check_named(manifest, resource, is_one, "`postgresql`", &format!("{at}.resource"), found);
-            found.unless(
+            let is_expected_kind = |kind: &ResourceSpec| Postgresql::of(kind).is_some();
+            check_resource_ref(
+                manifest,
+                resource,
+                is_expected_kind,
+                "`postgresql`",
+                &format!("{at}.resource"),
+                problems,
+            );
+            problems.require(
                 lag_max.is_none_or(|lag| !lag.is_zero()),
                 &format!("{at}.lag-max"),
                 "zero",
@@ -59,36 +66,43 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
         }
         Probe::AwsStatus { resource } => {
             let kinds = alternatives(&keys_with_status());
-            check_named(manifest, resource, ResourceSpec::has_status, &kinds, &format!("{at}.resource"), found);
+            check_resource_ref(
+                manifest,
+                resource,
+                ResourceSpec::has_status,
+                &kinds,
+                &format!("{at}.resource"),
+                problems,
+            );
         }
         Probe::Cloudwatch { metrics, statistic, period, datapoints, threshold, missing: _ } => {
-            check_regions(&manifest.context(), metrics.keys(), &format!("{at}.metrics"), found);
+            check_regions(&manifest.context(), metrics.keys(), &format!("{at}.metrics"), problems);
             for (region, metric) in metrics {
-                check_metric(metric, &format!("{at}.metrics.{region}"), found);
+                check_metric(metric, &format!("{at}.metrics.{region}"), problems);
             }
-            check_statistics(statistic, *period, *datapoints, &at, found);
-            check_threshold(*threshold, &at, found);
+            check_statistics(statistic, *period, *datapoints, &at, problems);
+            check_threshold(*threshold, &at, problems);
         }
         Probe::Alarm { alarms } => {
-            check_regions(&manifest.context(), alarms.keys(), &format!("{at}.alarms"), found);
+            check_regions(&manifest.context(), alarms.keys(), &format!("{at}.alarms"), problems);
             for (region, alarm) in alarms {
-                check_label(&alarm.alarm, &format!("{at}.alarms.{region}.alarm"), found);
+                check_label(&alarm.alarm, &format!("{at}.alarms.{region}.alarm"), problems);
             }
         }
         Probe::Prometheus { urls, query, threshold, missing: _, ca_file, token_file } => {
-            check_urls(manifest, urls, &format!("{at}.urls"), found);
-            found.unless(
+            check_urls(manifest, urls, &format!("{at}.urls"), problems);
+            problems.require(
                 !query.trim().is_empty() && query.len() <= TEXT_MAX,
                 &format!("{at}.query"),
                 "empty or too long",
                 format!("a PromQL expression of at most {TEXT_MAX} bytes"),
             );
-            check_threshold(*threshold, &at, found);
-            check_file(ca_file.as_deref(), &format!("{at}.ca-file"), found);
+            check_threshold(*threshold, &at, problems);
+            check_file(ca_file.as_deref(), &format!("{at}.ca-file"), problems);
             let at = format!("{at}.token-file");
-            check_file(token_file.as_deref(), &at, found);
-            found.unless(
-                token_file.is_none() || urls.values().all(|url| is_private(url)),
+            check_file(token_file.as_deref(), &at, problems);
+            problems.require(
+                token_file.is_none() || urls.values().all(|url| is_secure(url)),
                 &at,
                 "the token would be sent over a connection that nobody verified",
                 "use https://",
@@ -97,26 +111,32 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
     }
 }
 
-fn check_times(check: &Check, path: &str, found: &mut Problems) {
-    found.unless(
+fn check_times(check: &Check, path: &str, problems: &mut Problems) {
+    problems.require(
         check.interval >= INTERVAL_MIN && check.interval <= Duration::from_secs(3600),
         &format!("{path}.interval"),
         "out of range",
         "500ms to 1h",
     );
-    found.unless(
+    problems.require(
         !check.timeout.is_zero() && check.timeout <= check.interval,
         &format!("{path}.timeout"),
         "longer than the interval, or zero",
         "a probe must end before the next begins",
     );
-    for (key, value) in [("fail-after", check.fail_after), ("pass-after", check.pass_after)] {
-        found.unless((1..=100).contains(&value), &format!("{path}.{key}"), "out of range", "1 to 100 probes in a row");
+    for (key, value) in [("failure-threshold", check.failure_threshold), ("success-threshold", check.success_threshold)]
+    {
+        problems.require(
+            (1..=100).contains(&value),
+            &format!("{path}.{key}"),
+            "out of range",
+            "1 to 100 probes in a row",
+        );
     }
 }
 
-fn check_latency(check: &Check, latency_max: Option<Duration>, path: &str, found: &mut Problems) {
-    found.unless(
+fn check_latency(check: &Check, latency_max: Option<Duration>, path: &str, problems: &mut Problems) {
+    problems.require(
         latency_max.is_none_or(|max| !max.is_zero() && max <= check.timeout),
         &format!("{path}.latency-max"),
         "longer than the timeout, or zero",
@@ -124,8 +144,8 @@ fn check_latency(check: &Check, latency_max: Option<Duration>, path: &str, found
     );
 }
 
-fn check_host(host: Option<&str>, path: &str, found: &mut Problems) {
-    found.unless(
+fn check_host(host: Option<&str>, path: &str, problems: &mut Problems) {
+    problems.require(
         host.is_none_or(is_host),
         path,
         format!("{:?} is not a host name", host.unwrap_or_default()),
@@ -133,19 +153,24 @@ fn check_host(host: Option<&str>, path: &str, found: &mut Problems) {
     );
 }
 
-fn check_urls(manifest: &Manifest, urls: &BTreeMap<RegionId, String>, path: &str, found: &mut Problems) {
-    check_regions(&manifest.context(), urls.keys(), path, found);
+fn check_urls(manifest: &Manifest, urls: &BTreeMap<RegionId, String>, path: &str, problems: &mut Problems) {
+    check_regions(&manifest.context(), urls.keys(), path, problems);
     for (region, url) in urls {
-        check_url(url, &format!("{path}.{region}"), found);
+        check_url(url, &format!("{path}.{region}"), problems);
     }
 }
 
-fn check_addresses(addresses: &BTreeMap<RegionId, String>, path: &str, found: &mut Problems) {
+fn check_addresses(addresses: &BTreeMap<RegionId, String>, path: &str, problems: &mut Problems) {
     for (region, address) in addresses {
-        let good = address.rsplit_once(':').is_some_and(|(host, port)| {
+        let is_valid = address.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty() && host.len() <= 255 && port.parse::<u16>().is_ok_and(|port| port > 0)
         });
-        found.unless(good, &format!("{path}.{region}"), format!("{address:?} is not an address"), "write HOST:PORT");
+        problems.require(
+            is_valid,
+            &format!("{path}.{region}"),
+            format!("{address:?} is not an address"),
+            "write HOST:PORT",
+        );
     }
 }
 
@@ -154,11 +179,11 @@ fn check_names(
     names: &BTreeMap<RegionId, String>,
     servers: &BTreeMap<RegionId, String>,
     path: &str,
-    found: &mut Problems,
+    problems: &mut Problems,
 ) {
-    check_regions(&manifest.context(), names.keys(), &format!("{path}.names"), found);
+    check_regions(&manifest.context(), names.keys(), &format!("{path}.names"), problems);
     for (region, name) in names {
-        found.unless(
+        problems.require(
             is_host(name),
             &format!("{path}.names.{region}"),
             format!("{name:?} is not a fully qualified name"),
@@ -166,9 +191,9 @@ fn check_names(
         );
     }
     let at = format!("{path}.servers");
-    check_addresses(servers, &at, found);
+    check_addresses(servers, &at, problems);
     for region in servers.keys().filter(|region| !names.contains_key(region)) {
-        found.add(
+        problems.add(
             format!("{at}.{region}"),
             format!("{region} has no name to ask for"),
             "name it under names, too, or drop the server",
@@ -176,61 +201,61 @@ fn check_names(
     }
 }
 
-fn check_named(
+fn check_resource_ref(
     manifest: &Manifest,
     resource: &str,
-    is_one: impl Fn(&ResourceSpec) -> bool,
+    is_expected_kind: impl Fn(&ResourceSpec) -> bool,
     kinds: &str,
     path: &str,
-    found: &mut Problems,
+    problems: &mut Problems,
 ) {
-    let named = manifest.resources.iter().find(|one| one.name == resource);
-    found.unless(
-        named.is_some_and(|one| is_one(&one.kind)),
+    let named = manifest.resources.iter().find(|candidate| candidate.name == resource);
+    problems.require(
+        named.is_some_and(|candidate| is_expected_kind(&candidate.kind)),
         path,
         format!("{resource:?} is not a resource of the kind {kinds}"),
         "give the name of one that is listed under resources",
     );
 }
 
-fn check_metric(metric: &Metric, path: &str, found: &mut Problems) {
-    check_label(&metric.namespace, &format!("{path}.namespace"), found);
-    check_label(&metric.metric, &format!("{path}.metric"), found);
+fn check_metric(metric: &Metric, path: &str, problems: &mut Problems) {
+    check_label(&metric.namespace, &format!("{path}.namespace"), problems);
+    check_label(&metric.metric, &format!("{path}.metric"), problems);
     if let Some(divisor) = &metric.divided_by {
-        check_label(divisor, &format!("{path}.divided-by"), found);
+        check_label(divisor, &format!("{path}.divided-by"), problems);
     }
     let at = format!("{path}.dimensions");
-    found.unless(
+    problems.require(
         metric.dimensions.len() <= DIMENSIONS_MAX,
         &at,
         format!("{} dimensions", metric.dimensions.len()),
         format!("at most {DIMENSIONS_MAX}"),
     );
     for (name, value) in &metric.dimensions {
-        check_label(name, &at, found);
-        found.unless(
+        check_label(name, &at, problems);
+        problems.require(
             is_label(value),
             &at,
             format!("{name:?} has no value, or one that is too long"),
-            "write NAME=VALUE, like LoadBalancer=app/maip/0123456789abcdef",
+            "write NAME=VALUE, like LoadBalancer=app/shop/0123456789abcdef",
         );
     }
 }
 
-fn check_statistics(statistic: &str, period: Duration, datapoints: u32, path: &str, found: &mut Problems) {
+fn check_statistics(statistic: &str, period: Duration, datapoints: u32, path: &str, problems: &mut Problems) {
     let percentile = || {
         let rank = statistic.strip_prefix('p')?;
         let digits = rank.len() <= 8 && rank.bytes().all(|b| b.is_ascii_digit() || b == b'.');
         rank.parse::<f64>().ok().filter(|rank| digits && (0.0..=100.0).contains(rank))
     };
-    found.unless(
+    problems.require(
         matches!(statistic, "Average" | "Sum" | "Maximum" | "Minimum" | "SampleCount") || percentile().is_some(),
         &format!("{path}.statistic"),
         format!("{statistic:?} is not a statistic"),
         "Average, Sum, Maximum, Minimum, SampleCount, or a percentile like p99",
     );
     let seconds = period.as_secs();
-    found.unless(
+    problems.require(
         period.subsec_nanos() == 0
             && (matches!(seconds, 1 | 5 | 10 | 20 | 30)
                 || (seconds > 0 && seconds.is_multiple_of(60) && seconds <= 3600)),
@@ -238,7 +263,7 @@ fn check_statistics(statistic: &str, period: Duration, datapoints: u32, path: &s
         "not a CloudWatch period",
         "1s, 5s, 10s, 20s, 30s, or whole minutes up to 1h",
     );
-    found.unless(
+    problems.require(
         (1..=DATAPOINTS_MAX).contains(&datapoints),
         &format!("{path}.datapoints"),
         "out of range",
@@ -246,11 +271,11 @@ fn check_statistics(statistic: &str, period: Duration, datapoints: u32, path: &s
     );
 }
 
-fn check_threshold(threshold: Threshold, path: &str, found: &mut Problems) {
+fn check_threshold(threshold: Threshold, path: &str, problems: &mut Problems) {
     let Threshold { above, below } = threshold;
-    found.unless(above.is_some() || below.is_some(), path, "no value fails", "add `above: 5`, or `below: 5`");
+    problems.require(above.is_some() || below.is_some(), path, "no value fails", "add `above: 5`, or `below: 5`");
     if let (Some(above), Some(below)) = (above, below) {
-        found.unless(
+        problems.require(
             below <= above,
             &format!("{path}.below"),
             "every value fails",
@@ -261,8 +286,8 @@ fn check_threshold(threshold: Threshold, path: &str, found: &mut Problems) {
 
 /// Accepts only a plain file name. The files that manifests name are in one directory, so that a manifest cannot name
 /// the agent's keys.
-fn check_file(name: Option<&str>, path: &str, found: &mut Problems) {
-    found.unless(
+fn check_file(name: Option<&str>, path: &str, problems: &mut Problems) {
+    problems.require(
         name.is_none_or(is_file_name),
         path,
         format!("{:?} is not a file name", name.unwrap_or_default()),
@@ -270,13 +295,13 @@ fn check_file(name: Option<&str>, path: &str, found: &mut Problems) {
     );
 }
 
-fn is_private(url: &str) -> bool {
+fn is_secure(url: &str) -> bool {
     let host = url.strip_prefix("http://").and_then(|rest| rest.split(['/', ':', '?']).next());
-    host.is_none_or(is_here)
+    host.is_none_or(is_loopback)
 }
 
-fn check_label(text: &str, path: &str, found: &mut Problems) {
-    found.unless(
+fn check_label(text: &str, path: &str, problems: &mut Problems) {
+    problems.require(
         is_label(text),
         path,
         format!("{text:?} is empty, too long or has control characters"),

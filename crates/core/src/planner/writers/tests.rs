@@ -1,13 +1,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
+use crate::fixtures::{EAST, WEST, cluster, region, service, shop};
 use crate::kinds::ResourceSpec;
 use crate::kinds::postgres::{PostgresInstance, Postgresql};
 use crate::manifest::{Manifest, Resource};
 use crate::model::ids::StepId;
 use crate::plan::{Plan, PredictedLoss, Reversibility};
 use crate::planner::validation::check;
-use crate::planner::{Evidence, plan_failover, plan_rejoin};
+use crate::planner::{LossEvidence, plan_failover, plan_rejoin};
 use crate::state::Service;
 
 fn server(host: &str) -> PostgresInstance {
@@ -28,11 +28,11 @@ fn ledger() -> Resource {
 }
 
 fn plan(resources: Vec<Resource>) -> Plan {
-    let manifest = Manifest { resources, ..maip() };
+    let manifest = Manifest { resources, ..shop() };
     assert_eq!(check(&manifest), Vec::new());
-    let before = fleet().services[&service("maip")].clone();
+    let before = cluster().services[&service("shop")].clone();
     let service = Service { manifest, ..before };
-    plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan")
+    plan_failover(&service, &region(WEST), &LossEvidence::default()).expect("a plan")
 }
 
 fn after(plan: &Plan, id: &str) -> BTreeSet<String> {
@@ -45,7 +45,7 @@ fn set(ids: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_server_is_looked_at_fenced_waited_for_granted_and_promoted_in_this_order() {
+fn a_server_is_checked_fenced_caught_up_granted_and_promoted_in_order() {
     let plan = plan(vec![ledger()]);
     assert_eq!(after(&plan, "postgres-check-replica-ledger"), set(&[]));
     assert_eq!(after(&plan, "postgres-fence-ledger"), set(&["postgres-check-replica-ledger", "route53-check-api"]));
@@ -61,8 +61,8 @@ fn a_server_is_looked_at_fenced_waited_for_granted_and_promoted_in_this_order() 
 }
 
 #[test]
-fn a_service_may_have_both_kinds_of_database_and_grants_when_both_are_closed() {
-    let mut resources = maip().resources;
+fn the_grant_waits_until_both_kinds_of_database_are_fenced() {
+    let mut resources = shop().resources;
     resources.push(ledger());
     let plan = plan(resources);
     assert_eq!(after(&plan, "grant"), set(&["postgres-await-caught-up-ledger", "rds-await-caught-up-database"]));
@@ -71,8 +71,8 @@ fn a_service_may_have_both_kinds_of_database_and_grants_when_both_are_closed() {
 
 #[test]
 fn a_region_that_may_write_is_not_rebuilt() {
-    let before = fleet().services[&service("maip")].clone();
-    let service = Service { manifest: Manifest { resources: vec![ledger()], ..maip() }, ..before };
+    let before = cluster().services[&service("shop")].clone();
+    let service = Service { manifest: Manifest { resources: vec![ledger()], ..shop() }, ..before };
     let plan = plan_rejoin(&service, &region(WEST)).expect("a plan");
     assert_eq!(after(&plan, "postgres-rejoin-ledger"), set(&[]));
     assert_eq!((plan.from, plan.to), (region(EAST), region(WEST)));
@@ -91,7 +91,7 @@ fn a_manifest_may_not_send_a_password_where_nobody_was_verified_or_name_paths() 
         if let ResourceSpec::Postgresql(Postgresql { instances }) = &mut resource.kind {
             instances.values_mut().for_each(change);
         }
-        let manifest = Manifest { resources: vec![resource], ..maip() };
+        let manifest = Manifest { resources: vec![resource], ..shop() };
         check(&manifest).into_iter().map(|problem| problem.path).collect::<Vec<String>>()
     };
     let at = |key: &str| format!("resources[0].postgresql.instances.{EAST}.{key}");

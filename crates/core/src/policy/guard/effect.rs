@@ -6,21 +6,21 @@ use std::collections::BTreeSet;
 use crate::manifest::{Manifest, WriterMode};
 use crate::model::ids::RegionId;
 use crate::plan::shift::Shares;
-use crate::plan::{Action, Direction, PlanKind, Program, Role, Step};
-use crate::policy::migration::{self, BUILD, CLEAN_UP};
-use crate::policy::progress::fence::{before_grant, leaves_old_region, was_given_up};
+use crate::plan::{Action, Direction, PlanKind, Program, Step, StepRole};
+use crate::policy::migration::{self, BUILD, CLEANUP};
+use crate::policy::progress::fence::{before_grant, isolates_source, was_fence_skipped};
 use crate::state::Service;
-use crate::state::run::{Run, WorkState};
+use crate::state::run::{ExecutionState, Run};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum StepEffect {
     /// Changes a region that the plan assumes to be a standby. A rebuilt database keeps a copy of its data.
     Modifies(RegionId),
     /// Copies another region's data over this region's.
     Overwrites(RegionId),
     /// Deletes the region's resources, with their data.
     Removes(RegionId),
-    OpensForWrites(RegionId),
+    EnablesWrites(RegionId),
     /// Fences the writer and opens this region in one call, before the grant.
     TransfersWriter(RegionId),
     /// Sends clients to the region that has the writer, or is about to get it. They have no other region to use, and its
@@ -38,12 +38,12 @@ pub enum Effect {
     },
 }
 
-impl Effect {
+impl StepEffect {
     /// The region in which data can be destroyed.
-    pub const fn destroys(&self) -> Option<&RegionId> {
+    pub const fn endangered_region(&self) -> Option<&RegionId> {
         match self {
             Self::Modifies(region) | Self::Overwrites(region) | Self::Removes(region) => Some(region),
-            Self::OpensForWrites(_)
+            Self::EnablesWrites(_)
             | Self::TransfersWriter(_)
             | Self::MovesClients(_)
             | Self::SendsClients(_)
@@ -53,33 +53,33 @@ impl Effect {
     }
 }
 
-pub fn effects(service: &Service, run: &Run, step: &Step, direction: Direction) -> Vec<Effect> {
+pub fn effects(service: &Service, run: &Run, step: &Step, direction: Direction) -> Vec<StepEffect> {
     let Some(action) = step.action_in(direction) else { return Vec::new() };
     let plan = &run.plan;
     match action.role() {
-        Role::Promote | Role::Admit => vec![Effect::OpensForWrites(destination(run, direction).clone())],
-        Role::Fence if plan.kind.moves() && action.properties().managed_handover => {
-            vec![Effect::TransfersWriter(plan.to.clone())]
+        StepRole::Promote | StepRole::Unfence => vec![StepEffect::EnablesWrites(destination(run, direction).clone())],
+        StepRole::Fence if plan.kind.moves() && action.properties().managed_switchover => {
+            vec![StepEffect::TransfersWriter(plan.to.clone())]
         }
-        Role::Rebuild if matches!(plan.kind, PlanKind::Protect | PlanKind::Rejoin) && step.region == plan.to => {
-            vec![Effect::Modifies(plan.to.clone())]
+        StepRole::Rebuild if matches!(plan.kind, PlanKind::Reprotect | PlanKind::Rejoin) && step.region == plan.to => {
+            vec![StepEffect::Modifies(plan.to.clone())]
         }
-        Role::Traffic => traffic(service, run, direction),
-        Role::Custom => command(&service.manifest, run, step, action, direction),
-        Role::Rebuild
-        | Role::LookAtTarget
-        | Role::Look
-        | Role::Fence
-        | Role::StopRequests
-        | Role::CatchUp
-        | Role::AwaitLag
-        | Role::Grant
-        | Role::Capacity
-        | Role::Verify
-        | Role::Clients
-        | Role::Notify
-        | Role::CustomCheck
-        | Role::Pause => Vec::new(),
+        StepRole::Traffic => traffic(service, run, direction),
+        StepRole::Custom => command(&service.manifest, run, step, action, direction),
+        StepRole::Rebuild
+        | StepRole::TargetPreflight
+        | StepRole::Preflight
+        | StepRole::Fence
+        | StepRole::StopRequests
+        | StepRole::CatchUp
+        | StepRole::AwaitLag
+        | StepRole::Grant
+        | StepRole::Capacity
+        | StepRole::Verify
+        | StepRole::Drain
+        | StepRole::Notify
+        | StepRole::CustomCheck
+        | StepRole::Pause => Vec::new(),
     }
 }
 
@@ -90,15 +90,15 @@ const fn destination(run: &Run, direction: Direction) -> &RegionId {
     }
 }
 
-fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<Effect> {
-    let (plan, before) = (&run.plan, service.shares_now());
-    let sends = |regions: Vec<&RegionId>| regions.into_iter().cloned().map(Effect::SendsClients).collect();
+fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<StepEffect> {
+    let (plan, before) = (&run.plan, service.current_shares());
+    let sends = |regions: Vec<&RegionId>| regions.into_iter().cloned().map(StepEffect::SendsClients).collect();
     match (plan.kind, direction) {
         (PlanKind::Shift, Direction::Forward) => shift(&service.manifest, &before, &plan.shares),
         (PlanKind::Shift, Direction::Undo) => shift(&service.manifest, &plan.shares, &before),
-        (PlanKind::TrafficRepair, _) => sends(gaining(&service.manifest, &Shares::default(), &before)),
-        (PlanKind::Failover | PlanKind::Switchover, Direction::Undo) if !has_closed_old_region(run) => {
-            sends(gaining(&service.manifest, &Shares::whole(plan.to.as_str()), &before))
+        (PlanKind::TrafficRepair, _) => sends(gaining_regions(&service.manifest, &Shares::default(), &before)),
+        (PlanKind::Failover | PlanKind::Switchover, Direction::Undo) if !has_fenced_source(run) => {
+            sends(gaining_regions(&service.manifest, &Shares::all_to(plan.to.as_str()), &before))
         }
         (PlanKind::Failover | PlanKind::Switchover, _) => {
             let (to, from) = match direction {
@@ -106,81 +106,82 @@ fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<Effect> {
                 Direction::Undo => (plan.from.clone(), plan.to.clone()),
             };
             let has_choice = match direction {
-                Direction::Forward => !has_closed_old_region(run),
-                Direction::Undo => was_given_up(run),
+                Direction::Forward => !has_fenced_source(run),
+                Direction::Undo => was_fence_skipped(run),
             };
             // Without a single writer, any region may have the clients.
             let may_serve = |region: &&RegionId| **region == from || service.manifest.writer == WriterMode::Multi;
             let others = service.manifest.regions.keys().filter(may_serve).filter(|_| has_choice);
-            let diverts = others.map(|from| Effect::DivertsClients { from: from.clone(), to: to.clone() });
-            diverts.chain([Effect::MovesClients(to.clone())]).collect()
+            let diverts = others.map(|from| StepEffect::DivertsClients { from: from.clone(), to: to.clone() });
+            diverts.chain([StepEffect::MovesClients(to.clone())]).collect()
         }
         // A setup keeps the answers of its names, and the other plans have no step on names.
-        (PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Protect | PlanKind::Fence | PlanKind::Procedure, _) => {
-            Vec::new()
-        }
+        (
+            PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Reprotect | PlanKind::Fence | PlanKind::Procedure,
+            _,
+        ) => Vec::new(),
     }
 }
 
 /// Regions with variants are exempt: a failing variant fails the checks of its region, and the way back to the other must
 /// stay open.
-fn shift(manifest: &Manifest, before: &Shares, after: &Shares) -> Vec<Effect> {
+fn shift(manifest: &Manifest, before: &Shares, after: &Shares) -> Vec<StepEffect> {
     let has_variants = |region: &RegionId| {
         manifest.traffic.iter().flat_map(|name| name.variants.values()).any(|variant| variant.region == *region)
     };
     let published = manifest.regions.keys().filter(|to| after.weight_in(manifest, to) > 0 && !has_variants(to));
-    let keeps = published.cloned().map(Effect::KeepsClients);
-    gaining(manifest, before, after).into_iter().cloned().map(Effect::SendsClients).chain(keeps).collect()
+    let keeps = published.cloned().map(StepEffect::KeepsClients);
+    gaining_regions(manifest, before, after).into_iter().cloned().map(StepEffect::SendsClients).chain(keeps).collect()
 }
 
 /// The regions whose share grows. A shift between two variants in one region leaves that region's share as it is.
-fn gaining<'m>(manifest: &'m Manifest, before: &Shares, after: &Shares) -> Vec<&'m RegionId> {
+fn gaining_regions<'m>(manifest: &'m Manifest, before: &Shares, after: &Shares) -> Vec<&'m RegionId> {
     let gains = |region: &&RegionId| {
-        let (was, is) = (before.weight_in(manifest, region), after.weight_in(manifest, region));
-        u64::from(is) * u64::from(before.total().max(1)) > u64::from(was) * u64::from(after.total())
+        let (old_weight, new_weight) = (before.weight_in(manifest, region), after.weight_in(manifest, region));
+        u64::from(new_weight) * u64::from(before.total().max(1)) > u64::from(old_weight) * u64::from(after.total())
     };
     manifest.regions.keys().filter(gains).collect()
 }
 
 /// Whether the old region may fail its checks because this run has closed it.
-fn has_closed_old_region(run: &Run) -> bool {
+fn has_fenced_source(run: &Run) -> bool {
     // A region still serves its clients after its event sources or its cache have moved.
     let stops_clients =
-        |step: &Step| step.action.role() != Role::StopRequests || step.action.properties().stops_all_requests;
-    let closing =
-        |step: &&Step| (leaves_old_region(&run.plan, step) && stops_clients(step)) || step.action == Action::Grant;
-    let mut works = run.plan.steps.iter().filter(closing).filter_map(|step| run.steps.get(&step.id));
-    works.any(|work| work.undo.is_some() || work.forward.state == WorkState::Done)
+        |step: &Step| step.action.role() != StepRole::StopRequests || step.action.properties().stops_all_requests;
+    let is_fencing =
+        |step: &&Step| (isolates_source(&run.plan, step) && stops_clients(step)) || step.action == Action::Grant;
+    let mut works = run.plan.steps.iter().filter(is_fencing).filter_map(|step| run.steps.get(&step.id));
+    works.any(|work| work.undo.is_some() || work.forward.state == ExecutionState::Done)
 }
 
 /// The mesh cannot see what a command does. So it assumes the worst for each standby that the command runs in or names.
-fn command(manifest: &Manifest, run: &Run, step: &Step, action: &Action, direction: Direction) -> Vec<Effect> {
+fn command(manifest: &Manifest, run: &Run, step: &Step, action: &Action, direction: Direction) -> Vec<StepEffect> {
     let (plan, Action::RunProgram { program }) = (&run.plan, action) else { return Vec::new() };
     if plan.kind == PlanKind::Switchover {
         let copies = direction == Direction::Forward && step.region == plan.to && before_grant(plan).contains(&step.id);
-        return copies.then(|| Effect::Overwrites(plan.to.clone())).into_iter().collect();
+        return copies.then(|| StepEffect::Overwrites(plan.to.clone())).into_iter().collect();
     }
     if plan.kind != PlanKind::Procedure {
         return Vec::new();
     }
-    let mut standbys = named(manifest, step, program);
+    let mut standbys = referenced_regions(manifest, step, program);
     standbys.remove(&plan.from);
     if plan.is_migration() {
-        let (phase, _) = migration::names(&step.id);
+        let (phase, _) = migration::split_step_id(&step.id);
         let touches_target = phase == BUILD || standbys.contains(&plan.to);
         match direction {
-            _ if migration::is_copy(&step.id) => return vec![Effect::Overwrites(step.region.clone())],
-            _ if phase == CLEAN_UP => return vec![Effect::Removes(plan.from.clone())],
-            Direction::Undo if touches_target => return vec![Effect::Removes(plan.to.clone())],
+            _ if migration::is_copy(&step.id) => return vec![StepEffect::Overwrites(step.region.clone())],
+            _ if phase == CLEANUP => return vec![StepEffect::Removes(plan.from.clone())],
+            Direction::Undo if touches_target => return vec![StepEffect::Removes(plan.to.clone())],
             Direction::Forward if touches_target => standbys.extend([&plan.to]),
             Direction::Forward | Direction::Undo => {}
         }
     }
-    standbys.into_iter().cloned().map(Effect::Modifies).collect()
+    standbys.into_iter().cloned().map(StepEffect::Modifies).collect()
 }
 
-fn named<'m>(manifest: &'m Manifest, step: &Step, program: &Program) -> BTreeSet<&'m RegionId> {
-    let is_named =
+fn referenced_regions<'m>(manifest: &'m Manifest, step: &Step, program: &Program) -> BTreeSet<&'m RegionId> {
+    let is_referenced =
         |region: &&RegionId| **region == step.region || program.run.iter().any(|word| word.contains(region.as_str()));
-    manifest.regions.keys().filter(is_named).collect()
+    manifest.regions.keys().filter(is_referenced).collect()
 }

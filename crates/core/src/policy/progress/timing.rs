@@ -4,26 +4,26 @@ use std::time::Duration;
 
 use crate::health;
 use crate::manifest::Manifest;
-use crate::manifest::drills::STAY_DEFAULT;
+use crate::manifest::drills::DURATION_DEFAULT;
 use crate::manifest::steps::Soak;
 use crate::model::ids::{RegionId, StepId};
 use crate::model::time::Timestamp;
-use crate::plan::workflow::{LATE_MAX, MOVE, Workflow};
+use crate::plan::workflow::{MOVE, START_DELAY_MAX, Workflow};
 use crate::plan::{Action, Step, clients};
 use crate::state::run::Run;
 
 /// The time and the gates of a step that waits. A workflow takes them from the current manifest, so that people can
 /// correct a gate in the middle of a long rollout.
 pub(crate) fn soak(manifest: &Manifest, run: &Run, step: &Step) -> Option<Soak> {
-    let Action::Wait { lasting, gates } = &step.action else { return None };
+    let Action::Wait { duration, gates } = &step.action else { return None };
     match &run.plan.workflow {
         Some(Workflow::Rollout { name }) => {
             let spec = manifest.rollout(name)?;
-            Some(Soak { lasting: spec.steps.get(stage(run, step))?.soak, gates: spec.gates.clone() })
+            Some(Soak { duration: spec.steps.get(stage(run, step))?.soak, gates: spec.gates.clone() })
         }
-        Some(Workflow::Drill { .. }) => Some(stay(manifest, &step.region)),
+        Some(Workflow::Drill { .. }) => Some(drill_soak(manifest, &step.region)),
         Some(Workflow::ScheduledSwitchover { .. } | Workflow::Failback { .. }) | None => {
-            Some(Soak { lasting: *lasting, gates: gates.clone() })
+            Some(Soak { duration: *duration, gates: gates.clone() })
         }
     }
 }
@@ -40,15 +40,15 @@ pub(crate) fn stage(run: &Run, step: &Step) -> usize {
 }
 
 /// The checks that must pass while a drill stays in `region`.
-pub(crate) fn stay(manifest: &Manifest, region: &RegionId) -> Soak {
-    let gates = health::decisive(manifest, region).into_iter().map(|check| check.name.clone()).collect();
-    Soak { lasting: stay_time(manifest), gates }
+pub(crate) fn drill_soak(manifest: &Manifest, region: &RegionId) -> Soak {
+    let gates = health::decisive_checks(manifest, region).into_iter().map(|check| check.name.clone()).collect();
+    Soak { duration: drill_soak_time(manifest), gates }
 }
 
 /// For how long the checks must pass in the other region: resolvers keep the old answer for the TTL.
-pub fn stay_time(manifest: &Manifest) -> Duration {
-    let stay = manifest.drills.as_ref().and_then(|policy| policy.stay);
-    clients::ttl(manifest).saturating_add(stay.unwrap_or(STAY_DEFAULT))
+pub fn drill_soak_time(manifest: &Manifest) -> Duration {
+    let duration = manifest.drills.as_ref().and_then(|policy| policy.duration);
+    clients::ttl(manifest).saturating_add(duration.unwrap_or(DURATION_DEFAULT))
 }
 
 /// The earliest and the latest start of a scheduled step.
@@ -60,7 +60,7 @@ pub(crate) fn window(run: &Run, step: &StepId) -> Option<(Timestamp, Timestamp)>
 pub(crate) fn move_window(run: &Run) -> Option<(Timestamp, Timestamp)> {
     let at = run.plan.workflow.as_ref()?.scheduled_at()?;
     let retried_at = run.steps.values().filter_map(|step| step.forward.retried_at).max().unwrap_or_default();
-    Some((at, at.max(retried_at).plus(LATE_MAX)))
+    Some((at, at.max(retried_at).plus(START_DELAY_MAX)))
 }
 
 pub(crate) fn is_early(run: &Run, step: &StepId, now: Timestamp) -> bool {

@@ -1,8 +1,8 @@
-//! How far the correction of a drift has come. The name of the phase is the subject of its episode.
+//! How far the correction of a drift has come. The name of the phase is the subject of its alert.
 
 use serde::{Deserialize, Serialize};
 
-use super::Episode;
+use super::Alert;
 
 /// The most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -27,8 +27,8 @@ impl DriftPhase {
     }
 }
 
-impl Episode {
-    pub fn is_in(&self, phase: DriftPhase) -> bool {
-        self.is_about(phase.name())
+impl Alert {
+    pub fn is_in_phase(&self, phase: DriftPhase) -> bool {
+        self.has_subject(phase.name())
     }
 }

@@ -6,31 +6,31 @@
 //! repeat; so does one that finds a claim which nobody confirmed.
 //!
 //! The quorum and the table can also fail one after the other, so that neither knows what was sent via the other. The
-//! event's age shows whether that is possible, and the notice is then marked as a possible repeat. In each channel, at
-//! most one notice of an event is unmarked.
+//! event's age shows whether that is possible, and the notification is then marked as a possible repeat. In each channel, at
+//! most one notification of an event is unmarked.
 
 use std::time::Duration;
 
-use crate::state::aws_event::SentBy;
+use crate::state::aws_event::DirectDelivery;
 
 /// After this time without the mesh's answer people are notified without it. An election takes a few seconds.
-pub const ALONE_AFTER: Duration = Duration::from_secs(45);
+pub const DIRECT_DELIVERY_AFTER: Duration = Duration::from_secs(45);
 /// Longer than an agent takes to notify people without the mesh.
 pub const ABANDONED_AFTER: Duration = Duration::from_secs(110);
 /// How often an agent tries to enter the events that the mesh has and the table lacks. Until they are in the table, a loss of the
 /// quorum makes other agents send them again.
-pub const FILL_EVERY: Duration = Duration::from_secs(5);
-/// No agent has sent a younger event without the mesh. The rest of [`ALONE_AFTER`] allows for a clock that is behind.
-const YOUNG: Duration = Duration::from_secs(20);
+pub const BACKFILL_INTERVAL: Duration = Duration::from_secs(5);
+/// No agent has sent a younger event without the mesh. The rest of [`DIRECT_DELIVERY_AFTER`] allows for a clock that is behind.
+const LOOKUP_AGE_MIN: Duration = Duration::from_secs(20);
 /// A leader may take events for this long after an agent last heard one: the agent needs some seconds to find a new leader.
-const LEADER_UNHEARD: Duration = Duration::from_secs(10);
+const LEADER_DISCOVERY_TIME: Duration = Duration::from_secs(10);
 
 /// The processing state of one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Intake {
     has_table: bool,
     /// Who notified people without the mesh, as far as this agent knows.
-    sent_by: Option<SentBy>,
+    sent_by: Option<DirectDelivery>,
     /// The agent that claimed the event was lost before it confirmed anything.
     is_abandoned: bool,
     /// The mesh has committed the event, as far as this agent knows.
@@ -43,7 +43,7 @@ pub struct Intake {
 
 /// The agent's clock readings at the time of a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ages {
+pub struct IntakeAges {
     /// Since AWS published the event. [`Duration::MAX`] if that is not known.
     pub event: Duration,
     /// Since a leader last answered this agent. Zero if none ever has.
@@ -52,9 +52,9 @@ pub struct Ages {
 
 /// What the agent remembers of the event from an earlier message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Memory {
+pub struct IntakeHistory {
     /// It has notified people without the mesh.
-    pub sent_by: Option<SentBy>,
+    pub sent_by: Option<DirectDelivery>,
     /// Another agent had claimed the event long enough ago to have confirmed it since.
     pub claimed: bool,
     /// The mesh has committed the event, and the table did not answer then.
@@ -63,42 +63,42 @@ pub struct Memory {
 
 /// What the table records about who notified people without the mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Known {
-    Nobody,
+pub enum ClaimState {
+    Unclaimed,
     /// An agent is about to notify people, or was lost while it did.
     Claimed,
     /// The claim is older than [`ABANDONED_AFTER`].
     Abandoned,
-    Sent(SentBy),
+    Sent(DirectDelivery),
 }
 
-/// What the agent does next. Its result is a [`Heard`].
+/// What the agent does next. Its result is a [`IntakeResult`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum IntakeAction {
     /// Ask the table who notified people without the mesh.
-    LookUp,
+    Lookup,
     /// Report the event to the mesh, and wait for its answer. `repeated`: people may know of it.
-    Report { sent_by: Option<SentBy>, repeated: bool },
+    Report { sent_by: Option<DirectDelivery>, repeated: bool },
     /// Enter the event into the table, for other programs.
-    Enter,
+    Insert,
     /// Enter it as the agent that is about to notify people.
     Claim,
     /// Notify people.
     Notify { repeated: bool },
     /// Enter it as notified by this agent.
-    Confirm { sent_by: SentBy },
+    Confirm { sent_by: DirectDelivery },
     /// Remove this agent's claim.
-    TakeBack,
+    ReleaseClaim,
     /// The message is fully processed.
     Delete,
     /// The message will be redelivered. `claimed`: remember that another agent had claimed the event.
-    Leave { claimed: bool },
+    Requeue { claimed: bool },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum IntakeResult {
     /// None: the table did not answer.
-    Known(Option<Known>),
+    Lookup(Option<ClaimState>),
     /// The mesh has committed the event.
     Committed,
     /// The agent has found a leader, and another one may have notified people since the table was asked.
@@ -106,84 +106,87 @@ pub enum Heard {
     /// A newer message of the same event has replaced this one, or the mesh has no room for it yet.
     Replaced,
     /// The mesh did not answer in time. After a restart without a quorum an agent knows no channels.
-    Silence { knows_channels: bool },
+    Timeout { has_channels: bool },
     /// Whether the table has the event.
-    Entered(bool),
+    Inserted(bool),
     /// Whether this agent was the first. None: the table did not answer.
     Claimed(Option<bool>),
-    /// `None` if the notice certainly reached nobody.
-    Notified(Option<SentBy>),
+    /// `None` if the notification certainly reached nobody.
+    Notified(Option<DirectDelivery>),
     /// The claim was confirmed or removed, or the table did not answer.
     Settled,
 }
 
 impl Intake {
-    pub fn begin(has_table: bool, memory: Memory, ages: Ages) -> (Self, Act) {
-        let Memory { sent_by, claimed, is_committed } = memory;
+    pub fn begin(has_table: bool, history: IntakeHistory, ages: IntakeAges) -> (Self, IntakeAction) {
+        let IntakeHistory { sent_by, claimed, is_committed } = history;
         let intake =
             Self { has_table, sent_by, is_abandoned: claimed, is_committed, has_claimed: false, has_waited: false };
-        let act = intake.look(ages);
-        (intake, act)
+        let action = intake.lookup_or_report(ages);
+        (intake, action)
     }
 
-    pub fn next(&mut self, heard: Heard, ages: Ages) -> Act {
-        match heard {
-            Heard::Known(None) => self.report(true),
-            Heard::Known(Some(Known::Claimed)) if !self.is_abandoned => Act::Leave { claimed: true },
-            Heard::Known(Some(known)) => {
-                self.is_abandoned = matches!(known, Known::Claimed | Known::Abandoned);
-                self.sent_by = if let Known::Sent(agent) = known { Some(agent) } else { None };
+    pub fn next(&mut self, result: IntakeResult, ages: IntakeAges) -> IntakeAction {
+        match result {
+            IntakeResult::Lookup(None) => self.report(true),
+            IntakeResult::Lookup(Some(ClaimState::Claimed)) if !self.is_abandoned => {
+                IntakeAction::Requeue { claimed: true }
+            }
+            IntakeResult::Lookup(Some(claim)) => {
+                self.is_abandoned = matches!(claim, ClaimState::Claimed | ClaimState::Abandoned);
+                self.sent_by = if let ClaimState::Sent(agent) = claim { Some(agent) } else { None };
                 self.report(self.is_abandoned || self.has_waited)
             }
-            Heard::Outdated => {
+            IntakeResult::Outdated => {
                 self.has_waited = true;
-                self.look(ages)
+                self.lookup_or_report(ages)
             }
-            Heard::Committed if self.has_table => Act::Enter,
-            Heard::Committed | Heard::Entered(true) => Act::Delete,
+            IntakeResult::Committed if self.has_table => IntakeAction::Insert,
+            IntakeResult::Committed | IntakeResult::Inserted(true) => IntakeAction::Delete,
             // The mesh has notified people, or will.
-            Heard::Silence { .. } if self.is_committed => Act::Enter,
-            Heard::Silence { knows_channels } => self.alone(knows_channels),
-            Heard::Claimed(Some(true)) => {
+            IntakeResult::Timeout { .. } if self.is_committed => IntakeAction::Insert,
+            IntakeResult::Timeout { has_channels } => self.deliver_directly(has_channels),
+            IntakeResult::Claimed(Some(true)) => {
                 self.has_claimed = true;
-                Act::Notify { repeated: ages.mesh_may_have_it() }
+                IntakeAction::Notify { repeated: ages.may_be_committed() }
             }
-            Heard::Claimed(Some(false)) => Act::Leave { claimed: true },
-            Heard::Claimed(None) => Act::Notify { repeated: true },
-            Heard::Notified(Some(sent_by)) if self.has_table => Act::Confirm { sent_by },
+            IntakeResult::Claimed(Some(false)) => IntakeAction::Requeue { claimed: true },
+            IntakeResult::Claimed(None) => IntakeAction::Notify { repeated: true },
+            IntakeResult::Notified(Some(sent_by)) if self.has_table => IntakeAction::Confirm { sent_by },
             // Another agent has to notify people.
-            Heard::Notified(None) if self.has_claimed => Act::TakeBack,
-            Heard::Notified(_) | Heard::Entered(false) | Heard::Replaced | Heard::Settled => {
-                Act::Leave { claimed: false }
-            }
+            IntakeResult::Notified(None) if self.has_claimed => IntakeAction::ReleaseClaim,
+            IntakeResult::Notified(_)
+            | IntakeResult::Inserted(false)
+            | IntakeResult::Replaced
+            | IntakeResult::Settled => IntakeAction::Requeue { claimed: false },
         }
     }
 
-    fn look(&self, ages: Ages) -> Act {
-        let may_be_sent = self.has_table && self.sent_by.is_none() && ages.event >= YOUNG;
-        if may_be_sent { Act::LookUp } else { self.report(false) }
+    fn lookup_or_report(&self, ages: IntakeAges) -> IntakeAction {
+        let may_be_sent = self.has_table && self.sent_by.is_none() && ages.event >= LOOKUP_AGE_MIN;
+        if may_be_sent { IntakeAction::Lookup } else { self.report(false) }
     }
 
-    fn report(&self, repeated: bool) -> Act {
-        Act::Report { sent_by: self.sent_by.clone(), repeated: repeated || self.sent_by.is_some() }
+    fn report(&self, repeated: bool) -> IntakeAction {
+        IntakeAction::Report { sent_by: self.sent_by.clone(), repeated: repeated || self.sent_by.is_some() }
     }
 
-    fn alone(&self, knows_channels: bool) -> Act {
+    fn deliver_directly(&self, has_channels: bool) -> IntakeAction {
         match &self.sent_by {
             // The event is reported to the mesh when the message is redelivered. Until then the queue's other agents
             // read the table, which may not have answered when people were notified.
-            Some(agent) if self.has_table => Act::Confirm { sent_by: agent.clone() },
-            None if knows_channels && self.has_table && !self.is_abandoned => Act::Claim,
-            None if knows_channels => Act::Notify { repeated: true },
+            Some(agent) if self.has_table => IntakeAction::Confirm { sent_by: agent.clone() },
+            None if has_channels && self.has_table && !self.is_abandoned => IntakeAction::Claim,
+            None if has_channels => IntakeAction::Notify { repeated: true },
             // The message may be redelivered to an agent that knows the channels.
-            Some(_) | None => Act::Leave { claimed: false },
+            Some(_) | None => IntakeAction::Requeue { claimed: false },
         }
     }
 }
 
-impl Ages {
+impl IntakeAges {
     /// The event existed while there was a quorum. The mesh may have sent it, though the table has no entry.
-    fn mesh_may_have_it(self) -> bool {
-        self.leader_silence < self.event.saturating_add(LEADER_UNHEARD)
+    fn may_be_committed(self) -> bool {
+        self.leader_silence < self.event.saturating_add(LEADER_DISCOVERY_TIME)
     }
 }

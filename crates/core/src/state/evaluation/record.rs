@@ -1,4 +1,4 @@
-//! A judgement as it is stored with the run that it started.
+//! An evaluation as it is stored with the run that it started.
 
 use std::collections::BTreeMap;
 
@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{RegionId, ServiceId};
 use crate::model::time::Timestamp;
-use crate::state::evaluation::{Conclusion, Judgement, RuleResult, RuleState};
-use crate::state::health::RegionVerdict;
+use crate::state::evaluation::{Conclusion, FailoverEvaluation, RuleResult, RuleState};
+use crate::state::health::RegionHealth;
 
 /// Views kept of each region: a bound on the log entry. Those that count come first.
-pub const VIEWS_KEPT: usize = 32;
+pub const OBSERVER_REPORTS_KEPT: usize = 32;
 /// The longest text that is stored in any field.
-pub const TEXT_KEPT: usize = 512;
+pub const TEXT_LEN_MAX: usize = 512;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JudgementRecord {
+pub struct EvaluationRecord {
     pub service: ServiceId,
     pub at: Timestamp,
-    pub regions: BTreeMap<RegionId, RegionVerdict>,
+    pub regions: BTreeMap<RegionId, RegionHealth>,
     pub rules: Vec<RuleRecord>,
     pub conclusion: Conclusion,
-    pub next_look: Option<Timestamp>,
+    pub next_evaluation_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,53 +33,53 @@ pub struct RuleRecord {
 
 impl From<&RuleResult> for RuleRecord {
     fn from(result: &RuleResult) -> Self {
-        Self { rule: result.rule.to_owned(), state: result.state, text: clip(&result.text) }
+        Self { rule: result.rule.to_owned(), state: result.state, text: truncate_text(&result.text) }
     }
 }
 
-impl From<&Judgement> for JudgementRecord {
-    fn from(judgement: &Judgement) -> Self {
-        let kept = |(region, verdict): (&RegionId, &RegionVerdict)| (region.clone(), shortened(verdict));
+impl From<&FailoverEvaluation> for EvaluationRecord {
+    fn from(evaluation: &FailoverEvaluation) -> Self {
+        let truncated = |(region, health): (&RegionId, &RegionHealth)| (region.clone(), truncate_health(health));
         Self {
-            service: judgement.service.clone(),
-            at: judgement.at,
-            regions: judgement.regions.iter().map(kept).collect(),
-            rules: judgement.rules.iter().map(Into::into).collect(),
-            conclusion: judgement.conclusion.clone(),
-            next_look: judgement.next_look,
+            service: evaluation.service.clone(),
+            at: evaluation.at,
+            regions: evaluation.regions.iter().map(truncated).collect(),
+            rules: evaluation.rules.iter().map(Into::into).collect(),
+            conclusion: evaluation.conclusion.clone(),
+            next_evaluation_at: evaluation.next_evaluation_at,
         }
     }
 }
 
-fn shortened(verdict: &RegionVerdict) -> RegionVerdict {
-    let mut kept = verdict.clone();
-    kept.views.sort_by_key(|view| !view.counts);
-    kept.views.truncate(VIEWS_KEPT);
-    kept.missing.truncate(VIEWS_KEPT);
-    kept
+fn truncate_health(health: &RegionHealth) -> RegionHealth {
+    let mut truncated = health.clone();
+    truncated.reports.sort_by_key(|report| !report.has_vote);
+    truncated.reports.truncate(OBSERVER_REPORTS_KEPT);
+    truncated.missing.truncate(OBSERVER_REPORTS_KEPT);
+    truncated
 }
 
-/// Shortens the text to [`TEXT_KEPT`] bytes. A command in backticks is kept whole or left out.
-pub(crate) fn clip(text: &str) -> String {
-    if text.len() <= TEXT_KEPT {
+/// Shortens the text to [`TEXT_LEN_MAX`] bytes. A command in backticks is kept whole or left out.
+pub(crate) fn truncate_text(text: &str) -> String {
+    if text.len() <= TEXT_LEN_MAX {
         return text.to_owned();
     }
-    let kept = (0..=TEXT_KEPT - '…'.len_utf8()).rev().find_map(|end| text.get(..end)).unwrap_or_default();
-    let is_in_command = kept.matches('`').count() % 2 == 1;
-    let kept = kept.rsplit_once('`').filter(|_| is_in_command).map_or(kept, |(before, _)| before);
-    format!("{kept}…")
+    let truncated = (0..=TEXT_LEN_MAX - '…'.len_utf8()).rev().find_map(|end| text.get(..end)).unwrap_or_default();
+    let is_in_command = truncated.matches('`').count() % 2 == 1;
+    let truncated = truncated.rsplit_once('`').filter(|_| is_in_command).map_or(truncated, |(before, _)| before);
+    format!("{truncated}…")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{TEXT_KEPT, clip};
+    use super::{TEXT_LEN_MAX, truncate_text};
 
     #[test]
     fn a_clipped_text_has_its_whole_command_or_none_of_it() {
-        let command = "`meshctl unfreeze maip`";
-        for before in 0..TEXT_KEPT {
-            let clipped = clip(&format!("{}{command}{}", "é".repeat(before), "x".repeat(TEXT_KEPT)));
-            assert!(clipped.len() <= TEXT_KEPT && clipped.ends_with('…'), "{clipped}");
+        let command = "`meshctl unfreeze shop`";
+        for before in 0..TEXT_LEN_MAX {
+            let clipped = truncate_text(&format!("{}{command}{}", "é".repeat(before), "x".repeat(TEXT_LEN_MAX)));
+            assert!(clipped.len() <= TEXT_LEN_MAX && clipped.ends_with('…'), "{clipped}");
             assert_eq!(clipped.contains('`'), clipped.contains(command), "{clipped}");
             assert!(before > 200 || clipped.contains(command), "{clipped}");
         }

@@ -1,112 +1,120 @@
 //! An approval works once.
 
-use super::{accepted, approval, approve, enroll, refused, run};
+use super::{approval, approve, assert_accepted, assert_refused, enroll, run};
 use crate::auth;
-use crate::fixtures::{WEST, at, fleet, region, service, start};
+use crate::fixtures::{WEST, at, cluster, region, service, start};
 use crate::model::ids::{Generation, KeyId};
 use crate::state::run::Approval;
 use crate::state::spent::SPENT_MAX;
-use crate::state::{Command, Fleet, RefusalCode};
+use crate::state::{ClusterState, Command, RefusalCode};
 
 const UNTIL: u64 = 500;
 
-fn with_keys() -> Fleet {
-    let mut fleet = fleet();
-    enroll(&mut fleet);
-    fleet
+fn with_keys() -> ClusterState {
+    let mut cluster = cluster();
+    enroll(&mut cluster);
+    cluster
 }
 
-fn both(subject: &str, until: u64) -> Vec<Approval> {
+fn two_approvals(subject: &str, until: u64) -> Vec<Approval> {
     vec![approval("k1", subject, until), approval("k2", subject, until)]
 }
 
 /// The key `k3` of [`enroll`].
 fn enrolment(until: u64) -> Command {
     let (key, owner) = (KeyId::new("k3").expect("a name"), "ann".to_owned());
-    let approvals = both(&auth::enroll_subject(&key, &owner, &"02".repeat(32)), until);
+    let approvals = two_approvals(&auth::enroll_subject(&key, &owner, &"02".repeat(32)), until);
     Command::EnrollKey { key, owner, public_key: vec![2; 32], approvals, by: "admin".to_owned() }
 }
 
 fn revocation(until: u64) -> Command {
     let key = KeyId::new("k3").expect("a name");
-    Command::RevokeKey { approvals: both(&auth::revoke_subject(&key), until), key, by: "admin".to_owned() }
+    Command::RevokeKey { approvals: two_approvals(&auth::revoke_subject(&key), until), key, by: "admin".to_owned() }
 }
 
 fn membership(text: &str) -> Command {
-    let approvals = both(&auth::membership_subject(text), UNTIL);
-    Command::NoteMembership { text: text.to_owned(), approvals, by: "admin".to_owned() }
+    let approvals = two_approvals(&auth::membership_subject(text), UNTIL);
+    Command::RecordMembership { text: text.to_owned(), approvals, by: "admin".to_owned() }
 }
 
 #[test]
 fn a_key_is_enrolled_or_revoked_again_only_with_new_signatures() {
-    let mut fleet = with_keys();
-    accepted(&mut fleet, at(1), &revocation(UNTIL));
-    assert_eq!(refused(&mut fleet, at(2), &enrolment(9_999)), RefusalCode::NeedsApproval, "these enrolled it at first");
-    accepted(&mut fleet, at(3), &enrolment(UNTIL));
-    assert_eq!(refused(&mut fleet, at(4), &revocation(UNTIL)), RefusalCode::NeedsApproval);
-    accepted(&mut fleet, at(5), &revocation(UNTIL + 1));
+    let mut cluster = with_keys();
+    assert_accepted(&mut cluster, at(1), &revocation(UNTIL));
+    assert_eq!(
+        assert_refused(&mut cluster, at(2), &enrolment(9_999)),
+        RefusalCode::NeedsApproval,
+        "these enrolled it at first"
+    );
+    assert_accepted(&mut cluster, at(3), &enrolment(UNTIL));
+    assert_eq!(assert_refused(&mut cluster, at(4), &revocation(UNTIL)), RefusalCode::NeedsApproval);
+    assert_accepted(&mut cluster, at(5), &revocation(UNTIL + 1));
 }
 
 #[test]
 fn a_change_of_membership_can_be_requested_again_until_another_is_decided() {
-    let mut fleet = with_keys();
+    let mut cluster = with_keys();
     for text in ["add-learner 4 host:7001", "add-learner 4 host:7001", "remove 4"] {
-        accepted(&mut fleet, at(1), &membership(text));
+        assert_accepted(&mut cluster, at(1), &membership(text));
     }
-    assert_eq!(refused(&mut fleet, at(2), &membership("add-learner 4 host:7001")), RefusalCode::NeedsApproval);
+    assert_eq!(assert_refused(&mut cluster, at(2), &membership("add-learner 4 host:7001")), RefusalCode::NeedsApproval);
 }
 
 #[test]
-fn an_erasure_uses_its_approvals_up() {
-    let (mut fleet, records) = (with_keys(), [7].into());
-    let approvals = both(&auth::erase_subject(&records), UNTIL);
+fn an_erasure_consumes_its_approvals() {
+    let (mut cluster, records) = (with_keys(), [7].into());
+    let approvals = two_approvals(&auth::erase_subject(&records), UNTIL);
     let erase = Command::Erase { records, runs: [].into(), approvals, by: "admin".to_owned() };
-    accepted(&mut fleet, at(1), &erase);
-    assert_eq!(refused(&mut fleet, at(2), &erase), RefusalCode::NeedsApproval);
+    assert_accepted(&mut cluster, at(1), &erase);
+    assert_eq!(assert_refused(&mut cluster, at(2), &erase), RefusalCode::NeedsApproval);
 }
 
 #[test]
 fn a_writer_that_is_not_proven_the_only_one_needs_two_people_each_time() {
-    let (mut fleet, id, writer) = (with_keys(), service("maip"), region(WEST));
-    let approvals = both(&auth::writer_subject(&id, &writer), UNTIL);
+    let (mut cluster, id, writer) = (with_keys(), service("shop"), region(WEST));
+    let approvals = two_approvals(&auth::writer_subject(&id, &writer), UNTIL);
     let accept = |approvals: &[Approval]| Command::AcceptWriter {
         service: id.clone(),
         writer: writer.clone(),
         approvals: approvals.to_vec(),
         by: "ann".to_owned(),
     };
-    let newer = |generation| Command::NoteNewer {
+    let newer = |generation| Command::RecordNewerGeneration {
         service: id.clone(),
         agent: crate::fixtures::agent("west-a"),
         generation: Generation(generation),
     };
-    assert_eq!(refused(&mut fleet, at(1), &accept(&approvals)), RefusalCode::Precondition, "and they stay unused");
-    accepted(&mut fleet, at(1), &newer(1_001));
-    assert_eq!(refused(&mut fleet, at(2), &accept(&approvals[..1])), RefusalCode::NeedsApproval);
-    accepted(&mut fleet, at(2), &accept(&approvals));
-    assert!(fleet.services[&id].is_named());
-    accepted(&mut fleet, at(3), &newer(2_002));
-    assert_eq!(refused(&mut fleet, at(4), &accept(&approvals)), RefusalCode::NeedsApproval);
+    assert_eq!(
+        assert_refused(&mut cluster, at(1), &accept(&approvals)),
+        RefusalCode::Precondition,
+        "and they stay unused"
+    );
+    assert_accepted(&mut cluster, at(1), &newer(1_001));
+    assert_eq!(assert_refused(&mut cluster, at(2), &accept(&approvals[..1])), RefusalCode::NeedsApproval);
+    assert_accepted(&mut cluster, at(2), &accept(&approvals));
+    assert!(cluster.services[&id].is_writer_designated());
+    assert_accepted(&mut cluster, at(3), &newer(2_002));
+    assert_eq!(assert_refused(&mut cluster, at(4), &accept(&approvals)), RefusalCode::NeedsApproval);
 }
 
 #[test]
-fn a_consent_that_a_revocation_withdrew_stays_invalid_when_its_key_returns() {
-    let mut fleet = with_keys();
-    let begun = start(&fleet, WEST);
-    for command in [begun, approve("k3"), revocation(UNTIL), enrolment(UNTIL)] {
-        accepted(&mut fleet, at(1), &command);
+fn a_loss_approval_that_a_revocation_withdrew_stays_invalid_when_its_key_returns() {
+    let mut cluster = with_keys();
+    let started = start(&cluster, WEST);
+    for command in [started, approve("k3"), revocation(UNTIL), enrolment(UNTIL)] {
+        assert_accepted(&mut cluster, at(1), &command);
     }
-    assert_eq!(refused(&mut fleet, at(2), &approve("k3")), RefusalCode::NeedsApproval);
-    assert!(run(&fleet).approvals.is_empty());
+    assert_eq!(assert_refused(&mut cluster, at(2), &approve("k3")), RefusalCode::NeedsApproval);
+    assert!(run(&cluster).approvals.is_empty());
 }
 
 #[test]
 fn used_approvals_are_bounded_and_forgotten_when_they_expire() {
-    let mut fleet = with_keys();
+    let mut cluster = with_keys();
     for id in 1..SPENT_MAX / 2 {
-        accepted(&mut fleet, at(1), &membership(&format!("remove {id}")));
+        assert_accepted(&mut cluster, at(1), &membership(&format!("remove {id}")));
     }
-    assert_eq!(refused(&mut fleet, at(2), &revocation(9_999)), RefusalCode::Precondition);
-    accepted(&mut fleet, at(UNTIL), &revocation(9_999));
-    assert_eq!(fleet.spent.approvals.len(), 4, "those of the enrolment and of the revocation");
+    assert_eq!(assert_refused(&mut cluster, at(2), &revocation(9_999)), RefusalCode::Precondition);
+    assert_accepted(&mut cluster, at(UNTIL), &revocation(9_999));
+    assert_eq!(cluster.spent.approvals.len(), 4, "those of the enrolment and of the revocation");
 }

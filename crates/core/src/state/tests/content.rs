@@ -1,134 +1,137 @@
-//! What people read: every kind of notice fits a lock screen, and names a command that helps.
+//! What people read: every kind of notification fits a lock screen, and names a command that helps.
 
 use std::time::Duration;
 
-use super::returns::given_up;
-use super::{accepted, all_done, play};
-use crate::alerts::notification::{self, Episode};
-use crate::alerts::{self, Kind};
+use super::deferred_fence::fail_over_unfenced;
+use super::{all_done, assert_accepted, run_until_idle};
+use crate::alerts::notification::{self, Alert};
+use crate::alerts::{self, AlertKind};
 use crate::controller::drill::DrillPolicy;
-use crate::controller::schedule::Scheduled;
-use crate::fixtures::{EAST, WEST, agent, at, fleet, region, service, start, view};
-use crate::manifest::{Channel, Notice, Outlet, Payload, Severity};
+use crate::controller::schedule::ScheduledMove;
+use crate::fixtures::{EAST, WEST, agent, at, cluster, region, service, start, view};
+use crate::manifest::{Channel, Notification, Payload, Receiver, Severity};
 use crate::model::ids::Generation;
 use crate::plan::Action;
-use crate::state::aws_event::AwsFacts;
-use crate::state::run::{Need, RunState};
-use crate::state::{Command, Fleet, NewerHeard, Service};
+use crate::state::aws_event::AwsEventDetails;
+use crate::state::run::{RequiredAction, RunState};
+use crate::state::{ClusterState, Command, NewerGeneration, Service};
 
 /// Two lines of a notification on a phone.
 const LOCK_SCREEN: usize = 80;
 const NOW: u64 = 1_000;
 
 #[test]
-fn every_kind_of_notice_fits_a_lock_screen_and_names_a_command() {
-    for kind in Kind::ALL {
-        let mut fleet = with_chat();
-        cause(&mut fleet, kind);
-        let notices = sent(&mut fleet, kind);
-        assert!(!notices.is_empty(), "{kind:?} was not sent");
-        for (subject, message) in notices {
+fn every_kind_of_notification_fits_a_lock_screen_and_names_a_command() {
+    for kind in AlertKind::ALL {
+        let mut cluster = with_chat();
+        trigger(&mut cluster, kind);
+        let notifications = sent(&mut cluster, kind);
+        assert!(!notifications.is_empty(), "{kind:?} was not sent");
+        for (subject, message) in notifications {
             assert!(subject.len() <= LOCK_SCREEN && !subject.contains('\n'), "{kind:?}: {subject}");
-            assert!(["maip", "mesh: ", "AWS Health: "].iter().any(|who| subject.starts_with(who)), "{subject}");
+            assert!(["shop", "mesh: ", "AWS Health: "].iter().any(|prefix| subject.starts_with(prefix)), "{subject}");
             assert!(message.contains(":\n  meshctl "), "{kind:?}: {message}");
         }
     }
 }
 
 #[test]
-fn the_last_notice_of_a_move_names_its_report_on_every_channel() {
-    let mut fleet = with_chat();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    play(&mut fleet, 2, &[], &mut all_done);
-    let steps = fleet.runs.values().flat_map(|run| &run.plan.steps);
-    let mut last: Vec<_> = steps.filter_map(|step| words(&step.action)).collect();
-    last.extend(sent(&mut fleet, Kind::Moved));
+fn the_last_notification_of_a_move_names_its_report_on_every_channel() {
+    let mut cluster = with_chat();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    run_until_idle(&mut cluster, 2, &[], &mut all_done);
+    let steps = cluster.runs.values().flat_map(|run| &run.plan.steps);
+    let mut last: Vec<_> = steps.filter_map(|step| subject_and_message(&step.action)).collect();
+    last.extend(sent(&mut cluster, AlertKind::Moved));
     assert_eq!(last.len(), 2, "the topic by a step of the run, and chat beside it: {last:?}");
-    assert!(last.iter().all(|(_, message)| message.contains("\n  meshctl run show maip-g1")), "{last:?}");
+    assert!(last.iter().all(|(_, message)| message.contains("\n  meshctl run show shop-g1")), "{last:?}");
 }
 
-fn with_chat() -> Fleet {
-    let mut fleet = fleet();
-    let channel = Channel::Outlet(Outlet::Webhook { payload: Payload::Slack, secret: "chat".to_owned() });
-    let chat = Notice { name: "chat".to_owned(), severity: Severity::Info, repeat: None, channel };
-    maip(&mut fleet).manifest.notices.push(chat);
-    fleet
+fn with_chat() -> ClusterState {
+    let mut cluster = cluster();
+    let channel = Channel::Receiver(Receiver::Webhook { payload: Payload::Slack, secret: "chat".to_owned() });
+    let chat = Notification { name: "chat".to_owned(), severity: Severity::Info, repeat: None, channel };
+    shop(&mut cluster).manifest.notifications.push(chat);
+    cluster
 }
 
-fn maip(fleet: &mut Fleet) -> &mut Service {
-    fleet.services.get_mut(&service("maip")).expect("the fixture has it")
+fn shop(cluster: &mut ClusterState) -> &mut Service {
+    cluster.services.get_mut(&service("shop")).expect("the fixture has it")
 }
 
 /// Kinds that follow from the state write their own commands, so they get such a state. The others get theirs when they are sent.
-fn cause(fleet: &mut Fleet, kind: Kind) {
+fn trigger(cluster: &mut ClusterState, kind: AlertKind) {
     let step = || "verify".parse().expect("a name");
     match kind {
-        Kind::Unconfirmed => {
-            maip(fleet).unconfirmed = true;
-            let newer = NewerHeard { agent: agent("west-a"), generation: Generation(2), known: Generation(1) };
-            maip(fleet).newer = Some(newer);
+        AlertKind::WriterUnconfirmed => {
+            shop(cluster).unconfirmed = true;
+            let newer =
+                NewerGeneration { agent: agent("west-a"), generation: Generation(2), local_generation: Generation(1) };
+            shop(cluster).newer_generation = Some(newer);
         }
-        Kind::Consent => hold(fleet, Need::Consent { region: region(EAST) }),
-        Kind::Approval => hold(fleet, Need::Approval { step: step(), people: 1 }),
-        Kind::Decision => hold(fleet, Need::Decision { step: step() }),
-        Kind::Unclosed => {
-            given_up(fleet);
+        AlertKind::LossApproval => block(cluster, RequiredAction::LossApproval { region: region(EAST) }),
+        AlertKind::Approval => block(cluster, RequiredAction::Approval { step: step(), people: 1 }),
+        AlertKind::Decision => block(cluster, RequiredAction::Decision { step: step() }),
+        AlertKind::Unfenced => {
+            fail_over_unfenced(cluster);
         }
-        Kind::Missed => {
+        AlertKind::SwitchoverMissed => {
             let missed = Some("a freeze".to_owned());
-            maip(fleet).scheduled = Some(Scheduled {
-                run: "maip-w1".parse().expect("a name"),
+            shop(cluster).scheduled = Some(ScheduledMove {
+                run: "shop-w1".parse().expect("a name"),
                 to: region(WEST),
                 at: at(1),
                 by: "ann".to_owned(),
                 missed,
             });
         }
-        Kind::Drill => {
+        AlertKind::Drill => {
             let every = Duration::from_secs(60);
             let policy =
-                DrillPolicy { every, window: None, kind: Default::default(), required_within: None, stay: None };
-            maip(fleet).manifest.drills = Some(policy);
+                DrillPolicy { every, window: None, kind: Default::default(), required_within: None, duration: None };
+            shop(cluster).manifest.drills = Some(policy);
         }
-        Kind::Health => {
-            let facts = AwsFacts {
+        AlertKind::AwsHealth => {
+            let details = AwsEventDetails {
                 region: "ap-southeast-2".to_owned(),
                 service: "ELASTICACHE".to_owned(),
                 category: "scheduledChange".to_owned(),
                 status: "upcoming".to_owned(),
-                ..AwsFacts::default()
+                ..AwsEventDetails::default()
             };
-            let (id, asks) = ("c-1".to_owned(), Vec::new());
-            let report = Command::NoteAwsEvent { id, region: region(EAST), facts, sent_by: None, asks };
-            accepted(fleet, at(NOW), &report);
+            let (id, assignments) = ("c-1".to_owned(), Vec::new());
+            let report = Command::RecordAwsEvent { id, region: region(EAST), details, sent_by: None, assignments };
+            assert_accepted(cluster, at(NOW), &report);
         }
         _ => {
-            let episode = Episode::new(kind, at(1), "maip-g1", &region(WEST), "", &maip(fleet).manifest);
-            notification::begin(maip(fleet), kind, episode);
+            let alert = Alert::new(kind, at(1), "shop-g1", &region(WEST), "", &shop(cluster).manifest);
+            notification::raise(shop(cluster), kind, alert);
         }
     }
-    let items = alerts::derived(fleet, &fleet.services[&service("maip")], at(NOW));
-    notification::follow(maip(fleet), &items, at(NOW));
+    let conditions = alerts::derived_conditions(cluster, &cluster.services[&service("shop")], at(NOW));
+    notification::sync_derived_alerts(shop(cluster), &conditions, at(NOW));
 }
 
-fn hold(fleet: &mut Fleet, need: Need) {
-    let begin = start(fleet, WEST);
-    accepted(fleet, at(1), &begin);
-    let run = fleet.runs.values_mut().next().expect("it has begun");
-    run.state = RunState::Held { reason: "no answer".to_owned(), need };
+fn block(cluster: &mut ClusterState, need: RequiredAction) {
+    let start_command = start(cluster, WEST);
+    assert_accepted(cluster, at(1), &start_command);
+    let run = cluster.runs.values_mut().next().expect("it has begun");
+    run.state = RunState::Blocked { reason: "no answer".to_owned(), need };
 }
 
-/// Subject and message of each notice of this kind that agents are asked to send.
-fn sent(fleet: &mut Fleet, kind: Kind) -> Vec<(String, String)> {
-    for ask in notification::due(fleet, &view(fleet, at(NOW), &[])) {
-        fleet.apply(at(NOW), &ask);
+/// Subject and message of each notification of this kind that agents are asked to send.
+fn sent(cluster: &mut ClusterState, kind: AlertKind) -> Vec<(String, String)> {
+    for assignment in notification::due(cluster, &view(cluster, at(NOW), &[])) {
+        cluster.apply(at(NOW), &assignment);
     }
-    let jobs = notification::jobs(fleet, at(NOW)).into_iter().map(|(_, job)| job);
-    jobs.filter(|job| job.key.split('/').nth(1) == Some(kind.name())).filter_map(|job| words(&job.action)).collect()
+    let jobs = notification::jobs(cluster, at(NOW)).into_iter().map(|(_, job)| job);
+    jobs.filter(|job| job.key.split('/').nth(1) == Some(kind.name()))
+        .filter_map(|job| subject_and_message(&job.action))
+        .collect()
 }
 
-fn words(action: &Action) -> Option<(String, String)> {
+fn subject_and_message(action: &Action) -> Option<(String, String)> {
     match action {
         Action::SnsNotify { subject, message, .. } => Some((subject.clone(), message.clone())),
         Action::Notify { alert, .. } => Some((alert.subject.clone(), alert.message.clone())),

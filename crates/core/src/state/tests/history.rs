@@ -1,17 +1,17 @@
 //! What leaves the state, and what a restored state assumes.
 
-use super::{accepted, outcome, refused};
+use super::{assert_accepted, assert_refused, outcome};
 use crate::apply::{CALL_LIFETIME, ENDED_RUNS_KEPT, GENERATION_MARGIN, INTENT_MARGIN};
 use crate::controller::{engine, routing};
-use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, region, service, start, steered, view};
+use crate::fixtures::{EAST, HASH, WEST, agent, at, cluster, health_routed, region, service, start, view};
 use crate::manifest::WriterMode;
 use crate::model::ids::{Generation, RunId};
 use crate::plan::Direction;
-use crate::state::run::{INTENTS_MAX, Intent, OutcomeResult, Run, RunState, WorkState};
-use crate::state::{Command, Fleet, OpenCall, RefusalCode};
+use crate::state::run::{ExecutionState, INTENTS_MAX, Intent, OutcomeResult, Run, RunState};
+use crate::state::{ClusterState, Command, OpenCall, RefusalCode};
 
-fn current(fleet: &Fleet) -> RunId {
-    fleet.services[&service("maip")].current_run.clone().expect("a run goes on")
+fn current(cluster: &ClusterState) -> RunId {
+    cluster.services[&service("shop")].current_run.clone().expect("a run goes on")
 }
 
 fn abort(run: RunId) -> Command {
@@ -23,143 +23,152 @@ fn restored() -> Command {
 }
 
 #[test]
-fn only_the_last_ended_runs_of_a_service_stay_and_the_others_leave_whole() {
-    let mut fleet = fleet();
-    let (mut begun, mut retired): (Vec<RunId>, Vec<Run>) = (Vec::new(), Vec::new());
+fn only_the_last_ended_runs_of_a_service_stay_and_the_others_are_retired_intact() {
+    let mut cluster = cluster();
+    let (mut started, mut retired): (Vec<RunId>, Vec<Run>) = (Vec::new(), Vec::new());
     for round in 0..10 {
-        let start = start(&fleet, WEST);
-        retired.extend(fleet.apply(at(round + 1), &start).retired);
-        begun.push(current(&fleet));
-        let abort = abort(current(&fleet));
-        accepted(&mut fleet, at(round + 1), &abort);
+        let start = start(&cluster, WEST);
+        retired.extend(cluster.apply(at(round + 1), &start).retired);
+        started.push(current(&cluster));
+        let abort = abort(current(&cluster));
+        assert_accepted(&mut cluster, at(round + 1), &abort);
     }
-    let left = begun.len() - ENDED_RUNS_KEPT - 1;
-    assert_eq!(retired.iter().map(|run| &run.id).collect::<Vec<_>>(), begun[..left].iter().collect::<Vec<_>>());
+    let retired_count = started.len() - ENDED_RUNS_KEPT - 1;
+    assert_eq!(
+        retired.iter().map(|run| &run.id).collect::<Vec<_>>(),
+        started[..retired_count].iter().collect::<Vec<_>>()
+    );
     assert!(retired.iter().all(|run| run.state == RunState::Compensated && !run.timeline.is_empty()), "they are whole");
-    let kept: Vec<&RunId> = begun[left..].iter().collect();
-    assert!(kept.iter().all(|run| fleet.runs.contains_key(*run)) && fleet.runs.len() == kept.len());
+    let kept: Vec<&RunId> = started[retired_count..].iter().collect();
+    assert!(kept.iter().all(|run| cluster.runs.contains_key(*run)) && cluster.runs.len() == kept.len());
 }
 
 #[test]
-fn a_run_that_goes_on_never_leaves() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    let applied = fleet.apply(at(2), &start(&fleet, WEST));
+fn a_run_in_progress_is_never_retired() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    let applied = cluster.apply(at(2), &start(&cluster, WEST));
     assert!(applied.retired.is_empty());
-    assert!(fleet.runs.contains_key(&current(&fleet)));
+    assert!(cluster.runs.contains_key(&current(&cluster)));
 }
 
 #[test]
-fn after_a_restore_nothing_is_armed_and_every_number_is_beyond_what_was_given_out() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    let (run, before) = (current(&fleet), fleet.services[&service("maip")].clone());
-    accepted(&mut fleet, at(100), &restored());
-    let after = fleet.services[&service("maip")].clone();
-    assert!(!after.armed && after.current_run.is_none());
+fn after_a_restore_nothing_is_enabled_and_every_number_is_beyond_what_was_given_out() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    let (run, before) = (current(&cluster), cluster.services[&service("shop")].clone());
+    assert_accepted(&mut cluster, at(100), &restored());
+    let after = cluster.services[&service("shop")].clone();
+    assert!(!after.enabled && after.current_run.is_none());
     assert!(after.generation.0 >= before.generation.0 + GENERATION_MARGIN);
     assert!(after.intent.0 >= before.intent.0 + INTENT_MARGIN);
-    assert!(matches!(&fleet.runs[&run].state, RunState::Refused { reason } if reason.contains("backup")));
-    let begin = start(&fleet, WEST);
-    assert_eq!(refused(&mut fleet, at(101), &begin), RefusalCode::Precondition);
+    assert!(matches!(&cluster.runs[&run].state, RunState::Refused { reason } if reason.contains("backup")));
+    let start_command = start(&cluster, WEST);
+    assert_eq!(assert_refused(&mut cluster, at(101), &start_command), RefusalCode::Precondition);
 }
 
 /// The first attempt may have been made with the wrong configuration, and agents remember what they did for it.
 #[test]
 fn a_backup_that_is_restored_again_gives_out_no_number_twice() {
     let restored_at = |seconds: u64| {
-        let mut fleet = fleet();
-        accepted(&mut fleet, at(seconds), &restored());
-        fleet.services[&service("maip")].clone()
+        let mut cluster = cluster();
+        assert_accepted(&mut cluster, at(seconds), &restored());
+        cluster.services[&service("shop")].clone()
     };
     // A script restores within the same minute.
-    for lived in [20, 15 * 60] {
-        let (first, second) = (restored_at(600), restored_at(600 + lived));
+    for uptime in [20, 15 * 60] {
+        let (first, second) = (restored_at(600), restored_at(600 + uptime));
         // A run takes longer than a second, and has fewer than a hundred intents in one.
-        assert!(second.generation.0 >= first.generation.0 + lived, "{} {}", first.generation, second.generation);
-        assert!(second.intent.0 >= first.intent.0 + 100 * lived, "{:?} {:?}", first.intent, second.intent);
+        assert!(second.generation.0 >= first.generation.0 + uptime, "{} {}", first.generation, second.generation);
+        assert!(second.intent.0 >= first.intent.0 + 100 * uptime, "{:?} {:?}", first.intent, second.intent);
     }
 }
 
 /// Without leases, too: agents answer health checks by this state.
 #[test]
-fn after_a_restore_clients_are_led_nowhere_else_before_a_person_has_said_which_region_serves() {
-    let mut fleet = fleet();
-    let maip = fleet.services.get_mut(&service("maip")).expect("the service");
-    maip.manifest = steered();
-    maip.manifest.writer = WriterMode::Multi;
-    maip.authority.clear();
-    accepted(&mut fleet, at(100), &restored());
-    let told = |fleet: &Fleet| routing::news(&fleet.services[&service("maip")], None).map(|news| news.to);
-    assert_eq!(told(&fleet), None, "it may have moved since the backup");
+fn after_a_restore_routing_is_unchanged_until_the_active_region_is_designated() {
+    let mut cluster = cluster();
+    let shop = cluster.services.get_mut(&service("shop")).expect("the service");
+    shop.manifest = health_routed();
+    shop.manifest.writer = WriterMode::Multi;
+    shop.authority.clear();
+    assert_accepted(&mut cluster, at(100), &restored());
+    let routed_region = |cluster: &ClusterState| {
+        routing::routing_update(&cluster.services[&service("shop")], None).map(|update| update.to)
+    };
+    assert_eq!(routed_region(&cluster), None, "it may have moved since the backup");
     let writer = Some(region(WEST));
-    accepted(
-        &mut fleet,
+    assert_accepted(
+        &mut cluster,
         at(101),
-        &Command::SetArmed { service: service("maip"), armed: true, writer, by: "ann".to_owned() },
+        &Command::SetEnabled { service: service("shop"), enabled: true, writer, by: "ann".to_owned() },
     );
-    assert_eq!(told(&fleet), Some(region(WEST)));
-    assert!(fleet.services[&service("maip")].authority.is_empty(), "every region may write");
+    assert_eq!(routed_region(&cluster), Some(region(WEST)));
+    assert!(cluster.services[&service("shop")].authority.is_empty(), "every region may write");
 }
 
 #[test]
-fn after_a_restore_no_change_is_made_before_what_may_have_been_sent_has_run_out() {
-    let mut fleet = fleet();
-    accepted(&mut fleet, at(100), &restored());
+fn after_a_restore_no_change_is_made_before_outstanding_calls_have_expired() {
+    let mut cluster = cluster();
+    assert_accepted(&mut cluster, at(100), &restored());
     let writer = Some(region(EAST));
-    accepted(
-        &mut fleet,
+    assert_accepted(
+        &mut cluster,
         at(101),
-        &Command::SetArmed { service: service("maip"), armed: true, writer, by: "ann".to_owned() },
+        &Command::SetEnabled { service: service("shop"), enabled: true, writer, by: "ann".to_owned() },
     );
-    let (closed, closing) = (Default::default(), Vec::new());
-    accepted(&mut fleet, at(101), &Command::ConfirmWriter { service: service("maip"), closed, closing });
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(102), &begin);
+    let (fence_proofs, fence_plans) = (Default::default(), Vec::new());
+    assert_accepted(
+        &mut cluster,
+        at(101),
+        &Command::ConfirmWriter { service: service("shop"), fence_proofs, fence_plans },
+    );
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(102), &start_command);
     let end = 90 + CALL_LIFETIME.as_secs();
-    let (mut looks, mut changes) = (0, 0);
+    let (mut preflights, mut changes) = (0, 0);
     for second in 103..end + 30 {
-        if fleet.services[&service("maip")].current_run.is_none() {
+        if cluster.services[&service("shop")].current_run.is_none() {
             break;
         }
-        for command in engine::next(&fleet, &view(&fleet, at(second), &[])) {
+        for command in engine::next(&cluster, &view(&cluster, at(second), &[])) {
             if let Command::OpenIntent { run, step, .. } = &command {
-                let action = fleet.runs[run].plan.step(step).expect("a step").action.clone();
+                let action = cluster.runs[run].plan.step(step).expect("a step").action.clone();
                 if action.mutates() {
                     changes += 1;
                     assert!(second >= end, "{} at {second}", action.name());
                 } else {
-                    looks += 1;
+                    preflights += 1;
                 }
             }
-            accepted(&mut fleet, at(second), &command);
+            assert_accepted(&mut cluster, at(second), &command);
         }
-        let view = view(&fleet, at(second), &[]);
-        let open: Vec<_> = fleet.runs[&current(&fleet)]
+        let view = view(&cluster, at(second), &[]);
+        let open: Vec<_> = cluster.runs[&current(&cluster)]
             .open_intents()
             .map(|(step, direction, intent)| (step.id.clone(), direction, intent.seq))
             .collect();
         for (step, direction, seq) in open {
-            let run = current(&fleet);
+            let run = current(&cluster);
             let outcome = outcome(OutcomeResult::Done);
-            accepted(&mut fleet, view.now, &Command::CloseIntent { run, step, direction, seq, outcome });
+            assert_accepted(&mut cluster, view.now, &Command::FinishIntent { run, step, direction, seq, outcome });
         }
     }
-    assert!(looks > 0 && changes > 0, "{looks} looks, {changes} changes");
+    assert!(preflights > 0 && changes > 0, "{preflights} looks, {changes} changes");
 }
 
 #[test]
-fn a_step_that_has_used_its_intents_fails_instead_of_asking_for_what_is_refused() {
-    let mut fleet = fleet();
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    let id = current(&fleet);
-    let run = fleet.runs.get_mut(&id).expect("there");
+fn a_step_that_has_used_its_intents_fails_instead_of_requesting_another() {
+    let mut cluster = cluster();
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    let id = current(&cluster);
+    let run = cluster.runs.get_mut(&id).expect("there");
     let step = run.plan.steps.iter().find(|step| step.after.is_empty()).expect("a first step").id.clone();
     let work = &mut run.steps.get_mut(&step).expect("there").forward;
-    work.state = WorkState::Backoff { until: at(1), reason: "again".to_owned() };
+    work.state = ExecutionState::Backoff { until: at(1), reason: "again".to_owned() };
     work.started_at = Some(at(1));
     work.intents = (1..=INTENTS_MAX as u64)
         .map(|seq| Intent {
@@ -168,22 +177,22 @@ fn a_step_that_has_used_its_intents_fails_instead_of_asking_for_what_is_refused(
             generation: Generation(1),
             agent: agent("east-a"),
             opened_at: at(1),
-            closed_at: Some(at(1)),
+            finished_at: Some(at(1)),
             outcome: Some(outcome(OutcomeResult::Unknown)),
         })
         .collect();
-    let commands = engine::next(&fleet, &view(&fleet, at(2), &[]));
+    let commands = engine::next(&cluster, &view(&cluster, at(2), &[]));
     let failed = commands.iter().find(|command| {
         matches!(command, Command::FailStep { step: failed, reason, direction: Direction::Forward, .. }
             if *failed == step && reason.contains("64 intents"))
     });
     let failed = failed.unwrap_or_else(|| panic!("{commands:?}")).clone();
-    accepted(&mut fleet, at(2), &failed);
-    assert!(matches!(fleet.runs[&id].state, RunState::Held { .. }));
+    assert_accepted(&mut cluster, at(2), &failed);
+    assert!(matches!(cluster.runs[&id].state, RunState::Blocked { .. }));
 }
 
 #[test]
-fn an_open_call_for_anything_bars_whatever_is_newer() {
-    let call = OpenCall { resource: OpenCall::ANYTHING.to_owned(), generation: Generation(5), until: at(9) };
-    assert!(call.bars("rds/us-east-1/x", Generation(6)) && !call.bars("rds/us-east-1/x", Generation(5)));
+fn a_wildcard_open_call_blocks_every_newer_generation() {
+    let call = OpenCall { resource: OpenCall::ANY_RESOURCE.to_owned(), generation: Generation(5), until: at(9) };
+    assert!(call.blocks("rds/us-east-1/x", Generation(6)) && !call.blocks("rds/us-east-1/x", Generation(5)));
 }

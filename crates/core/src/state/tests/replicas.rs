@@ -2,163 +2,168 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{accepted, refused};
-use crate::alerts::{self, Kind, notification};
-use crate::apply::{certificate_due, replicas_due};
-use crate::fixtures::{at, fleet, maip, service, view};
-use crate::manifest::{Channel, Manifest, Notice, Outlet, Severity};
-use crate::state::{Command, Fleet, RefusalCode, alert};
+use super::{assert_accepted, assert_refused};
+use crate::alerts::{self, AlertKind, notification};
+use crate::apply::{certificate_due, divergence_due};
+use crate::fixtures::{at, cluster, service, shop, view};
+use crate::manifest::{Channel, Manifest, Notification, Receiver, Severity};
+use crate::state::{ClusterState, Command, RefusalCode, alert};
 
 fn nodes(ids: &[u64]) -> BTreeSet<u64> {
     ids.iter().copied().collect()
 }
 
 /// What the leader proposes, committed. False if nothing is due.
-fn noted(fleet: &mut Fleet, second: u64, differing: &[u64]) -> bool {
-    let due = replicas_due(fleet, &nodes(differing), false, at(second));
-    due.inspect(|command| drop(accepted(fleet, at(second), command))).is_some()
+fn record_divergence(cluster: &mut ClusterState, second: u64, diverged: &[u64]) -> bool {
+    let due = divergence_due(cluster, &nodes(diverged), false, at(second));
+    due.inspect(|command| drop(assert_accepted(cluster, at(second), command))).is_some()
 }
 
-/// The notices that agents are asked to publish.
-fn asked(fleet: &mut Fleet, second: u64) -> Vec<String> {
-    let due = notification::due(fleet, &view(fleet, at(second), &[]));
-    due.iter().for_each(|command| drop(accepted(fleet, at(second), command)));
+/// The notifications that agents are asked to publish.
+fn assigned_topics(cluster: &mut ClusterState, second: u64) -> Vec<String> {
+    let due = notification::due(cluster, &view(cluster, at(second), &[]));
+    due.iter().for_each(|command| drop(assert_accepted(cluster, at(second), command)));
     let topic = |command: Command| match command {
-        Command::AskNotice { topic, kind: Kind::Replica, .. } => Some(topic),
+        Command::AssignNotification { topic, kind: AlertKind::StateDivergence, .. } => Some(topic),
         _ => None,
     };
     due.into_iter().filter_map(topic).collect()
 }
 
-fn with_another_service(change: impl FnOnce(&mut Vec<Notice>)) -> Fleet {
-    let (mut fleet, mut manifest) = (fleet(), maip());
+fn with_another_service(change: impl FnOnce(&mut Vec<Notification>)) -> ClusterState {
+    let (mut cluster, mut manifest) = (cluster(), shop());
     manifest.service = service("wiki");
     (manifest.writer, manifest.resources) = (crate::manifest::WriterMode::Multi, Vec::new());
-    change(&mut manifest.notices);
+    change(&mut manifest.notifications);
     let manifest = Box::new(manifest);
     let apply =
         Command::ApplyManifest { manifest, source: "b".to_owned(), by: "admin".to_owned(), expected_version: 0 };
-    accepted(&mut fleet, at(1), &apply);
-    fleet
+    assert_accepted(&mut cluster, at(1), &apply);
+    cluster
 }
 
 #[test]
 fn a_difference_is_one_notification_while_it_lasts() {
-    let mut fleet = fleet();
-    assert!(!noted(&mut fleet, 9, &[]), "nothing differs");
-    assert!(noted(&mut fleet, 10, &[3]));
-    let jobs = asked(&mut fleet, 11);
+    let mut cluster = cluster();
+    assert!(!record_divergence(&mut cluster, 9, &[]), "nothing differs");
+    assert!(record_divergence(&mut cluster, 10, &[3]));
+    let jobs = assigned_topics(&mut cluster, 11);
     assert_eq!(jobs.len(), 1);
-    let (_, job) = notification::jobs(&fleet, at(11)).remove(0);
-    let said = format!("{:?}", job.action);
-    assert!(said.contains("Coordinator 3 of mesh test held a different state from the majority"), "{said}");
-    assert!(said.contains("meshctl doctor"), "{said}");
-    assert!(!noted(&mut fleet, 12, &[3]) && asked(&mut fleet, 12).is_empty());
-    let again = Command::NoteReplicas { differing: nodes(&[3]), unclear: false };
-    assert_eq!(refused(&mut fleet, at(13), &again), RefusalCode::Conflict, "nor by another leader");
-    assert_eq!(alerts::items(&fleet, at(13)), [], "it concerns no service");
+    let (_, job) = notification::jobs(&cluster, at(11)).remove(0);
+    let message = format!("{:?}", job.action);
+    assert!(message.contains("Coordinator 3 of mesh test held a different state from the majority"), "{message}");
+    assert!(message.contains("meshctl doctor"), "{message}");
+    assert!(!record_divergence(&mut cluster, 12, &[3]) && assigned_topics(&mut cluster, 12).is_empty());
+    let again = Command::RecordDivergence { diverged: nodes(&[3]), no_majority: false };
+    assert_eq!(assert_refused(&mut cluster, at(13), &again), RefusalCode::Conflict, "nor by another leader");
+    assert_eq!(alerts::conditions(&cluster, at(13)), [], "it concerns no service");
 
-    assert!(noted(&mut fleet, 20, &[]), "it is over");
-    assert!(!noted(&mut fleet, 21, &[]));
-    assert!(!noted(&mut fleet, 30, &[3]), "a replica that differs again at once is the same trouble");
-    assert!(noted(&mut fleet, 200, &[3]), "later it is another one");
-    assert_eq!(asked(&mut fleet, 201).len(), 1);
+    assert!(record_divergence(&mut cluster, 20, &[]), "it is over");
+    assert!(!record_divergence(&mut cluster, 21, &[]));
+    assert!(!record_divergence(&mut cluster, 30, &[3]), "a replica that differs again at once is the same trouble");
+    assert!(record_divergence(&mut cluster, 200, &[3]), "later it is another one");
+    assert_eq!(assigned_topics(&mut cluster, 201).len(), 1);
 }
 
 #[test]
-fn another_coordinator_that_differs_is_news_and_one_fewer_is_not() {
-    let mut fleet = fleet();
-    assert!(noted(&mut fleet, 10, &[3]));
-    assert!(noted(&mut fleet, 20, &[2, 3]));
-    assert!(!noted(&mut fleet, 30, &[2]));
+fn another_coordinator_that_differs_is_a_new_alert_and_one_fewer_is_not() {
+    let mut cluster = cluster();
+    assert!(record_divergence(&mut cluster, 10, &[3]));
+    assert!(record_divergence(&mut cluster, 20, &[2, 3]));
+    assert!(!record_divergence(&mut cluster, 30, &[2]));
 }
 
 #[test]
-fn it_is_told_even_if_it_was_over_before_anybody_was_asked_to_publish_it() {
-    let mut fleet = fleet();
-    assert!(noted(&mut fleet, 10, &[3]) && noted(&mut fleet, 11, &[]));
-    assert_eq!(asked(&mut fleet, 12).len(), 1);
+fn a_divergence_notifies_even_if_it_resolved_before_the_assignment() {
+    let mut cluster = cluster();
+    assert!(record_divergence(&mut cluster, 10, &[3]) && record_divergence(&mut cluster, 11, &[]));
+    assert_eq!(assigned_topics(&mut cluster, 12).len(), 1);
 }
 
 #[test]
 fn people_who_share_a_topic_get_one_notification_for_all_their_services() {
     let mut shared = with_another_service(|_| {});
-    assert!(noted(&mut shared, 10, &[3]));
-    assert_eq!(asked(&mut shared, 11).len(), 1);
+    assert!(record_divergence(&mut shared, 10, &[3]));
+    assert_eq!(assigned_topics(&mut shared, 11).len(), 1);
 
-    let own = |notices: &mut Vec<Notice>| {
-        notices
+    let own = |notifications: &mut Vec<Notification>| {
+        notifications
             .iter_mut()
-            .flat_map(|notice| notice.topics_mut().values_mut())
+            .flat_map(|notification| notification.topics_mut().values_mut())
             .for_each(|topic| topic.push_str("-wiki"));
     };
     let mut separate = with_another_service(own);
-    assert!(noted(&mut separate, 10, &[3]));
-    assert_eq!(asked(&mut separate, 11).len(), 2);
+    assert!(record_divergence(&mut separate, 10, &[3]));
+    assert_eq!(assigned_topics(&mut separate, 11).len(), 2);
 }
 
 #[test]
 fn a_channel_that_reaches_one_person_more_is_sent_the_notification_too() {
     let email = |to: &[&str]| {
         let to = to.iter().map(|address| (*address).to_owned()).collect();
-        let outlet = Outlet::Email { from: "mesh@example.com".to_owned(), to, server: "server".to_owned() };
-        Notice { name: "mail".to_owned(), severity: Severity::Info, repeat: None, channel: Channel::Outlet(outlet) }
+        let receiver = Receiver::Email { from: "mesh@example.com".to_owned(), to, server: "server".to_owned() };
+        Notification {
+            name: "mail".to_owned(),
+            severity: Severity::Info,
+            repeat: None,
+            channel: Channel::Receiver(receiver),
+        }
     };
     let (ann, bob) = ("ann@example.com", "bob@example.com");
-    let notices = [email(&[ann]), email(&[ann, bob]), email(&[bob])];
-    let manifests = notices.map(|notice| Manifest { notices: vec![notice], ..maip() });
-    let sent = alert::channels(manifests.iter(), Kind::Replica);
-    let sent: Vec<_> = sent.into_iter().map(|(_, notice)| notice.clone()).collect();
+    let notifications = [email(&[ann]), email(&[ann, bob]), email(&[bob])];
+    let manifests = notifications.map(|notification| Manifest { notifications: vec![notification], ..shop() });
+    let sent = alert::channels(manifests.iter(), AlertKind::StateDivergence);
+    let sent: Vec<_> = sent.into_iter().map(|(_, notification)| notification.clone()).collect();
     assert_eq!(sent, [email(&[ann]), email(&[ann, bob])]);
 }
 
 #[test]
 fn without_topics_nothing_is_committed() {
-    let mut fleet = fleet();
-    fleet.services.values_mut().for_each(|service| service.manifest.notices.clear());
-    assert!(!noted(&mut fleet, 10, &[3]));
+    let mut cluster = cluster();
+    cluster.services.values_mut().for_each(|service| service.manifest.notifications.clear());
+    assert!(!record_divergence(&mut cluster, 10, &[3]));
 }
 
 #[test]
 fn people_are_notified_once_before_the_issuing_authority_ends() {
     const DAY: u64 = 24 * 3600;
-    let (mut fleet, until) = (fleet(), at(90 * DAY));
-    assert_eq!(certificate_due(&fleet, at(0), &BTreeMap::new(), at(10)), None, "it is not known");
-    assert_eq!(certificate_due(&fleet, until, &BTreeMap::new(), at(59 * DAY)), None);
-    let due = certificate_due(&fleet, until, &BTreeMap::new(), at(61 * DAY)).expect("it ends in 29 days");
-    accepted(&mut fleet, at(61 * DAY), &due);
-    assert_eq!(refused(&mut fleet, at(61 * DAY), &due), RefusalCode::Conflict);
-    assert_eq!(certificate_due(&fleet, until, &BTreeMap::new(), at(70 * DAY)), None);
-    notification::due(&fleet, &view(&fleet, at(61 * DAY + 1), &[])).iter().for_each(|ask| {
-        accepted(&mut fleet, at(61 * DAY + 1), ask);
+    let (mut cluster, until) = (cluster(), at(90 * DAY));
+    assert_eq!(certificate_due(&cluster, at(0), &BTreeMap::new(), at(10)), None, "it is not known");
+    assert_eq!(certificate_due(&cluster, until, &BTreeMap::new(), at(59 * DAY)), None);
+    let due = certificate_due(&cluster, until, &BTreeMap::new(), at(61 * DAY)).expect("it ends in 29 days");
+    assert_accepted(&mut cluster, at(61 * DAY), &due);
+    assert_eq!(assert_refused(&mut cluster, at(61 * DAY), &due), RefusalCode::Conflict);
+    assert_eq!(certificate_due(&cluster, until, &BTreeMap::new(), at(70 * DAY)), None);
+    notification::due(&cluster, &view(&cluster, at(61 * DAY + 1), &[])).iter().for_each(|assignment| {
+        assert_accepted(&mut cluster, at(61 * DAY + 1), assignment);
     });
-    let (_, job) = notification::jobs(&fleet, at(61 * DAY + 1)).remove(0);
-    let said = format!("{:?}", job.action);
-    assert!(said.contains("expires at 1970-04-01") && said.contains("meshctl doctor"), "{said}");
-    assert_eq!(alerts::items(&fleet, at(61 * DAY)), [], "it concerns no service");
-    let renewed = certificate_due(&fleet, at(400 * DAY), &BTreeMap::new(), at(71 * DAY)).expect("it was renewed");
-    accepted(&mut fleet, at(71 * DAY), &renewed);
-    assert_eq!(certificate_due(&fleet, at(400 * DAY), &BTreeMap::new(), at(72 * DAY)), None);
+    let (_, job) = notification::jobs(&cluster, at(61 * DAY + 1)).remove(0);
+    let message = format!("{:?}", job.action);
+    assert!(message.contains("expires at 1970-04-01") && message.contains("meshctl doctor"), "{message}");
+    assert_eq!(alerts::conditions(&cluster, at(61 * DAY)), [], "it concerns no service");
+    let renewed = certificate_due(&cluster, at(400 * DAY), &BTreeMap::new(), at(71 * DAY)).expect("it was renewed");
+    assert_accepted(&mut cluster, at(71 * DAY), &renewed);
+    assert_eq!(certificate_due(&cluster, at(400 * DAY), &BTreeMap::new(), at(72 * DAY)), None);
 }
 
 #[test]
-fn people_are_notified_once_of_programs_whose_certificates_were_not_renewed() {
+fn people_are_notified_once_of_components_whose_certificates_were_not_renewed() {
     const HOUR: u64 = 3600;
     // People know already that the authority ends in some weeks.
-    let (mut fleet, authority, mut overdue) = (fleet(), at(500 * HOUR), BTreeMap::new());
-    let of_authority = certificate_due(&fleet, authority, &overdue, at(HOUR)).expect("it ends in three weeks");
-    accepted(&mut fleet, at(HOUR), &of_authority);
-    assert_eq!(certificate_due(&fleet, authority, &overdue, at(17 * HOUR)), None);
+    let (mut cluster, authority, mut overdue) = (cluster(), at(500 * HOUR), BTreeMap::new());
+    let ca_alert = certificate_due(&cluster, authority, &overdue, at(HOUR)).expect("it ends in three weeks");
+    assert_accepted(&mut cluster, at(HOUR), &ca_alert);
+    assert_eq!(certificate_due(&cluster, authority, &overdue, at(17 * HOUR)), None);
     overdue.insert("coordinator 2".to_owned(), at(24 * HOUR));
     overdue.extend((1..=6).map(|nth| (format!("agent a{nth}"), at((24 + nth) * HOUR))));
-    let due = certificate_due(&fleet, authority, &overdue, at(21 * HOUR)).expect("they are overdue");
-    accepted(&mut fleet, at(21 * HOUR), &due);
+    let due = certificate_due(&cluster, authority, &overdue, at(21 * HOUR)).expect("they are overdue");
+    assert_accepted(&mut cluster, at(21 * HOUR), &due);
     overdue.insert("coordinator 1".to_owned(), at(26 * HOUR));
-    assert_eq!(certificate_due(&fleet, authority, &overdue, at(22 * HOUR)), None, "it is the same trouble");
-    let episode = &fleet.services[&service("maip")].episodes[&Kind::Certificate];
+    assert_eq!(certificate_due(&cluster, authority, &overdue, at(22 * HOUR)), None, "it is the same trouble");
+    let alert = &cluster.services[&service("shop")].alerts[&AlertKind::Certificate];
     let named = "coordinator 2, agent a1, agent a2, agent a3, agent a4, 2 more. The first certificate expires at 1970-01-02 00:";
-    assert!(episode.text.contains(named), "{}", episode.text);
-    assert!(!episode.told.is_empty());
-    let renewed = certificate_due(&fleet, at(9_000 * HOUR), &BTreeMap::new(), at(22 * HOUR));
-    assert_eq!(renewed, Some(Command::NoteCertificate { until: None, programs: Vec::new() }));
+    assert!(alert.text.contains(named), "{}", alert.text);
+    assert!(!alert.deliveries.is_empty());
+    let renewed = certificate_due(&cluster, at(9_000 * HOUR), &BTreeMap::new(), at(22 * HOUR));
+    assert_eq!(renewed, Some(Command::RecordCertificateExpiry { until: None, components: Vec::new() }));
 }

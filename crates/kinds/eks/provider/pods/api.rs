@@ -1,6 +1,6 @@
 //! Requests to the Kubernetes API of EKS clusters.
 //!
-//! `kube` builds and sends them. Its typed `Api` is not used, because that reads replies of any length, and each request
+//! `kube` builds and sends them. Its typed `KubernetesClient` is not used, because that reads replies of any length, and each request
 //! needs a fresh token and a check of the permission to send it.
 
 use std::collections::BTreeMap;
@@ -17,43 +17,43 @@ use kube::core::Request;
 use kube::{Client, Config, Resource};
 use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::ReadError;
-use mesh_providers::trouble::chain;
+use mesh_providers::probe_error::chain;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::failure::Failure;
-use crate::eks::provider::bearer::Bearer;
-use crate::eks::provider::client::{Eks, Endpoint};
+use super::failure::RequestError;
+use crate::eks::provider::bearer::TokenSigner;
+use crate::eks::provider::client::{EksClient, Endpoint};
 
 /// Clusters whose connection is kept.
 const CLUSTERS_MAX: usize = 16;
 /// A cluster's endpoint hardly ever changes; after this long EKS is asked again.
-const ENDPOINT_KEPT: Duration = Duration::from_secs(60);
-const CONNECT_MAX: Duration = Duration::from_secs(2);
-const PAGE: u32 = 100;
+const ENDPOINT_CACHE_TTL: Duration = Duration::from_secs(60);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const PAGE_SIZE: u32 = 100;
 const PAGES_MAX: usize = 5;
 /// A page of a hundred objects with managed fields stays well below this.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 const FIELD_MANAGER: &str = "failover-mesh";
 
-pub(crate) struct Api {
-    eks: Eks,
-    bearer: Bearer,
+pub(crate) struct KubernetesClient {
+    eks: EksClient,
+    signer: TokenSigner,
     call_timeout: Duration,
-    kept: Mutex<BTreeMap<String, Kept>>,
+    cache: Mutex<BTreeMap<String, CachedClient>>,
 }
 
 #[derive(Clone)]
-struct Kept {
+struct CachedClient {
     client: Client,
     endpoint: Endpoint,
-    since: Instant,
+    cached_at: Instant,
 }
 
-impl Api {
-    pub(crate) fn new(eks: Eks, bearer: Bearer, call_timeout: Duration) -> Self {
-        Self { eks, bearer, call_timeout, kept: Mutex::default() }
+impl KubernetesClient {
+    pub(crate) fn new(eks: EksClient, signer: TokenSigner, call_timeout: Duration) -> Self {
+        Self { eks, signer, call_timeout, cache: Mutex::default() }
     }
 
     /// The selected objects of a kind in a namespace, from up to [`PAGES_MAX`] pages.
@@ -63,17 +63,17 @@ impl Api {
         namespace: &str,
         selectors: ListParams,
     ) -> Result<Vec<K>, ReadError> {
-        let what = format!("kubernetes: list {} of {cluster}/{namespace}", K::plural(&()));
-        let (mut found, mut params) = (Vec::new(), selectors.limit(PAGE));
+        let operation = format!("kubernetes: list {} of {cluster}/{namespace}", K::plural(&()));
+        let (mut items, mut params) = (Vec::new(), selectors.limit(PAGE_SIZE));
         for _ in 0..PAGES_MAX {
-            let page = self.page(cluster, Some(namespace), &params, &what).await?;
-            found.extend(page.items);
+            let page = self.page(cluster, Some(namespace), &params, &operation).await?;
+            items.extend(page.items);
             params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
             if params.continue_token.is_none() {
-                return Ok(found);
+                return Ok(items);
             }
         }
-        Err(ReadError::Unreadable(format!("{what}: more than {}", found.len())))
+        Err(ReadError::Unreadable(format!("{operation}: more than {}", items.len())))
     }
 
     /// One page, of one namespace or of all. `what` begins the message of an error.
@@ -82,12 +82,12 @@ impl Api {
         cluster: &str,
         namespace: Option<&str>,
         params: &ListParams,
-        what: &str,
+        operation: &str,
     ) -> Result<ObjectList<K>, ReadError> {
         let request = Request::new(K::url_path(&(), namespace)).list(params);
-        let request = request.map_err(|error| ReadError::Unreadable(format!("{what}: {error}")))?;
-        let answer = self.send(cluster, request).await?.map_err(|failure| failure.read_error(what))?;
-        serde_json::from_slice(&answer).map_err(|error| ReadError::Unreadable(format!("{what}: {error}")))
+        let request = request.map_err(|error| ReadError::Unreadable(format!("{operation}: {error}")))?;
+        let response = self.send(cluster, request).await?.map_err(|failure| failure.read_error(what))?;
+        serde_json::from_slice(&response).map_err(|error| ReadError::Unreadable(format!("{operation}: {error}")))
     }
 
     /// Sends one merge patch.
@@ -97,14 +97,14 @@ impl Api {
         namespace: &str,
         name: &str,
         patch: &Value,
-        what: &str,
+        operation: &str,
     ) -> Result<(), CallResult> {
         let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         let request = Request::new(K::url_path(&(), Some(namespace))).patch(name, &params, &Patch::Merge(patch));
-        let request = request.map_err(|error| CallResult::Rejected { reason: format!("{what}: {error}") })?;
+        let request = request.map_err(|error| CallResult::Rejected { reason: format!("{operation}: {error}") })?;
         match self.send(cluster, request).await {
-            Ok(answer) => answer.map(drop).map_err(|failure| failure.call_result(what)),
-            Err(error) => Err(CallResult::NotApplied { reason: format!("{what}: {}", error.reason()) }),
+            Ok(response) => response.map(drop).map_err(|failure| failure.call_result(what)),
+            Err(error) => Err(CallResult::NotApplied { reason: format!("{operation}: {}", error.reason()) }),
         }
     }
 
@@ -113,60 +113,61 @@ impl Api {
         &self,
         cluster: &str,
         mut request: http::Request<Vec<u8>>,
-    ) -> Result<Result<Bytes, Failure>, ReadError> {
+    ) -> Result<Result<Bytes, RequestError>, ReadError> {
         let client = self.client(cluster).await?;
-        let token = self.bearer.token(cluster, SystemTime::now()).await?;
+        let token = self.signer.token(cluster, SystemTime::now()).await?;
         let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
             .map_err(|error| ReadError::Unreadable(format!("the token for {cluster}: {error}")))?;
         value.set_sensitive(true);
         request.headers_mut().insert(AUTHORIZATION, value);
-        if !mesh_provider_api::permit::holds() {
-            return Ok(Err(Failure::NeverSent(mesh_provider_api::permit::PermissionEnded.to_string())));
+        if !mesh_provider_api::permit::is_valid() {
+            return Ok(Err(RequestError::NeverSent(mesh_provider_api::permit::PermitExpired.to_string())));
         }
         let exchange = tokio::time::timeout(self.call_timeout, exchange(&client, request));
-        let answer =
-            exchange.await.unwrap_or_else(|_| Err(Failure::Lost(format!("no answer within {:?}", self.call_timeout))));
-        if matches!(answer, Err(Failure::NeverSent(_))) {
+        let response = exchange
+            .await
+            .unwrap_or_else(|_| Err(RequestError::NoResponse(format!("no answer within {:?}", self.call_timeout))));
+        if matches!(response, Err(RequestError::NeverSent(_))) {
             // The endpoint may have changed.
-            self.kept().remove(cluster);
+            self.cache().remove(cluster);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn client(&self, cluster: &str) -> Result<Client, ReadError> {
-        let known = self.kept().get(cluster).cloned();
-        if let Some(kept) = known.as_ref().filter(|kept| kept.since.elapsed() < ENDPOINT_KEPT) {
-            return Ok(kept.client.clone());
+        let cached = self.cache().get(cluster).cloned();
+        if let Some(entry) = cached.as_ref().filter(|entry| entry.cached_at.elapsed() < ENDPOINT_CACHE_TTL) {
+            return Ok(entry.client.clone());
         }
-        let endpoint = match (self.eks.endpoint(cluster).await, &known) {
+        let endpoint = match (self.eks.endpoint(cluster).await, &cached) {
             (Ok(endpoint), _) => endpoint,
             // EKS being down does not make its clusters unreachable.
-            (Err(ReadError::Unreadable(_)), Some(kept)) => return Ok(kept.client.clone()),
+            (Err(ReadError::Unreadable(_)), Some(entry)) => return Ok(entry.client.clone()),
             (Err(error), _) => return Err(error),
         };
-        let client = match known.filter(|kept| kept.endpoint == endpoint) {
-            Some(kept) => kept.client,
+        let client = match cached.filter(|entry| entry.endpoint == endpoint) {
+            Some(entry) => entry.client,
             None => {
-                let connected = connect(&endpoint, (self.call_timeout / 2).min(CONNECT_MAX));
+                let connected = connect(&endpoint, (self.call_timeout / 2).min(CONNECT_TIMEOUT));
                 connected.map_err(|reason| ReadError::Unreadable(format!("kubernetes: {cluster}: {reason}")))?
             }
         };
-        let mut kept = self.kept();
-        if kept.len() >= CLUSTERS_MAX && !kept.contains_key(cluster) {
-            kept.clear();
+        let mut cache = self.cache();
+        if cache.len() >= CLUSTERS_MAX && !cache.contains_key(cluster) {
+            cache.clear();
         }
-        kept.insert(cluster.to_owned(), Kept { client: client.clone(), endpoint, since: Instant::now() });
+        cache.insert(cluster.to_owned(), CachedClient { client: client.clone(), endpoint, cached_at: Instant::now() });
         Ok(client)
     }
 
-    fn kept(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Kept>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, CachedClient>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A client that trusts only the cluster's own authority, and follows `HTTPS_PROXY` and `NO_PROXY`.
 fn connect(endpoint: &Endpoint, connect_timeout: Duration) -> Result<Client, String> {
-    let cluster = json!({ "server": endpoint.url, "certificate-authority-data": endpoint.authority });
+    let cluster = json!({ "server": endpoint.url, "certificate-authority-data": endpoint.certificate_authority });
     let kubeconfig = json!({
         "clusters": [{ "name": "eks", "cluster": cluster }],
         "contexts": [{ "name": "eks", "context": { "cluster": "eks" } }],
@@ -189,16 +190,16 @@ fn connect(endpoint: &Endpoint, connect_timeout: Duration) -> Result<Client, Str
     Client::try_from(config).map_err(|error| chain(&error))
 }
 
-async fn exchange(client: &Client, request: http::Request<Vec<u8>>) -> Result<Bytes, Failure> {
-    let response = client.send(request.map(Into::into)).await.map_err(|error| Failure::unanswered(&error))?;
+async fn exchange(client: &Client, request: http::Request<Vec<u8>>) -> Result<Bytes, RequestError> {
+    let response = client.send(request.map(Into::into)).await.map_err(|error| RequestError::from_transport(&error))?;
     let (head, body) = response.into_parts();
-    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map(|body| body.to_bytes());
+    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map(|body| body.to_bytes());
     if !head.status.is_success() {
-        return Err(Failure::answered(head.status.as_u16(), &body.unwrap_or_default()));
+        return Err(RequestError::from_response(head.status.as_u16(), &body.unwrap_or_default()));
     }
     body.map_err(|error| match error.is::<LengthLimitError>() {
-        true => Failure::Lost(format!("the answer is longer than {ANSWER_BYTES_MAX} bytes")),
-        false => Failure::Lost(chain(error.as_ref())),
+        true => RequestError::NoResponse(format!("the answer is longer than {RESPONSE_BYTES_MAX} bytes")),
+        false => RequestError::NoResponse(chain(error.as_ref())),
     })
 }
 
@@ -214,7 +215,8 @@ mod tests {
         let certificate = rcgen::generate_simple_self_signed(["eks".to_owned()]).expect("a certificate");
         let authority = STANDARD.encode(certificate.cert.pem());
         let connects = |url: &str, authority: &str| {
-            connect(&Endpoint { url: url.to_owned(), authority: authority.to_owned() }, CONNECT_MAX).is_ok()
+            connect(&Endpoint { url: url.to_owned(), certificate_authority: authority.to_owned() }, CONNECT_TIMEOUT)
+                .is_ok()
         };
         assert!(connects("https://eks", &authority));
         assert!(!connects("http://eks", &authority));

@@ -18,13 +18,13 @@ pub(super) fn combine(results: Vec<CallResult>) -> CallResult {
         return CallResult::Accepted { reference: accepted.join(",") };
     }
     let is_rejected = !rejected.is_empty();
-    let in_doubt = !unknown.is_empty() || !accepted.is_empty();
+    let is_unknown = !unknown.is_empty() || !accepted.is_empty();
     let failures: Vec<_> = unknown.into_iter().chain(rejected).chain(not_applied).collect();
     let mut reason = failures.join("; ");
     if !accepted.is_empty() {
         reason.push_str(&format!("; done: {}", accepted.join(",")));
     }
-    match (in_doubt, is_rejected) {
+    match (is_unknown, is_rejected) {
         (true, _) => CallResult::Unknown { reason },
         (false, true) => CallResult::Rejected { reason },
         (false, false) => CallResult::NotApplied { reason },
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_that_was_applied_in_part_is_in_doubt_as_a_whole() {
+    fn a_partly_applied_call_has_an_unknown_outcome() {
         let text = || "x".to_owned();
         let accepted = || CallResult::Accepted { reference: text() };
         let not_applied = || CallResult::NotApplied { reason: text() };

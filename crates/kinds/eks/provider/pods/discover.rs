@@ -8,38 +8,38 @@ use kube::api::ListParams;
 use mesh_core::diagnostics::{DEPLOYMENTS_MAX, NAMESPACES_MAX};
 use mesh_providers::aws::error::ReadError;
 
-use super::api::Api;
+use super::api::KubernetesClient;
 use super::objects::replicas;
 
 /// Only one page of this size is read; a cluster with more deployments is drafted by hand.
 const LISTED_MAX: u32 = 500;
 
-impl Api {
+impl KubernetesClient {
     /// Replicas by name, by namespace, and whether that is all; `kube-*` namespaces are Kubernetes' own and left out.
     pub(crate) async fn all_deployments(
         &self,
         cluster: &str,
     ) -> Result<(BTreeMap<String, BTreeMap<String, u32>>, bool), ReadError> {
-        let what = format!("kubernetes: list deployments of {cluster}");
-        let page = self.page::<Deployment>(cluster, None, &ListParams::default().limit(LISTED_MAX), &what).await?;
-        let mut whole = page.metadata.continue_.is_none_or(|token| token.is_empty());
+        let operation = format!("kubernetes: list deployments of {cluster}");
+        let page = self.page::<Deployment>(cluster, None, &ListParams::default().limit(LISTED_MAX), &operation).await?;
+        let mut is_complete = page.metadata.continue_.is_none_or(|token| token.is_empty());
         let mut namespaces: BTreeMap<String, BTreeMap<String, u32>> = BTreeMap::new();
-        for found in page.items {
-            let (namespace, name) = (found.namespace().unwrap_or_default(), found.name_any());
+        for deployment in page.items {
+            let (namespace, name) = (deployment.namespace().unwrap_or_default(), deployment.name_any());
             if namespace.starts_with("kube-") {
                 continue;
             }
             if namespaces.len() >= NAMESPACES_MAX && !namespaces.contains_key(&namespace) {
-                whole = false;
+                is_complete = false;
                 continue;
             }
             let deployments = namespaces.entry(namespace).or_default();
             if deployments.len() < DEPLOYMENTS_MAX {
-                deployments.insert(name, replicas(&found));
+                deployments.insert(name, replicas(&deployment));
             } else {
-                whole = false;
+                is_complete = false;
             }
         }
-        Ok((namespaces, whole))
+        Ok((namespaces, is_complete))
     }
 }

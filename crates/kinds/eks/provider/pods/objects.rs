@@ -14,20 +14,20 @@ use mesh_providers::aws::error::ReadError;
 use mesh_providers::images;
 use serde_json::json;
 
-use super::api::Api;
-use super::quota::{self, Amounts, Quota};
+use super::api::KubernetesClient;
+use super::quota::{self, Quota, ResourceAmounts};
 
 /// Argo Rollouts labels its pods with it, and names their replica set `ROLLOUT-HASH`.
 const ROLLOUT_HASH: &str = "rollouts-pod-template-hash";
 
 /// The annotation with the fencing token of the last mutation, as `GENERATION.INTENT`.
-pub(super) const TOKEN: &str = "failover-mesh/token";
+pub(super) const TOKEN_ANNOTATION: &str = "failover-mesh/token";
 /// The annotation with the run that made the last mutation.
-pub(super) const RUN: &str = "failover-mesh/run";
+pub(super) const RUN_ANNOTATION: &str = "failover-mesh/run";
 /// The annotation with the number of replicas that the last mutation set.
-pub(super) const REPLICAS: &str = "failover-mesh/replicas";
+pub(super) const REPLICAS_ANNOTATION: &str = "failover-mesh/replicas";
 /// Field managers that apply manifests from Git again and again.
-const KEEPERS: [(&str, &str); 6] = [
+const GITOPS_MANAGERS: [(&str, &str); 6] = [
     ("argocd", "Argo CD"),
     ("configsync", "Config Sync"),
     ("fleet-agent", "Fleet"),
@@ -54,11 +54,11 @@ pub(crate) struct Deployment {
     /// Why no pods can be made, if so: a quota, an admission rule.
     pub replica_failure: Option<String>,
     /// The quota that one of its pods uses.
-    pub each_pod: Amounts,
+    pub quota_per_pod: ResourceAmounts,
     /// The GitOps tool that manages the number of replicas and would revert a change.
-    pub kept_by: Option<&'static str>,
+    pub managed_by: Option<&'static str>,
     /// Regions whose registries its images come from.
-    pub images_from: BTreeSet<String>,
+    pub image_regions: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub(crate) struct WaitingPod {
 }
 
 /// One deployment's part of a call.
-pub(super) struct Wanted<'a> {
+pub(super) struct ScalePatch<'a> {
     pub deployment: &'a str,
     /// The patch is refused when this is not the present one.
     pub resource_version: &'a str,
@@ -88,7 +88,7 @@ pub(super) struct Wanted<'a> {
     pub run: &'a str,
 }
 
-impl Api {
+impl KubernetesClient {
     pub(super) async fn deployments(&self, cluster: &str, namespace: &str) -> Result<Vec<Deployment>, ReadError> {
         Ok(self
             .list::<apps::Deployment>(cluster, namespace, ListParams::default())
@@ -99,44 +99,45 @@ impl Api {
     }
 
     pub(super) async fn autoscalers(&self, cluster: &str, namespace: &str) -> Result<Vec<Autoscaler>, ReadError> {
-        let found = self.list::<HorizontalPodAutoscaler>(cluster, namespace, ListParams::default()).await?;
-        Ok(found.iter().filter_map(autoscaler).collect())
+        let objects = self.list::<HorizontalPodAutoscaler>(cluster, namespace, ListParams::default()).await?;
+        Ok(objects.iter().filter_map(autoscaler).collect())
     }
 
     /// Quotas that concern the pods of deployments.
     pub(super) async fn quotas(&self, cluster: &str, namespace: &str) -> Result<Vec<Quota>, ReadError> {
-        let found = self.list::<ResourceQuota>(cluster, namespace, ListParams::default()).await?;
-        Ok(found.iter().filter_map(Quota::read).collect())
+        let objects = self.list::<ResourceQuota>(cluster, namespace, ListParams::default()).await?;
+        Ok(objects.iter().filter_map(Quota::read).collect())
     }
 
     /// Stateful sets that want no pods.
-    pub(super) async fn idle_sets(&self, cluster: &str, namespace: &str) -> Result<Vec<String>, ReadError> {
-        let found = self.list::<StatefulSet>(cluster, namespace, ListParams::default()).await?;
+    pub(super) async fn idle_stateful_sets(&self, cluster: &str, namespace: &str) -> Result<Vec<String>, ReadError> {
+        let objects = self.list::<StatefulSet>(cluster, namespace, ListParams::default()).await?;
         let is_idle = |set: &&StatefulSet| set.spec.as_ref().is_some_and(|spec| spec.replicas == Some(0));
-        Ok(found.iter().filter(is_idle).map(ResourceExt::name_any).collect())
+        Ok(objects.iter().filter(is_idle).map(ResourceExt::name_any).collect())
     }
 
     /// Argo Rollouts that have pods. Their pods name them, so this needs no permission for the Rollouts themselves.
     pub(super) async fn rollouts(&self, cluster: &str, namespace: &str) -> Result<BTreeSet<String>, ReadError> {
-        let found = self.list::<Pod>(cluster, namespace, ListParams::default().labels(ROLLOUT_HASH)).await?;
-        Ok(found.iter().filter_map(rollout).collect())
+        let objects = self.list::<Pod>(cluster, namespace, ListParams::default().labels(ROLLOUT_HASH)).await?;
+        Ok(objects.iter().filter_map(rollout).collect())
     }
 
     pub(super) async fn waiting_pods(&self, cluster: &str, namespace: &str) -> Result<Vec<WaitingPod>, ReadError> {
-        let found = self.list::<Pod>(cluster, namespace, ListParams::default().fields("status.phase=Pending")).await?;
-        Ok(found.iter().filter_map(waiting).collect())
+        let objects =
+            self.list::<Pod>(cluster, namespace, ListParams::default().fields("status.phase=Pending")).await?;
+        Ok(objects.iter().filter_map(waiting_pod).collect())
     }
 
-    pub(super) async fn set_replicas(&self, cluster: &str, namespace: &str, wanted: &Wanted<'_>) -> CallResult {
-        let what = format!("kubernetes: patch deployment {}", wanted.deployment);
+    pub(super) async fn set_replicas(&self, cluster: &str, namespace: &str, desired: &ScalePatch<'_>) -> CallResult {
+        let operation = format!("kubernetes: patch deployment {}", wanted.deployment);
         let patch = json!({
             "metadata": {
                 "resourceVersion": wanted.resource_version,
-                "annotations": { TOKEN: wanted.token, RUN: wanted.run, REPLICAS: wanted.replicas.to_string() },
+                "annotations": { TOKEN_ANNOTATION: wanted.token, RUN_ANNOTATION: wanted.run, REPLICAS_ANNOTATION: wanted.replicas.to_string() },
             },
             "spec": { "replicas": wanted.replicas },
         });
-        match self.patch::<apps::Deployment>(cluster, namespace, wanted.deployment, &patch, &what).await {
+        match self.patch::<apps::Deployment>(cluster, namespace, wanted.deployment, &patch, &operation).await {
             Ok(()) => CallResult::Accepted { reference: format!("{}={}", wanted.deployment, wanted.replicas) },
             Err(result) => result,
         }
@@ -148,8 +149,8 @@ pub(super) fn rollout(pod: &Pod) -> Option<String> {
 }
 
 /// The desired number of replicas. Kubernetes defaults to one.
-pub(super) fn replicas(found: &apps::Deployment) -> u32 {
-    count(found.spec.as_ref().and_then(|spec| spec.replicas).or(Some(1)))
+pub(super) fn replicas(object: &apps::Deployment) -> u32 {
+    count(object.spec.as_ref().and_then(|spec| spec.replicas).or(Some(1)))
 }
 
 /// Kubernetes leaves out a count of zero.
@@ -157,57 +158,57 @@ fn count(number: Option<i32>) -> u32 {
     number.and_then(|number| u32::try_from(number).ok()).unwrap_or_default()
 }
 
-pub(super) fn deployment(found: &apps::Deployment) -> Deployment {
-    let (spec, status) = (found.spec.as_ref(), found.status.clone().unwrap_or_default());
+pub(super) fn deployment(object: &apps::Deployment) -> Deployment {
+    let (spec, status) = (object.spec.as_ref(), object.status.clone().unwrap_or_default());
     let pod = spec.and_then(|spec| spec.template.spec.clone()).unwrap_or_default();
-    let annotation = |name: &str| found.annotations().get(name).cloned();
+    let annotation = |name: &str| object.annotations().get(name).cloned();
     let mut conditions = status.conditions.iter().flatten();
     let failure = conditions.find(|condition| condition.type_ == "ReplicaFailure" && condition.status == "True");
     Deployment {
-        name: found.name_any(),
-        replicas: replicas(found),
+        name: object.name_any(),
+        replicas: replicas(object),
         paused: spec.is_some_and(|spec| spec.paused == Some(true)),
-        observed: status.observed_generation.unwrap_or_default() >= found.metadata.generation.unwrap_or_default(),
+        observed: status.observed_generation.unwrap_or_default() >= object.metadata.generation.unwrap_or_default(),
         updated: count(status.updated_replicas),
         ready: count(status.ready_replicas),
-        resource_version: found.resource_version().unwrap_or_default(),
-        token: annotation(TOKEN),
-        run: annotation(RUN),
-        set_by_run: annotation(REPLICAS).and_then(|replicas| replicas.parse().ok()),
+        resource_version: object.resource_version().unwrap_or_default(),
+        token: annotation(TOKEN_ANNOTATION),
+        run: annotation(RUN_ANNOTATION),
+        set_by_run: annotation(REPLICAS_ANNOTATION).and_then(|replicas| replicas.parse().ok()),
         replica_failure: failure.and_then(|condition| condition.message.clone()),
-        each_pod: quota::of_pod(&pod),
-        kept_by: keeper(found.managed_fields()),
-        images_from: images_from(&pod),
+        quota_per_pod: quota::pod_usage(&pod),
+        managed_by: gitops_manager(object.managed_fields()),
+        image_regions: image_regions(&pod),
     }
 }
 
-fn images_from(pod: &PodSpec) -> BTreeSet<String> {
+fn image_regions(pod: &PodSpec) -> BTreeSet<String> {
     let containers = pod.containers.iter().chain(pod.init_containers.iter().flatten());
     images::regions(containers.filter_map(|container| container.image.as_deref()))
 }
 
 /// The GitOps tool that owns the `replicas` field. Only that owner counts, because manifests without the field leave it
 /// unchanged.
-fn keeper(managed: &[ManagedFieldsEntry]) -> Option<&'static str> {
+fn gitops_manager(managed: &[ManagedFieldsEntry]) -> Option<&'static str> {
     let owns_replicas = |entry: &&ManagedFieldsEntry| {
         entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer("/f:spec/f:replicas").is_some())
     };
     let mut owners = managed.iter().filter(owns_replicas).filter_map(|entry| entry.manager.as_deref());
-    owners.find_map(|owner| KEEPERS.iter().find(|(name, _)| owner.starts_with(name))).map(|(_, tool)| *tool)
+    owners.find_map(|owner| GITOPS_MANAGERS.iter().find(|(name, _)| owner.starts_with(name))).map(|(_, tool)| *tool)
 }
 
-fn autoscaler(found: &HorizontalPodAutoscaler) -> Option<Autoscaler> {
-    let spec = found.spec.as_ref()?;
+fn autoscaler(object: &HorizontalPodAutoscaler) -> Option<Autoscaler> {
+    let spec = object.spec.as_ref()?;
     (spec.scale_target_ref.kind == "Deployment").then(|| Autoscaler {
-        name: found.name_any(),
+        name: object.name_any(),
         deployment: spec.scale_target_ref.name.clone(),
         min: count(spec.min_replicas.or(Some(1))),
         max: count(Some(spec.max_replicas)),
     })
 }
 
-fn waiting(found: &Pod) -> Option<WaitingPod> {
-    let status = found.status.as_ref()?;
+fn waiting_pod(object: &Pod) -> Option<WaitingPod> {
+    let status = object.status.as_ref()?;
     let mut conditions = status.conditions.iter().flatten();
     let unscheduled = conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
     let text = |reason: Option<&str>, message: Option<&str>| match (reason, message) {
@@ -224,7 +225,7 @@ fn waiting(found: &Pod) -> Option<WaitingPod> {
             text(waiting.reason.as_deref(), waiting.message.as_deref())
         }
     };
-    Some(WaitingPod { deployment: owner(found, "pod-template-hash"), unschedulable: unscheduled.is_some(), reason })
+    Some(WaitingPod { deployment: owner(object, "pod-template-hash"), unschedulable: unscheduled.is_some(), reason })
 }
 
 /// A replica set is named `<owner>-<hash>`, and its pods carry the hash in the label `hash_label`.

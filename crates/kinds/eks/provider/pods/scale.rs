@@ -4,50 +4,54 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::model::ids::Token;
 use mesh_core::model::problem::Problem;
-use mesh_core::plan::job::Observation;
+use mesh_core::plan::job::ResourceObservation;
 use mesh_providers::aws::error::ReadError;
 use serde_json::json;
 
-use super::check::missing;
+use super::check::check_missing;
 use super::objects::{Autoscaler, Deployment, WaitingPod, by_deployment};
-use super::{change, fenced, ready};
+use super::{change, check_token, ready};
 
-pub(super) struct Floor<'a> {
+pub(super) struct MinReplicas<'a> {
     pub namespace: &'a str,
     /// The number of replicas for every deployment, if no deployment is named.
     pub replicas: u32,
-    pub named: &'a BTreeMap<String, u32>,
+    pub per_deployment: &'a BTreeMap<String, u32>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Seen<'a> {
-    Clear(Observation),
+pub(super) enum ScaleProgress<'a> {
+    Decided(ResourceObservation),
     /// The replicas were requested but are not ready yet; the pods show why.
-    Unready(Vec<Unready<'a>>),
+    Unready(Vec<ScaleTarget<'a>>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Unready<'a> {
+pub(super) struct ScaleTarget<'a> {
     pub deployment: &'a Deployment,
-    pub floor: u32,
+    pub min_replicas: u32,
     autoscaler: Option<&'a Autoscaler>,
 }
 
-impl Floor<'_> {
+impl MinReplicas<'_> {
     /// The deployments that are scaled, each with its own number.
-    pub(super) fn meant<'a>(
+    pub(super) fn targets<'a>(
         &self,
-        found: &'a [Deployment],
+        current: &'a [Deployment],
         autoscalers: &BTreeMap<&str, &'a Autoscaler>,
-    ) -> Vec<Unready<'a>> {
-        let one = |deployment: &'a Deployment| {
-            let floor = match self.named.is_empty() {
+    ) -> Vec<ScaleTarget<'a>> {
+        let target = |deployment: &'a Deployment| {
+            let min_replicas = match self.per_deployment.is_empty() {
                 true => self.replicas,
-                false => *self.named.get(&deployment.name)?,
+                false => *self.per_deployment.get(&deployment.name)?,
             };
-            Some(Unready { deployment, floor, autoscaler: autoscalers.get(deployment.name.as_str()).copied() })
+            Some(ScaleTarget {
+                deployment,
+                min_replicas,
+                autoscaler: autoscalers.get(deployment.name.as_str()).copied(),
+            })
         };
-        found.iter().filter_map(one).collect()
+        current.iter().filter_map(target).collect()
     }
 }
 
@@ -55,82 +59,86 @@ impl Floor<'_> {
 /// waited for.
 pub(super) fn observe<'a>(
     token: Token,
-    floor: &Floor<'_>,
-    found: &'a [Deployment],
+    minimum: &MinReplicas<'_>,
+    current: &'a [Deployment],
     autoscalers: &'a [Autoscaler],
     broken: &BTreeSet<String>,
-) -> Seen<'a> {
-    if let Some(blocked) = missing(floor.namespace, found, floor.named.keys()) {
-        return Seen::Clear(blocked);
+) -> ScaleProgress<'a> {
+    if let Some(blocked) = check_missing(minimum.namespace, current, minimum.per_deployment.keys()) {
+        return ScaleProgress::Decided(blocked);
     }
-    let meant = floor.meant(found, &by_deployment(autoscalers));
-    let not_ours = meant.iter().find_map(|one| fenced(one.deployment, token));
-    if let Some(observation) = not_ours.or_else(|| meant.iter().find_map(capped)) {
-        return Seen::Clear(observation);
+    let targets = minimum.targets(current, &by_deployment(autoscalers));
+    let token_conflict = targets.iter().find_map(|target| check_token(target.deployment, token));
+    if let Some(observation) = token_conflict.or_else(|| targets.iter().find_map(check_autoscaler_max)) {
+        return ScaleProgress::Decided(observation);
     }
-    let below: BTreeMap<_, _> = meant
+    let below: BTreeMap<_, _> = targets
         .iter()
-        .filter(|one| one.deployment.replicas < one.floor)
-        .map(|one| change(one.deployment, one.floor))
+        .filter(|target| target.deployment.replicas < target.min_replicas)
+        .map(|target| change(target.deployment, target.min_replicas))
         .collect();
     if !below.is_empty() {
-        return Seen::Clear(ready(below));
+        return ScaleProgress::Decided(ready(below));
     }
-    let is_broken = |one: &Unready<'_>| broken.contains(&one.deployment.name);
-    if let Some(paused) = meant.iter().find(|one| is_stopped(one) && !is_broken(one)) {
-        return Seen::Clear(Observation::blocked(format!(
+    let is_broken = |target: &ScaleTarget<'_>| broken.contains(&target.deployment.name);
+    if let Some(paused) = targets.iter().find(|target| is_stalled_by_pause(target) && !is_broken(target)) {
+        return ScaleProgress::Decided(ResourceObservation::blocked(format!(
             "deployment {} is paused with {} of {} replicas updated: its rollout goes no further until it is resumed",
-            paused.deployment.name, paused.deployment.updated, paused.floor
+            paused.deployment.name, paused.deployment.updated, paused.min_replicas
         )));
     }
-    let (there, unready): (Vec<_>, Vec<_>) = meant.into_iter().partition(is_there);
+    let (available, unready): (Vec<_>, Vec<_>) = targets.into_iter().partition(is_available);
     // With nothing ready at all the region serves nobody, whatever was broken before.
-    match unready.is_empty() || !there.is_empty() && unready.iter().all(is_broken) {
-        true => Seen::Clear(satisfied(&there, &unready)),
-        false => Seen::Unready(unready),
+    match unready.is_empty() || !available.is_empty() && unready.iter().all(is_broken) {
+        true => ScaleProgress::Decided(satisfied(&available, &unready)),
+        false => ScaleProgress::Unready(unready),
     }
 }
 
-fn is_there(one: &Unready<'_>) -> bool {
-    one.deployment.observed && one.deployment.updated >= one.floor && one.deployment.ready >= one.floor
+fn is_available(target: &ScaleTarget<'_>) -> bool {
+    target.deployment.observed
+        && target.deployment.updated >= target.min_replicas
+        && target.deployment.ready >= target.min_replicas
 }
 
-fn is_stopped(one: &Unready<'_>) -> bool {
-    one.deployment.paused && one.deployment.observed && one.deployment.updated < one.floor
+fn is_stalled_by_pause(target: &ScaleTarget<'_>) -> bool {
+    target.deployment.paused && target.deployment.observed && target.deployment.updated < target.min_replicas
 }
 
 /// Blocks the step if an autoscaler's maximum is below the wanted replicas, because it would scale down again at once.
-pub(super) fn capped(one: &Unready<'_>) -> Option<Observation> {
-    let autoscaler = one.autoscaler.filter(|autoscaler| autoscaler.max < one.floor)?;
-    Some(Observation::blocked(Problem::new(
+pub(super) fn check_autoscaler_max(target: &ScaleTarget<'_>) -> Option<ResourceObservation> {
+    let autoscaler = target.autoscaler.filter(|autoscaler| autoscaler.max < target.min_replicas)?;
+    Some(ResourceObservation::blocked(Problem::new(
         format!(
             "autoscaler {} allows deployment {} at most {} replicas, and the manifest wants {}",
-            autoscaler.name, one.deployment.name, autoscaler.max, one.floor
+            autoscaler.name, target.deployment.name, autoscaler.max, target.min_replicas
         ),
         "raise its maxReplicas",
     )))
 }
 
-fn satisfied(there: &[Unready<'_>], broken: &[Unready<'_>]) -> Observation {
-    let deployments: BTreeMap<_, _> = there
+fn satisfied(available: &[ScaleTarget<'_>], broken: &[ScaleTarget<'_>]) -> ResourceObservation {
+    let deployments: BTreeMap<_, _> = available
         .iter()
-        .map(|one| {
-            let mut seen = json!({ "replicas": one.deployment.replicas, "ready": one.deployment.ready });
-            if let (Some(autoscaler), Some(object)) = (one.autoscaler, seen.as_object_mut()) {
+        .map(|target| {
+            let mut status = json!({ "replicas": target.deployment.replicas, "ready": target.deployment.ready });
+            if let (Some(autoscaler), Some(object)) = (target.autoscaler, status.as_object_mut()) {
                 object.insert("autoscaler".to_owned(), json!(range(autoscaler)));
             }
-            (&one.deployment.name, seen)
+            (&target.deployment.name, status)
         })
         .collect();
     let mut read_back = json!({ "deployments": deployments });
     let not_waited_for: BTreeMap<_, _> = broken
         .iter()
-        .map(|one| (&one.deployment.name, format!("{} of {} ready", one.deployment.ready, one.floor)))
+        .map(|target| {
+            (&target.deployment.name, format!("{} of {} ready", target.deployment.ready, target.min_replicas))
+        })
         .collect();
     if let (false, Some(object)) = (not_waited_for.is_empty(), read_back.as_object_mut()) {
         object.insert("not_ready_before_either".to_owned(), json!(not_waited_for));
     }
-    Observation::Satisfied { read_back: read_back.to_string() }
+    ResourceObservation::Satisfied { read_back: read_back.to_string() }
 }
 
 fn range(autoscaler: &Autoscaler) -> String {
@@ -138,44 +146,46 @@ fn range(autoscaler: &Autoscaler) -> String {
 }
 
 /// Why the pods are not there, as the scheduler and the kubelets say.
-pub(super) fn why(unready: &[Unready<'_>], pods: &Result<Vec<WaitingPod>, ReadError>) -> String {
-    let each: Vec<_> = unready.iter().map(|one| why_one(one, pods.as_deref().unwrap_or_default())).collect();
-    let mut note = each.join("; ");
+pub(super) fn pending_reason(unready: &[ScaleTarget<'_>], pods: &Result<Vec<WaitingPod>, ReadError>) -> String {
+    let reasons: Vec<_> =
+        unready.iter().map(|target| describe_unready(target, pods.as_deref().unwrap_or_default())).collect();
+    let mut note = reasons.join("; ");
     if let Err(error) = pods {
         note.push_str(&format!("; why is not known: {}", error.clone().reason()));
     }
     note
 }
 
-fn why_one(one: &Unready<'_>, pods: &[WaitingPod]) -> String {
-    let deployment = one.deployment;
-    let mut note = format!("{}: {} of {} ready", deployment.name, deployment.ready.min(one.floor), one.floor);
-    let mut say = |text: String| {
+fn describe_unready(target: &ScaleTarget<'_>, pods: &[WaitingPod]) -> String {
+    let deployment = target.deployment;
+    let mut note =
+        format!("{}: {} of {} ready", deployment.name, deployment.ready.min(target.min_replicas), target.min_replicas);
+    let mut append = |text: String| {
         note.push_str(", ");
         note.push_str(&text);
     };
     if !deployment.observed {
-        say("not yet seen by its controller".to_owned());
+        append("not yet seen by its controller".to_owned());
     }
-    if deployment.updated < one.floor {
-        say(format!("{} updated", deployment.updated));
+    if deployment.updated < target.min_replicas {
+        append(format!("{} updated", deployment.updated));
     }
     if deployment.paused {
-        say("paused".to_owned());
+        append("paused".to_owned());
     }
     if let Some(failure) = &deployment.replica_failure {
-        say(format!("no pods can be made: {failure}"));
+        append(format!("no pods can be made: {failure}"));
     }
-    let mine = || pods.iter().filter(|pod| pod.deployment.as_deref() == Some(&deployment.name));
-    let unscheduled = mine().filter(|pod| pod.unschedulable).count();
-    if let Some(pod) = mine().find(|pod| pod.unschedulable) {
-        say(format!("{unscheduled} not scheduled, the nodes lack capacity: {}", pod.reason));
+    let own_pods = || pods.iter().filter(|pod| pod.deployment.as_deref() == Some(&deployment.name));
+    let unscheduled = own_pods().filter(|pod| pod.unschedulable).count();
+    if let Some(pod) = own_pods().find(|pod| pod.unschedulable) {
+        append(format!("{unscheduled} not scheduled, the nodes lack capacity: {}", pod.reason));
     }
-    if let Some(pod) = mine().find(|pod| !pod.unschedulable) {
-        say(format!("starting: {}", pod.reason));
+    if let Some(pod) = own_pods().find(|pod| !pod.unschedulable) {
+        append(format!("starting: {}", pod.reason));
     }
-    if let Some(autoscaler) = one.autoscaler {
-        say(format!("autoscaler {} sets its replicas too", range(autoscaler)));
+    if let Some(autoscaler) = target.autoscaler {
+        append(format!("autoscaler {} sets its replicas too", range(autoscaler)));
     }
     note
 }

@@ -1,9 +1,9 @@
 //! The identity of a data directory, from its control file. It can be read whether or not the server runs.
 
-use crate::postgres::provider::state::{State, position};
+use crate::postgres::provider::state::{ServerState, parse_lsn};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Control {
+pub(super) struct ControlData {
     pub system_identifier: String,
     /// The newest timeline that the server has written or replayed.
     pub timeline: u32,
@@ -12,7 +12,7 @@ pub(super) struct Control {
     pub shutdown_at: Option<u64>,
 }
 
-impl Control {
+impl ControlData {
     /// `output` is that of pg_controldata in the C locale. `None` if a value is missing or the file is damaged, which
     /// pg_controldata reports only as a warning.
     pub(super) fn parse(output: &str) -> Option<Self> {
@@ -33,15 +33,15 @@ impl Control {
             // Until the first checkpoint after a promotion, only the second value has the new timeline.
             timeline: timeline("Latest checkpoint's TimeLineID")?.max(timeline("Min recovery ending loc's timeline")?),
             is_standby,
-            shutdown_at: Some(position(value("Latest checkpoint location")?)?).filter(|_| is_clean),
+            shutdown_at: Some(parse_lsn(value("Latest checkpoint location")?)?).filter(|_| is_clean),
         })
     }
 
     /// Why this directory must not be rebuilt from `source`.
-    pub(super) fn refusal(&self, source: &State) -> Option<String> {
+    pub(super) fn refusal(&self, source: &ServerState) -> Option<String> {
         // SQL shows the identifier as a signed number, pg_controldata as an unsigned one.
-        let theirs = source.system_identifier.parse::<i64>().map(i64::cast_unsigned).ok();
-        if theirs.is_none() || theirs != self.system_identifier.parse().ok() {
+        let source_identifier = source.system_identifier.parse::<i64>().map(i64::cast_unsigned).ok();
+        if source_identifier.is_none() || source_identifier != self.system_identifier.parse().ok() {
             return Some(format!(
                 "the data directory's system identifier is {}, the source's {}: they were never one database. Check \
                  `data-directory` in the manifest",
@@ -72,10 +72,10 @@ Min recovery ending loc's timeline:   2
 
     #[test]
     fn a_promotion_counts_before_its_first_checkpoint_and_a_damaged_file_is_unknown() {
-        let control = Control::parse(KILLED_AFTER_PROMOTION).expect("it is complete");
+        let control = ControlData::parse(KILLED_AFTER_PROMOTION).expect("it is complete");
         assert_eq!((control.timeline, control.is_standby, control.shutdown_at), (2, false, None));
-        assert_eq!(Control::parse(&format!("WARNING: Calculated CRC checksum\n{KILLED_AFTER_PROMOTION}")), None);
-        assert_eq!(Control::parse(&KILLED_AFTER_PROMOTION.replace("in production", "starting up")), None);
-        assert_eq!(Control::parse(""), None);
+        assert_eq!(ControlData::parse(&format!("WARNING: Calculated CRC checksum\n{KILLED_AFTER_PROMOTION}")), None);
+        assert_eq!(ControlData::parse(&KILLED_AFTER_PROMOTION.replace("in production", "starting up")), None);
+        assert_eq!(ControlData::parse(""), None);
     }
 }

@@ -8,16 +8,16 @@ use std::process::Stdio;
 
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-use super::control::Control;
-use super::work::{RUN_MAX, Rebuild};
-use crate::postgres::provider::connect::{LOOKING, Session};
-use crate::postgres::provider::lsn;
-use crate::postgres::provider::state::{State, position};
+use super::control::ControlData;
+use super::rebuild::{COMMAND_TIMEOUT, Rebuild};
+use crate::postgres::provider::connect::{OBSERVER_SESSION_NAME, Session};
+use crate::postgres::provider::format_lsn;
+use crate::postgres::provider::state::{ServerState, parse_lsn};
 
 /// pg_statistic, pg_statistic_ext_data and their TOAST tables, unless somebody has rewritten them.
-const STATISTICS: [&str; 4] = ["2619", "2840", "3429", "3430"];
+const STATISTICS_FILENODES: [&str; 4] = ["2619", "2840", "3429", "3430"];
 /// Resource managers whose records change no rows by themselves.
-const NO_ROWS: [&str; 14] = [
+const NON_ROW_RESOURCE_MANAGERS: [&str; 14] = [
     "XLOG",
     "Storage",
     "CLOG",
@@ -34,16 +34,17 @@ const NO_ROWS: [&str; 14] = [
     "Sequence",
 ];
 /// Heap operations that change no row's content, by the beginning of their names.
-const UPKEEP: [&str; 8] = ["PRUNE", "VACUUM", "CLEAN", "FREEZE_PAGE", "VISIBLE", "INPLACE", "LOCK", "NEW_CID"];
+const MAINTENANCE_OPERATIONS: [&str; 8] =
+    ["PRUNE", "VACUUM", "CLEAN", "FREEZE_PAGE", "VISIBLE", "INPLACE", "LOCK", "NEW_CID"];
 /// More commits after the fork than upkeep explains.
 const COMMITS_MAX: usize = 10_000;
 /// `database/file`, as in a block reference of pg_waldump.
-const FENCE_FILE: &str = "SELECT oid || '/' || pg_relation_filenode(to_regclass('mesh.fence')) FROM pg_database \
+const FENCE_FILENODE_SQL: &str = "SELECT oid || '/' || pg_relation_filenode(to_regclass('mesh.fence')) FROM pg_database \
                           WHERE datname = current_database()";
 
 #[derive(Debug, PartialEq, Eq)]
-enum Record {
-    Upkeep,
+enum WalRecord {
+    Maintenance,
     /// The commit of this transaction. Its rows may have been written before the fork.
     Commit(u32),
     Write,
@@ -51,13 +52,18 @@ enum Record {
 
 impl Rebuild {
     /// `end`: where the directory's WAL ends, if that is known.
-    pub(super) async fn may_have_own_writes(&self, control: &Control, source: &State, end: Option<u64>) -> bool {
-        let proof = tokio::time::timeout(RUN_MAX, self.prove_no_writes(control, source, end));
+    pub(super) async fn may_have_own_writes(
+        &self,
+        control: &ControlData,
+        source: &ServerState,
+        end: Option<u64>,
+    ) -> bool {
+        let proof = tokio::time::timeout(COMMAND_TIMEOUT, self.prove_no_writes(control, source, end));
         proof.await.ok().flatten().is_none()
     }
 
-    async fn prove_no_writes(&self, control: &Control, source: &State, end: Option<u64>) -> Option<()> {
-        let session = self.sessions.connect(&self.source, LOOKING).await.ok()?;
+    async fn prove_no_writes(&self, control: &ControlData, source: &ServerState, end: Option<u64>) -> Option<()> {
+        let session = self.sessions.connect(&self.source, OBSERVER_SESSION_NAME).await.ok()?;
         // Two servers that were promoted separately use the same number for different timelines.
         if control.timeline > 1 {
             let own = tokio::fs::read_to_string(self.directory.join(history_file(control.timeline))).await.ok()?;
@@ -66,28 +72,28 @@ impl Rebuild {
         if control.is_standby && control.timeline == source.timeline {
             return Some(());
         }
-        let (fork, end) = (fork(&history(&session, source.timeline).await?, control.timeline)?, end?);
+        let (fork, end) = (fork_point(&history(&session, source.timeline).await?, control.timeline)?, end?);
         if end <= fork {
             return Some(());
         }
-        let fence_file = value(&session, FENCE_FILE).await;
+        let fence_file = query_value(&session, FENCE_FILENODE_SQL).await;
         let commits = self.commits(control.timeline, (fork, end), fence_file.as_deref()).await?;
-        (value(&session, &open_at_fork(&commits)).await? == "0").then_some(())
+        (query_value(&session, &open_at_fork(&commits)).await? == "0").then_some(())
     }
 
     /// The transactions that were committed between two positions. `None` at the first write.
     async fn commits(&self, timeline: u32, (from, to): (u64, u64), fence_file: Option<&str>) -> Option<Vec<u32>> {
         let mut command = self.command("pg_waldump");
         command.arg("-p").arg(self.directory.join("pg_wal"));
-        command.args(["-t", &timeline.to_string(), "-s", &lsn(from), "-e", &lsn(to)]);
+        command.args(["-t", &timeline.to_string(), "-s", &format_lsn(from), "-e", &format_lsn(to)]);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;
         let mut lines = BufReader::new(child.stdout.take()?).lines();
         let mut commits = Vec::new();
         while let Some(line) = lines.next_line().await.ok()? {
             match classify(&line, fence_file) {
-                Record::Upkeep => {}
-                Record::Commit(transaction) if commits.len() < COMMITS_MAX => commits.push(transaction),
-                Record::Commit(_) | Record::Write => return None,
+                WalRecord::Maintenance => {}
+                WalRecord::Commit(transaction) if commits.len() < COMMITS_MAX => commits.push(transaction),
+                WalRecord::Commit(_) | WalRecord::Write => return None,
             }
         }
         child.wait().await.ok()?.success().then_some(commits)
@@ -107,35 +113,38 @@ fn open_at_fork(commits: &[u32]) -> String {
 }
 
 /// `rmgr: Heap  len (rec/tot): 59/59, tx: 735, lsn: 0/3000028, prev 0/2000100, desc: INSERT off 1, blkref #0: rel 1663/5/16385 blk 0`
-fn classify(line: &str, fence_file: Option<&str>) -> Record {
+fn classify(line: &str, fence_file: Option<&str>) -> WalRecord {
     if line.starts_with("first record is after") {
-        return Record::Upkeep;
+        return WalRecord::Maintenance;
     }
     let word = |label: &str| line.split_once(label)?.1.split([' ', ',']).find(|word| !word.is_empty());
-    let is_own = |file: &str| {
+    let is_internal = |file: &str| {
         let name = file.rsplit('/').next().unwrap_or_default();
-        STATISTICS.contains(&name) || fence_file.is_some_and(|own| file.split_once('/').is_some_and(|it| it.1 == own))
+        STATISTICS_FILENODES.contains(&name)
+            || fence_file.is_some_and(|own| file.split_once('/').is_some_and(|it| it.1 == own))
     };
     match (word("rmgr:"), word("desc:")) {
-        (Some(manager), _) if NO_ROWS.contains(&manager) => Record::Upkeep,
-        (Some("Transaction"), Some("ABORT" | "ASSIGNMENT" | "INVALIDATION")) => Record::Upkeep,
+        (Some(manager), _) if NON_ROW_RESOURCE_MANAGERS.contains(&manager) => WalRecord::Maintenance,
+        (Some("Transaction"), Some("ABORT" | "ASSIGNMENT" | "INVALIDATION")) => WalRecord::Maintenance,
         (Some("Transaction"), Some("COMMIT")) => {
-            word("tx:").and_then(|number| number.parse().ok()).map_or(Record::Write, Record::Commit)
+            word("tx:").and_then(|number| number.parse().ok()).map_or(WalRecord::Write, WalRecord::Commit)
         }
-        (Some("Heap" | "Heap2"), Some(operation)) if UPKEEP.iter().any(|name| operation.starts_with(name)) => {
-            Record::Upkeep
+        (Some("Heap" | "Heap2"), Some(operation))
+            if MAINTENANCE_OPERATIONS.iter().any(|name| operation.starts_with(name)) =>
+        {
+            WalRecord::Maintenance
         }
-        (Some("Heap" | "Heap2"), _) if word("blkref #0: rel").is_some_and(is_own) => Record::Upkeep,
-        _ => Record::Write,
+        (Some("Heap" | "Heap2"), _) if word("blkref #0: rel").is_some_and(is_internal) => WalRecord::Maintenance,
+        _ => WalRecord::Write,
     }
 }
 
 /// Where a history left `timeline`. It has a line `<timeline> TAB <position> TAB <reason>` for each one.
-fn fork(history: &str, timeline: u32) -> Option<u64> {
+fn fork_point(history: &str, timeline: u32) -> Option<u64> {
     history.lines().find_map(|line| {
         let mut fields = line.split_whitespace();
         fields.next().filter(|first| first.parse() == Ok(timeline))?;
-        position(fields.next()?)
+        parse_lsn(fields.next()?)
     })
 }
 
@@ -144,10 +153,10 @@ fn history_file(timeline: u32) -> String {
 }
 
 async fn history(session: &Session, timeline: u32) -> Option<String> {
-    value(session, &format!("SELECT pg_read_file('{}')", history_file(timeline))).await
+    query_value(session, &format!("SELECT pg_read_file('{}')", history_file(timeline))).await
 }
 
-async fn value(session: &Session, statement: &str) -> Option<String> {
+async fn query_value(session: &Session, statement: &str) -> Option<String> {
     session.run(statement).await.ok()?.into_iter().flatten().next()
 }
 
@@ -156,20 +165,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_a_write_unless_it_is_known_to_be_upkeep() {
-        let of = |manager: &str, description: &str| {
+    fn a_record_is_a_write_unless_it_is_known_to_be_maintenance() {
+        let classify_record = |manager: &str, description: &str| {
             let line =
                 format!("rmgr: {manager}  len (rec/tot): 59/59, tx:  735, lsn: 0/30, prev 0/20, desc: {description}");
             classify(&line, Some("5/16400"))
         };
-        assert_eq!(of("Heap", "INSERT off 1 flags 0x00, blkref #0: rel 1663/5/16385 blk 0"), Record::Write);
-        assert_eq!(of("Heap", "HOT_UPDATE off 1, blkref #0: rel 1663/5/16400 blk 0"), Record::Upkeep);
-        assert_eq!(of("Heap", "HOT_UPDATE off 1, blkref #0: rel 1663/15/16400 blk 0"), Record::Write);
-        assert_eq!(of("Heap", "INSERT off 1, blkref #0: rel 1663/5/2619 blk 0"), Record::Upkeep);
-        assert_eq!(of("Heap2", "PRUNE_ON_ACCESS , blkref #0: rel 1663/5/16385 blk 0"), Record::Upkeep);
-        assert_eq!(of("Transaction", "COMMIT 2026-01-02 03:04:05 UTC"), Record::Commit(735));
-        assert_eq!(of("Transaction", "COMMIT_PREPARED 734"), Record::Write);
-        assert_eq!(of("custom128", "UNKNOWN"), Record::Write);
-        assert_eq!(classify("something else", None), Record::Write);
+        assert_eq!(
+            classify_record("Heap", "INSERT off 1 flags 0x00, blkref #0: rel 1663/5/16385 blk 0"),
+            WalRecord::Write
+        );
+        assert_eq!(
+            classify_record("Heap", "HOT_UPDATE off 1, blkref #0: rel 1663/5/16400 blk 0"),
+            WalRecord::Maintenance
+        );
+        assert_eq!(classify_record("Heap", "HOT_UPDATE off 1, blkref #0: rel 1663/15/16400 blk 0"), WalRecord::Write);
+        assert_eq!(classify_record("Heap", "INSERT off 1, blkref #0: rel 1663/5/2619 blk 0"), WalRecord::Maintenance);
+        assert_eq!(
+            classify_record("Heap2", "PRUNE_ON_ACCESS , blkref #0: rel 1663/5/16385 blk 0"),
+            WalRecord::Maintenance
+        );
+        assert_eq!(classify_record("Transaction", "COMMIT 2026-01-02 03:04:05 UTC"), WalRecord::Commit(735));
+        assert_eq!(classify_record("Transaction", "COMMIT_PREPARED 734"), WalRecord::Write);
+        assert_eq!(classify_record("custom128", "UNKNOWN"), WalRecord::Write);
+        assert_eq!(classify("something else", None), WalRecord::Write);
     }
 }

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 
 use aws_sdk_rds::operation::RequestId;
 use aws_sdk_rds::types::{DbInstance, Tag};
-use mesh_core::kinds::rds::{FormerInstance, Placement};
+use mesh_core::kinds::rds::{FormerInstance, ReplicaPlacement};
 use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::{ReadError, call_failure};
 use serde::{Deserialize, Serialize};
 
-use super::{CODES, Rds, accepted};
+use super::{CODES, RdsClient, accepted};
 
 /// AWS reserves tags with this prefix.
-const RESERVED: &str = "aws:";
+const RESERVED_TAG_PREFIX: &str = "aws:";
 /// The storage types for which RDS requires provisioned IOPS.
-const PROVISIONED: [&str; 2] = ["io1", "io2"];
+const PROVISIONED_IOPS_TYPES: [&str; 2] = ["io1", "io2"];
 
 /// What a replica does not inherit from its source in another region.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Settings {
+pub(crate) struct InstanceSettings {
     /// `arn:aws:rds:REGION:ACCOUNT:db:NAME`
     pub arn: String,
     pub engine_version: String,
@@ -38,7 +38,7 @@ pub(crate) struct Settings {
     pub tags: BTreeMap<String, String>,
 }
 
-impl Settings {
+impl InstanceSettings {
     /// The ARN of an instance of the same account in another region.
     fn arn_of(&self, region: &str, instance: &str) -> Option<String> {
         let parts: Vec<&str> = self.arn.split(':').collect();
@@ -48,8 +48,8 @@ impl Settings {
 
     /// The settings for a replica in a region that has no instance of the database yet: those of its source, except the
     /// regional ones. The error says what the manifest lacks.
-    pub(crate) fn moved_to(self, placement: &Placement) -> Result<Self, String> {
-        let Placement { subnet_group, kms_key, parameter_group: _ } = placement.clone();
+    pub(crate) fn with_placement(self, placement: &ReplicaPlacement) -> Result<Self, String> {
+        let ReplicaPlacement { subnet_group, kms_key, parameter_group: _ } = placement.clone();
         if self.kms_key.is_some() && kms_key.is_none() {
             return Err(
                 "the database is encrypted, and a key is of one region: name `kms-key` in the manifest".to_owned()
@@ -66,13 +66,13 @@ impl Settings {
     }
 }
 
-impl Rds {
+impl RdsClient {
     /// Returns `None` if there is no instance with this name.
-    pub(crate) async fn settings(&self, instance: &str) -> Result<Option<Settings>, ReadError> {
+    pub(crate) async fn settings(&self, instance: &str) -> Result<Option<InstanceSettings>, ReadError> {
         let operation = "rds:DescribeDBInstances";
         match self.0.describe_db_instances().db_instance_identifier(instance).send().await {
-            Ok(output) => Ok(output.db_instances().first().map(plain)),
-            Err(error) => match ReadError::of(&CODES, operation, &error) {
+            Ok(output) => Ok(output.db_instances().first().map(convert_settings)),
+            Err(error) => match ReadError::from_sdk(&CODES, operation, &error) {
                 ReadError::NotFound(_) => Ok(None),
                 error @ (ReadError::Denied { .. } | ReadError::Unreadable(_)) => Err(error),
             },
@@ -96,14 +96,14 @@ impl Rds {
     }
 
     /// Creates a replica with the settings of the instance that it replaces.
-    pub(crate) async fn create_replica(&self, former: &FormerInstance, settings: &Settings) -> CallResult {
+    pub(crate) async fn create_replica(&self, former: &FormerInstance, settings: &InstanceSettings) -> CallResult {
         let Some(source) = settings.arn_of(former.source_region.as_str(), &former.source_instance) else {
             return CallResult::Rejected { reason: format!("{} is no ARN of a DB instance", settings.arn) };
         };
         let (storage_type, iops) = settings.provisioned.clone().unzip();
         let tags: Vec<Tag> =
             settings.tags.iter().map(|(key, value)| Tag::builder().key(key).value(value).build()).collect();
-        let sent = self
+        let result = self
             .0
             .create_db_instance_read_replica()
             .db_instance_identifier(&former.instance)
@@ -122,34 +122,37 @@ impl Rds {
             .set_tags((!tags.is_empty()).then_some(tags))
             .send()
             .await;
-        match sent {
+        match result {
             Ok(output) => accepted(output.request_id()),
             Err(error) => call_failure(&CODES, "rds:CreateDBInstanceReadReplica", &error),
         }
     }
 }
 
-fn plain(found: &DbInstance) -> Settings {
-    let text = |given: Option<&str>| given.filter(|text| !text.is_empty()).map(str::to_owned);
-    let group = found.db_parameter_groups().first().and_then(|group| {
+fn convert_settings(raw: &DbInstance) -> InstanceSettings {
+    let text = |field: Option<&str>| field.filter(|text| !text.is_empty()).map(str::to_owned);
+    let group = raw.db_parameter_groups().first().and_then(|group| {
         Some((text(group.db_parameter_group_name())?, group.parameter_apply_status().unwrap_or_default().to_owned()))
     });
-    let is_provisioned = |kind: &String| PROVISIONED.contains(&kind.as_str());
-    let tags = found.tag_list().iter().filter_map(|tag| Some((text(tag.key())?, tag.value().unwrap_or_default())));
-    Settings {
-        arn: found.db_instance_arn().unwrap_or_default().to_owned(),
-        engine_version: found.engine_version().unwrap_or_default().to_owned(),
-        class: text(found.db_instance_class()),
-        subnet_group: found.db_subnet_group().and_then(|group| text(group.db_subnet_group_name())),
+    let is_provisioned = |kind: &String| PROVISIONED_IOPS_TYPES.contains(&kind.as_str());
+    let tags = raw.tag_list().iter().filter_map(|tag| Some((text(tag.key())?, tag.value().unwrap_or_default())));
+    InstanceSettings {
+        arn: raw.db_instance_arn().unwrap_or_default().to_owned(),
+        engine_version: raw.engine_version().unwrap_or_default().to_owned(),
+        class: text(raw.db_instance_class()),
+        subnet_group: raw.db_subnet_group().and_then(|group| text(group.db_subnet_group_name())),
         parameter_group: group,
-        kms_key: text(found.kms_key_id()).filter(|_| found.storage_encrypted().unwrap_or_default()),
-        multi_az: found.multi_az().unwrap_or_default(),
-        deletion_protection: found.deletion_protection().unwrap_or_default(),
-        publicly_accessible: found.publicly_accessible().unwrap_or_default(),
-        copies_tags: found.copy_tags_to_snapshot().unwrap_or_default(),
-        iam_authentication: found.iam_database_authentication_enabled().unwrap_or_default(),
-        provisioned: text(found.storage_type()).filter(is_provisioned).zip(found.iops()),
-        tags: tags.filter(|(key, _)| !key.starts_with(RESERVED)).map(|(key, value)| (key, value.to_owned())).collect(),
+        kms_key: text(raw.kms_key_id()).filter(|_| raw.storage_encrypted().unwrap_or_default()),
+        multi_az: raw.multi_az().unwrap_or_default(),
+        deletion_protection: raw.deletion_protection().unwrap_or_default(),
+        publicly_accessible: raw.publicly_accessible().unwrap_or_default(),
+        copies_tags: raw.copy_tags_to_snapshot().unwrap_or_default(),
+        iam_authentication: raw.iam_database_authentication_enabled().unwrap_or_default(),
+        provisioned: text(raw.storage_type()).filter(is_provisioned).zip(raw.iops()),
+        tags: tags
+            .filter(|(key, _)| !key.starts_with(RESERVED_TAG_PREFIX))
+            .map(|(key, value)| (key, value.to_owned()))
+            .collect(),
     }
 }
 
@@ -159,8 +162,11 @@ mod tests {
 
     #[test]
     fn a_source_is_named_in_its_own_region_and_partition() {
-        let settings =
-            |arn: &str| Settings { arn: arn.to_owned(), kms_key: Some("key".to_owned()), ..Settings::default() };
+        let settings = |arn: &str| InstanceSettings {
+            arn: arn.to_owned(),
+            kms_key: Some("key".to_owned()),
+            ..InstanceSettings::default()
+        };
         let china = settings("arn:aws-cn:rds:cn-north-1:1:db:shop");
         assert_eq!(
             china.arn_of("cn-northwest-1", "Shop-2").as_deref(),

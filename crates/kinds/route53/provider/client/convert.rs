@@ -5,9 +5,9 @@ use aws_sdk_route53::types::{
     AliasTarget, Change as SdkChange, ChangeAction, ChangeBatch, ResourceRecord, ResourceRecordSet,
     ResourceRecordSetFailover, RrType,
 };
-use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
+use mesh_core::manifest::{RecordData, RecordKind, RecordSet, RoutingPolicy};
 
-use crate::dns::provider::zone::{Change, Item};
+use crate::dns::provider::zone::{ChangeItem, RecordChange};
 
 /// Converts a set to the manifest's form. The error names what a manifest cannot express. Returns `None` for a type
 /// that carries no address; the mesh leaves such sets alone.
@@ -21,9 +21,9 @@ pub(super) fn record_set(set: &ResourceRecordSet) -> Option<Result<RecordSet, St
     };
     let routing = match routing(set) {
         Ok(routing) => routing,
-        Err(what) => {
+        Err(policy) => {
             let id = set.set_identifier().unwrap_or("without a set identifier");
-            return Some(Err(format!("{} {id}: {what}", kind.as_str())));
+            return Some(Err(format!("{} {id}: {policy}", kind.as_str())));
         }
     };
     let data = match set.alias_target() {
@@ -46,8 +46,8 @@ pub(super) fn record_set(set: &ResourceRecordSet) -> Option<Result<RecordSet, St
     }))
 }
 
-fn routing(set: &ResourceRecordSet) -> Result<Routing, String> {
-    let others = [
+fn routing(set: &ResourceRecordSet) -> Result<RoutingPolicy, String> {
+    let unsupported = [
         (set.region().is_some(), "latency routing"),
         (set.geo_location().is_some(), "geolocation routing"),
         (set.geo_proximity_location().is_some(), "geoproximity routing"),
@@ -55,49 +55,49 @@ fn routing(set: &ResourceRecordSet) -> Result<Routing, String> {
         (set.multi_value_answer().is_some(), "multivalue routing"),
         (set.traffic_policy_instance_id().is_some(), "a traffic policy"),
     ];
-    if let Some((_, what)) = others.iter().find(|(is_used, _)| *is_used) {
-        return Err((*what).to_owned());
+    if let Some((_, policy)) = unsupported.iter().find(|(is_used, _)| *is_used) {
+        return Err((*policy).to_owned());
     }
     match (set.weight(), set.failover()) {
         (None, None) if set.set_identifier().is_some() => Err("an unknown routing".to_owned()),
-        (None, None) => Ok(Routing::Simple),
+        (None, None) => Ok(RoutingPolicy::Simple),
         (Some(weight), None) => {
-            u8::try_from(weight).map(Routing::Weighted).map_err(|_| format!("a weight of {weight}"))
+            u8::try_from(weight).map(RoutingPolicy::Weighted).map_err(|_| format!("a weight of {weight}"))
         }
-        (None, Some(ResourceRecordSetFailover::Primary)) => Ok(Routing::FailoverPrimary),
-        (None, Some(ResourceRecordSetFailover::Secondary)) => Ok(Routing::FailoverSecondary),
+        (None, Some(ResourceRecordSetFailover::Primary)) => Ok(RoutingPolicy::FailoverPrimary),
+        (None, Some(ResourceRecordSetFailover::Secondary)) => Ok(RoutingPolicy::FailoverSecondary),
         (_, Some(_)) => Err("an unknown failover routing".to_owned()),
     }
 }
 
-pub(super) fn batch(changes: &[Change<'_>], comment: &str) -> Result<ChangeBatch, BuildError> {
+pub(super) fn batch(changes: &[RecordChange<'_>], comment: &str) -> Result<ChangeBatch, BuildError> {
     let changes = changes.iter().map(change).collect::<Result<Vec<_>, _>>()?;
     ChangeBatch::builder().set_changes(Some(changes)).comment(comment).build()
 }
 
-fn change(change: &Change<'_>) -> Result<SdkChange, BuildError> {
+fn change(change: &RecordChange<'_>) -> Result<SdkChange, BuildError> {
     let (action, name, item) = match change {
-        Change::Delete { name, item } => (ChangeAction::Delete, name, item),
-        Change::Create { name, item } => (ChangeAction::Create, name, item),
+        RecordChange::Delete { name, item } => (ChangeAction::Delete, name, item),
+        RecordChange::Create { name, item } => (ChangeAction::Create, name, item),
     };
     let set = ResourceRecordSet::builder().name(name.as_str());
     let set = match item {
-        Item::Token { ttl_seconds, values } => {
+        ChangeItem::Token { ttl_seconds, values } => {
             set.r#type(RrType::Txt).ttl(i64::from(*ttl_seconds)).set_resource_records(Some(records(values)?))
         }
-        Item::Set(wanted) => {
-            let set = match wanted.kind {
+        ChangeItem::Set(desired) => {
+            let set = match desired.kind {
                 RecordKind::A => set.r#type(RrType::A),
                 RecordKind::Aaaa => set.r#type(RrType::Aaaa),
                 RecordKind::Cname => set.r#type(RrType::Cname),
             };
-            let set = match wanted.routing {
-                Routing::Simple => set,
-                Routing::Weighted(weight) => set.weight(i64::from(weight)),
-                Routing::FailoverPrimary => set.failover(ResourceRecordSetFailover::Primary),
-                Routing::FailoverSecondary => set.failover(ResourceRecordSetFailover::Secondary),
+            let set = match desired.routing {
+                RoutingPolicy::Simple => set,
+                RoutingPolicy::Weighted(weight) => set.weight(i64::from(weight)),
+                RoutingPolicy::FailoverPrimary => set.failover(ResourceRecordSetFailover::Primary),
+                RoutingPolicy::FailoverSecondary => set.failover(ResourceRecordSetFailover::Secondary),
             };
-            let set = match &wanted.data {
+            let set = match &desired.data {
                 RecordData::Values { ttl_seconds, values } => {
                     set.ttl(i64::from(*ttl_seconds)).set_resource_records(Some(records(values)?))
                 }
@@ -109,7 +109,7 @@ fn change(change: &Change<'_>) -> Result<SdkChange, BuildError> {
                         .build()?,
                 ),
             };
-            set.set_set_identifier(wanted.set_identifier.clone()).set_health_check_id(wanted.health_check_id.clone())
+            set.set_set_identifier(desired.set_identifier.clone()).set_health_check_id(desired.health_check_id.clone())
         }
     };
     SdkChange::builder().action(action).resource_record_set(set.build()?).build()

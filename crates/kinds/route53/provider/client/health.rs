@@ -7,20 +7,20 @@ use mesh_core::kinds::route53::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
 use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::{ReadError, call_failure};
 
-use super::{CODES, Route53};
+use super::{CODES, Route53Client};
 
 /// Route 53 lists 100 health checks per page, and allows an account 200 unless its quota was raised.
 const PAGES_MAX: usize = 50;
 
 /// The endpoint that a health check requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct HealthCheckTarget {
     host: String,
     port: i32,
     path: String,
 }
 
-impl Asked {
+impl HealthCheckTarget {
     /// Returns `None` unless `url` has the form `http://host:port/path`.
     pub(crate) fn parse(url: &str) -> Option<Self> {
         let (endpoint, path) = url.strip_prefix("http://")?.split_once('/')?;
@@ -44,7 +44,7 @@ impl Asked {
     }
 
     /// Whether `check` requests this endpoint with the mesh's settings. Someone may have changed it since its creation.
-    fn is_asked_by(&self, check: &HealthCheck) -> bool {
+    fn matches(&self, check: &HealthCheck) -> bool {
         let Some(config) = check.health_check_config() else { return false };
         let host = config.ip_address().or(config.fully_qualified_domain_name());
         *config.r#type() == HealthCheckType::Http
@@ -58,14 +58,14 @@ impl Asked {
     }
 }
 
-impl Route53 {
+impl Route53Client {
     /// The id of the first health check that matches `asked` exactly.
-    pub(crate) async fn health_check(&self, asked: &Asked) -> Result<Option<String>, ReadError> {
+    pub(crate) async fn find_health_check(&self, target: &HealthCheckTarget) -> Result<Option<String>, ReadError> {
         let mut marker = None;
         for _ in 0..PAGES_MAX {
             let request = self.client.list_health_checks().set_marker(marker);
             let output = self.read("route53:ListHealthChecks", || request.clone().send()).await?;
-            if let Some(check) = output.health_checks().iter().find(|check| asked.is_asked_by(check)) {
+            if let Some(check) = output.health_checks().iter().find(|check| asked.matches(check)) {
                 return Ok(Some(check.id().to_owned()));
             }
             marker = output.next_marker().filter(|_| output.is_truncated()).map(str::to_owned);
@@ -77,31 +77,32 @@ impl Route53 {
     }
 
     /// Whether the health check `id` matches `asked` exactly.
-    pub(crate) async fn asks(&self, id: &str, asked: &Asked) -> Result<bool, ReadError> {
-        let ask = || self.client.get_health_check().health_check_id(id).send();
-        let output = self.read("route53:GetHealthCheck", ask).await?;
-        Ok(output.health_check().is_some_and(|check| asked.is_asked_by(check)))
+    pub(crate) async fn health_check_matches(&self, id: &str, target: &HealthCheckTarget) -> Result<bool, ReadError> {
+        let send = || self.client.get_health_check().health_check_id(id).send();
+        let output = self.read("route53:GetHealthCheck", send).await?;
+        Ok(output.health_check().is_some_and(|check| asked.matches(check)))
     }
 
     /// What each health checker found last, in Route 53's words.
     pub(crate) async fn health_status(&self, id: &str) -> Result<Vec<String>, ReadError> {
-        let ask = || self.client.get_health_check_status().health_check_id(id).send();
-        let output = self.read("route53:GetHealthCheckStatus", ask).await?;
-        let reports = output.health_check_observations().iter().filter_map(|seen| seen.status_report()?.status());
+        let send = || self.client.get_health_check_status().health_check_id(id).send();
+        let output = self.read("route53:GetHealthCheckStatus", send).await?;
+        let reports =
+            output.health_check_observations().iter().filter_map(|observation| observation.status_report()?.status());
         Ok(reports.map(str::to_owned).collect())
     }
 
     /// Creates a health check; repeating the request with the same `reference` does not create a second one. The
     /// result's reference is the health check's id.
-    pub(crate) async fn create_health_check(&self, reference: &str, asked: &Asked) -> CallResult {
+    pub(crate) async fn create_health_check(&self, reference: &str, target: &HealthCheckTarget) -> CallResult {
         let config = match asked.config() {
             Ok(config) => config,
             Err(error) => {
                 return CallResult::Rejected { reason: format!("the health check cannot be written: {error}") };
             }
         };
-        let sent = self.client.create_health_check().caller_reference(reference).health_check_config(config).send();
-        match sent.await {
+        let result = self.client.create_health_check().caller_reference(reference).health_check_config(config).send();
+        match result.await {
             Ok(output) => match output.health_check() {
                 Some(check) => CallResult::Accepted { reference: check.id().to_owned() },
                 None => CallResult::Unknown { reason: "route53:CreateHealthCheck: the answer names none".to_owned() },
@@ -116,15 +117,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_and_a_name_are_asked_as_route_53_wants_them() {
-        let asked = |url: &str| Asked::parse(url).and_then(|asked| asked.config().ok()).expect("a health check");
-        let by_name = asked("http://agents.example.com:9184/v1/traffic/maip/us-east-1");
+    fn addresses_and_host_names_use_their_own_health_check_fields() {
+        let target =
+            |url: &str| HealthCheckTarget::parse(url).and_then(|target| target.config().ok()).expect("a health check");
+        let by_name = target("http://agents.example.com:9184/v1/traffic/shop/us-east-1");
         assert_eq!(by_name.fully_qualified_domain_name(), Some("agents.example.com"));
         assert_eq!((by_name.ip_address(), by_name.port()), (None, Some(9184)));
-        assert_eq!(by_name.resource_path(), Some("/v1/traffic/maip/us-east-1"));
-        assert_eq!(asked("http://192.0.2.7:1/x").ip_address(), Some("192.0.2.7"));
-        assert_eq!(asked("http://[2001:db8::1]:1/x").ip_address(), Some("2001:db8::1"));
-        assert_eq!(Asked::parse("https://agents.example.com:1/x"), None);
-        assert_eq!(Asked::parse("http://agents.example.com/x"), None);
+        assert_eq!(by_name.resource_path(), Some("/v1/traffic/shop/us-east-1"));
+        assert_eq!(target("http://192.0.2.7:1/x").ip_address(), Some("192.0.2.7"));
+        assert_eq!(target("http://[2001:db8::1]:1/x").ip_address(), Some("2001:db8::1"));
+        assert_eq!(HealthCheckTarget::parse("https://agents.example.com:1/x"), None);
+        assert_eq!(HealthCheckTarget::parse("http://agents.example.com/x"), None);
     }
 }

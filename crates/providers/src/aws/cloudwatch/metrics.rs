@@ -10,7 +10,7 @@ use mesh_core::model::time::Timestamp;
 
 use super::{CloudWatch, dimension};
 use crate::aws::date::{date_time, timestamp};
-use crate::aws::error::{Codes, ReadError};
+use crate::aws::error::{ErrorCodes, ReadError};
 use crate::aws::reply::{required, signed};
 
 const GET_DATA: &str = "cloudwatch:GetMetricData";
@@ -55,34 +55,36 @@ impl CloudWatch {
         let call = self
             .client
             .get_metric_data()
-            .set_metric_data_queries(Some(series.iter().enumerate().map(|(place, one)| query(place, one)).collect()))
+            .set_metric_data_queries(Some(
+                series.iter().enumerate().map(|(index, metric)| query(index, metric)).collect(),
+            ))
             .start_time(date_time(from))
             .end_time(date_time(until))
             .scan_by(ScanBy::TimestampDescending);
         let (mut results, mut next) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
-            let sent = call.clone().set_next_token(next).send().await;
-            let output = sent.map_err(|error| ReadError::of(&Codes::NONE, GET_DATA, &error))?;
+            let result = call.clone().set_next_token(next).send().await;
+            let output = result.map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, GET_DATA, &error))?;
             results.extend(output.metric_data_results.unwrap_or_default());
             next = output.next_token.filter(|token| !token.is_empty());
             if next.is_none() {
-                return (0..series.len()).map(|place| points_of(&query_id(place), &results)).collect();
+                return (0..series.len()).map(|index| points_of(&query_id(index), &results)).collect();
             }
         }
         Err(ReadError::Unreadable(format!("{GET_DATA}: more than {PAGES_MAX} pages of points")))
     }
 
     /// The values that a metric has of this dimension, in series that have no other dimension.
-    pub async fn values_of(
+    pub async fn dimension_values(
         &self,
         namespace: &str,
         metric: &str,
         dimension: &str,
     ) -> Result<BTreeSet<String>, ReadError> {
-        let mut found = BTreeSet::new();
+        let mut values = BTreeSet::new();
         let mut next = None;
         for _ in 0..LIST_PAGES_MAX {
-            let sent = self
+            let result = self
                 .client
                 .list_metrics()
                 .namespace(namespace)
@@ -92,15 +94,16 @@ impl CloudWatch {
                 .set_next_token(next)
                 .send()
                 .await;
-            let output = sent.map_err(|error| ReadError::of(&Codes::NONE, "cloudwatch:ListMetrics", &error))?;
+            let output =
+                result.map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, "cloudwatch:ListMetrics", &error))?;
             for metric in output.metrics() {
                 if let [only] = metric.dimensions() {
-                    found.extend(only.value.clone());
+                    values.extend(only.value.clone());
                 }
             }
             next = output.next_token.filter(|token| !token.is_empty());
             if next.is_none() {
-                return Ok(found);
+                return Ok(values);
             }
         }
         Err(ReadError::Unreadable(format!("cloudwatch:ListMetrics: more than {LIST_PAGES_MAX} pages of {metric}")))
@@ -110,12 +113,16 @@ impl CloudWatch {
     pub async fn alarm(&self, name: &str) -> Result<AlarmState, ReadError> {
         let operation = "cloudwatch:DescribeAlarms";
         let call = self.client.describe_alarms().alarm_names(name);
-        let sent = call.alarm_types(AlarmType::MetricAlarm).alarm_types(AlarmType::CompositeAlarm).send().await;
-        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, operation, &error))?;
-        let metric = output.metric_alarms().iter().map(|it| (it.alarm_name(), it.state_value(), it.state_reason()));
-        let composite =
-            output.composite_alarms().iter().map(|it| (it.alarm_name(), it.state_value(), it.state_reason()));
-        let Some((_, state, reason)) = metric.chain(composite).find(|(found, ..)| *found == Some(name)) else {
+        let result = call.alarm_types(AlarmType::MetricAlarm).alarm_types(AlarmType::CompositeAlarm).send().await;
+        let output = result.map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, operation, &error))?;
+        let metric =
+            output.metric_alarms().iter().map(|alarm| (alarm.alarm_name(), alarm.state_value(), alarm.state_reason()));
+        let composite = output
+            .composite_alarms()
+            .iter()
+            .map(|alarm| (alarm.alarm_name(), alarm.state_value(), alarm.state_reason()));
+        let Some((_, state, reason)) = metric.chain(composite).find(|(alarm_name, ..)| *alarm_name == Some(name))
+        else {
             return Err(ReadError::NotFound(format!("{operation}: there is no alarm {name}")));
         };
         let state = required(state, operation, "StateValue")?.to_string();
@@ -123,29 +130,29 @@ impl CloudWatch {
     }
 }
 
-fn query_id(place: usize) -> String {
-    format!("m{place}")
+fn query_id(index: usize) -> String {
+    format!("m{index}")
 }
 
-fn query(place: usize, series: &Series<'_>) -> MetricDataQuery {
+fn query(index: usize, series: &Series<'_>) -> MetricDataQuery {
     let metric = Metric::builder()
         .namespace(series.namespace)
         .metric_name(series.metric)
         .set_dimensions(Some(series.dimensions.iter().map(dimension).collect()))
         .build();
     let stat = MetricStat::builder().metric(metric).period(signed(series.period.as_secs())).stat(series.statistic);
-    MetricDataQuery::builder().id(query_id(place)).metric_stat(stat.build()).return_data(true).build()
+    MetricDataQuery::builder().id(query_id(index)).metric_stat(stat.build()).return_data(true).build()
 }
 
 /// The points of one query, newest first. No points can mean "no traffic", so an incomplete reply is an error.
 fn points_of(id: &str, results: &[MetricDataResult]) -> Result<Vec<Point>, ReadError> {
-    let own: Vec<_> = results.iter().filter(|result| result.id() == Some(id)).collect();
-    required(own.first(), GET_DATA, "result for a query")?;
+    let matching: Vec<_> = results.iter().filter(|result| result.id() == Some(id)).collect();
+    required(matching.first(), GET_DATA, "result for a query")?;
     let mut points = Vec::new();
-    for result in own {
+    for result in matching {
         if result.status_code().is_some_and(|code| ["InternalError", "Forbidden"].contains(&code.as_str())) {
-            let why = result.messages().iter().find_map(|message| message.value()).unwrap_or("no reason given");
-            return Err(ReadError::Unreadable(format!("{GET_DATA}: {why}")));
+            let reason = result.messages().iter().find_map(|message| message.value()).unwrap_or("no reason given");
+            return Err(ReadError::Unreadable(format!("{GET_DATA}: {reason}")));
         }
         for (nth, at) in result.timestamps().iter().enumerate() {
             let value = *required(result.values().get(nth), GET_DATA, "value for a timestamp")?;

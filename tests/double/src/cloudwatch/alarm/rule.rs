@@ -12,10 +12,10 @@ const COMPARISONS: [&str; 4] =
 const TREATMENTS: [&str; 4] = ["missing", "breaching", "notBreaching", "ignore"];
 const SPAN_SECONDS_MAX: i64 = 7 * 24 * 3600;
 /// CloudWatch looks at some periods more than asked for, in case that data are late.
-const PERIODS_BEYOND: u64 = 2;
+const EXTRA_PERIODS: u64 = 2;
 
 #[derive(Clone, Debug)]
-pub struct Rule {
+pub struct AlarmRule {
     pub description: Option<String>,
     pub actions_enabled: bool,
     pub metric: MetricKey,
@@ -29,12 +29,12 @@ pub struct Rule {
     pub missing: String,
 }
 
-impl Rule {
+impl AlarmRule {
     pub fn read(region: &str, input: &Node) -> Result<Self, ApiError> {
         let missing = |name: &str| ApiError::bad("MissingParameter", format!("{name} is missing"));
-        let one_of = |name: &str, known: &[&str]| {
-            let value = input.need(name)?;
-            if known.contains(&value.as_str()) { Ok(value) } else { Err(invalid(format!("{value} is no {name}"))) }
+        let one_of = |name: &str, supported: &[&str]| {
+            let value = input.required(name)?;
+            if supported.contains(&value.as_str()) { Ok(value) } else { Err(invalid(format!("{value} is no {name}"))) }
         };
         let treatment = if input.get("TreatMissingData").is_some() {
             one_of("TreatMissingData", &TREATMENTS)?
@@ -44,7 +44,7 @@ impl Rule {
         let rule = Self {
             description: input.str("AlarmDescription"),
             actions_enabled: input.bool("ActionsEnabled")?.unwrap_or(true),
-            metric: metric::key(region, &input.need("Namespace")?, input.need("MetricName")?, input)?,
+            metric: metric::key(region, &input.required("Namespace")?, input.required("MetricName")?, input)?,
             unit: input.str("Unit"),
             statistic: one_of("Statistic", &STATISTICS)?,
             comparison: one_of("ComparisonOperator", &COMPARISONS)?,
@@ -71,7 +71,7 @@ impl Rule {
         Ok(())
     }
 
-    fn is_beyond(&self, value: f64) -> bool {
+    fn is_breaching(&self, value: f64) -> bool {
         match self.comparison.as_str() {
             "GreaterThanThreshold" => value > self.threshold,
             "GreaterThanOrEqualToThreshold" => value >= self.threshold,
@@ -81,37 +81,37 @@ impl Rule {
     }
 
     /// The newest whole periods' values, oldest first: as many as the rule looks at, or fewer where data are missing.
-    pub fn seen(&self, world: &World) -> Vec<f64> {
+    pub fn recent_values(&self, world: &World) -> Vec<f64> {
         let period_ms = u64::try_from(self.period).unwrap_or(60).saturating_mul(1000);
         let periods = u64::try_from(self.evaluation_periods).unwrap_or(1);
         let end_ms = world.now_ms - world.now_ms % period_ms;
-        let start_ms = end_ms.saturating_sub((periods + PERIODS_BEYOND).saturating_mul(period_ms));
-        let found = world.cloudwatch.metrics.get(&self.metric);
-        let found = found.filter(|metric| self.unit.as_ref().is_none_or(|unit| *unit == metric.unit));
-        let data = found.map(|metric| metric.data.as_slice()).unwrap_or_default();
+        let start_ms = end_ms.saturating_sub((periods + EXTRA_PERIODS).saturating_mul(period_ms));
+        let matching = world.cloudwatch.metrics.get(&self.metric);
+        let matching = matching.filter(|metric| self.unit.as_ref().is_none_or(|unit| *unit == metric.unit));
+        let data = matching.map(|metric| metric.data.as_slice()).unwrap_or_default();
         let values = metric::by_period(data, start_ms, end_ms, period_ms).into_values();
         let mut values: Vec<f64> = values.map(|sum| sum.statistic(&self.statistic)).collect();
-        let most = usize::try_from(periods).unwrap_or(usize::MAX);
-        values.drain(..values.len().saturating_sub(most));
+        let limit = usize::try_from(periods).unwrap_or(usize::MAX);
+        values.drain(..values.len().saturating_sub(limit));
         values
     }
 
     /// The state that these values mean; None keeps the one before.
-    pub fn judge(&self, values: &[f64]) -> Option<&'static str> {
+    pub fn evaluate(&self, values: &[f64]) -> Option<&'static str> {
         let count = |values: usize| i64::try_from(values).unwrap_or(i64::MAX);
-        let beyond = count(values.iter().filter(|value| self.is_beyond(**value)).count());
+        let breaching = count(values.iter().filter(|value| self.is_breaching(**value)).count());
         let absent = self.evaluation_periods - count(values.len());
         let needed = self.datapoints.unwrap_or(self.evaluation_periods);
-        let alarm_if = |holds: bool| Some(if holds { "ALARM" } else { "OK" });
+        let alarm_if = |breached: bool| Some(if breached { "ALARM" } else { "OK" });
         match self.missing.as_str() {
-            _ if absent <= 0 => alarm_if(beyond >= needed),
-            "breaching" => alarm_if(beyond + absent >= needed),
-            "notBreaching" => alarm_if(beyond >= needed),
-            "ignore" if beyond >= needed => Some("ALARM"),
-            "ignore" if beyond + absent < needed => Some("OK"),
+            _ if absent <= 0 => alarm_if(breaching >= needed),
+            "breaching" => alarm_if(breaching + absent >= needed),
+            "notBreaching" => alarm_if(breaching >= needed),
+            "ignore" if breaching >= needed => Some("ALARM"),
+            "ignore" if breaching + absent < needed => Some("OK"),
             "ignore" => None,
             _ if values.is_empty() => Some("INSUFFICIENT_DATA"),
-            _ => alarm_if(beyond >= needed.min(count(values.len()))),
+            _ => alarm_if(breaching >= needed.min(count(values.len()))),
         }
     }
 }

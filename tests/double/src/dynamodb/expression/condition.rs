@@ -39,16 +39,16 @@ impl Operand {
 }
 
 impl Condition {
-    pub fn holds(&self, item: &Item) -> bool {
+    pub fn matches(&self, item: &Item) -> bool {
         match self {
-            Self::Compare(left, sign, right) => compare(left.find(item), sign, right.find(item)),
+            Self::Compare(left, operator, right) => compare(left.find(item), operator, right.find(item)),
             Self::Between(value, low, high) => {
                 let value = value.find(item);
                 compare(value.clone(), ">=", low.find(item)) && compare(value, "<=", high.find(item))
             }
-            Self::In(value, among) => {
+            Self::In(value, candidates) => {
                 let value = value.find(item);
-                value.is_some() && among.iter().any(|one| one.find(item) == value)
+                value.is_some() && candidates.iter().any(|operand| operand.find(item) == value)
             }
             Self::Exists(path) => path.find(item).is_some(),
             Self::NotExists(path) => path.find(item).is_none(),
@@ -62,17 +62,17 @@ impl Condition {
                 (Some(value), Some(part)) => contains(&value, &part),
                 _ => false,
             },
-            Self::And(left, right) => left.holds(item) && right.holds(item),
-            Self::Or(left, right) => left.holds(item) || right.holds(item),
-            Self::Not(inner) => !inner.holds(item),
+            Self::And(left, right) => left.matches(item) && right.matches(item),
+            Self::Or(left, right) => left.matches(item) || right.matches(item),
+            Self::Not(inner) => !inner.matches(item),
         }
     }
 }
 
 /// What is not there differs from everything, and is in no order with anything.
-fn compare(left: Option<Value>, sign: &str, right: Option<Value>) -> bool {
-    let (Some(left), Some(right)) = (left, right) else { return sign == "<>" };
-    match sign {
+fn compare(left: Option<Value>, operator: &str, right: Option<Value>) -> bool {
+    let (Some(left), Some(right)) = (left, right) else { return operator == "<>" };
+    match operator {
         "=" => return left == right,
         "<>" => return left != right,
         _ => {}
@@ -83,7 +83,7 @@ fn compare(left: Option<Value>, sign: &str, right: Option<Value>) -> bool {
         (Value::Bytes(left), Value::Bytes(right)) => left.cmp(right),
         _ => return false,
     };
-    match sign {
+    match operator {
         "<" => order == Ordering::Less,
         "<=" => order != Ordering::Greater,
         ">" => order == Ordering::Greater,

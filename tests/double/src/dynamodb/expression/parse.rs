@@ -2,7 +2,7 @@
 
 use super::super::invalid;
 use super::super::value::Value;
-use super::Context;
+use super::ExpressionContext;
 use super::path::{Path, Step};
 use super::token::{Token, tokens};
 use crate::error::ApiError;
@@ -15,14 +15,14 @@ const DEPTH_MAX: usize = 50;
 
 pub struct Parser<'a> {
     tokens: std::vec::IntoIter<Token>,
-    pub of: &'static str,
-    pub context: &'a mut Context,
+    pub parameter: &'static str,
+    pub context: &'a mut ExpressionContext,
     depth: usize,
 }
 
 impl<'a> Parser<'a> {
-    pub fn new(text: &str, of: &'static str, context: &'a mut Context) -> Result<Self, ApiError> {
-        Ok(Self { tokens: tokens(text, of)?.into_iter(), of, context, depth: 0 })
+    pub fn new(text: &str, parameter: &'static str, context: &'a mut ExpressionContext) -> Result<Self, ApiError> {
+        Ok(Self { tokens: tokens(text, parameter)?.into_iter(), parameter, context, depth: 0 })
     }
 
     pub fn peek(&self) -> Option<&Token> {
@@ -34,11 +34,11 @@ impl<'a> Parser<'a> {
     }
 
     pub fn take(&mut self, sign: &str) -> bool {
-        let found = matches!(self.peek(), Some(Token::Sign(other)) if *other == sign);
-        if found {
+        let is_match = matches!(self.peek(), Some(Token::Sign(other)) if *other == sign);
+        if is_match {
             self.pop();
         }
-        found
+        is_match
     }
 
     pub fn expect(&mut self, sign: &str) -> Result<(), ApiError> {
@@ -47,11 +47,11 @@ impl<'a> Parser<'a> {
 
     /// Keywords are the same in any case.
     pub fn take_word(&mut self, word: &str) -> bool {
-        let found = matches!(self.peek(), Some(Token::Word(other)) if other.eq_ignore_ascii_case(word));
-        if found {
+        let is_match = matches!(self.peek(), Some(Token::Word(other)) if other.eq_ignore_ascii_case(word));
+        if is_match {
             self.pop();
         }
-        found
+        is_match
     }
 
     /// The name before an opening parenthesis.
@@ -88,10 +88,10 @@ impl<'a> Parser<'a> {
     fn name(&mut self) -> Result<String, ApiError> {
         match self.pop() {
             Some(Token::Word(name)) if is_reserved(&name) => {
-                Err(self.wrong(format!("Attribute name is a reserved keyword; reserved keyword: {name}")))
+                Err(self.error(format!("Attribute name is a reserved keyword; reserved keyword: {name}")))
             }
             Some(Token::Word(name)) => Ok(name),
-            Some(Token::Alias(alias)) => self.context.name(&alias, self.of),
+            Some(Token::Alias(alias)) => self.context.name(&alias, self.parameter),
             Some(Token::Placeholder(_) | Token::Index(_) | Token::Sign(_)) | None => Err(self.syntax()),
         }
     }
@@ -99,10 +99,10 @@ impl<'a> Parser<'a> {
     pub fn placeholder(&mut self) -> Result<Option<Value>, ApiError> {
         let Some(Token::Placeholder(name)) = self.peek().cloned() else { return Ok(None) };
         self.pop();
-        self.context.value(&name, self.of).map(Some)
+        self.context.value(&name, self.parameter).map(Some)
     }
 
-    pub fn deeper<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T, ApiError>) -> Result<T, ApiError> {
+    pub fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T, ApiError>) -> Result<T, ApiError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return Err(ApiError::unsupported("expressions nested so deeply"));
@@ -118,13 +118,13 @@ impl<'a> Parser<'a> {
 
     pub fn syntax(&self) -> ApiError {
         match self.peek() {
-            Some(token) => self.wrong(format!("Syntax error; near: {token:?}")),
-            None => self.wrong("Syntax error; token: \"<EOF>\""),
+            Some(token) => self.error(format!("Syntax error; near: {token:?}")),
+            None => self.error("Syntax error; token: \"<EOF>\""),
         }
     }
 
-    pub fn wrong(&self, why: impl std::fmt::Display) -> ApiError {
-        invalid(format!("Invalid {}: {why}", self.of))
+    pub fn error(&self, reason: impl std::fmt::Display) -> ApiError {
+        invalid(format!("Invalid {}: {reason}", self.parameter))
     }
 }
 

@@ -1,4 +1,4 @@
-use super::Context;
+use super::ExpressionContext;
 use super::parse::Parser;
 use super::path::{Path, Step};
 use crate::dynamodb::value::{Item, Value};
@@ -9,7 +9,7 @@ use crate::error::ApiError;
 pub struct Projection(Vec<Path>);
 
 impl Projection {
-    pub fn read(text: &str, context: &mut Context) -> Result<Self, ApiError> {
+    pub fn read(text: &str, context: &mut ExpressionContext) -> Result<Self, ApiError> {
         let mut parser = Parser::new(text, "ProjectionExpression", context)?;
         let mut paths: Vec<Path> = Vec::new();
         loop {
@@ -18,7 +18,7 @@ impl Projection {
                 return Err(ApiError::unsupported("projections of list elements"));
             }
             if paths.iter().any(|other| other.overlaps(&path)) {
-                return Err(parser.wrong("Two document paths overlap with each other"));
+                return Err(parser.error("Two document paths overlap with each other"));
             }
             paths.push(path);
             if !parser.take(",") {
@@ -29,20 +29,20 @@ impl Projection {
         Ok(Self(paths))
     }
 
-    pub fn of(&self, item: &Item) -> Item {
-        let mut shown = Item::new();
+    pub fn apply(&self, item: &Item) -> Item {
+        let mut projected = Item::new();
         for path in &self.0 {
             let Some(value) = path.find(item) else { continue };
             // Make the maps on the way, which the paths before this one may have made.
-            let mut way = Path { top: path.top.clone(), rest: Vec::new() };
+            let mut prefix = Path { top: path.top.clone(), rest: Vec::new() };
             for step in &path.rest {
-                if way.find(&shown).is_none() {
-                    way.put(&mut shown, Value::Map(Item::new()));
+                if prefix.find(&projected).is_none() {
+                    prefix.put(&mut projected, Value::Map(Item::new()));
                 }
-                way.rest.push(step.clone());
+                prefix.rest.push(step.clone());
             }
-            way.put(&mut shown, value.clone());
+            prefix.put(&mut projected, value.clone());
         }
-        shown
+        projected
     }
 }

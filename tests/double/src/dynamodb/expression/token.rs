@@ -17,27 +17,27 @@ pub enum Token {
 
 const SIGNS: [&str; 14] = ["<>", "<=", ">=", "<", ">", "=", "(", ")", "[", "]", ",", ".", "+", "-"];
 
-pub fn tokens(text: &str, of: &str) -> Result<Vec<Token>, ApiError> {
+pub fn tokens(text: &str, parameter: &str) -> Result<Vec<Token>, ApiError> {
     if text.is_empty() {
-        return Err(invalid(format!("Invalid {of}: The expression can not be empty;")));
+        return Err(invalid(format!("Invalid {parameter}: The expression can not be empty;")));
     }
     if text.len() > EXPRESSION_BYTES_MAX {
-        return Err(invalid(format!("Invalid {of}: Expression size has exceeded the maximum allowed size;")));
+        return Err(invalid(format!("Invalid {parameter}: Expression size has exceeded the maximum allowed size;")));
     }
-    let mut found = Vec::new();
+    let mut tokens = Vec::new();
     let mut rest = text.trim_start();
     while let Some(first) = rest.chars().next() {
         let (token, after) = if let Some(sign) = SIGNS.iter().find(|sign| rest.starts_with(**sign)) {
             (Token::Sign(sign), rest.strip_prefix(sign).unwrap_or_default())
         } else {
             word(first, rest).ok_or_else(|| {
-                invalid(format!("Invalid {of}: Syntax error; token: \"{first}\", near: \"{}\"", near(rest)))
+                invalid(format!("Invalid {parameter}: Syntax error; token: \"{first}\", near: \"{}\"", near(rest)))
             })?
         };
-        found.push(token);
+        tokens.push(token);
         rest = after.trim_start();
     }
-    Ok(found)
+    Ok(tokens)
 }
 
 fn word(first: char, rest: &str) -> Option<(Token, &str)> {

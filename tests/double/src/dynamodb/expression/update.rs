@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::super::invalid;
-use super::Context;
+use super::ExpressionContext;
 use super::parse::Parser;
 use super::path::Path;
 use super::token::Token;
@@ -31,15 +31,15 @@ enum Action {
 pub struct Update(Vec<Action>);
 
 impl Update {
-    pub fn read(text: &str, context: &mut Context) -> Result<Self, ApiError> {
+    pub fn read(text: &str, context: &mut ExpressionContext) -> Result<Self, ApiError> {
         let mut parser = Parser::new(text, "UpdateExpression", context)?;
-        let (mut actions, mut seen) = (Vec::new(), BTreeSet::new());
+        let (mut actions, mut clauses) = (Vec::new(), BTreeSet::new());
         while let Some(token) = parser.pop() {
             let Token::Word(clause) = token else { return Err(parser.syntax()) };
             let clause = clause.to_ascii_uppercase();
-            if !seen.insert(clause.clone()) {
+            if !clauses.insert(clause.clone()) {
                 return Err(
-                    parser.wrong(format!("The \"{clause}\" section can only be used once in an update expression;"))
+                    parser.error(format!("The \"{clause}\" section can only be used once in an update expression;"))
                 );
             }
             actions.push(action(&mut parser, &clause)?);
@@ -48,11 +48,11 @@ impl Update {
             }
         }
         let paths: Vec<&Path> = actions.iter().map(Action::path).collect();
-        let twice =
+        let overlaps =
             paths.iter().enumerate().any(|(at, path)| paths.iter().skip(at + 1).any(|next| next.overlaps(path)));
-        if twice {
+        if overlaps {
             return Err(
-                parser.wrong("Two document paths overlap with each other; must remove or rewrite one of these paths")
+                parser.error("Two document paths overlap with each other; must remove or rewrite one of these paths")
             );
         }
         Ok(Self(actions))
@@ -79,7 +79,7 @@ impl Update {
     /// Every action sees the item as it was before any of them.
     pub fn apply(&self, before: &Item) -> Result<Item, ApiError> {
         let mut after = before.clone();
-        let nowhere = || invalid("The document path provided in the update expression is invalid for update");
+        let invalid_path = || invalid("The document path provided in the update expression is invalid for update");
         let (mut removed, mut rest): (Vec<&Action>, Vec<&Action>) =
             self.0.iter().partition(|action| matches!(action, Action::Remove(_)));
         removed.sort_by_key(|action| std::cmp::Reverse(action.path().last_index()));
@@ -95,7 +95,7 @@ impl Update {
                 },
             };
             if !done {
-                return Err(nowhere());
+                return Err(invalid_path());
             }
         }
         Ok(after)
@@ -128,17 +128,17 @@ fn action(parser: &mut Parser<'_>, clause: &str) -> Result<Action, ApiError> {
         "REMOVE" => Ok(Action::Remove(path)),
         "ADD" | "DELETE" => {
             let value = parser.placeholder()?.ok_or_else(|| parser.syntax())?;
-            let fits = match &value {
+            let is_valid = match &value {
                 Value::Texts(_) | Value::Numbers(_) | Value::Blobs(_) => true,
                 Value::Number(_) => clause == "ADD",
                 _ => false,
             };
-            if !fits {
+            if !is_valid {
                 let text = format!(
                     "Incorrect operand type for operator or function; operator: {clause}, operand type: {}",
                     value.kind()
                 );
-                return Err(parser.wrong(text));
+                return Err(parser.error(text));
             }
             Ok(if clause == "ADD" { Action::Add(path, value) } else { Action::Delete(path, value) })
         }
@@ -154,18 +154,18 @@ fn source(parser: &mut Parser<'_>) -> Result<Source, ApiError> {
         Some("if_not_exists") => {
             let path = parser.path()?;
             parser.expect(",")?;
-            let other = parser.deeper(source)?;
+            let other = parser.nested(source)?;
             parser.expect(")")?;
             Ok(Source::IfNotExists(path, Box::new(other)))
         }
         Some("list_append") => {
-            let first = parser.deeper(source)?;
+            let first = parser.nested(source)?;
             parser.expect(",")?;
-            let second = parser.deeper(source)?;
+            let second = parser.nested(source)?;
             parser.expect(")")?;
             Ok(Source::Append(Box::new(first), Box::new(second)))
         }
-        Some(other) => Err(parser.wrong(format!("Invalid function name; function: {other}"))),
+        Some(other) => Err(parser.error(format!("Invalid function name; function: {other}"))),
         None => parser.path().map(Source::Path),
     }
 }

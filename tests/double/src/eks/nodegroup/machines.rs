@@ -1,19 +1,19 @@
 //! The machines of a node group: launched, joined, and taken away again.
 
 use super::Issue;
-use crate::eks::{Cluster, ClusterKey, Due, What};
-use crate::kubernetes::workload::{Machine, scheduler};
+use crate::eks::{Cluster, ClusterEvent, ClusterKey, ClusterTimer};
+use crate::kubernetes::workload::{WorkerNode, scheduler};
 use crate::world::World;
 use crate::world::timers::Timer;
 
 pub const JOINING: &str = "nodes-joining";
 const LAUNCH_FAILURES: &str = "AsgInstanceLaunchFailures";
 
-pub fn machine(world: &mut World, key: &ClusterKey, group: &str, ready: bool) -> Machine {
+pub fn machine(world: &mut World, key: &ClusterKey, group: &str, ready: bool) -> WorkerNode {
     let number = world.next_number();
     let (third, fourth) = (number / 250 % 250, number % 250 + 4);
     let revision = world.eks.clusters.get_mut(key).map_or(0, Cluster::next_revision);
-    Machine {
+    WorkerNode {
         name: format!("ip-10-0-{third}-{fourth}.{}.compute.internal", key.region),
         instance: format!("i-{:017x}", number),
         uid: world.uuid(),
@@ -30,15 +30,15 @@ pub fn launch(world: &mut World, key: &ClusterKey, name: &str, desired: u32) {
     let at_ms = world.now_ms + world.settings.node_ready_ms;
     let Some(cluster) = world.eks.clusters.get(key) else { return };
     let limit = cluster.groups.get(name).and_then(|group| group.machines_max).unwrap_or(usize::MAX);
-    let wanted = usize::try_from(desired).unwrap_or(usize::MAX).min(limit);
-    let there = cluster.machines.iter().filter(|machine| machine.group == name).count();
-    if wanted > there {
+    let target = usize::try_from(desired).unwrap_or(usize::MAX).min(limit);
+    let current = cluster.machines.iter().filter(|machine| machine.group == name).count();
+    if target > current {
         world.activities.start(format!("{key}/{name}"), JOINING, world.now_ms);
     }
-    for _ in there..wanted {
+    for _ in current..target {
         let machine = machine(world, key, name, false);
-        let what = What::MachineReady { machine: machine.name.clone() };
-        world.timers.set(at_ms, Timer::Eks(Due { cluster: key.clone(), what }));
+        let event = ClusterEvent::MachineReady { machine: machine.name.clone() };
+        world.timers.set(at_ms, Timer::Eks(ClusterTimer { cluster: key.clone(), event }));
         if let Some(cluster) = world.eks.clusters.get_mut(key) {
             cluster.machines.push(machine);
         }
@@ -74,17 +74,17 @@ pub fn remove_surplus(cluster: &mut Cluster, name: &str, desired: u32) -> Vec<St
         .map(|machine| (!machine.ready, machine.created_ms, machine.name.clone()))
         .collect();
     own.sort();
-    let gone: Vec<String> = own.into_iter().skip(desired).map(|(_, _, name)| name).collect();
-    cluster.machines.retain(|machine| !gone.contains(&machine.name));
-    gone
+    let removed: Vec<String> = own.into_iter().skip(desired).map(|(_, _, name)| name).collect();
+    cluster.machines.retain(|machine| !removed.contains(&machine.name));
+    removed
 }
 
 /// ACTIVE, or DEGRADED for as long as machines are wanted that there are none of.
 pub fn settle(world: &mut World, key: &ClusterKey, name: &str) {
     let Some(cluster) = world.eks.clusters.get_mut(key) else { return };
-    let there = cluster.machines.iter().filter(|machine| machine.group == name).count();
+    let current = cluster.machines.iter().filter(|machine| machine.group == name).count();
     let Some(group) = cluster.groups.get_mut(name) else { return };
-    let short = u32::try_from(there).is_ok_and(|there| there < group.sizes.desired);
+    let short = u32::try_from(current).is_ok_and(|current| current < group.sizes.desired);
     group.issues.retain(|issue| issue.code != LAUNCH_FAILURES);
     if short {
         let message = "Could not launch On-Demand Instances. InsufficientInstanceCapacity".to_owned();

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Context, like, texts};
+use super::{RequestContext, like, texts};
 
 const KEYS: [&str; 8] = [
     "aws:requestedregion",
@@ -16,7 +16,7 @@ const KEYS: [&str; 8] = [
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Condition {
+pub struct PolicyCondition {
     quantifier: Quantifier,
     negated: bool,
     wildcards: bool,
@@ -33,7 +33,7 @@ enum Quantifier {
     Any,
 }
 
-impl Condition {
+impl PolicyCondition {
     pub fn read(operator: &str, key: &str, values: &Value) -> Result<Self, String> {
         let (quantifier, rest) = match operator.split_once(':') {
             None => (Quantifier::One, operator),
@@ -61,26 +61,26 @@ impl Condition {
         Ok(Self { quantifier, negated, wildcards, ignores_case, if_exists, key, values })
     }
 
-    pub fn holds(&self, context: &Context) -> bool {
-        let found = context.get(&self.key).map(Vec::as_slice).unwrap_or_default();
-        let fits = |value: &String| {
-            let listed = self.values.iter().any(|wanted| {
+    pub fn matches(&self, context: &RequestContext) -> bool {
+        let actual = context.get(&self.key).map(Vec::as_slice).unwrap_or_default();
+        let matches = |value: &String| {
+            let listed = self.values.iter().any(|expected| {
                 if self.wildcards {
-                    like(wanted, value, false)
+                    like(expected, value, false)
                 } else if self.ignores_case {
-                    wanted.eq_ignore_ascii_case(value)
+                    expected.eq_ignore_ascii_case(value)
                 } else {
-                    wanted == value
+                    expected == value
                 }
             });
             listed != self.negated
         };
-        match (found.is_empty(), self.quantifier) {
+        match (actual.is_empty(), self.quantifier) {
             // A key that the request lacks equals nothing, and so differs from everything.
             (true, Quantifier::One) => self.if_exists || self.negated,
             (true, Quantifier::Any) => self.if_exists,
-            (_, Quantifier::All) => found.iter().all(fits),
-            (false, Quantifier::One | Quantifier::Any) => found.iter().any(fits),
+            (_, Quantifier::All) => actual.iter().all(matches),
+            (false, Quantifier::One | Quantifier::Any) => actual.iter().any(matches),
         }
     }
 }

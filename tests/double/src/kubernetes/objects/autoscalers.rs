@@ -7,7 +7,8 @@ use crate::world::World;
 
 pub fn autoscalers(world: &World, key: &ClusterKey, namespace: &str) -> Vec<Value> {
     let Some(cluster) = world.eks.clusters.get(key) else { return Vec::new() };
-    let of = cluster.autoscalers.iter().filter(|((of, _), _)| namespace.is_empty() || of == namespace);
+    let selected =
+        cluster.autoscalers.iter().filter(|((selected, _), _)| namespace.is_empty() || selected == namespace);
     let object = |((namespace, name), range): (&(String, String), &crate::kubernetes::workload::autoscaler::Range)| {
         let current = counts(cluster, namespace, name).all;
         json!({
@@ -34,5 +35,5 @@ pub fn autoscalers(world: &World, key: &ClusterKey, namespace: &str) -> Vec<Valu
             },
         })
     };
-    of.map(object).collect()
+    selected.map(object).collect()
 }

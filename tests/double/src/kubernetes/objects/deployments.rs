@@ -3,20 +3,22 @@ use serde_json::{Value, json};
 use super::{seconds, typed};
 use crate::eks::{Cluster, ClusterKey};
 use crate::kubernetes::status::Status;
-use crate::kubernetes::workload::{Counts, Deployment, counts};
+use crate::kubernetes::workload::{Deployment, PodCounts, counts};
 use crate::world::World;
 
 pub fn deployments(world: &World, key: &ClusterKey, namespace: &str) -> Vec<Value> {
     let Some(cluster) = world.eks.clusters.get(key) else { return Vec::new() };
-    let of = cluster.namespaces.iter().filter(|(name, _)| namespace.is_empty() || *name == namespace);
-    of.flat_map(|(namespace, all)| all.iter().map(move |(name, one)| render(cluster, namespace, name, one))).collect()
+    let selected = cluster.namespaces.iter().filter(|(name, _)| namespace.is_empty() || *name == namespace);
+    selected
+        .flat_map(|(namespace, all)| all.iter().map(move |(name, item)| render(cluster, namespace, name, item)))
+        .collect()
 }
 
 pub fn deployment(world: &World, key: &ClusterKey, namespace: &str, name: &str) -> Result<Value, Status> {
     let missing = || Status::not_found("apps", "deployments", name);
     let cluster = world.eks.clusters.get(key).ok_or_else(missing)?;
-    let found = cluster.namespaces.get(namespace).and_then(|all| all.get(name)).ok_or_else(missing)?;
-    Ok(typed(render(cluster, namespace, name, found), "Deployment", "apps/v1"))
+    let deployment = cluster.namespaces.get(namespace).and_then(|all| all.get(name)).ok_or_else(missing)?;
+    Ok(typed(render(cluster, namespace, name, deployment), "Deployment", "apps/v1"))
 }
 
 fn render(cluster: &Cluster, namespace: &str, name: &str, deployment: &Deployment) -> Value {
@@ -30,7 +32,7 @@ fn render(cluster: &Cluster, namespace: &str, name: &str, deployment: &Deploymen
             "creationTimestamp": seconds(deployment.created_ms),
             "labels": deployment.labels,
             "annotations": deployment.annotations,
-            "managedFields": deployment.replicas_by.iter().map(|manager| json!({
+            "managedFields": deployment.replicas_manager.iter().map(|manager| json!({
                 "manager": manager,
                 "operation": "Update",
                 "apiVersion": "apps/v1",
@@ -44,7 +46,7 @@ fn render(cluster: &Cluster, namespace: &str, name: &str, deployment: &Deploymen
 }
 
 fn status(cluster: &Cluster, namespace: &str, name: &str, deployment: &Deployment) -> Value {
-    let Counts { all, ready } = counts(cluster, namespace, name);
+    let PodCounts { all, ready } = counts(cluster, namespace, name);
     // Up to a quarter, rounded down, may be missing.
     let enough = ready >= all - all / 4;
     let available = if enough {
@@ -69,9 +71,9 @@ fn status(cluster: &Cluster, namespace: &str, name: &str, deployment: &Deploymen
         "message": format!("ReplicaSet \"{name}-{}\" has successfully progressed.", deployment.hash),
     });
     let mut conditions = vec![progressing, available];
-    if let Some(why) = &deployment.failure {
+    if let Some(reason) = &deployment.failure {
         conditions
-            .push(json!({ "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": why }));
+            .push(json!({ "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": reason }));
     }
     let mut status = json!({ "observedGeneration": deployment.observed, "conditions": conditions });
     let counted = [
@@ -92,17 +94,17 @@ fn status(cluster: &Cluster, namespace: &str, name: &str, deployment: &Deploymen
 pub fn scale(world: &World, key: &ClusterKey, namespace: &str, name: &str) -> Result<Value, Status> {
     let missing = || Status::not_found("apps", "deployments", name);
     let cluster = world.eks.clusters.get(key).ok_or_else(missing)?;
-    let found = cluster.namespaces.get(namespace).and_then(|all| all.get(name)).ok_or_else(missing)?;
-    let replicas = found.replicas();
+    let deployment = cluster.namespaces.get(namespace).and_then(|all| all.get(name)).ok_or_else(missing)?;
+    let replicas = deployment.replicas();
     Ok(json!({
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
         "metadata": {
             "name": name,
             "namespace": namespace,
-            "uid": found.uid,
-            "resourceVersion": found.revision.to_string(),
-            "creationTimestamp": seconds(found.created_ms),
+            "uid": deployment.uid,
+            "resourceVersion": deployment.revision.to_string(),
+            "creationTimestamp": seconds(deployment.created_ms),
         },
         "spec": if replicas == 0 { json!({}) } else { json!({ "replicas": replicas }) },
         "status": { "replicas": counts(cluster, namespace, name).all, "selector": format!("app={name}") },

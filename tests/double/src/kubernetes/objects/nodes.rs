@@ -3,18 +3,18 @@ use serde_json::{Value, json};
 use super::seconds;
 use crate::eks::ClusterKey;
 use crate::eks::describe::VERSION;
-use crate::kubernetes::workload::Machine;
+use crate::kubernetes::workload::WorkerNode;
 use crate::world::World;
 
 pub fn nodes(world: &World, key: &ClusterKey) -> Vec<Value> {
-    let room = world.settings.pods_per_node.to_string();
+    let capacity = world.settings.pods_per_node.to_string();
     let cluster = world.eks.clusters.get(key);
     cluster
-        .map(|cluster| cluster.machines.iter().map(|machine| node(key, machine, &room)).collect())
+        .map(|cluster| cluster.machines.iter().map(|machine| node(key, machine, &capacity)).collect())
         .unwrap_or_default()
 }
 
-fn node(key: &ClusterKey, machine: &Machine, room: &str) -> Value {
+fn node(key: &ClusterKey, machine: &WorkerNode, capacity: &str) -> Value {
     let zone = format!("{}a", key.region);
     let (status, reason, message) = if machine.ready {
         ("True", "KubeletReady", "kubelet is posting ready status")
@@ -44,8 +44,8 @@ fn node(key: &ClusterKey, machine: &Machine, room: &str) -> Value {
         },
         "spec": { "providerID": format!("aws:///{zone}/{}", machine.instance) },
         "status": {
-            "capacity": { "cpu": "2", "memory": "7934440Ki", "pods": room },
-            "allocatable": { "cpu": "1930m", "memory": "7244264Ki", "pods": room },
+            "capacity": { "cpu": "2", "memory": "7934440Ki", "pods": capacity },
+            "allocatable": { "cpu": "1930m", "memory": "7244264Ki", "pods": capacity },
             "conditions": [condition],
             "addresses": [{ "type": "Hostname", "address": machine.name }],
             "nodeInfo": {

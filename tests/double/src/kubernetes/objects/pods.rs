@@ -10,8 +10,8 @@ const UNSCHEDULABLE: &str = "preemption: No preemption victims found for incomin
 /// Of a namespace, or of all where it is empty.
 pub fn pods(world: &World, key: &ClusterKey, namespace: &str) -> Vec<Value> {
     let Some(cluster) = world.eks.clusters.get(key) else { return Vec::new() };
-    let of = cluster.pods.iter().filter(|pod| namespace.is_empty() || pod.namespace == namespace);
-    of.map(|one| pod(cluster, one)).collect()
+    let selected = cluster.pods.iter().filter(|pod| namespace.is_empty() || pod.namespace == namespace);
+    selected.map(|item| pod(cluster, item)).collect()
 }
 
 fn pod(cluster: &Cluster, pod: &Pod) -> Value {
@@ -22,7 +22,7 @@ fn pod(cluster: &Cluster, pod: &Pod) -> Value {
             "type": "PodScheduled",
             "status": "False",
             "reason": "Unschedulable",
-            "message": no_room(cluster),
+            "message": unschedulable_message(cluster),
             "lastTransitionTime": seconds(pod.created_ms),
         }),
     }];
@@ -80,7 +80,7 @@ fn pod(cluster: &Cluster, pod: &Pod) -> Value {
     })
 }
 
-fn no_room(cluster: &Cluster) -> String {
+fn unschedulable_message(cluster: &Cluster) -> String {
     let ready = cluster.machines.iter().filter(|machine| machine.ready).count();
     let all = cluster.machines.len();
     let mut reasons = Vec::new();
@@ -108,7 +108,7 @@ pub fn events(world: &World, key: &ClusterKey, namespace: &str) -> Vec<Value> {
             },
             "involvedObject": { "kind": "Pod", "namespace": pod.namespace, "name": pod.name, "uid": pod.uid },
             "reason": "FailedScheduling",
-            "message": no_room(cluster),
+            "message": unschedulable_message(cluster),
             "type": "Warning",
             "source": { "component": "default-scheduler" },
             "firstTimestamp": seconds(pod.created_ms),

@@ -18,6 +18,6 @@ pub fn quotas(world: &World, key: &ClusterKey, namespace: &str) -> Vec<Value> {
             "creationTimestamp": seconds(cluster.created_ms),
         },
         "spec": { "hard": { quota.resource(): quota.hard() } },
-        "status": { "hard": { quota.resource(): quota.hard() }, "used": { quota.resource(): quota.taken(used) } },
+        "status": { "hard": { quota.resource(): quota.hard() }, "used": { quota.resource(): quota.usage(used) } },
     })]
 }

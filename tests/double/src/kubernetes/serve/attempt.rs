@@ -8,16 +8,16 @@ use tokio::time::sleep;
 
 use crate::double::{Double, now_ms};
 use crate::eks::ClusterKey;
-use crate::faults::{Kind, Strike};
+use crate::faults::{FaultKind, Injection};
 use crate::kubernetes::access::{self, Identity};
-use crate::kubernetes::request::Ask;
+use crate::kubernetes::request::ApiRequest;
 use crate::kubernetes::status::Status;
-use crate::kubernetes::token::Token;
+use crate::kubernetes::token::BearerToken;
 use crate::log::{Delivery, Effect, Outcome};
 use crate::wire::request::{Call, Service};
 use crate::world::settings::Unreachable;
 
-pub enum Ending {
+pub enum Completion {
     Reply(Result<Value, Status>),
     /// No reply; the connection closes after this long.
     Lost(Duration),
@@ -29,8 +29,8 @@ pub struct Attempt {
     cluster: ClusterKey,
     received_ms: u64,
     /// Without an Authorization header the caller is anonymous.
-    token: Option<Result<Token, String>>,
-    ask: Result<Ask, Status>,
+    token: Option<Result<BearerToken, String>>,
+    api_request: Result<ApiRequest, Status>,
     fault: Option<u64>,
     /// Known before the call is carried out: its reply will go nowhere.
     loses_reply: bool,
@@ -42,62 +42,75 @@ impl Attempt {
         let (head, body) = request.into_parts();
         let content_type = text(&head.headers, header::CONTENT_TYPE.as_str()).unwrap_or_default();
         let method: Method = head.method;
-        let ask = Ask::read(&method, head.uri.path(), head.uri.query().unwrap_or_default(), &content_type, &body);
+        let api_request =
+            ApiRequest::read(&method, head.uri.path(), head.uri.query().unwrap_or_default(), &content_type, &body);
         let token = text(&head.headers, header::AUTHORIZATION.as_str()).map(|value| match value.split_once(' ') {
-            Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => Token::parse(token.trim()),
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => BearerToken::parse(token.trim()),
             _ => Err("no bearer token".to_owned()),
         });
-        Self { double, cluster, received_ms: now_ms(), token, ask, fault: None, loses_reply: false, logged: None }
+        Self {
+            double,
+            cluster,
+            received_ms: now_ms(),
+            token,
+            api_request,
+            fault: None,
+            loses_reply: false,
+            logged: None,
+        }
     }
 
-    pub async fn run(&mut self) -> Ending {
+    pub async fn run(&mut self) -> Completion {
         if !self.is_reachable() {
             return self.unreachable();
         }
-        let refused = self.identify().err().or_else(|| self.ask.as_ref().err().cloned());
+        let refused = self.identify().err().or_else(|| self.api_request.as_ref().err().cloned());
         if let Some(status) = refused {
             return self.refuse(status);
         }
         let operation = self.operation();
         let region = self.cluster.region.clone();
-        let strike = self.double.faults(|faults| faults.strike(Service::Kubernetes, [&region, &region], &operation));
-        self.fault = strike.as_ref().map(|strike| strike.fault);
-        match strike {
-            Some(strike) => self.meet(strike).await,
+        let injection = self.double.faults(|faults| faults.inject(Service::Kubernetes, [&region, &region], &operation));
+        self.fault = injection.as_ref().map(|injection| injection.fault);
+        match injection {
+            Some(injection) => self.inject_fault(injection).await,
             None => self.apply(),
         }
     }
 
-    async fn meet(&mut self, mut strike: Strike) -> Ending {
+    async fn inject_fault(&mut self, mut injection: Injection) -> Completion {
         let delay = Duration::from_millis(strike.delay_ms.unwrap_or(0));
         match strike.kind {
-            Kind::Error => self.refuse(struck(&strike, 500, "InternalError", "Internal error occurred")),
-            Kind::Throttle => {
-                self.refuse(struck(&strike, 429, "TooManyRequests", "Too many requests, please try again later."))
-            }
-            Kind::TimeoutNotApplied => {
+            FaultKind::Error => self.refuse(injected_error(&strike, 500, "InternalError", "Internal error occurred")),
+            FaultKind::Throttle => self.refuse(injected_error(
+                &strike,
+                429,
+                "TooManyRequests",
+                "Too many requests, please try again later.",
+            )),
+            FaultKind::TimeoutNotApplied => {
                 self.log(Outcome::Dropped, None);
-                Ending::Lost(self.lost_after(&strike))
+                Completion::Lost(self.lost_after(&strike))
             }
-            Kind::TimeoutApplied => {
+            FaultKind::TimeoutApplied => {
                 self.loses_reply = true;
                 self.apply();
-                Ending::Lost(self.lost_after(&strike))
+                Completion::Lost(self.lost_after(&strike))
             }
-            Kind::HoldBefore => {
+            FaultKind::HoldBefore => {
                 strike.released().await;
                 self.apply()
             }
-            Kind::HoldAfter => {
-                let ending = self.apply();
+            FaultKind::HoldAfter => {
+                let completion = self.apply();
                 strike.released().await;
-                ending
+                completion
             }
-            Kind::Slow => {
+            FaultKind::Slow => {
                 sleep(delay).await;
                 self.apply()
             }
-            Kind::Late => {
+            FaultKind::Late => {
                 strike.delay_ms = None;
                 let mut later = self.clone();
                 later.loses_reply = true;
@@ -105,39 +118,39 @@ impl Attempt {
                     sleep(delay).await;
                     later.apply();
                 });
-                Ending::Lost(self.lost_after(&strike))
+                Completion::Lost(self.lost_after(&strike))
             }
         }
     }
 
     /// The moment at which the API server carries the request out, or will not.
-    fn apply(&mut self) -> Ending {
+    fn apply(&mut self) -> Completion {
         if !self.is_reachable() {
             return self.unreachable();
         }
         let result = self.identify().and_then(|identity| {
-            let ask = self.ask.as_ref().map_err(Clone::clone)?;
+            let api_request = self.api_request.as_ref().map_err(Clone::clone)?;
             self.double.world(|world| {
                 let cluster = world.eks.clusters.get(&self.cluster).ok_or_else(|| Status::internal("no cluster"))?;
-                access::authorize(cluster, &identity, ask)?;
-                crate::kubernetes::call(world, &self.cluster, ask)
+                access::authorize(cluster, &identity, api_request)?;
+                crate::kubernetes::call(world, &self.cluster, api_request)
             })
         });
         match &result {
             Ok(_) => self.log(Outcome::Applied, None),
             Err(status) => self.log(Outcome::Refused, Some(status.reason.clone())),
         }
-        Ending::Reply(result)
+        Completion::Reply(result)
     }
 
     fn identify(&self) -> Result<Identity, Status> {
-        let found = match &self.token {
+        let identity = match &self.token {
             None => Ok(Identity::Anonymous),
-            Some(Err(why)) => Err(why.clone()),
+            Some(Err(reason)) => Err(reason.clone()),
             Some(Ok(token)) => self.double.world(|world| token.verify(world, &self.cluster)),
         };
-        found.map_err(|why| {
-            tracing::info!(cluster = %self.cluster, why, "a token was refused");
+        identity.map_err(|reason| {
+            tracing::info!(cluster = %self.cluster, reason, "a token was refused");
             Status::unauthorized()
         })
     }
@@ -155,23 +168,23 @@ impl Attempt {
         })
     }
 
-    fn unreachable(&mut self) -> Ending {
+    fn unreachable(&mut self) -> Completion {
         self.log(Outcome::Dropped, None);
-        Ending::Lost(silence(&self.double))
+        Completion::Lost(blackhole_duration(&self.double))
     }
 
-    fn lost_after(&self, strike: &Strike) -> Duration {
-        let ms = strike.delay_ms.unwrap_or_else(|| self.double.world(|world| world.settings.lost_reply_ms));
+    fn lost_after(&self, injection: &Injection) -> Duration {
+        let ms = injection.delay_ms.unwrap_or_else(|| self.double.world(|world| world.settings.lost_reply_ms));
         Duration::from_millis(ms)
     }
 
-    fn refuse(&mut self, status: Status) -> Ending {
+    fn refuse(&mut self, status: Status) -> Completion {
         self.log(Outcome::Refused, Some(status.reason.clone()));
-        Ending::Reply(Err(status))
+        Completion::Reply(Err(status))
     }
 
     fn operation(&self) -> String {
-        self.ask.as_ref().map(|ask| ask.operation().to_owned()).unwrap_or_default()
+        self.api_request.as_ref().map(|api_request| api_request.operation().to_owned()).unwrap_or_default()
     }
 
     fn log(&mut self, outcome: Outcome, error: Option<String>) {
@@ -184,7 +197,7 @@ impl Attempt {
             service: Service::Kubernetes.name().to_owned(),
             region: self.cluster.region.clone(),
             resource: self.resource(),
-            parameters: self.ask.as_ref().map(|ask| ask.body.clone()).unwrap_or_default(),
+            parameters: self.api_request.as_ref().map(|api_request| api_request.body.clone()).unwrap_or_default(),
             outcome,
             error,
             reply: if self.loses_reply || outcome == Outcome::Dropped { Delivery::Lost } else { Delivery::Sent },
@@ -198,13 +211,13 @@ impl Attempt {
 
     /// `cluster/namespace/name`, as far as the request names them.
     fn resource(&self) -> String {
-        let scope = self.ask.as_ref().map(|ask| ask.scope.clone()).unwrap_or_default();
+        let scope = self.api_request.as_ref().map(|api_request| api_request.scope.clone()).unwrap_or_default();
         let parts = [self.cluster.name.as_str(), &scope.namespace, &scope.name];
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/")
     }
 }
 
-pub fn silence(double: &Double) -> Duration {
+pub fn blackhole_duration(double: &Double) -> Duration {
     double.world(|world| match world.settings.unreachable {
         Unreachable::Silent => Duration::from_millis(world.settings.lost_reply_ms),
         Unreachable::Reset => Duration::ZERO,
@@ -215,6 +228,6 @@ fn text(headers: &HeaderMap, name: &str) -> Option<String> {
     headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
 }
 
-fn struck(strike: &Strike, code: u16, reason: &str, message: &str) -> Status {
-    Status::new(strike.status.unwrap_or(code), strike.code.as_deref().unwrap_or(reason), message)
+fn injected_error(injection: &Injection, code: u16, reason: &str, message: &str) -> Status {
+    Status::new(injection.status.unwrap_or(code), injection.code.as_deref().unwrap_or(reason), message)
 }

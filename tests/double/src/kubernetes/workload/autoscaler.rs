@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::changed;
-use crate::eks::{ClusterKey, Due, What};
+use crate::eks::{ClusterEvent, ClusterKey, ClusterTimer};
 use crate::world::World;
 use crate::world::timers::Timer;
 
@@ -16,13 +16,13 @@ pub struct Range {
 }
 
 pub fn watch(world: &mut World, key: &ClusterKey, namespace: &str, name: &str) {
-    let of = (namespace.to_owned(), name.to_owned());
-    if !world.eks.clusters.get(key).is_some_and(|cluster| cluster.autoscalers.contains_key(&of)) {
+    let target = (namespace.to_owned(), name.to_owned());
+    if !world.eks.clusters.get(key).is_some_and(|cluster| cluster.autoscalers.contains_key(&target)) {
         return;
     }
-    let what = What::Autoscaled { namespace: of.0, deployment: of.1 };
+    let event = ClusterEvent::Autoscaled { namespace: target.0, deployment: target.1 };
     let at_ms = world.now_ms + world.settings.autoscaler_ms;
-    world.timers.set(at_ms, Timer::Eks(Due { cluster: key.clone(), what }));
+    world.timers.set(at_ms, Timer::Eks(ClusterTimer { cluster: key.clone(), event }));
 }
 
 pub fn adjust(world: &mut World, key: &ClusterKey, namespace: &str, name: &str) {
@@ -31,12 +31,12 @@ pub fn adjust(world: &mut World, key: &ClusterKey, namespace: &str, name: &str) 
     let Some(range) = cluster.autoscalers.get(&(namespace.to_owned(), name.to_owned())).copied() else { return };
     let Some(deployment) = cluster.namespaces.get_mut(namespace).and_then(|all| all.get_mut(name)) else { return };
     let replicas = u32::try_from(deployment.replicas()).unwrap_or(u32::MAX);
-    let wanted = replicas.min(range.max).max(range.min);
-    if replicas == 0 || replicas == wanted {
+    let desired = replicas.min(range.max).max(range.min);
+    if replicas == 0 || replicas == desired {
         return;
     }
     if let Some(fields) = deployment.spec.as_object_mut() {
-        fields.insert("replicas".to_owned(), wanted.into());
+        fields.insert("replicas".to_owned(), desired.into());
     }
     deployment.generation += 1;
     deployment.revision = revision;

@@ -1,6 +1,6 @@
 //! A namespace's quota, of pods or of what they request: what it does not admit is not made, and the deployment says so.
 
-use super::{Deployment, fill, touch};
+use super::{Deployment, reconcile_pods, touch};
 use crate::eks::{Cluster, ClusterKey};
 use crate::world::World;
 
@@ -31,7 +31,7 @@ impl Quota {
     }
 
     /// What so many pods take of it.
-    pub fn taken(self, pods: usize) -> String {
+    pub fn usage(self, pods: usize) -> String {
         match self {
             Self::Pods(_) => pods.to_string(),
             Self::CpuMilli(_) => format!("{}m", pods * CPU_MILLI_EACH),
@@ -47,15 +47,22 @@ impl Quota {
 }
 
 /// Up to how many pods the deployment may have now, of those that it wants.
-pub fn admit(world: &mut World, key: &ClusterKey, namespace: &str, name: &str, there: usize, wanted: usize) -> usize {
-    let Some(cluster) = world.eks.clusters.get_mut(key) else { return wanted };
+pub fn admit(
+    world: &mut World,
+    key: &ClusterKey,
+    namespace: &str,
+    name: &str,
+    current: usize,
+    desired: usize,
+) -> usize {
+    let Some(cluster) = world.eks.clusters.get_mut(key) else { return desired };
     let used = cluster.pods.iter().filter(|pod| pod.namespace == namespace).count();
     let quota = cluster.quotas.get(namespace).copied();
-    let room = quota.map_or(usize::MAX, |quota| quota.pods_max().saturating_sub(used));
-    let allowed = wanted.min(there.saturating_add(room));
-    let failure = quota.filter(|_| allowed < wanted).map(|quota| {
-        let (resource, each) = (quota.resource(), quota.taken(1));
-        let (used, hard) = (quota.taken(used + allowed.saturating_sub(there)), quota.hard());
+    let capacity = quota.map_or(usize::MAX, |quota| quota.pods_max().saturating_sub(used));
+    let allowed = desired.min(current.saturating_add(capacity));
+    let failure = quota.filter(|_| allowed < desired).map(|quota| {
+        let (resource, each) = (quota.resource(), quota.usage(1));
+        let (used, hard) = (quota.usage(used + allowed.saturating_sub(current)), quota.hard());
         format!(
             "pods \"{name}-\" is forbidden: exceeded quota: pods, requested: {resource}={each}, used: {resource}={used}, \
              limited: {resource}={hard}"
@@ -84,7 +91,7 @@ pub fn retry(world: &mut World, key: &ClusterKey, namespace: &str) {
         .map(|(name, _)| name.clone())
         .collect();
     for name in refused {
-        fill(world, key, namespace, &name);
+        reconcile_pods(world, key, namespace, &name);
     }
 }
 

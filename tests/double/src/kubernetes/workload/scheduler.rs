@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Pod, fill, settle, touch};
-use crate::eks::{ClusterKey, Due, What};
+use super::{Pod, reconcile_pods, settle, touch};
+use crate::eks::{ClusterEvent, ClusterKey, ClusterTimer};
 use crate::world::World;
 use crate::world::timers::Timer;
 
@@ -11,14 +11,14 @@ use crate::world::timers::Timer;
 pub fn schedule(world: &mut World, key: &ClusterKey) {
     let delay = world.settings.pod_ready_ms;
     for uid in bind(world, key) {
-        let due = Due { cluster: key.clone(), what: What::PodReady { uid } };
+        let due = ClusterTimer { cluster: key.clone(), event: ClusterEvent::PodReady { uid } };
         world.timers.set(world.now_ms + delay, Timer::Eks(due));
     }
 }
 
 /// The pods that found room, by uid.
 pub fn bind(world: &mut World, key: &ClusterKey) -> Vec<String> {
-    let (now_ms, room) = (world.now_ms, world.settings.pods_per_node);
+    let (now_ms, capacity) = (world.now_ms, world.settings.pods_per_node);
     let Some(cluster) = world.eks.clusters.get_mut(key) else { return Vec::new() };
     let ready = cluster.machines.iter().filter(|machine| machine.ready);
     let mut loads: BTreeMap<String, usize> = ready.map(|machine| (machine.name.clone(), 0)).collect();
@@ -30,7 +30,7 @@ pub fn bind(world: &mut World, key: &ClusterKey) -> Vec<String> {
     let mut bound = Vec::new();
     for pod in cluster.pods.iter_mut().filter(|pod| pod.machine.is_none()) {
         let Some((machine, load)) = loads.iter_mut().min_by_key(|(_, load)| **load) else { break };
-        if *load >= room {
+        if *load >= capacity {
             break;
         }
         *load += 1;
@@ -68,7 +68,7 @@ pub fn evict(world: &mut World, key: &ClusterKey, machines: &[String]) {
         if let Some(cluster) = world.eks.clusters.get_mut(key) {
             touch(cluster, &namespace, &name);
         }
-        fill(world, key, &namespace, &name);
+        reconcile_pods(world, key, &namespace, &name);
     }
     schedule(world, key);
 }

@@ -2,27 +2,27 @@
 
 use std::sync::Arc;
 
-use super::stand::{BROKE, NOW, Stand};
+use super::harness::{Harness, NOW, OUTAGE_START};
 use crate::controller::evaluation::RuleState;
 use crate::fixtures::{EAST, WEST, agent, at, region, service};
-use crate::health::Sight;
+use crate::health::Observation;
 use crate::health::signal::{Reading, Signal};
 use crate::manifest::{Resource, RuleScope, SafetyRule};
 
-fn stand() -> Stand {
-    let mut stand = Stand::outage();
-    let kind = crate::fixtures::global_table("maip-sessions", &[EAST, WEST]);
-    stand.maip().manifest.resources.push(Resource { name: "sessions".to_owned(), kind });
+fn harness() -> Harness {
+    let mut harness = Harness::outage();
+    let kind = crate::fixtures::global_table("shop-sessions", &[EAST, WEST]);
+    harness.shop().manifest.resources.push(Resource { name: "sessions".to_owned(), kind });
     let rule = "items-equal(sessions)".parse().expect("a rule");
-    stand.maip().manifest.safety = vec![SafetyRule { name: "same".to_owned(), scope: RuleScope::Service, rule }];
-    stand
+    harness.shop().manifest.safety = vec![SafetyRule { name: "same".to_owned(), scope: RuleScope::Service, rule }];
+    harness
 }
 
-fn told(observer: &str, second: u64, reading: Reading) -> Sight {
+fn observation(observer: &str, second: u64, reading: Reading) -> Observation {
     let signal = Signal {
         observer: agent(observer),
         observer_region: region(WEST),
-        service: service("maip"),
+        service: service("shop"),
         region: region(WEST),
         subject: "items/sessions".to_owned(),
         reading,
@@ -30,65 +30,69 @@ fn told(observer: &str, second: u64, reading: Reading) -> Sight {
         answered: false,
     };
     let signal = Arc::new(signal);
-    Sight { signal, observed_at: at(second), failing_since: None, heard_at: at(second), alternations: 0 }
+    Observation { signal, observed_at: at(second), failing_since: None, received_at: at(second), flaps: 0 }
 }
 
-fn counted(second: u64, there: u64, here: u64) -> Sight {
-    told("west-a", second, Reading::Items { from: region(EAST), there, here })
+fn item_count(second: u64, source_count: u64, target_count: u64) -> Observation {
+    observation("west-a", second, Reading::Items { from: region(EAST), source_count, target_count })
 }
 
 #[test]
-fn equal_counts_hold_and_the_text_has_them_and_their_age() {
-    let mut stand = stand();
-    stand.sights.push(counted(BROKE - 10, 120, 120));
-    let (state, text) = stand.rule("safety");
-    assert_eq!(state, RuleState::Held, "{text}");
-    for known in ["120 items in us-east-1", "120 in us-west-2", "70 s ago", "west-a"] {
-        assert!(text.contains(known), "{known}: {text}");
+fn equal_counts_pass_and_are_reported_with_their_age() {
+    let mut harness = harness();
+    harness.observations.push(item_count(OUTAGE_START - 10, 120, 120));
+    let (state, text) = harness.rule("safety");
+    assert_eq!(state, RuleState::Passed, "{text}");
+    for expected in ["120 items in us-east-1", "120 in us-west-2", "70 s ago", "west-a"] {
+        assert!(text.contains(expected), "{expected}: {text}");
     }
-    assert!(stand.acts(), "a count from before the outage is all that there can be");
+    assert!(harness.fails_over(), "a count from before the outage is all that there can be");
 }
 
 #[test]
 fn counts_that_differ_block_and_the_newest_of_several_observers_counts() {
-    let mut stand = stand();
-    stand.sights.push(counted(BROKE - 10, 120, 118));
-    let (state, text) = stand.rule("safety");
-    assert_eq!(state, RuleState::Blocks);
+    let mut harness = harness();
+    harness.observations.push(item_count(OUTAGE_START - 10, 120, 118));
+    let (state, text) = harness.rule("safety");
+    assert_eq!(state, RuleState::Blocking);
     assert!(text.contains("120") && text.contains("118"), "{text}");
-    assert!(!stand.acts());
-    let newer = Reading::Items { from: region(EAST), there: 121, here: 121 };
-    stand.sights.push(told("west-b", BROKE - 5, newer));
-    assert_eq!(stand.rule("safety").0, RuleState::Held);
+    assert!(!harness.fails_over());
+    let newer = Reading::Items { from: region(EAST), source_count: 121, target_count: 121 };
+    harness.observations.push(observation("west-b", OUTAGE_START - 5, newer));
+    assert_eq!(harness.rule("safety").0, RuleState::Passed);
 }
 
 #[test]
 fn without_a_fresh_count_of_this_region_the_rule_is_missing_and_blocks() {
-    let old = counted(NOW - 601, 5, 5);
-    let of_another = told("west-a", BROKE, Reading::Items { from: region("eu-west-1"), there: 5, here: 5 });
-    let failed = told("west-a", NOW, Reading::Unknown { reason: "AccessDenied".to_owned() });
+    let old = item_count(NOW - 601, 5, 5);
+    let other_region = observation(
+        "west-a",
+        OUTAGE_START,
+        Reading::Items { from: region("eu-west-1"), source_count: 5, target_count: 5 },
+    );
+    let failed = observation("west-a", NOW, Reading::Unknown { reason: "AccessDenied".to_owned() });
     let cases = [
         (vec![], "was not counted"),
         (vec![old], "was not counted"),
-        (vec![of_another], "was not counted"),
+        (vec![other_region], "was not counted"),
         (vec![failed], "west-a: AccessDenied"),
     ];
-    for (sights, words) in cases {
-        let mut stand = stand();
-        stand.sights.extend(sights);
-        let (state, text) = stand.rule("safety");
+    for (observations, expected) in cases {
+        let mut harness = harness();
+        harness.observations.extend(observations);
+        let (state, text) = harness.rule("safety");
         assert_eq!(state, RuleState::Missing, "{text}");
-        assert!(text.contains(words), "{words}: {text}");
-        assert!(!stand.acts());
+        assert!(text.contains(expected), "{expected}: {text}");
+        assert!(!harness.fails_over());
     }
 }
 
 #[test]
 fn a_count_is_no_vote_on_health() {
-    let mut stand = stand();
-    stand.verdicts.clear();
-    stand.sights.push(counted(NOW, 1, 1));
-    let known = &stand.fleet.services[&service("maip")];
-    let verdicts = crate::health::assess(known, &stand.evidence());
-    assert!(verdicts.values().all(|verdict| verdict.views.is_empty()), "{verdicts:?}");
+    let mut harness = harness();
+    harness.region_health.clear();
+    harness.observations.push(item_count(NOW, 1, 1));
+    let shop = &harness.cluster.services[&service("shop")];
+    let region_health = crate::health::assess(shop, &harness.evidence());
+    assert!(region_health.values().all(|health| health.reports.is_empty()), "{region_health:?}");
 }

@@ -1,18 +1,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
+use crate::fixtures::{EAST, WEST, cluster, region, service, shop};
 use crate::kinds::api_gateway::{ApiStage, StageStep, Throttle};
 use crate::manifest::{Fence, Fencing, Manifest, StandbyServes, Variant, WriterMode};
 use crate::model::ids::StepId;
 use crate::plan::shift::{self, Shares};
 use crate::plan::{Action, Plan, ResourceStep, Reversibility, Step};
 use crate::planner::validation::check;
-use crate::planner::{Evidence, plan_failover, plan_shift};
+use crate::planner::{LossEvidence, plan_failover, plan_shift};
 use crate::state::Service;
 
 fn stage(api: &str) -> ApiStage {
-    ApiStage { api: api.to_owned(), stage: "prod".to_owned(), open: Throttle { rate: 1000, burst: 500 } }
+    ApiStage { api: api.to_owned(), stage: "prod".to_owned(), limits: Throttle { rate: 1000, burst: 500 } }
 }
 
 fn throttle(name: &str) -> Fence {
@@ -21,12 +21,12 @@ fn throttle(name: &str) -> Fence {
 }
 
 fn manifest(fences: Vec<Fence>) -> Manifest {
-    Manifest { fence: Fencing { fences, ..Fencing::default() }, ..maip() }
+    Manifest { fence: Fencing { fences, ..Fencing::default() }, ..shop() }
 }
 
 fn plan(manifest: Manifest) -> Plan {
-    let before = fleet().services[&service("maip")].clone();
-    plan_failover(&Service { manifest, ..before }, &region(WEST), &Evidence::default()).expect("a plan")
+    let before = cluster().services[&service("shop")].clone();
+    plan_failover(&Service { manifest, ..before }, &region(WEST), &LossEvidence::default()).expect("a plan")
 }
 
 fn step<'p>(plan: &'p Plan, id: &str) -> &'p Step {
@@ -40,24 +40,26 @@ fn names(steps: &BTreeSet<StepId>) -> Vec<&str> {
 #[test]
 fn requests_stop_beside_the_fence_and_are_admitted_after_the_promotion() {
     let plan = plan(manifest(vec![throttle("web")]));
-    let (close, open) = (step(&plan, "api-gateway-close-web"), step(&plan, "api-gateway-open-web"));
-    assert_eq!((&close.region, &open.region), (&region(EAST), &region(WEST)));
-    assert_eq!(close.after, step(&plan, "rds-fence-database").after, "beside the fence, not before or behind it");
+    let (block, admit) = (step(&plan, "api-gateway-close-web"), step(&plan, "api-gateway-open-web"));
+    assert_eq!((&block.region, &admit.region), (&region(EAST), &region(WEST)));
+    assert_eq!(block.after, step(&plan, "rds-fence-database").after, "beside the fence, not before or behind it");
     assert_eq!(
         names(&step(&plan, "grant").after),
         ["api-gateway-close-web", "rds-await-caught-up-database"],
         "the grant waits for both"
     );
-    assert_eq!(names(&open.after), ["grant", "rds-promote-database"]);
-    assert!(step(&plan, "route53-replace-api").after.contains(&open.id), "traffic waits for it");
-    assert!(open.action.lets_write() && !close.action.lets_write());
-    let [Some(undo), Some(close_again)] = [&close.undo, &open.undo] else { panic!("both can be undone") };
-    assert!(matches!(undo, Action::Resource(ResourceStep::ApiGateway(StageStep::Open { api, .. })) if api == "aeast"));
+    assert_eq!(names(&admit.after), ["grant", "rds-promote-database"]);
+    assert!(step(&plan, "route53-replace-api").after.contains(&admit.id), "traffic waits for it");
+    assert!(admit.action.enables_writes() && !block.action.enables_writes());
+    let [Some(undo), Some(block_again)] = [&block.undo, &admit.undo] else { panic!("both can be undone") };
     assert!(
-        matches!(close_again, Action::Resource(ResourceStep::ApiGateway(StageStep::Close { api, .. })) if api == "awest")
+        matches!(undo, Action::Resource(ResourceStep::ApiGateway(StageStep::Unfence { api, .. })) if api == "aeast")
     );
-    assert_eq!(close.reversibility, Reversibility::Reversible);
-    assert!(plan.warnings.iter().any(|text| text.contains("closes nothing by itself")), "{:?}", plan.warnings);
+    assert!(
+        matches!(block_again, Action::Resource(ResourceStep::ApiGateway(StageStep::Fence { api, .. })) if api == "awest")
+    );
+    assert_eq!(block.reversibility, Reversibility::Reversible);
+    assert!(plan.warnings.iter().any(|text| text.contains("closes nothing automatically")), "{:?}", plan.warnings);
 }
 
 #[test]
@@ -74,10 +76,10 @@ fn a_throttle_is_no_fence_of_its_own() {
     let messages = |manifest: &Manifest| -> Vec<(String, String)> {
         check(manifest).into_iter().map(|problem| (problem.path, problem.message)).collect()
     };
-    let found = messages(&bare(vec![throttle("web")]));
+    let problems = messages(&bare(vec![throttle("web")]));
     assert!(
-        found.iter().any(|(path, text)| path == "fence[0].api-gateway-throttle" && text.contains("not enough")),
-        "{found:?}"
+        problems.iter().any(|(path, text)| path == "fence[0].api-gateway-throttle" && text.contains("not enough")),
+        "{problems:?}"
     );
     let reaction = Duration::from_secs(5);
     assert_eq!(messages(&bare(vec![throttle("web"), Fence::LeaseEndpoint { reaction }])), []);
@@ -87,18 +89,18 @@ fn a_throttle_is_no_fence_of_its_own() {
 #[test]
 fn a_throttle_names_stages_as_api_gateway_does() {
     let with = |change: &dyn Fn(&mut ApiStage)| {
-        let mut one = stage("a1b2c3d4e5");
-        change(&mut one);
-        let stages = BTreeMap::from([(region(EAST), one)]);
-        let found = check(&manifest(vec![Fence::ApiGatewayThrottle { name: "web".to_owned(), stages }]));
-        found.into_iter().map(|problem| problem.path).collect::<Vec<_>>()
+        let mut api_stage = stage("a1b2c3d4e5");
+        change(&mut api_stage);
+        let stages = BTreeMap::from([(region(EAST), api_stage)]);
+        let problems = check(&manifest(vec![Fence::ApiGatewayThrottle { name: "web".to_owned(), stages }]));
+        problems.into_iter().map(|problem| problem.path).collect::<Vec<_>>()
     };
     let at = |key: &str| vec![format!("fence[0].api-gateway-throttle.stages.us-east-1.{key}")];
     assert_eq!(with(&|_| {}), Vec::<String>::new());
     assert_eq!(with(&|stage| stage.stage = "$default".to_owned()), Vec::<String>::new());
     assert_eq!(with(&|stage| stage.api = "https://a1b2.execute-api".to_owned()), at("api"));
     assert_eq!(with(&|stage| stage.stage = "prod/v1".to_owned()), at("stage"));
-    assert_eq!(with(&|stage| stage.open.rate = 0), at("rate"));
+    assert_eq!(with(&|stage| stage.limits.rate = 0), at("rate"));
     let elsewhere = BTreeMap::from([(region("eu-west-1"), stage("a1"))]);
     let twice = [throttle("web"), Fence::ApiGatewayThrottle { name: "web".to_owned(), stages: elsewhere }];
     let paths: BTreeSet<String> = check(&manifest(twice.to_vec())).into_iter().map(|problem| problem.path).collect();
@@ -126,7 +128,7 @@ fn the_stage_of_the_target_is_checked_before_the_fence() {
 fn no_traffic_is_shifted_to_a_throttled_standby() {
     for (fences, is_allowed) in [(Vec::new(), true), (vec![throttle("web")], false)] {
         let manifest = Manifest { standby_serves: StandbyServes::Reads, ..manifest(fences) };
-        let current = Service { manifest, ..fleet().services[&service("maip")].clone() };
+        let current = Service { manifest, ..cluster().services[&service("shop")].clone() };
         assert_eq!(plan_shift(&current, &Shares::split(WEST, 10, EAST)).is_ok(), is_allowed);
     }
 }

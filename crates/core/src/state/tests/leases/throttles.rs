@@ -5,161 +5,174 @@ use crate::kinds::api_gateway::{ApiStage, StageStep, Throttle};
 use crate::model::ids::{RunId, StepId};
 use crate::plan::ResourceStep;
 
-const CLOSE: &str = "api-gateway-close-web";
+const THROTTLE_STEP: &str = "api-gateway-close-web";
 
 fn throttle() -> Fence {
     let stage = |api: &str| ApiStage {
         api: api.to_owned(),
         stage: "prod".to_owned(),
-        open: Throttle { rate: 1000, burst: 500 },
+        limits: Throttle { rate: 1000, burst: 500 },
     };
     let stages = BTreeMap::from([(region(EAST), stage("aeast")), (region(WEST), stage("awest"))]);
     Fence::ApiGatewayThrottle { name: "web".to_owned(), stages }
 }
 
-/// A service without a database, which a proxy closes by itself.
+/// A service without a database, which a proxy closes automatically.
 fn behind_a_proxy() -> Mesh {
     let mut fences = fences(true);
     fences.push(throttle());
     let mut mesh = Mesh::new(fences, LossPolicy::Block);
-    let service = mesh.fleet.services.get_mut(&service("maip")).expect("it was applied");
+    let service = mesh.cluster.services.get_mut(&service("shop")).expect("it was applied");
     service.manifest.resources.clear();
     mesh
 }
 
-fn state_of(mesh: &Mesh, id: &str) -> WorkState {
-    run(&mesh.fleet).steps[&StepId::new(id).expect("a name")].forward.state.clone()
+fn state_of(mesh: &Mesh, id: &str) -> ExecutionState {
+    run(&mesh.cluster).steps[&StepId::new(id).expect("a name")].forward.state.clone()
 }
 
 #[test]
-fn a_region_whose_requests_are_stopped_is_not_closed_by_that() {
+fn a_region_whose_requests_are_stopped_is_not_fenced_by_that() {
     let mut mesh = behind_a_proxy();
     mesh.start();
-    let stopped =
-        |fleet: &Fleet| run(fleet).steps[&StepId::new(CLOSE).expect("a name")].forward.state == WorkState::Done;
-    assert!(mesh.play_until(20, stopped), "{:?}", run(&mesh.fleet).state);
+    let stopped = |cluster: &ClusterState| {
+        run(cluster).steps[&StepId::new(THROTTLE_STEP).expect("a name")].forward.state == ExecutionState::Done
+    };
+    assert!(mesh.run_until(20, stopped), "{:?}", run(&mesh.cluster).state);
     assert!(mesh.state(EAST).may_write(), "the proxy may not have cut its sessions yet: {:?}", mesh.state(EAST));
-    assert!(matches!(state_of(&mesh, "grant"), WorkState::Waiting), "and nobody else is granted");
-    assert!(mesh.play_until(200, has_ended), "{:?}", run(&mesh.fleet).state);
-    assert!(matches!(mesh.state(EAST), AuthorityState::Proven { proof: Proof::Fenced { .. }, .. }));
-    assert_eq!(state_of(&mesh, "api-gateway-open-web"), WorkState::Done);
+    assert!(matches!(state_of(&mesh, "grant"), ExecutionState::Waiting), "and nobody else is granted");
+    assert!(mesh.run_until(200, has_ended), "{:?}", run(&mesh.cluster).state);
+    assert!(matches!(mesh.state(EAST), AuthorityState::Proven { proof: FenceProof::Fenced { .. }, .. }));
+    assert_eq!(state_of(&mesh, "api-gateway-open-web"), ExecutionState::Done);
 }
 
 #[test]
 fn a_dead_region_is_not_waited_for_to_stop_its_requests() {
     let mut mesh = behind_a_proxy();
-    mesh.cut.push(EAST);
+    mesh.partitioned.push(EAST);
     mesh.start();
-    assert!(mesh.play_until(200, has_ended), "{:#?}", run(&mesh.fleet).timeline);
-    assert_eq!(run(&mesh.fleet).state, RunState::Done);
-    assert!(matches!(mesh.state(EAST), AuthorityState::Proven { proof: Proof::LeaseEnded { .. }, .. }));
-    assert!(matches!(state_of(&mesh, CLOSE), WorkState::Skipped { .. }), "{:?}", state_of(&mesh, CLOSE));
+    assert!(mesh.run_until(200, has_ended), "{:#?}", run(&mesh.cluster).timeline);
+    assert_eq!(run(&mesh.cluster).state, RunState::Done);
+    assert!(matches!(mesh.state(EAST), AuthorityState::Proven { proof: FenceProof::LeaseExpired { .. }, .. }));
+    assert!(
+        matches!(state_of(&mesh, THROTTLE_STEP), ExecutionState::Skipped { .. }),
+        "{:?}",
+        state_of(&mesh, THROTTLE_STEP)
+    );
 }
 
 /// The fixture's database has a fence of its own.
-fn beside_a_database() -> Fleet {
-    let mut fleet = fleet();
-    let service = fleet.services.get_mut(&service("maip")).expect("it was applied");
+fn with_a_database() -> ClusterState {
+    let mut cluster = cluster();
+    let service = cluster.services.get_mut(&service("shop")).expect("it was applied");
     service.manifest.fence = Fencing { fences: vec![throttle()], ..Fencing::default() };
-    enroll(&mut fleet);
-    let begin = start(&fleet, WEST);
-    accepted(&mut fleet, at(1), &begin);
-    fleet
+    enroll(&mut cluster);
+    let start_command = start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(1), &start_command);
+    cluster
 }
 
 #[test]
-fn two_people_who_give_the_region_up_give_up_its_requests_too() {
-    let mut fleet = beside_a_database();
-    let now = play(&mut fleet, 2, &[EAST], &mut all_done);
-    assert!(matches!(run(&fleet).state, RunState::Held { need: Need::Consent { .. }, .. }));
+fn a_loss_approval_also_skips_the_throttle() {
+    let mut cluster = with_a_database();
+    let now = run_until_idle(&mut cluster, 2, &[EAST], &mut all_done);
+    assert!(matches!(run(&cluster).state, RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. }));
     for key in ["k1", "k2"] {
-        accepted(&mut fleet, at(now + 1), &approve(key));
+        assert_accepted(&mut cluster, at(now + 1), &approve(key));
     }
-    play(&mut fleet, now + 2, &[EAST], &mut all_done);
-    assert_eq!(run(&fleet).state, RunState::Done);
-    let close = &run(&fleet).steps[&StepId::new(CLOSE).expect("a name")].forward.state;
-    assert!(matches!(close, WorkState::Skipped { .. }), "{close:?}");
+    run_until_idle(&mut cluster, now + 2, &[EAST], &mut all_done);
+    assert_eq!(run(&cluster).state, RunState::Done);
+    let throttle_step = &run(&cluster).steps[&StepId::new(THROTTLE_STEP).expect("a name")].forward.state;
+    assert!(matches!(throttle_step, ExecutionState::Skipped { .. }), "{throttle_step:?}");
 }
 
 #[test]
-fn a_throttle_that_failed_is_given_up_with_a_region_that_is_lost_after_it() {
+fn a_throttle_that_failed_is_skipped_with_a_region_that_is_lost_after_it() {
     let mut mesh = behind_a_proxy();
     mesh.start();
-    let offered = |fleet: &Fleet| run(fleet).open_intents().any(|(step, _, _)| step.id.as_str() == CLOSE);
-    let looked = |fleet: &Fleet| {
-        let mut looks = run(fleet).plan.steps.iter().filter(|step| !step.action.mutates() && step.after.is_empty());
-        looks.all(|look| run(fleet).steps[&look.id].forward.state == WorkState::Done)
+    let offered =
+        |cluster: &ClusterState| run(cluster).open_intents().any(|(step, _, _)| step.id.as_str() == THROTTLE_STEP);
+    let preflight_done = |cluster: &ClusterState| {
+        let mut preflights =
+            run(cluster).plan.steps.iter().filter(|step| !step.action.mutates() && step.after.is_empty());
+        preflights.all(|preflight| run(cluster).steps[&preflight.id].forward.state == ExecutionState::Done)
     };
-    assert!(mesh.play_until(30, looked));
-    mesh.silent = true;
-    assert!(mesh.play_until(30, offered));
-    let open = run(&mesh.fleet).clone();
-    for (step, direction, intent) in open.open_intents().filter(|(step, _, _)| step.id.as_str() == CLOSE) {
+    assert!(mesh.run_until(30, preflight_done));
+    mesh.unresponsive = true;
+    assert!(mesh.run_until(30, offered));
+    let open = run(&mesh.cluster).clone();
+    for (step, direction, intent) in open.open_intents().filter(|(step, _, _)| step.id.as_str() == THROTTLE_STEP) {
         let outcome = outcome(OutcomeResult::Refused { retry: false });
         let (run, step) = (open.id.clone(), step.id.clone());
-        let close = Command::CloseIntent { run, step, direction, seq: intent.seq, outcome };
-        accepted(&mut mesh.fleet, at(mesh.second), &close);
+        let finish_command = Command::FinishIntent { run, step, direction, seq: intent.seq, outcome };
+        assert_accepted(&mut mesh.cluster, at(mesh.second), &finish_command);
     }
-    assert!(is_held(&mesh.fleet));
-    mesh.silent = false;
-    mesh.cut.push(EAST);
-    assert!(mesh.play_until(300, has_ended), "{:#?}", run(&mesh.fleet).timeline);
-    assert_eq!(run(&mesh.fleet).state, RunState::Done);
+    assert!(is_blocked(&mesh.cluster));
+    mesh.unresponsive = false;
+    mesh.partitioned.push(EAST);
+    assert!(mesh.run_until(300, has_ended), "{:#?}", run(&mesh.cluster).timeline);
+    assert_eq!(run(&mesh.cluster).state, RunState::Done);
 }
 
 #[test]
 fn a_throttle_that_fails_leaves_the_proof_of_the_fence_as_it_is() {
-    let mut fleet = beside_a_database();
-    let mut refuses = |_: &Fleet, _: &engine::View, job: &Job| {
-        let throttled = matches!(job.action, Action::Resource(ResourceStep::ApiGateway(StageStep::Close { .. })));
+    let mut cluster = with_a_database();
+    let mut refuses = |_: &ClusterState, _: &engine::LeaderView, job: &Job| {
+        let throttled = matches!(job.action, Action::Resource(ResourceStep::ApiGateway(StageStep::Fence { .. })));
         Some(outcome(if throttled { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     };
-    let now = play(&mut fleet, 2, &[], &mut refuses);
-    let close = StepId::new(CLOSE).expect("a name");
-    assert!(matches!(&run(&fleet).state, RunState::Held { need: Need::Decision { step }, .. } if *step == close));
-    let subject = auth::skip_subject(&run_id(), &close, &HASH);
+    let now = run_until_idle(&mut cluster, 2, &[], &mut refuses);
+    let throttle_step = StepId::new(THROTTLE_STEP).expect("a name");
+    assert!(
+        matches!(&run(&cluster).state, RunState::Blocked { need: RequiredAction::Decision { step }, .. } if *step == throttle_step)
+    );
+    let subject = auth::skip_subject(&run_id(), &throttle_step, &HASH);
     for key in ["k1", "k2"] {
         let approval = approval(key, &subject, 9_999);
-        accepted(&mut fleet, at(now + 1), &Command::Approve { run: run_id(), approval, by: "x".to_owned() });
+        assert_accepted(&mut cluster, at(now + 1), &Command::Approve { run: run_id(), approval, by: "x".to_owned() });
     }
-    play(&mut fleet, now + 2, &[], &mut refuses);
-    assert_eq!(run(&fleet).state, RunState::Done);
-    let authority = &fleet.services[&service("maip")].authority[&region(EAST)];
-    assert!(matches!(authority.state, AuthorityState::Closed { .. }), "nobody consented to more: {authority:?}");
+    run_until_idle(&mut cluster, now + 2, &[], &mut refuses);
+    assert_eq!(run(&cluster).state, RunState::Done);
+    let authority = &cluster.services[&service("shop")].authority[&region(EAST)];
+    assert!(matches!(authority.state, AuthorityState::Fenced { .. }), "nobody consented to more: {authority:?}");
 }
 
 #[test]
 fn a_throttle_alone_never_leads_to_a_grant() {
-    let mut fleet = fleet();
-    let service = fleet.services.get_mut(&service("maip")).expect("it was applied");
+    let mut cluster = cluster();
+    let service = cluster.services.get_mut(&service("shop")).expect("it was applied");
     service.manifest.fence = Fencing { fences: vec![throttle()], ..Fencing::default() };
     service.manifest.resources.clear();
-    let Command::StartRun { plan, .. } = start(&fleet, WEST) else { panic!("a start") };
+    let Command::StartRun { plan, .. } = start(&cluster, WEST) else { panic!("a start") };
     let grants = |step: &crate::plan::Step| step.action == Action::Grant || step.action.name().starts_with("api-");
     assert!(!plan.steps.iter().any(grants), "{:?}", plan.steps);
 }
 
 /// Two people did not wait for the end of its leases.
 #[test]
-fn a_region_that_is_back_is_closed_by_the_end_of_its_leases_and_not_by_a_throttle() {
+fn a_region_that_is_back_is_fenced_by_the_end_of_its_leases_and_not_by_a_throttle() {
     let mut mesh = behind_a_proxy();
-    enroll(&mut mesh.fleet);
-    let known = mesh.fleet.services.get_mut(&service("maip")).expect("it was applied");
-    known.manifest.fence.length = Duration::from_secs(60);
-    mesh.play_until(20, |_| false);
+    enroll(&mut mesh.cluster);
+    let existing = mesh.cluster.services.get_mut(&service("shop")).expect("it was applied");
+    existing.manifest.fence.length = Duration::from_secs(60);
+    mesh.run_until(20, |_| false);
     mesh.start();
-    assert!(mesh.play_until(20, |fleet| run(fleet).steps[&StepId::new(CLOSE).expect("a name")].forward.state
-        == WorkState::Done));
-    mesh.cut.push(EAST);
+    assert!(mesh.run_until(
+        20,
+        |cluster| run(cluster).steps[&StepId::new(THROTTLE_STEP).expect("a name")].forward.state
+            == ExecutionState::Done
+    ));
+    mesh.partitioned.push(EAST);
     for key in ["k1", "k2"] {
-        accepted(&mut mesh.fleet, at(mesh.second), &approve(key));
+        assert_accepted(&mut mesh.cluster, at(mesh.second), &approve(key));
     }
-    let state =
-        |fleet: &Fleet| fleet.runs.get(&RunId::new("maip-g1-fence").expect("a name")).map(|run| run.state.clone());
-    assert!(mesh.play_until(100, |fleet| state(fleet).is_some()), "{:?}", run(&mesh.fleet).state);
+    let state = |cluster: &ClusterState| {
+        cluster.runs.get(&RunId::new("shop-g1-fence").expect("a name")).map(|run| run.state.clone())
+    };
+    assert!(mesh.run_until(100, |cluster| state(cluster).is_some()), "{:?}", run(&mesh.cluster).state);
     assert!(mesh.state(EAST).is_unproven(), "{:?}", mesh.state(EAST));
-    mesh.cut.clear();
-    assert!(mesh.play_until(400, |fleet| state(fleet) == Some(RunState::Done)));
+    mesh.partitioned.clear();
+    assert!(mesh.run_until(400, |cluster| state(cluster) == Some(RunState::Done)));
     let state = mesh.state(EAST);
     assert!(matches!(state, AuthorityState::Proven { .. }) && !state.is_unproven(), "{state:?}");
 }

@@ -1,4 +1,4 @@
-use super::super::Context;
+use super::super::ExpressionContext;
 use super::super::parse::Parser;
 use super::super::path::Path;
 use super::super::token::Token;
@@ -8,41 +8,41 @@ use crate::error::ApiError;
 
 const COMPARISONS: [&str; 6] = ["=", "<>", "<", "<=", ">", ">="];
 
-pub fn read(text: &str, of: &'static str, context: &mut Context) -> Result<Condition, ApiError> {
-    let mut parser = Parser::new(text, of, context)?;
-    let condition = either(&mut parser)?;
+pub fn read(text: &str, parameter: &'static str, context: &mut ExpressionContext) -> Result<Condition, ApiError> {
+    let mut parser = Parser::new(text, parameter, context)?;
+    let condition = parse_or(&mut parser)?;
     parser.end()?;
     Ok(condition)
 }
 
-fn either(parser: &mut Parser<'_>) -> Result<Condition, ApiError> {
-    let mut left = both(parser)?;
+fn parse_or(parser: &mut Parser<'_>) -> Result<Condition, ApiError> {
+    let mut left = parse_and(parser)?;
     while parser.take_word("OR") {
-        left = Condition::Or(Box::new(left), Box::new(both(parser)?));
+        left = Condition::Or(Box::new(left), Box::new(parse_and(parser)?));
     }
     Ok(left)
 }
 
-fn both(parser: &mut Parser<'_>) -> Result<Condition, ApiError> {
-    let mut left = single(parser)?;
+fn parse_and(parser: &mut Parser<'_>) -> Result<Condition, ApiError> {
+    let mut left = parse_unary(parser)?;
     while parser.take_word("AND") {
-        left = Condition::And(Box::new(left), Box::new(single(parser)?));
+        left = Condition::And(Box::new(left), Box::new(parse_unary(parser)?));
     }
     Ok(left)
 }
 
-fn single(parser: &mut Parser<'_>) -> Result<Condition, ApiError> {
+fn parse_unary(parser: &mut Parser<'_>) -> Result<Condition, ApiError> {
     if parser.take_word("NOT") {
-        return Ok(Condition::Not(Box::new(parser.deeper(single)?)));
+        return Ok(Condition::Not(Box::new(parser.nested(parse_unary)?)));
     }
     if parser.take("(") {
-        let inner = parser.deeper(either)?;
+        let inner = parser.nested(parse_or)?;
         parser.expect(")")?;
         return Ok(inner);
     }
     match parser.function() {
         Some(name) if name == "size" => {
-            let size = Operand::Size(closed(parser)?);
+            let size = Operand::Size(path_argument(parser)?);
             comparison(parser, size)
         }
         Some(name) => function(parser, &name),
@@ -55,8 +55,8 @@ fn single(parser: &mut Parser<'_>) -> Result<Condition, ApiError> {
 
 fn function(parser: &mut Parser<'_>, name: &str) -> Result<Condition, ApiError> {
     match name {
-        "attribute_exists" => Ok(Condition::Exists(closed(parser)?)),
-        "attribute_not_exists" => Ok(Condition::NotExists(closed(parser)?)),
+        "attribute_exists" => Ok(Condition::Exists(path_argument(parser)?)),
+        "attribute_not_exists" => Ok(Condition::NotExists(path_argument(parser)?)),
         "attribute_type" => {
             let path = parser.path()?;
             parser.expect(",")?;
@@ -65,7 +65,7 @@ fn function(parser: &mut Parser<'_>, name: &str) -> Result<Condition, ApiError> 
             match kind {
                 Some(Value::Text(kind)) => Ok(Condition::Type(path, kind)),
                 _ => Err(parser
-                    .wrong("Incorrect operand type for operator or function; operator or function: attribute_type")),
+                    .error("Incorrect operand type for operator or function; operator or function: attribute_type")),
             }
         }
         "begins_with" | "contains" => {
@@ -75,11 +75,11 @@ fn function(parser: &mut Parser<'_>, name: &str) -> Result<Condition, ApiError> 
             parser.expect(")")?;
             Ok(if name == "contains" { Condition::Contains(left, right) } else { Condition::BeginsWith(left, right) })
         }
-        other => Err(parser.wrong(format!("Invalid function name; function: {other}"))),
+        other => Err(parser.error(format!("Invalid function name; function: {other}"))),
     }
 }
 
-fn closed(parser: &mut Parser<'_>) -> Result<Path, ApiError> {
+fn path_argument(parser: &mut Parser<'_>) -> Result<Path, ApiError> {
     let path = parser.path()?;
     parser.expect(")")?;
     Ok(path)
@@ -95,32 +95,32 @@ fn comparison(parser: &mut Parser<'_>, left: Operand) -> Result<Condition, ApiEr
     }
     if parser.take_word("IN") {
         parser.expect("(")?;
-        let mut among = vec![operand(parser)?];
+        let mut candidates = vec![operand(parser)?];
         while parser.take(",") {
-            among.push(operand(parser)?);
+            candidates.push(operand(parser)?);
         }
         parser.expect(")")?;
-        return Ok(Condition::In(left, among));
+        return Ok(Condition::In(left, candidates));
     }
-    let sign = match parser.pop() {
-        Some(Token::Sign(sign)) if COMPARISONS.contains(&sign) => sign,
+    let operator = match parser.pop() {
+        Some(Token::Sign(operator)) if COMPARISONS.contains(&operator) => operator,
         _ => return Err(parser.syntax()),
     };
     let right = operand(parser)?;
-    if !matches!(sign, "=" | "<>") {
+    if !matches!(operator, "=" | "<>") {
         for side in [&left, &right] {
-            check_ordered(parser, sign, side)?;
+            check_ordered(parser, operator, side)?;
         }
     }
-    Ok(Condition::Compare(left, sign, right))
+    Ok(Condition::Compare(left, operator, right))
 }
 
-fn check_ordered(parser: &Parser<'_>, sign: &str, side: &Operand) -> Result<(), ApiError> {
+fn check_ordered(parser: &Parser<'_>, operator: &str, side: &Operand) -> Result<(), ApiError> {
     match side {
         Operand::Value(value) if !matches!(value, Value::Text(_) | Value::Number(_) | Value::Bytes(_)) => {
             let kind = value.kind();
-            Err(parser.wrong(format!(
-                "Incorrect operand type for operator or function; operator or function: {sign}, operand type: {kind}"
+            Err(parser.error(format!(
+                "Incorrect operand type for operator or function; operator or function: {operator}, operand type: {kind}"
             )))
         }
         Operand::Value(_) | Operand::Path(_) | Operand::Size(_) => Ok(()),
@@ -132,8 +132,8 @@ fn operand(parser: &mut Parser<'_>) -> Result<Operand, ApiError> {
         return Ok(Operand::Value(value));
     }
     match parser.function() {
-        Some(name) if name == "size" => Ok(Operand::Size(closed(parser)?)),
-        Some(other) => Err(parser.wrong(format!("The function is not allowed to be used this way; function: {other}"))),
+        Some(name) if name == "size" => Ok(Operand::Size(path_argument(parser)?)),
+        Some(other) => Err(parser.error(format!("The function is not allowed to be used this way; function: {other}"))),
         None => parser.path().map(Operand::Path),
     }
 }

@@ -1,0 +1,53 @@
+//! `run resolve`: writes that a lost region accepted and that its successor does not have.
+
+use mesh_core::model::ids::RunId;
+use mesh_core::state::{LostWrites, Service};
+use serde_json::json;
+
+use super::Context;
+use crate::exit::Exit;
+use crate::failure::{CommandResult, Failure};
+use crate::render::status::MeshStatus;
+use crate::render::text;
+
+/// Lists; closes an entry only with a note.
+pub async fn resolve(context: &Context, run: Option<&RunId>, note: Option<&str>) -> CommandResult {
+    let mesh = context.mesh()?;
+    let (Some(run), Some(note)) = (run, note) else {
+        let view = MeshStatus::from_proto(mesh.status(false).await?)?;
+        let services = view.services.values();
+        let entries: Vec<&LostWrites> = match run {
+            Some(run) => services.flat_map(|service| &service.lost_writes).filter(|entry| entry.run == *run).collect(),
+            None => services.flat_map(Service::unresolved_lost_writes).collect(),
+        };
+        if let Some(run) = run.filter(|_| entries.is_empty()) {
+            return Err(Failure::refused(format!("no entry of lost writes belongs to a run {run}"))
+                .hint("`meshctl run resolve` without an argument lists all open entries, each with its run"));
+        }
+        context.output.emit(&json!({ "left_behind": entries }), || render_entries(&entries, &view))?;
+        return Ok(Exit::Ok);
+    };
+    if note.trim().is_empty() {
+        return Err(Failure::usage("the note is empty").hint("state what was done with the writes: the audit keeps it"));
+    }
+    mesh.resolve_lost_writes(run, note).await?;
+    context.output.emit(&json!({ "run": run, "reconciled": true }), || {
+        format!("{run}: the writes that it left behind are marked as resolved")
+    })?;
+    Ok(Exit::Ok)
+}
+
+fn render_entries(entries: &[&LostWrites], view: &MeshStatus) -> String {
+    let mut out = match entries {
+        [] => "No failover has left unresolved writes behind.".to_owned(),
+        entries => entries.iter().map(|entry| text::lost_writes_details(entry)).collect::<Vec<String>>().join("\n"),
+    };
+    for (id, service) in &view.services {
+        for (region, _) in service.unfenced_regions() {
+            out.push_str(&format!(
+                "\n{region} may still accept writes of {id}: their amount is known once it is closed."
+            ));
+        }
+    }
+    out
+}

@@ -1,0 +1,116 @@
+//! What every scenario shares: its place, its end, a verdict that is printed whatever happened, and the real commands.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use meshctl::commands::Context;
+use meshctl::exit::Exit;
+use meshctl::failure::{CommandResult, Failure};
+use meshctl::output::Output;
+use serde::Serialize;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::child::Programs;
+use crate::deployment::Deployment;
+use crate::writers::Writers;
+
+/// Writes that must be accepted before anything happens, so that "lost" and "twice" can be seen.
+const WARM_UP_WRITES: usize = 100;
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(60);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// What a scenario found out.
+pub trait ScenarioReport: Serialize {
+    fn fail(&mut self, reason: String);
+
+    /// Every promise that did not hold becomes a failure in words. True if there is none.
+    fn finalize(&mut self) -> bool;
+
+    fn report(&self) -> String;
+}
+
+/// SIGINT or SIGTERM.
+pub async fn shutdown_signal() {
+    let (Ok(mut interrupt), Ok(mut terminate)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
+    else {
+        return std::future::pending().await;
+    };
+    tokio::select! {
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+    }
+}
+
+pub async fn run_scenario<V: ScenarioReport>(
+    context: &Context,
+    mut report: V,
+    execute: impl AsyncFnOnce(&Output, &Path, Programs, &mut V) -> Result<(), Failure>,
+) -> CommandResult {
+    let programs = Programs::find()?;
+    let dir = tempfile::Builder::new().prefix("mesh-demo-").tempdir();
+    let dir = dir.map_err(|error| Failure::failed(format!("cannot make a directory for the demo: {error}")))?;
+    let output = &context.output;
+    let result = tokio::select! {
+        result = play(output, dir.path(), programs, &mut verdict) => result,
+        () = shutdown_signal() => {
+            output.note("interrupted; everything that was started is being stopped");
+            return Ok(Exit::Interrupted);
+        }
+    };
+    if let Err(failure) = result {
+        verdict.fail(failure.to_string());
+    }
+    let passed = verdict.finalize();
+    output.emit(&verdict, || verdict.report())?;
+    if passed {
+        return Ok(Exit::Ok);
+    }
+    let kept = dir.keep();
+    output.note(&format!("logs and files of all processes are kept in {}", kept.display()));
+    Ok(Exit::Failed)
+}
+
+pub async fn warm_up(writers: &Writers, region: &str) -> Result<(), Failure> {
+    let deadline = Instant::now() + WARM_UP_TIMEOUT;
+    while writers.accepted_in(region) < WARM_UP_WRITES {
+        if Instant::now() >= deadline {
+            let accepted = writers.accepted_in(region);
+            return Err(Failure::failed(format!(
+                "the database in {region} accepted only {accepted} writes before anything moved"
+            )));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// The real command, as an operator gives it, with its own live progress.
+pub async fn run_meshctl(
+    output: &Output,
+    deployment: &Deployment,
+    args: &[&str],
+    time_limit: Duration,
+) -> Result<(), Failure> {
+    let mut command = stand.programs.meshctl(&stand.layout.profile_of("operator"));
+    command.args(args).stdout(Stdio::from(std::io::stderr()));
+    if !output.style.color {
+        command.env("NO_COLOR", "1");
+    }
+    let fail = |reason: String| Failure::failed(format!("meshctl {} {reason}", args.join(" ")));
+    let mut child = command.spawn().map_err(|error| fail(format!("cannot be run: {error}")))?;
+    let result = tokio::time::timeout(within, child.wait()).await;
+    let status = result
+        .map_err(|_| fail(format!("did not end within {} s", within.as_secs())))?
+        .map_err(|error| fail(format!("was lost: {error}")))?;
+    if status.success() { Ok(()) } else { Err(fail(format!("ended with {status}"))) }
+}
+
+/// The lines at the end of a verdict's report.
+pub fn format_summary(failures: &[String]) -> String {
+    if failures.is_empty() {
+        return "\nEverything held.\n".to_owned();
+    }
+    let lines: String = failures.iter().map(|failure| format!("  - {failure}\n")).collect();
+    format!("\nNOT everything held:\n{lines}")
+}

@@ -1,0 +1,57 @@
+//! Stores the former limits in a stage variable, so that a later run can restore what an earlier close changed.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use mesh_core::model::problem::Problem;
+use serde::{Deserialize, Serialize};
+
+use super::client::ThrottleLimits;
+
+/// Name of the variable. Letters, digits and underscores are allowed in it.
+pub(super) const SAVED_LIMITS_VARIABLE: &str = "mesh_fence";
+/// Longest value that is written.
+const VALUE_BYTES_MAX: usize = 2048;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct SavedLimits {
+    /// The generation of the run that closed the stage.
+    #[serde(rename = "g")]
+    pub generation: u64,
+    /// The former default limits; `None` if the stage was already closed.
+    #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
+    pub default: Option<ThrottleLimits>,
+    /// The former limits of routes that had their own settings and were not already closed.
+    #[serde(rename = "r", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub routes: BTreeMap<String, ThrottleLimits>,
+}
+
+impl SavedLimits {
+    pub(super) fn decode(text: &str) -> Result<Self, Problem> {
+        let invalid = || {
+            Problem::new(
+                format!("the stage's variable {SAVED_LIMITS_VARIABLE} is not what the mesh writes"),
+                "find out whose it is, and take it away",
+            )
+        };
+        let json = URL_SAFE_NO_PAD.decode(text).map_err(|_| invalid())?;
+        serde_json::from_slice(&json).map_err(|_| invalid())
+    }
+
+    /// Encodes the note using only the characters allowed in a variable's value.
+    pub(super) fn encode(&self) -> Result<String, Problem> {
+        let json = serde_json::to_vec(self).map_err(|error| format!("the limits cannot be written down: {error}"))?;
+        let text = URL_SAFE_NO_PAD.encode(json);
+        match text.len() <= VALUE_BYTES_MAX {
+            true => Ok(text),
+            false => Err(Problem::new(
+                format!(
+                    "{} routes have settings of their own, more than a variable of the stage can note",
+                    self.routes.len()
+                ),
+                "close it by a `hook`",
+            )),
+        }
+    }
+}

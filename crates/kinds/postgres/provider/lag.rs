@@ -1,0 +1,108 @@
+//! Measures a replica's lag. If the primary can be queried, the lag is derived from what the primary had flushed at
+//! known times, because a replica whose stream was cut believes for a minute that it is up to date. Otherwise the
+//! replica's own report is used.
+
+use std::time::{Duration, Instant};
+
+use mesh_core::kinds::postgres::PostgresInstance;
+use mesh_providers::clock::unix_now;
+use serde::Deserialize;
+
+use super::PostgresProvider;
+use super::logins::LOGINS_SQL;
+use super::positions::WalSample;
+use super::primary_info::{LOGICAL_SLOTS_SQL, PrimaryInfo, SETTINGS_SQL};
+use super::state::ServerState;
+use super::unfenced_writers::UNFENCED_WRITERS_SQL;
+
+/// The primary may be dead, so the wait is limited. Connecting to a distant primary takes seven round trips.
+const PRIMARY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The WAL that the primary just reported may still be in transit, so the replica is queried up to this many times.
+const POLLS_MAX: u32 = 6;
+const POLL_INTERVAL: Duration = Duration::from_millis(40);
+const FLUSH_POSITION_SQL: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'null' ELSE json_build_object(
+  'timeline', ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int,
+  'system_identifier', (SELECT system_identifier::text FROM pg_control_system()),
+  'settings', $SETTINGS$,
+  'logical_slots', $SLOTS$,
+  'logins', $LOGINS$,
+  'unfenced', $UNFENCED$,
+  'flushed', pg_current_wal_flush_lsn() - '0/0'::pg_lsn)::text END";
+
+#[derive(Deserialize)]
+struct FlushPosition {
+    #[serde(flatten)]
+    info: PrimaryInfo,
+    flushed: u64,
+}
+
+impl PostgresProvider {
+    /// Returns the replica's lag, or `None` if it cannot be determined.
+    pub(crate) async fn replica_lag(
+        &self,
+        replica: &PostgresInstance,
+        primary: Option<&PostgresInstance>,
+        timeout: Duration,
+    ) -> Result<Option<Duration>, String> {
+        if let Some(primary) = primary {
+            self.query_primary(replica, primary).await;
+        }
+        let history = self.positions.history_of(replica);
+        let mut state = self.replica_state(replica, timeout).await?;
+        for _ in 1..POLLS_MAX {
+            let newest = history.last(state.received_timeline);
+            if newest.is_none_or(|newest| state.replay_lsn >= Some(newest.flushed)) || !state.streaming {
+                break;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            state = self.replica_state(replica, timeout).await?;
+        }
+        let reached = state.replay_lsn.and_then(|replayed| history.reached(state.received_timeline, replayed));
+        Ok(match reached {
+            Some(reached) => Some(reached.queried_at.elapsed()),
+            None => self_reported_lag(&state, history.is_empty()),
+        })
+    }
+
+    async fn replica_state(&self, replica_state: &PostgresInstance, timeout: Duration) -> Result<ServerState, String> {
+        let state = self.state_within(replica, timeout).await?;
+        if !state.in_recovery {
+            return Err("it is not in recovery".to_owned());
+        }
+        Ok(state)
+    }
+
+    pub(super) async fn query_primary(&self, replica: &PostgresInstance, primary: &PostgresInstance) {
+        let (queried_at, timestamp) = (Instant::now(), unix_now());
+        let parts = [
+            ("$SETTINGS$", SETTINGS_SQL),
+            ("$SLOTS$", LOGICAL_SLOTS_SQL),
+            ("$LOGINS$", LOGINS_SQL),
+            ("$UNFENCED$", UNFENCED_WRITERS_SQL),
+        ];
+        let query = parts.iter().fold(FLUSH_POSITION_SQL.to_owned(), |text, (name, part)| text.replace(name, part));
+        let response = tokio::time::timeout(PRIMARY_TIMEOUT, async {
+            self.sessions.open(primary).await?.json::<Option<FlushPosition>>(&query).await
+        });
+        self.unanswered.record_query(primary, queried_at);
+        let response = response.await;
+        if response.is_ok() {
+            self.unanswered.record_response(primary);
+        }
+        match response {
+            Ok(Ok(Some(FlushPosition { info, flushed }))) => {
+                let position = WalSample { queried_at, timestamp, timeline: info.timeline, flushed };
+                self.positions.record(replica, position, info);
+            }
+            Ok(Ok(None) | Err(_)) => {}
+            Err(_) => self.sessions.evict(primary),
+        }
+    }
+}
+
+/// The lag that the replica reports. Zero is believed only if the primary was never asked, because a replica may not
+/// know that its stream was cut.
+fn self_reported_lag(state: &ServerState, never_queried: bool) -> Option<Duration> {
+    let lag_ms = state.lag_ms().filter(|lag| never_queried || *lag > 0);
+    lag_ms.map(Duration::from_millis)
+}

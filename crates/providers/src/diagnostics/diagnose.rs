@@ -1,0 +1,89 @@
+//! Could this service fail over, as this region is now?
+
+use std::collections::BTreeMap;
+
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic, DiagnosticScope};
+use mesh_core::manifest::Manifest;
+use mesh_provider_api::config::HookConfig;
+
+use super::{DiagnosticContext, agent, channels, probes, programs, topics, with_timeout};
+
+pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
+    let mut findings = match with_timeout(&subject_of_agent(scene), agent::diagnose(scene)).await {
+        Ok(results) => results,
+        Err(finding) => vec![finding],
+    };
+    if !scene.needs_aws(examination)
+        && let Some(credentials) = findings.first_mut().filter(|finding| finding.level.is_blocking())
+    {
+        *credentials = without_aws(&credentials.subject, &examination.manifest);
+    }
+    // Without credentials every further check fails for the same reason.
+    let lacks_credentials = findings.first().is_some_and(|credentials| credentials.level.is_blocking());
+    let is_service_region = examination.manifest.regions.contains_key(scene.region);
+    let hooks = examination.manifest.fence.hooks().filter(|_| is_service_region);
+    findings.extend(hooks.filter_map(|hook| missing_hook(&subject_of_agent(scene), &scene.config.hooks, hook)));
+    if examination.scope == DiagnosticScope::Agent || lacks_credentials {
+        findings.extend(programs::disallowed_steps(scene, examination));
+        return findings;
+    }
+    let resources =
+        async { if is_service_region { scene.providers.diagnose(scene, examination).await } else { Vec::new() } };
+    let (resources, topics, channels, probes, programs) = tokio::join!(
+        resources,
+        topics::diagnose(scene, examination),
+        channels::diagnose(scene, examination),
+        probes::diagnose(scene, examination),
+        programs::diagnose(scene, examination),
+    );
+    findings.extend(resources);
+    if is_service_region && examination.include_dns && examination.manifest.traffic.is_empty() {
+        findings.push(without_dns_records(examination));
+    }
+    findings.extend(topics);
+    findings.extend(channels);
+    findings.extend(probes);
+    findings.extend(programs);
+    findings
+}
+
+pub(super) fn subject_of_agent(context: &DiagnosticContext<'_>) -> String {
+    format!("{} agent {}", context.region, context.agent)
+}
+
+fn without_aws(subject: &str, manifest: &Manifest) -> Diagnostic {
+    let text = "cannot call AWS, and the manifest names nothing in AWS";
+    match manifest.steps.is_empty() && manifest.procedures.is_empty() {
+        true => Diagnostic::ok(subject, text),
+        false => Diagnostic::warning(subject, text, "if a program of its steps calls AWS, give the agent credentials"),
+    }
+}
+
+/// Any agent of a region may have to close it, or to open it after the promotion.
+fn missing_hook(subject: &str, configured: &BTreeMap<String, HookConfig>, hook: &str) -> Option<Diagnostic> {
+    (!configured.contains_key(hook)).then(|| {
+        let text = format!("has no hook {hook} in its configuration, which the manifest's `fence` names");
+        Diagnostic::problem(subject, text, format!("add [hooks.{hook}] to the agent's configuration, and restart it"))
+    })
+}
+
+fn without_dns_records(request: &DiagnoseParams) -> Diagnostic {
+    let service = &request.manifest.service;
+    Diagnostic::warning(
+        format!("{service} traffic"),
+        "the manifest names no DNS record: after a failover clients go on to the closed region, unless they find the new one \
+         by other means",
+        "name its records under `traffic` (docs/manifest.md); if a proxy or a queue leads the clients, nothing has to be done",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hook_that_an_agent_lacks_is_found_before_it_is_needed() {
+        let results = missing_hook("x", &BTreeMap::new(), "stop-writers").expect("it is not there");
+        assert!(results.level.is_blocking() && results.remediation.contains("[hooks.stop-writers]"), "{results:?}");
+    }
+}

@@ -1,0 +1,64 @@
+//! Do the check endpoints answer, as seen from here?
+
+use futures::future::join_all;
+use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
+use mesh_core::health::decisive_checks;
+use mesh_core::manifest::Check;
+use mesh_core::model::ids::RegionId;
+use mesh_provider_api::probe::{ProbeRequest, ProbeResult};
+
+use super::DiagnosticContext;
+
+pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
+    let checks = &examination.manifest.checks;
+    if !examination.probe {
+        let not_checked = || {
+            let text = "its endpoints were not checked: agents probe only an applied manifest, or the draft of a person who may apply it";
+            Diagnostic::warning(format!("{} checks", scene.region), text, "apply the manifest, or ask as an admin")
+        };
+        return if checks.is_empty() { Vec::new() } else { vec![not_checked()] };
+    }
+    let probes = checks.iter().flat_map(|check| {
+        examination.manifest.regions.keys().map(move |region| run_probe(scene, examination, check, region))
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
+async fn run_probe(
+    context: &DiagnosticContext<'_>,
+    request: &DiagnoseParams,
+    check: &Check,
+    region: &RegionId,
+) -> Option<Diagnostic> {
+    if !check.runs_from(scene.region, region) {
+        return None;
+    }
+    let probe = ProbeRequest::from_check(check, &examination.manifest, region, &examination.active)?;
+    let subject = format!("{} check {} of {region}", scene.region, check.name);
+    let (target, hint) =
+        (probe.target(), "make it answer, open the way from the agents to it, or correct the manifest");
+    Some(match scene.providers.probe(&probe, region, check.timeout).await {
+        ProbeResult::Passed { latency } => {
+            Diagnostic::ok(subject, format!("{target} passes within {} ms", latency.as_millis().max(1)))
+        }
+        ProbeResult::Failed { reason, .. } => {
+            let text = format!("{target}: {reason}");
+            // A standby may be scaled to nothing until it is needed.
+            if check.critical && !check.observe_only && *region == examination.active {
+                Diagnostic::problem(subject, text, hint)
+            } else {
+                Diagnostic::warning(subject, text, hint)
+            }
+        }
+        ProbeResult::Unknown { reason } => {
+            let (reason, hint) = (&reason.message, reason.hint_or(
+                "check that the agent can run the probe: its resolvers, its role, the files that the manifest names",
+            ));
+            // A gate has no data until its destination gets traffic, and stops no failover.
+            match decisive_checks(&examination.manifest, region).contains(&check) {
+                true => Diagnostic::unknown(subject, format!("{target}: {reason}"), hint),
+                false => Diagnostic::warning(subject, format!("not checked: {target}: {reason}"), hint),
+            }
+        }
+    })
+}

@@ -1,0 +1,79 @@
+//! Whether a standby could take over, on real processes: the replica breaks, people are notified once, and it is mended.
+
+#![allow(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "a helper that finds something else fails its test"
+)]
+
+use std::time::{Duration, Instant};
+
+use mesh_demo::shop::{NEW, OLD};
+use mesh_suite::Harness;
+use mesh_suite::harness::LONG_TIMEOUT;
+use serde_json::{Value, json};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Several looks: what has not been sent again by then is not about to.
+const QUIET_PERIOD: Duration = Duration::from_secs(15);
+
+/// What `status --json` says of the service, once it is this.
+async fn until(harness: &Harness, state: &str) -> Value {
+    let deadline = Instant::now() + LONG_TIMEOUT;
+    loop {
+        let output = rig.ctl(&["--json", "status"]).await;
+        let readiness = if output.code == 0 { output.json()["services"][0]["protection"].clone() } else { Value::Null };
+        if readiness["state"] == state {
+            return readiness;
+        }
+        assert!(Instant::now() < deadline, "it is not {state}: {readiness}");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Subjects and texts of what has arrived in the on-call queue, about this.
+async fn notification_count(harness: &Harness, about: &str) -> usize {
+    let queue = rig.deployment.world.queue().expect("the world has a queue");
+    let messages = rig.get(&format!("queues/{queue}")).await;
+    messages.as_array().into_iter().flatten().filter(|message| message.to_string().contains(about)).count()
+}
+
+async fn until_notified(harness: &Harness, about: &str) {
+    let deadline = Instant::now() + LONG_TIMEOUT;
+    while notification_count(rig, about).await == 0 {
+        assert!(Instant::now() < deadline, "nobody was notified: {about}");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[tokio::test]
+async fn people_are_notified_once_of_a_replica_that_broke_and_once_of_its_repair() {
+    let mut harness = Harness::start_with_fast_readiness_checks().await;
+    assert_eq!(until(&harness, "protected").await["by"], NEW);
+    harness.post("links", &json!({ "cut": [[OLD, NEW]] })).await;
+    let noted = until(&harness, "unprotected").await;
+    let output = harness.ctl(&["status"]).await.expect(0).stdout;
+    let normalized = output.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(normalized.contains("NOT PROTECTED since") && normalized.contains("replication"), "{output}");
+    assert!(normalized.contains("meshctl service reprotect shop"), "{output}");
+    until_notified(&harness, "is NOT PROTECTED").await;
+    // Another leader keeps the time, and notifies nobody again.
+    let leader = harness.leader().await;
+    harness.kill(&leader);
+    tokio::time::sleep(QUIET_PERIOD).await;
+    assert_eq!(until(&harness, "unprotected").await["since"], noted["since"]);
+    harness.restart(&leader);
+    harness.until_all_connected().await;
+    harness.post("links", &json!({ "cut": [] })).await;
+    until(&harness, "protected").await;
+    until_notified(&harness, "is protected again").await;
+    assert!(!harness.ctl(&["status"]).await.expect(0).stdout.contains("NOT PROTECTED"));
+    assert_eq!(
+        (
+            notification_count(&harness, "is NOT PROTECTED").await,
+            notification_count(&harness, "is protected again").await
+        ),
+        (1, 1)
+    );
+}
