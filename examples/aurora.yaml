@@ -31,7 +31,7 @@ resources:
     auto-scaling:
       groups: { us-east-1: shop-web-east, us-west-2: shop-web-west }
       # A region that is lost cannot be asked how much it had: `meshctl doctor` says when this is too low.
-      at-least: 6
+      min-capacity: 6
   - name: invoices
     lambda-event-source:
       mappings:

@@ -10,7 +10,7 @@ accepted-risks: [route53-health-fail-open]
 
 traffic:
   - name: www
-    steer: route53-health
+    routing: route53-health
     # Where Route 53's health checkers reach the agents: `[traffic] listen` of each.
     health-endpoints:
       us-east-1: mesh-use1.example.com:9184

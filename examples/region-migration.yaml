@@ -87,11 +87,11 @@ migration:
     - name: table
       copy: meshctl tools copy table serverless_app_primary_prod --from {source} --to {target}
       verify: meshctl tools copy verify table serverless_app_primary_prod --from {source} --to {target}
-      back: meshctl tools copy table serverless_app_primary_prod --from {source} --to {target} --only-changes
+      reverse-copy: meshctl tools copy table serverless_app_primary_prod --from {source} --to {target} --only-changes
     - name: files
       copy: meshctl tools copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp
       verify: meshctl tools copy verify bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp
-      back: meshctl tools copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp --only-changes
+      reverse-copy: meshctl tools copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp --only-changes
     # Terraform has made them with a value of its own.
     - name: secrets
       copy: meshctl tools copy secrets --from {source} --to {target} --prefix serverless-app --replace
@@ -134,7 +134,7 @@ migration:
   gates: [errors, latency]
   retain-source: 7d
 
-  clean-up:
+  cleanup:
     - name: last-backup
       run: aws dynamodb create-backup --table-name serverless_app_primary_prod --backup-name after-migration
       check: >-

@@ -61,6 +61,6 @@ procedures:
         timeout: 1h
       # With the agent's own role: it has no MFA device.
       - name: look
-        run: meshctl tools check /etc/mesh/site-data.yaml --environment prod --as-i-am --within 15m
+        run: meshctl tools check /etc/mesh/site-data.yaml --environment prod --no-assume-role --within 15m
         repeatable: true
         timeout: 20m

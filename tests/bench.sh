@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # One JSON line a figure, each beside a peer or a floor of the same run; docs/benchmarks.md says what they mean.
-#   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [protect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [fence_reopened] [outage_page] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
+#   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [reprotect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [fence_reopened] [outage_page] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
 # The peer is Debian's etcd: `apt-get install etcd-server`. fsyncs are counted with perf: `apt-get install linux-perf`.
 # Without them the figures come without the peer or the count, and the line says so. The mesh runs as release builds, which
 # are built here first.
@@ -9,13 +9,13 @@
 # incident: PROGRAMS names a directory with other builds of the three programs, as those of an earlier commit.
 # BASELINE names such a directory for switchover_gap, region_loss, fence_reopened and outage_page: they measure both builds in turns.
 # fence_reopened and outage_page also need Knot DNS.
-# PROFILE=fastest: region_loss and false_failovers with the times of that profile of the manifest.
+# PRESET=fastest: region_loss and false_failovers with the times of that profile of the manifest.
 # names has BIND, Knot DNS and PowerDNS beside it: `apt-get install bind9 knot pdns-server pdns-backend-sqlite3 sqlite3`.
 # BUILD=debug takes the debug builds. patroni needs Debian's patroni; its runs are RUNS_PATRONI.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-$PWD/target}
-benches=${*:-commit leader_kill footprint run_overhead protect_overhead false_failovers many_agents switchover_gap region_loss region_loss_fastest fence_reopened outage_page incident names aws_events patroni copy cutover_pause page}
+benches=${*:-commit leader_kill footprint run_overhead reprotect_overhead false_failovers many_agents switchover_gap region_loss region_loss_fastest fence_reopened outage_page incident names aws_events patroni copy cutover_pause page}
 build=${BUILD:-release}
 skipped=0
 
@@ -39,10 +39,10 @@ python_with_boto3() {
   MESH_BINARIES="$built" MESH_DOUBLE="$built/mesh-double" timeout 3600 "$target/venv/bin/python" "$@"
 }
 
-# Noise in the core simulator that must move nothing: ALERTS, a million unless told otherwise.
+# Noise in the core simulator that must move nothing: EPISODES, a million unless told otherwise.
 false_failovers() {
   cargo build --locked --release -p mesh-sim
-  local options=(--alerts "${ALERTS:-1000000}")
+  local options=(--episodes "${EPISODES:-1000000}")
   [ "${PROFILE:-}" != fastest ] || options+=(--fastest)
   "$target/release/mesh-sim" noise "${options[@]}"
 }
@@ -70,7 +70,7 @@ mesh_bench() {
 
 region_loss() {
   mesh_bench region-loss --runs "${RUNS:-30}" --rtt "${RTT:-60,100,150}" --leader "${LEADER:-elsewhere,lost}" \
-    --side-by-side "${SIDE_BY_SIDE:-4}" ${PROFILE:+--profile "$PROFILE"} ${EACH:+--each}
+    --side-by-side "${SIDE_BY_SIDE:-4}" ${PRESET:+--preset "$PRESET"} ${EACH:+--each}
 }
 
 switchover_gap() {
@@ -121,10 +121,10 @@ run_overhead() {
 import json, statistics, sys
 
 runs = [json.loads(line) for line in open(sys.argv[1]) if line.strip()]
-if not runs or not all(run["held"] for run in runs):
+if not runs or not all(run["passed"] for run in runs):
     sys.exit("a run did not hold: " + json.dumps([run["failures"] for run in runs]))
 overhead = statistics.median(run["overhead_ms"] for run in runs)
-floor = statistics.median(run["floor_ms"] for run in runs)
+floor = statistics.median(run["provider_ms"] for run in runs)
 wall = statistics.median(run["run_ms"] for run in runs)
 print(json.dumps({
     "bench": "run_overhead", "value": overhead, "unit": "ms", "peer": "the provider's own time in the same runs",
@@ -153,14 +153,14 @@ for bench in $benches; do
     # Sizes: AGENTS=3,300. Each agent is a connection and an open file of two processes: ulimit -Hn above the largest.
     many_agents) mesh_bench many-agents --agents "${AGENTS:-3,100,1000,10000}" ;;
     run_overhead) run_overhead ;;
-    protect_overhead) mesh_bench protect-overhead --runs "${RUNS:-5}" ;;
+    reprotect_overhead) mesh_bench reprotect-overhead --runs "${RUNS:-5}" ;;
     names) mesh_bench names --changes "${RUNS:-20}" ;;
     aws_events) aws_events ;;
     copy) copy ;;
     cutover_pause) cutover_pause ;;
     page) page ;;
     region_loss) region_loss ;;
-    region_loss_fastest) PROFILE=fastest RTT=${RTT:-60} region_loss ;;
+    region_loss_fastest) PRESET=fastest RTT=${RTT:-60} region_loss ;;
     switchover_gap) switchover_gap ;;
     fence_reopened) mesh_bench fence-reopened --runs "${RUNS:-5}" ;;
     outage_page) mesh_bench outage-page --runs "${RUNS:-5}" ;;

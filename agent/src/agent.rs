@@ -98,7 +98,7 @@ pub async fn run(
     backends: Backends,
     shutdown: &Shutdown,
 ) -> anyhow::Result<()> {
-    run_in(Environment::default(), config, identities, outside, shutdown).await
+    run_in(Environment::default(), config, identities, backends, shutdown).await
 }
 
 /// Like [`run`], in the given environment instead of the system's.
@@ -109,7 +109,7 @@ pub async fn run_in(
     backends: Backends,
     shutdown: &Shutdown,
 ) -> anyhow::Result<()> {
-    let Environment { clock, log: wrap_log, promises, lease_observer } = surroundings;
+    let Environment { clock, log: wrap_log, promises, lease_observer } = environment;
     let mut listeners = LeaseListeners::bind(&config.lease).await?.advertise_route_to(&config.coordinators);
     if let Some((listener, address)) = promises {
         listeners = listeners.with_promise_listener(listener, address);
@@ -127,7 +127,7 @@ pub async fn run_in(
         observe_deadline: OBSERVE_DEADLINE,
     };
     let log = wrap_log(log);
-    let provider = Arc::clone(&outside.provider);
+    let provider = Arc::clone(&backends.provider);
     let (region, call_deadline) = (config.region.clone(), settings.call_deadline);
     let leases = Leases::start(Arc::clone(&log), Arc::clone(&clock), region, call_deadline);
     lease_observer(&leases);
@@ -145,7 +145,7 @@ pub async fn run_in(
     let name_server =
         NameServer::open(&zones, &config.data_dir, Arc::clone(&clock), move |writer| dns_leases.may_route_to(writer));
     let gate = CallGate::with_leases(Arc::clone(&clock), Arc::clone(&leases));
-    let executor = Executor::start(log, Arc::clone(&gate), outside.provider, Arc::clone(&clock), settings);
+    let executor = Executor::start(log, Arc::clone(&gate), backends.provider, Arc::clone(&clock), settings);
     let signal_cache = Arc::new(SignalCache::default());
     let (watchlist, watched) = watch::channel(Arc::default());
     let aws_events = Arc::new(EventReports::default());
@@ -153,7 +153,7 @@ pub async fn run_in(
     let prober = Prober {
         observer: config.agent.clone(),
         region: config.region.clone(),
-        probes: outside.probes,
+        probes: backends.probes,
         signal_cache: Arc::clone(&signal_cache),
         clock: Arc::clone(&clock),
         probe_delay: Arc::clone(&probe_delay),
@@ -180,7 +180,7 @@ pub async fn run_in(
         timers: Arc::clone(&timers),
         probe_delay,
         watchlist,
-        diagnostics: outside.diagnostics,
+        diagnostics: backends.diagnostics,
         aws_events: Arc::clone(&aws_events),
         watchlist_store: Arc::clone(&watchlist_store),
     };
@@ -212,7 +212,7 @@ pub async fn run_in(
     let _listeners = listeners.with_orders(emergency).start(&leases, &identities, &config.region, &stop);
     let _traffic_task = traffic_listener.map(|listener| traffic::start(listener, &routing, &stop));
     let _dns_task = dns_sockets.map(|sockets| name_server::start(sockets, &name_server, &stop));
-    let _events_task = outside.inbox.map(|inbox| {
+    let _events_task = backends.inbox.map(|inbox| {
         let (agent, region, watched) = (config.agent.clone(), config.region.clone(), watched.clone());
         let (reports, direct_delivery) = (aws_events, Mutex::default());
         let events = EventConsumer {

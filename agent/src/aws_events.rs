@@ -320,7 +320,7 @@ impl EventConsumer {
         deadline: Instant,
     ) -> IntakeResult {
         let report =
-            v1::AwsEventReport { id: id.to_owned(), details: Some(facts.into()), sent_by: sent_by.map(Into::into) };
+            v1::AwsEventReport { id: id.to_owned(), details: Some(details.into()), sent_by: sent_by.map(Into::into) };
         match timeout_at(deadline, self.reports.commit(report)).await {
             Ok(None) => IntakeResult::Replaced,
             Ok(Some(ReportResult::Outdated)) => IntakeResult::Outdated,
@@ -329,7 +329,7 @@ impl EventConsumer {
                 IntakeResult::Committed
             }
             Err(_) => {
-                let has_channels = !self.jobs(id, facts, false).is_empty();
+                let has_channels = !self.jobs(id, details, false).is_empty();
                 tracing::warn!(event = id, has_channels, "no quorum commits an AWS Health event");
                 IntakeResult::Timeout { has_channels }
             }
@@ -338,7 +338,7 @@ impl EventConsumer {
 
     /// `None` if the notification certainly reached nobody.
     async fn notify_directly(&self, id: &str, details: &AwsEventDetails, repeated: bool) -> Option<DirectDelivery> {
-        let jobs = self.jobs(id, facts, repeated);
+        let jobs = self.jobs(id, details, repeated);
         tracing::warn!(event = id, channels = jobs.len(), repeated, "no quorum: this agent notifies people itself");
         self.direct_delivery().notifying.insert(id.to_owned());
         let sent = futures::future::join_all(jobs.iter().map(|job| self.send(job))).await;

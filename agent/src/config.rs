@@ -73,7 +73,7 @@ pub struct LeaseConfig {
     pub promise_advertise: Option<String>,
 }
 
-/// What this agent serves for names that follow health checks (`steer: route53-health`).
+/// What this agent serves for names that follow health checks (`routing: route53-health`).
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TrafficConfig {
@@ -81,7 +81,7 @@ pub struct TrafficConfig {
     pub listen: Option<SocketAddr>,
 }
 
-/// The name server inside this agent (`steer: mesh-dns`).
+/// The name server inside this agent (`routing: mesh-dns`).
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NameServerConfig {
@@ -96,7 +96,7 @@ pub struct NameServerConfig {
 pub struct DnsConfig {
     pub nameservers: Vec<SocketAddr>,
     pub route53_nameservers: Vec<SocketAddr>,
-    /// Servers that this agent updates for names with `steer: rfc2136`, by the name of the zone.
+    /// Servers that this agent updates for names with `routing: rfc2136`, by the name of the zone.
     pub zones: BTreeMap<String, ZoneConfig>,
 }
 

@@ -52,7 +52,7 @@ pub async fn run(args: &GuardArgs) -> anyhow::Result<()> {
 
 /// An error is a no.
 async fn check_lease(args: &GuardArgs, time_limit: Duration) -> Result<(), String> {
-    match timeout(within, status(args)).await {
+    match timeout(time_limit, status(args)).await {
         Ok(Ok(status)) if status.ends_with(" 200") => Ok(()),
         Ok(Ok(status)) => Err(status),
         Ok(Err(error)) => Err(error.to_string()),

@@ -158,10 +158,10 @@ impl Leases {
         {
             let mut state = self.lock();
             let Some(entry) = entry_for(&mut state, service) else { return Ok(()) };
-            entry.holder.revoke(wanted);
+            entry.holder.revoke(min_generation);
         }
         self.changed.send_replace(());
-        self.append(JournalEvent::MinGeneration { service: service.clone(), generation: wanted }).await
+        self.append(JournalEvent::MinGeneration { service: service.clone(), generation: min_generation }).await
     }
 
     /// Records an order of two people, which ends all older rights. The order is on disk when this returns.
@@ -207,10 +207,10 @@ impl Leases {
             let mut state = self.lock();
             let entry = state.get_mut(service).filter(|entry| !entry.writers.is_empty());
             let Some(entry) = entry else { return Ok(Err(PromiseRefusal::UnknownService)) };
-            if !entry.writers.contains(asker) {
+            if !entry.writers.contains(requester) {
                 return Ok(Err(PromiseRefusal::OtherRegion));
             }
-            if let Err(refused) = entry.holder.promise(ask, now) {
+            if let Err(refused) = entry.holder.promise(request, now) {
                 return Ok(Err(refused));
             }
             entry.holder.record().promise.clone()
@@ -446,7 +446,7 @@ impl WriteLease {
     pub fn state(&self) -> &'static str {
         match self.active_lease.map(|active_lease| active_lease.kind) {
             Some(LeaseSource::Leader) => "lease",
-            Some(LeaseSource::Extension) => "hold",
+            Some(LeaseSource::Extension) => "extension",
             Some(LeaseSource::EmergencyOrder) => "order",
             None => "none",
         }

@@ -104,8 +104,8 @@ impl LeaseListeners {
             tasks.push(AbortOnDropHandle::new(tokio::spawn(async move {
                 tokio::pin!(server);
                 let result = tokio::select! {
-                    () = stop.cancelled() => { shutdown.begin(); served.await }
-                    result = &mut served => result,
+                    () = stop.cancelled() => { shutdown.begin(); server.await }
+                    result = &mut server => result,
                 };
                 if let Err(error) = result {
                     tracing::error!(error = &error as &dyn std::error::Error, "the listener for promises has stopped");

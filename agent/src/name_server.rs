@@ -1,4 +1,4 @@
-//! The name server inside the agent: it answers names with `steer: mesh-dns` as the coordinators have committed it.
+//! The name server inside the agent: it answers names with `routing: mesh-dns` as the coordinators have committed it.
 //!
 //! Answers arrive with the pongs, so only a leader with a quorum changes them. Without a leader, the last answers stay
 //! in effect, even across a restart. The exception: agents of a region that has lost its lease do not direct clients

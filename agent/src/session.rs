@@ -107,9 +107,9 @@ struct SessionError {
 
 /// Keeps a session until `stop`.
 pub async fn run(context: &SessionContext, stop: &CancellationToken) {
-    let locator = Mutex::new(LeaderLocator::new(link.coordinators.clone(), link.region.clone()));
+    let locator = Mutex::new(LeaderLocator::new(context.coordinators.clone(), context.region.clone()));
     let mut runner = SessionRunner {
-        context: link,
+        context,
         stop,
         locator: &locator,
         highest_term: AtomicU64::new(0),
@@ -125,7 +125,7 @@ pub async fn run(context: &SessionContext, stop: &CancellationToken) {
         systemd::heartbeat("session");
         let Some(target) = lock(&locator).target() else { return };
         let session = tokio::select! {
-            session = stream::connect(link, &target, &locator, &runner.highest_term, stream::response_timeout(link, attempts)) => session,
+            session = stream::connect(context, &target, &locator, &runner.highest_term, stream::response_timeout(context, attempts)) => session,
             () = stop.cancelled() => return,
         };
         let (welcomed, target, end) = match session {
@@ -198,20 +198,20 @@ impl SessionRunner<'_> {
         let mut direct_since = None;
         loop {
             // The coordinator that was asked to pass the session on may be the leader by now.
-            if !opened.forwarded {
+            if !session.forwarded {
                 target.forward_to = None;
             }
             lock(self.locator).record_connected(&target);
             let Some(leader) = target.forward_to.clone() else {
                 let started_at = direct_since.take();
-                let end = stream::run(self.context, opened, self.stop).await;
+                let end = stream::run(self.context, session, self.stop).await;
                 if let Some(started_at) = started_at {
                     self.direct_backoff.record_session(Instant::elapsed(&started_at));
                 }
                 return (target, end);
             };
             let leader = ConnectTarget { address: leader, forward_to: None };
-            match self.forward_until_direct(opened, &leader).await {
+            match self.forward_until_direct(session, &leader).await {
                 Ok(direct) => {
                     tracing::info!(
                         coordinator = leader.address,
@@ -219,7 +219,7 @@ impl SessionRunner<'_> {
                         "the leader is directly reachable again"
                     );
                     direct_since = Some(Instant::now());
-                    (target, opened) = (leader, direct);
+                    (target, session) = (leader, direct);
                 }
                 Err(end) => return (target, end),
             }
@@ -251,7 +251,7 @@ impl SessionRunner<'_> {
         tokio::pin!(direct);
         let end = tokio::select! {
             direct = &mut direct => return Ok(direct),
-            end = stream::run(self.context, opened, self.stop) => end,
+            end = stream::run(self.context, session, self.stop) => end,
         };
         if is_connecting.load(Ordering::Relaxed) && !matches!(end, SessionEnd::Stopped) {
             // A new attempt would start only after a pause that is longer than this timeout.

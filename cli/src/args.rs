@@ -168,7 +168,7 @@ pub enum Command {
     Traffic(TrafficCommand),
     /// Move a service to another region permanently.
     ///
-    /// The manifest's `migration` lists the steps of each phase: checklist, infrastructure, data, cutover, clean-up.
+    /// The manifest's `migration` lists the steps of each phase: checklist, infrastructure, data, cutover, cleanup.
     /// `meshctl status SERVICE --migration` shows the progress. Until two people approve the removal of the old region,
     /// `rollback` returns to it.
     #[command(subcommand)]
@@ -223,7 +223,7 @@ pub enum ServiceCommand {
 pub enum TrafficCommand {
     /// Prepare the DNS records of a service for its first failover.
     ///
-    /// Creates a fencing token for each, and for `steer: route53-health` the health checks and failover sets. The records
+    /// Creates a fencing token for each, and for `routing: route53-health` the health checks and failover sets. The records
     /// keep their values.
     Init {
         #[command(flatten)]

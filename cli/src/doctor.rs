@@ -128,7 +128,7 @@ impl DoctorReport {
 
 pub fn as_json(diagnostic: &Diagnostic) -> Value {
     let Diagnostic { level, subject, text, remediation, .. } = diagnostic;
-    json!({ "level": level.as_str(), "subject": subject, "text": text, "mend": remediation })
+    json!({ "level": level.as_str(), "subject": subject, "text": text, "remediation": remediation })
 }
 
 /// One finding with its remedy.

@@ -7,7 +7,7 @@ use mesh_core::diagnostics::{DiagnosticLevel, Inventory};
 use mesh_core::model::ids::{RegionId, ServiceId};
 
 mod databases;
-mod matching;
+mod declared;
 mod regions;
 mod resources;
 mod text;

@@ -119,7 +119,7 @@ impl PolicyBuilder {
         for rule in &manifest.safety {
             let Predicate::ItemsEqual { resource: counted, .. } = &rule.rule else { continue };
             let resource = manifest.resource_specs().find(|(name, _)| name == counted);
-            if let Some(change) = resource.and_then(|(_, spec)| spec.counting()) {
+            if let Some(change) = resource.and_then(|(_, spec)| spec.count_permission()) {
                 self.allow_change(change, principal);
             }
         }
@@ -164,8 +164,7 @@ impl PolicyBuilder {
         }
         if !self.cross_region_reads.is_empty() {
             let actions = self.cross_region_reads;
-            statements
-                .push(json!({ "Sid": "LookAtAllRegions", "Effect": "Allow", "Action": actions, "Resource": "*" }));
+            statements.push(json!({ "Sid": "ReadAllRegions", "Effect": "Allow", "Action": actions, "Resource": "*" }));
         }
         for (name, entry) in self.changes.into_iter().filter(|(_, entry)| !entry.resources.is_empty()) {
             let mut statement =

@@ -290,8 +290,8 @@ impl Mesh {
         let request = v1::StartRunRequest {
             plan: Some(plan.into()),
             plan_hash: hash.0.to_vec(),
-            approvals: despite.approvals.iter().map(Into::into).collect(),
-            override_freeze: despite.freeze.map(str::to_owned),
+            approvals: overrides.approvals.iter().map(Into::into).collect(),
+            override_freeze: overrides.freeze.map(str::to_owned),
         };
         // The run is named after its generation, so that its trace begins with the command.
         let span = tracing::info_span!("start", service = %plan.service, to = %plan.to);
@@ -311,7 +311,7 @@ impl Mesh {
 
     pub async fn control(&self, run: &RunId, operation: RunControl) -> Result<ControlResult, Failure> {
         use v1::control_run_request::Operation as Wire;
-        let operation = match order {
+        let operation = match operation {
             RunControl::Pause => Wire::Pause(v1::Nothing {}),
             RunControl::Resume => Wire::Resume(v1::Nothing {}),
             RunControl::Retry => Wire::Retry(v1::Nothing {}),
@@ -396,12 +396,8 @@ impl Mesh {
 
     /// Allows or forbids the mesh to change a service's resources.
     pub async fn set_enabled(&self, service: &ServiceId, enabled: bool) -> Result<(), Failure> {
-        self.send_set_enabled(v1::SetEnabledRequest {
-            service: service.to_string(),
-            enabled: armed,
-            ..Default::default()
-        })
-        .await
+        self.send_set_enabled(v1::SetEnabledRequest { service: service.to_string(), enabled, ..Default::default() })
+            .await
     }
 
     /// Names the region that writes. Agents check the databases first, unless `accepted_by` has the approvals of the
@@ -460,7 +456,7 @@ impl Mesh {
 
     /// Refuses the holder's certificates. Returns the approval keys that the holder still has.
     pub async fn deny(&self, principal: &Principal, reason: &str) -> Result<Vec<String>, Failure> {
-        let request = v1::DenyIdentityRequest { principal: holder.to_string(), reason: reason.to_owned() };
+        let request = v1::DenyIdentityRequest { principal: principal.to_string(), reason: reason.to_owned() };
         let response = self.call(|mut client| {
             let request = request.clone();
             async move { client.deny_identity(request).await }
@@ -527,7 +523,7 @@ impl Mesh {
         loop {
             let call = |channel: Channel| async move {
                 let mut request = Request::new(v1::MakeWebLinkRequest {});
-                if acts {
+                if allow_actions {
                     request.metadata_mut().insert(LINK_ALLOWS_ACTIONS, MetadataValue::from_static("yes"));
                 }
                 Client::new(channel).make_web_link(request).await

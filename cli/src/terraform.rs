@@ -84,7 +84,7 @@ impl Terraform {
     ) -> Result<Option<ApplyResult>, Failure> {
         create_private_dir(&self.state_dir)?;
         let mut session = Session::acquire(&self.state_dir).await?;
-        let applied = self.apply_in_session(&mut session, part, allowed, confirm).await;
+        let applied = self.apply_in_session(&mut session, plan_args, allowed, confirm).await;
         session.release().await;
         applied
     }
@@ -96,13 +96,13 @@ impl Terraform {
         allowed: AllowedChanges,
         confirm: impl AsyncFnOnce(usize) -> Result<(), Failure>,
     ) -> Result<Option<ApplyResult>, Failure> {
-        self.initialize(turn).await?;
+        self.initialize(session).await?;
         let file = self.state_dir.join("plan");
         let mut plan = argv(&["plan", "-no-color", "-input=false", "-detailed-exitcode", LOCK_TIMEOUT]);
         plan.push(option("-out=", &file));
         plan.extend(allowed.destroy.then(|| OsString::from("-destroy")));
-        plan.extend(options(part));
-        let output = self.run_locking(turn, &plan).await?;
+        plan.extend(options(plan_args));
+        let output = self.run_locking(session, &plan).await?;
         match output.code {
             Some(0) => return Ok(None),
             Some(EXIT_CHANGES) => {}
@@ -124,7 +124,7 @@ impl Terraform {
         let state = self.back_up_state().await?;
         let mut apply = argv(&["apply", "-no-color", "-input=false", LOCK_TIMEOUT]);
         apply.push(file.clone().into());
-        let output = self.run_locking(turn, &apply).await?;
+        let output = self.run_locking(session, &apply).await?;
         let _ = std::fs::remove_file(&file);
         output.require_success("apply")?;
         Ok(Some(ApplyResult { resources, state }))
@@ -133,7 +133,7 @@ impl Terraform {
     pub async fn has_changes(&self, plan_args: &PlanArgs) -> Result<bool, Failure> {
         self.ensure_initialized().await?;
         let mut plan = argv(&["plan", "-no-color", "-input=false", "-detailed-exitcode", "-lock=false"]);
-        plan.extend(options(part));
+        plan.extend(options(plan_args));
         let output = self.run(&plan, self.stdout()).await?;
         match output.code {
             Some(0) => Ok(false),
@@ -174,7 +174,7 @@ impl Terraform {
         self.run(&argv(&["init", "-no-color", "-input=false"]), self.stdout()).await?.require_success("init")?;
         let Some(workspace) = &self.workspace else { return Ok(()) };
         let select = argv(&["workspace", "select", "-no-color", "-or-create", workspace]);
-        self.run_locking(turn, &select).await?.require_success("workspace select")
+        self.run_locking(session, &select).await?.require_success("workspace select")
     }
 
     /// The state as it is before a change.
@@ -206,13 +206,13 @@ impl Terraform {
     async fn run_locking(&self, session: &mut Session, arguments: &[OsString]) -> Result<ProcessOutput, Failure> {
         let mut output = self.run(arguments, self.stdout()).await?;
         if let Some(lock) = StateLock::parse(&output.stderr).filter(|_| output.code == Some(1)) {
-            if !turn.owns_stale_lock(&lock) {
+            if !session.owns_stale_lock(&lock) {
                 return Err(self.lock_error(&lock));
             }
             self.remove_lock(&lock.id).await?;
             output = self.run(arguments, self.stdout()).await?;
         }
-        turn.record_exit(output.code.is_some());
+        session.record_exit(output.code.is_some());
         Ok(output)
     }
 

@@ -167,7 +167,7 @@ impl Config {
         }
         if !READINESS_INTERVAL_RANGE.contains(&timing.readiness_interval) {
             return refuse(
-                "protection",
+                "readiness_interval",
                 "must be 1000 to 86400000 ms: it is the interval between checks of whether a standby could take over",
             );
         }
@@ -281,7 +281,7 @@ heartbeat = 300
             ("advertise = \"127.0.0.1:7001\"", "advertise = \"127.0.0.1:0\"", ":5:", "HOST:PORT"),
             ("heartbeat = 300", "heartbeat = 600", ":1:1", "twice the heartbeat"),
             ("heartbeat = 300", "agent_silence = 5000", ":16:", "above 5000"),
-            ("heartbeat = 300", "protection = 10", ":16:", "1000 to"),
+            ("heartbeat = 300", "readiness_interval = 10", ":16:", "1000 to"),
             ("[timing]\n", "[storage]\nsnapshot_every = 5\n[timing]\n", ":16:", "100 to"),
             ("[timing]\n", "[storage]\nsnapshots_kept = 1\n[timing]\n", ":16:", "2 to"),
             ("[timing]\n", "[web]\nlisten = \"0.0.0.0:7443\"\nurl = \"http://c1\"\n[timing]\n", ":17:", "https://"),

@@ -193,7 +193,7 @@ impl Consensus {
 
     /// Like [`Consensus::start`], with the given surroundings.
     pub async fn start_in(config: ConsensusConfig, environment: Environment) -> Result<Arc<Self>, ConsensusError> {
-        let Environment { dial, fatal, wall, overdue, disk, supported_version, required_version } = surroundings;
+        let Environment { dial, fatal, wall, overdue, disk, supported_version, required_version } = environment;
         let raft_config = Arc::new(raft_config(&config)?);
         let opened = {
             let (config, fatal) = (config.clone(), fatal.clone());

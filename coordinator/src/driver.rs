@@ -105,7 +105,7 @@ async fn lead(node: &Arc<Node>, term: &Leadership, calls: &LateCalls) {
         if let Some(delay) = throttle_delay(started_at.elapsed(), is_busy) {
             let throttle = sleep(delay);
             tokio::pin!(throttle);
-            while tokio::select! { () = &mut resting => false, () = proposals.next_done() => true } {}
+            while tokio::select! { () = &mut throttle => false, () = proposals.next_done() => true } {}
         }
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },

@@ -72,7 +72,7 @@ pub fn register_metrics(coordinator: &Arc<Coordinator>) {
         source.node.replica.with_cluster(|cluster| by_region(cluster.agents.values().map(|agent| &agent.region)))
     });
     register("mesh.agents.connected", "Agents that have a session with the leader.", connected);
-    register("mesh.agents.passed_on", "Agents that reach the leader via another coordinator.", |source| {
+    register("mesh.agents.forwarded", "Agents that reach the leader via another coordinator.", |source| {
         unlabelled(source.node.sessions.forwarded_count() as u64)
     });
     register("mesh.frozen", "1 while the whole mesh is frozen.", |source| {
@@ -90,7 +90,7 @@ pub fn register_metrics(coordinator: &Arc<Coordinator>) {
 fn register_service_metrics(meter: &Meter, coordinator: &Arc<Coordinator>) {
     let register =
         |name, description, read: fn(&Coordinator) -> Series| leader_gauge(meter, coordinator, name, description, read);
-    register("mesh.service.armed", "1 if the mesh may move the service, 0 if it only observes it.", |source| {
+    register("mesh.service.enabled", "1 if the mesh may move the service, 0 if it only observes it.", |source| {
         source.node.replica.with_cluster(|cluster| {
             let services = cluster.services.iter();
             services.map(|(id, service)| (u64::from(service.enabled), vec![label("service", id)])).collect()
@@ -128,7 +128,7 @@ fn register_service_metrics(meter: &Meter, coordinator: &Arc<Coordinator>) {
         })
     });
     register(
-        "mesh.service.attention",
+        "mesh.service.alerts",
         "What needs a person now, by kind, as shown at the top of `meshctl status`.",
         |source| {
             let now = source.node.now();
@@ -142,11 +142,11 @@ fn register_service_metrics(meter: &Meter, coordinator: &Arc<Coordinator>) {
             counts.into_iter().map(|((service, kind), count)| (count, labels(service, kind))).collect()
         },
     );
-    register("mesh.service.verdict", "1 for the verdict that the leader has of a region.", |source| {
+    register("mesh.service.health", "1 for the verdict that the leader has of a region.", |source| {
         let evaluations = source.node.evaluations.all();
         let series = evaluations.iter().flat_map(|evaluation| {
             evaluation.regions.iter().map(|(region, health)| {
-                let health = KeyValue::new("verdict", health.health.name());
+                let health = KeyValue::new("health", health.health.name());
                 (1, vec![label("service", &evaluation.service), label("region", region), health])
             })
         });

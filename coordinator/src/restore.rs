@@ -62,7 +62,7 @@ fn check_no_survivors(config: &Config, from: &Path) -> anyhow::Result<()> {
     bail!(
         "coordinators of the old group still answer at {}. If a majority of them is left, the mesh is not lost: \
          replace the others with `meshctl admin cluster add`. Otherwise stop them all permanently first, so that they \
-         cannot direct agents beside the new group. If something else answers there, use --despite-answers",
+         cannot direct agents beside the new group. If something else answers there, use --force",
         survivors.into_iter().collect::<Vec<_>>().join(", ")
     )
 }

@@ -66,14 +66,14 @@ groups:
           description: "Keep clients away from it. The mesh closes it as soon as anything there answers; `meshctl status` shows the run."
 
       - alert: MeshNeedsAPerson
-        expr: max by (mesh, service, kind) (mesh_service_attention) > 0
+        expr: max by (mesh, service, kind) (mesh_service_alerts) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.service }} waits for a person ({{ $labels.kind }})"
           description: "`meshctl status` begins with what is wrong and the commands that help."
 
       - alert: MeshServiceNotArmed
-        expr: max by (mesh, service) (mesh_service_armed) == 0
+        expr: max by (mesh, service) (mesh_service_enabled) == 0
         for: 1h
         labels: { severity: warning }
         annotations:

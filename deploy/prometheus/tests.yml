@@ -14,7 +14,7 @@ tests:
       - { series: 'mesh_agents_connected{mesh="prod", region="us-east-1"}', values: '2x200' }
       - { series: 'mesh_agent_connected{mesh="prod", agent="use1-a"}', values: '1x200' }
       - { series: 'mesh_service_outage{mesh="prod", service="shop"}', values: '0x200' }
-      - { series: 'mesh_service_armed{mesh="prod", service="shop"}', values: '1x200' }
+      - { series: 'mesh_service_enabled{mesh="prod", service="shop"}', values: '1x200' }
       - { series: 'mesh_certificate_expiry_timestamp_seconds{mesh="prod", certificate="own"}', values: '80000x200' }
       - { series: 'mesh_certificate_expiry_timestamp_seconds{mesh="prod", certificate="authority"}', values: '9000000x200' }
     promql_expr_test:
@@ -34,8 +34,8 @@ tests:
       - { series: 'mesh_agent_connected{mesh="prod", agent="use1-a"}', values: '0x200' }
       - { series: 'mesh_service_outage{mesh="prod", service="shop"}', values: '1x200' }
       - { series: 'mesh_service_unfenced{mesh="prod", service="shop", region="us-east-1"}', values: '1x200' }
-      - { series: 'mesh_service_attention{mesh="prod", service="shop", kind="decision"}', values: '1x200' }
-      - { series: 'mesh_service_armed{mesh="prod", service="shop"}', values: '0x200' }
+      - { series: 'mesh_service_alerts{mesh="prod", service="shop", kind="decision"}', values: '1x200' }
+      - { series: 'mesh_service_enabled{mesh="prod", service="shop"}', values: '0x200' }
       - { series: 'mesh_certificate_expiry_timestamp_seconds{mesh="prod", certificate="own"}', values: '10000x200' }
       - { series: 'mesh_certificate_expiry_timestamp_seconds{mesh="prod", certificate="authority"}', values: '100000x200' }
     promql_expr_test:

@@ -129,7 +129,7 @@ macro_rules! enums {
             }
 
             fn from_wire(wire: i32, at: crate::path::FieldPath<'_>, _: crate::codec::Limits) -> crate::error::Decoded<Self> {
-                Self::try_from(crate::codec::known::<$wire>(wire, at)?).map_err(|error| at.adopt(error))
+                Self::try_from(crate::codec::decode_enum::<$wire>(wire, at)?).map_err(|error| at.wrap_error(error))
             }
         })+
     };
@@ -164,7 +164,7 @@ macro_rules! by_hand {
             }
 
             fn from_wire(wire: v1::$message, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
-                Self::try_from(wire).map_err(|error| at.adopt(error))
+                Self::try_from(wire).map_err(|error| at.wrap_error(error))
             }
         }
 

@@ -59,7 +59,7 @@ def scraped(program, tmp_path_factory):
             texts = {name: get(address, "/metrics") for name, address in addresses.items()}
             # The agent has no session for a moment after the change of leader.
             is_connected = re.search(r"^mesh_agent_connected\{.*\} 1$", texts["agent-usw2-a"], re.M)
-            if (is_connected and "mesh_service_verdict{" in texts["coordinator-2"]) or time.monotonic() > deadline:
+            if (is_connected and "mesh_service_health{" in texts["coordinator-2"]) or time.monotonic() > deadline:
                 break
             time.sleep(0.2)
         yield texts
@@ -85,9 +85,9 @@ def test_prometheus_can_read_it(scraped, name):
 RARE = {
     "mesh_agent_lease_remaining_seconds",
     "mesh_service_unfenced",
-    "mesh_service_attention",
-    "mesh_service_verdict_changes_total",
-    "mesh_judging_duration_seconds_bucket",
+    "mesh_service_alerts",
+    "mesh_service_health_changes_total",
+    "mesh_evaluation_duration_seconds_bucket",
 }
 
 

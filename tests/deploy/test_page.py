@@ -117,7 +117,7 @@ def test_people_freeze_pause_and_approve_in_a_browser(program, browser, tmp_path
         act(browser, "resume", "no longer paused")
         sign_in(program, browser, demo, "ann", "--act")
         browser.until("Approve ")
-        browser.pictures("held")
+        browser.pictures("blocked")
         program("meshctl", "--profile", demo / "ann.toml", "run", "approve", run, "--yes")
         act(browser, "approve", "still needed: 1")
         browser.until("approved by ann with key browser-")

@@ -63,8 +63,8 @@ procedures:
       - { name: sign-off, approve: "Errors, latency and counts are as before the move: us-west-1 may be archived" }
       - name: back-up-old-table
         region: us-west-1
-        run: aws dynamodb create-backup --table-name serverless_app_primary_prod --backup-name before-clean-up
+        run: aws dynamodb create-backup --table-name serverless_app_primary_prod --backup-name before-cleanup
         check: >-
           aws dynamodb list-backups --table-name serverless_app_primary_prod
-          --query "BackupSummaries[?BackupName=='before-clean-up'] | [0].BackupStatus" --output text
+          --query "BackupSummaries[?BackupName=='before-cleanup'] | [0].BackupStatus" --output text
         expect: AVAILABLE

@@ -133,7 +133,7 @@ def test_a_throttled_table_keeps_nobody_from_hearing_of_an_event_and_is_filled_i
     # While that message is hidden: a receiver takes an event, and answers too late.
     chat.answers = ["late"]
     send(stand, NEW, "late")
-    wait_for("the repeat is counted", lambda: stand.ctl("alert", "list", json_output=True)["marked"] >= 1)
+    wait_for("the repeat is counted", lambda: stand.ctl("alert", "list", json_output=True)["possible_duplicate"] >= 1)
     first, second = [body["message"] for body in chat.bodies() if body["key"].endswith("/late")]
     assert MARK not in first and MARK in second
 

@@ -44,7 +44,7 @@ def test_every_channel_is_tried_and_each_result_is_shown(stand, receivers):
     adopt(stand, "web", manifest("web", "multi", "", CHANNELS))
     seen = results(stand, code=1)
     assert [seen[name]["state"] for name in ("chat (slack)", "pager (pagerduty)")] == ["sent", "sent"], seen
-    assert seen["mail (email)"]["state"] == "partly" and "bob@gone.example.com" in seen["mail (email)"]["detail"], seen
+    assert seen["mail (email)"]["state"] == "partial" and "bob@gone.example.com" in seen["mail (email)"]["detail"], seen
     [text] = chat.taken()
     assert text["text"] == "web: a test, nothing is wrong"
     [event] = pager.taken()

@@ -103,10 +103,10 @@ def run_of(stand, service):
 def held_at(stand, run, step):
     def reached():
         report = stand.ctl("run", "show", run, json_output=True)
-        assert report["state"] in ("running", "held"), report
+        assert report["state"] in ("running", "blocked"), report
         left = [one["id"] for one in report["steps"] if one["forward"]["state"] != "done"]
         assert report["state"] == "running" or left[0] == step, report["reason"]
-        return report["state"] == "held"
+        return report["state"] == "blocked"
 
     wait_for(f"{run} asks for {step}", reached, RUNS_WITHIN)
 
@@ -114,7 +114,7 @@ def held_at(stand, run, step):
 def ends(stand, run, state="done"):
     def reached():
         report = stand.ctl("run", "show", run, json_output=True)
-        assert report["state"] in (state, "running", "unwinding"), report
+        assert report["state"] in (state, "running", "rolling-back"), report
         return report["state"] == state
 
     wait_for(f"{run} is {state}", reached, RUNS_WITHIN)
@@ -240,7 +240,7 @@ procedures:
     found = stand.client("ssm", NEW).get_parameter(Name="/web/active")["Parameter"]["Value"]
     assert found == NEW
     report = stand.ctl("run", "show", soak, json_output=True)
-    assert report["state"] == "held", report
+    assert report["state"] == "blocked", report
     stand.ctl("run", "abort", soak, "--reason", "the service moved", "--yes")
     ends(stand, soak, "compensated")
 

@@ -57,7 +57,7 @@ impl DecisionLog {
 
     /// Returns when it is on disk.
     pub async fn append_initial(&self, initial: &v1::EmergencyStarted) -> Result<(), String> {
-        self.append(begun.encode_to_vec()).await?;
+        self.append(initial.encode_to_vec()).await?;
         let directory = self.path.parent().map(Path::to_owned).unwrap_or_default();
         let synced = blocking::run(move || File::open(&directory).and_then(|directory| directory.sync_all())).await;
         synced.map_err(|error| error.to_string())?.map_err(|error| format!("{}: {error}", self.path.display()))

@@ -28,7 +28,7 @@ struct Harness {
 /// An agent on `directory`, as after a start; `world` outlives it.
 async fn start(directory: &Path, fake: &Arc<ScriptedProvider>, crash: Option<Crash>) -> Harness {
     let clock = FakeClock::new();
-    clock.advance(world.time());
+    clock.advance(fake.time());
     let mut journal = None;
     for _ in 0..YIELDS_MAX {
         // An aborted task lets go of the journal when the runtime gets to it.
@@ -41,16 +41,16 @@ async fn start(directory: &Path, fake: &Arc<ScriptedProvider>, crash: Option<Cra
     let fast: Arc<dyn Clock> = Arc::new(FastClock(Arc::clone(&clock)));
     let gate = CallGate::new(Arc::clone(&fast));
     gate.session_started();
-    world.connect(&gate, &clock);
+    fake.connect(&gate, &clock);
     let log = Arc::new(CrashLog::new(JournalLog::new(journal.expect("the journal opens")), crash));
     let settings = ExecutorSettings {
         region: RegionId::new("us-east-1").expect("a name"),
         call_deadline: Duration::from_secs(10),
         observe_deadline: Duration::from_secs(60),
     };
-    let provider = Arc::clone(world) as Arc<dyn Provider>;
+    let provider = Arc::clone(fake) as Arc<dyn Provider>;
     let executor = Executor::start(Arc::clone(&log) as Arc<dyn Log>, Arc::clone(&gate), provider, fast, settings);
-    Harness { executor: Arc::new(executor), gate, fake: Arc::clone(world), log, clock }
+    Harness { executor: Arc::new(executor), gate, fake: Arc::clone(fake), log, clock }
 }
 
 impl Drop for Harness {
@@ -63,7 +63,7 @@ impl Drop for Harness {
 impl Harness {
     async fn wait_for(&self, description: &str, mut condition: impl FnMut(&Self) -> bool) {
         for _ in 0..YIELDS_MAX {
-            if holds(self) {
+            if condition(self) {
                 return;
             }
             tokio::task::yield_now().await;

@@ -88,7 +88,7 @@ impl Worker<'_> {
         let observing = self.shared.provider.observe(&job, entry.progress.accepted.as_deref());
         tokio::select! {
             biased;
-            observation = observing.instrument(self.span(&tracing::info_span!("look", step = %job.step))) => observation,
+            observation = observing.instrument(self.span(&tracing::info_span!("observe", step = %job.step))) => observation,
             () = self.shared.clock.sleep(self.shared.settings.observe_deadline) => ResourceObservation::Unreadable {
                 reason: format!("no answer within {:?}", self.shared.settings.observe_deadline),
             },

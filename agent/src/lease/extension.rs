@@ -83,13 +83,13 @@ async fn request_promise(leases: Arc<Leases>, round: PromiseRound, peer: AgentId
     match timeout(RESPONSE_TIMEOUT, client.promise(request)).await {
         Ok(Ok(reply)) => match reply.into_inner().refused {
             None => {
-                if leases.record_promise(&round.service, &giver, round.request.round) {
+                if leases.record_promise(&round.service, &peer, round.request.round) {
                     tracing::info!(service = %round.service, generation = %round.request.generation, "the right to write is held by promises");
                 }
             }
-            Some(reason) => tracing::info!(service = %round.service, %giver, reason, "no promise"),
+            Some(reason) => tracing::info!(service = %round.service, %peer, reason, "no promise"),
         },
-        Ok(Err(status)) => tracing::debug!(service = %round.service, %giver, reason = status.message(), "no promise"),
-        Err(_) => tracing::debug!(service = %round.service, %giver, "no promise: no answer"),
+        Ok(Err(status)) => tracing::debug!(service = %round.service, %peer, reason = status.message(), "no promise"),
+        Err(_) => tracing::debug!(service = %round.service, %peer, "no promise: no answer"),
     }
 }

@@ -155,7 +155,7 @@ async fn a_lease_that_is_renewed_needs_no_promises() {
     let peer = AgentId::new("usw2-a").expect("a name");
     assert!(leases.record_promise(&shop(), &peer, round.request.round));
     clock.advance(Duration::from_secs(10));
-    assert_eq!(leases.write_lease(&shop()).map(|lease| lease.state()), Some("hold"), "the lease itself is over");
+    assert_eq!(leases.write_lease(&shop()).map(|lease| lease.state()), Some("extension"), "the lease itself is over");
 }
 
 #[tokio::test]

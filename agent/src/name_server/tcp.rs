@@ -20,13 +20,13 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves until `stop`.
 pub(super) async fn serve(listener: TcpListener, server: Arc<NameServer>, stop: CancellationToken) {
-    endpoint::serve_streams(listener, move |stream, from| serve_connection(stream, from, Arc::clone(&names)), stop)
+    endpoint::serve_streams(listener, move |stream, from| serve_connection(stream, from, Arc::clone(&server)), stop)
         .await;
 }
 
 /// Ends with the first exchange that fails or takes too long.
 async fn serve_connection(mut stream: TcpStream, from: SocketAddr, server: Arc<NameServer>) {
-    while matches!(timeout(EXCHANGE_TIMEOUT, exchange(&mut stream, from, &names)).await, Ok(Ok(()))) {}
+    while matches!(timeout(EXCHANGE_TIMEOUT, exchange(&mut stream, from, &server)).await, Ok(Ok(()))) {}
 }
 
 /// Each message follows its length.
@@ -34,7 +34,7 @@ async fn exchange(stream: &mut TcpStream, from: SocketAddr, server: &NameServer)
     let mut query = vec![0u8; usize::from(stream.read_u16().await?)];
     stream.read_exact(&mut query).await?;
     let mut buffer = Vec::new();
-    let answer = respond(names, &query, from, Transport::Tcp, &mut buffer).ok_or(io::ErrorKind::InvalidData)?;
+    let answer = respond(server, &query, from, Transport::Tcp, &mut buffer).ok_or(io::ErrorKind::InvalidData)?;
     let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
     stream.write_all(&[length.to_be_bytes().as_slice(), answer].concat()).await
 }

@@ -31,8 +31,8 @@ pub(super) async fn serve(socket: UdpSocket, server: &NameServer) {
             continue;
         }
         let transport =
-            if limit.allows(from.ip(), names.clock.stamp()) { Transport::Udp } else { Transport::UdpRateLimited };
-        let answer = received.get(..length).and_then(|query| respond(names, query, from, transport, &mut buffer));
+            if limit.allows(from.ip(), server.clock.stamp()) { Transport::Udp } else { Transport::UdpRateLimited };
+        let answer = received.get(..length).and_then(|query| respond(server, query, from, transport, &mut buffer));
         if let Some(answer) = answer
             && let Err(error) = socket.send_to(answer, from).await
         {

@@ -42,13 +42,13 @@ impl Slots {
     ///
     /// `None` only if the slots were closed, which never happens.
     pub async fn acquire_region_permit(&self, region: &RegionId) -> Option<RegionPermit> {
-        self.region_semaphore(about).acquire_owned().await.ok().map(RegionPermit)
+        self.region_semaphore(region).acquire_owned().await.ok().map(RegionPermit)
     }
 
     /// Waits for a slot. If none is free although the caller has a share, this agent is overloaded.
     pub async fn acquire(&self, region_permit: RegionPermit) -> Option<Slot> {
         let global_permit = Arc::clone(&self.all).acquire_owned().await.ok()?;
-        Some(Slot { _region_permit: share, _global_permit: global_permit })
+        Some(Slot { _region_permit: region_permit, _global_permit: global_permit })
     }
 
     fn region_semaphore(&self, region: &RegionId) -> Arc<Semaphore> {

@@ -168,7 +168,7 @@ fn scripted(scripted: ScriptedProbes, services: Vec<WatchedService>) -> Harness<
 impl<P> Harness<P> {
     async fn wait_for(&self, description: &str, mut condition: impl FnMut(&Self) -> bool) {
         for _ in 0..STEPS_MAX {
-            if holds(self) {
+            if condition(self) {
                 return;
             }
             self.clock.step(Duration::MAX).await;

@@ -79,10 +79,10 @@ impl ProbeWorker {
     /// start, or a lack of slots although the region's share has room, counts against the agent as a whole.
     async fn acquire_slot(&self, tick: Tick) -> Option<Slot> {
         let started_at = self.clock.stamp();
-        self.probe_delay.record(started_at.monotonic.saturating_sub(turn.at), started_at);
-        let share = self.until_tick_ends(turn, self.slots.acquire_region_permit(&self.signal.region)).await?;
+        self.probe_delay.record(started_at.monotonic.saturating_sub(tick.at), started_at);
+        let share = self.until_tick_ends(tick, self.slots.acquire_region_permit(&self.signal.region)).await?;
         let wait_started_at = self.clock.stamp();
-        let slot = self.until_tick_ends(turn, self.slots.acquire(share)).await;
+        let slot = self.until_tick_ends(tick, self.slots.acquire(share)).await;
         let now = self.clock.stamp();
         let waited = now.monotonic.saturating_sub(wait_started_at.monotonic);
         self.probe_delay.record(if slot.is_some() { waited } else { waited.max(MISSED_TICK_DELAY) }, now);
@@ -90,10 +90,10 @@ impl ProbeWorker {
     }
 
     async fn until_tick_ends<T>(&self, tick: Tick, future: impl Future<Output = Option<T>>) -> Option<T> {
-        let remaining = turn.ends_at.saturating_sub(self.now());
+        let remaining = tick.ends_at.saturating_sub(self.now());
         tokio::select! {
             biased;
-            output = wanted => output,
+            output = future => output,
             () = self.clock.sleep(remaining) => None,
         }
     }
@@ -198,7 +198,7 @@ impl ProbeWorker {
         let time_limit = self.spec.timeout.saturating_mul(2);
         tokio::select! {
             biased;
-            result = asked => Some(result),
+            result = future => Some(result),
             () = self.clock.sleep(time_limit) => None,
         }
     }

@@ -15,8 +15,8 @@ const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(40);
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
 pub async fn report(diagnostics: &dyn Diagnostics, request: v1::DiagnosticsRequest) -> v1::DiagnosticsReport {
-    let v1::DiagnosticsRequest { id, query } = demand;
-    let result = run_query(surveys, query).await.map_or_else(Reported::Failed, Reported::Completed);
+    let v1::DiagnosticsRequest { id, query } = request;
+    let result = run_query(diagnostics, query).await.map_or_else(Reported::Failed, Reported::Completed);
     v1::DiagnosticsReport { id, result: Some(result) }
 }
 
@@ -24,9 +24,9 @@ async fn run_query(
     diagnostics: &dyn Diagnostics,
     query: Option<v1::DiagnosticsQuery>,
 ) -> Result<v1::DiagnosticsResult, String> {
-    let query = question.ok_or_else(|| "the request holds no question".to_owned())?;
+    let query = query.ok_or_else(|| "the request holds no question".to_owned())?;
     let query = DiagnosticRequest::try_from(query).map_err(|error| format!("invalid question: {error}"))?;
-    let result = timeout(DIAGNOSTICS_TIMEOUT, surveys.inspect(&query)).await;
+    let result = timeout(DIAGNOSTICS_TIMEOUT, diagnostics.inspect(&query)).await;
     let response = result.map_err(|_| format!("no answer within {} s", DIAGNOSTICS_TIMEOUT.as_secs()))??;
     let response = v1::DiagnosticsResult::from(&response);
     match response.encoded_len() {

@@ -22,7 +22,7 @@ pub async fn until_reachable(address: &str, identities: &Arc<Identities>, direct
         sleep(PROBE_INTERVAL).await;
         if !is_reachable(address, identities).await {
             reachable_since = None;
-        } else if reachable_since.get_or_insert_with(Instant::now).elapsed() >= patience.stable_for {
+        } else if reachable_since.get_or_insert_with(Instant::now).elapsed() >= direct_backoff.stable_for {
             return;
         }
     }

@@ -112,14 +112,14 @@ pub async fn connect(
     let address = target.address.as_str();
     let lost = |reason: String, reached| Err(SessionEnd::Lost(SessionError { reason, reached, hint: None }));
     let (outbound, messages) = mpsc::channel(OUTBOUND_MAX);
-    let (inbound, first) = match timeout(limit, open(link, target, &outbound, messages)).await {
+    let (inbound, first) = match timeout(limit, open(context, target, &outbound, messages)).await {
         Ok(Ok(streams)) => streams,
         Ok(Err(error)) => return Err(SessionEnd::Lost(error)),
         Err(_) => return lost(format!("no answer within {limit:?}"), false),
     };
     match first {
         Some(Heard::Welcome(welcome)) => {
-            let highest = terms.fetch_max(welcome.term, Ordering::Relaxed);
+            let highest = highest_term.fetch_max(welcome.term, Ordering::Relaxed);
             if welcome.term < highest {
                 return lost(
                     format!("it leads term {}, and term {highest} has already welcomed this agent", welcome.term),
@@ -128,7 +128,7 @@ pub async fn connect(
             }
             let forwarded = welcome.forwarded;
             if !forwarded {
-                record_region(seeker, target, welcome.region);
+                record_region(locator, target, welcome.region);
             }
             tracing::info!(
                 coordinator = address,
@@ -140,7 +140,7 @@ pub async fn connect(
             Ok(SessionStreams { outbound, inbound, forwarded })
         }
         Some(Heard::NotLeader(redirect)) => {
-            record_region(seeker, target, redirect.region.clone());
+            record_region(locator, target, redirect.region.clone());
             Err(not_leader(redirect))
         }
         _ => lost("its first message was not a Welcome".to_owned(), true),
@@ -160,10 +160,10 @@ fn not_leader(redirect: v1::NotLeader) -> SessionEnd {
 
 /// Runs the session until it ends.
 pub async fn run(context: &SessionContext, streams: SessionStreams, stop: &CancellationToken) -> SessionEnd {
-    let SessionStreams { outbound, mut inbound, .. } = opened;
-    link.gate.session_started();
+    let SessionStreams { outbound, mut inbound, .. } = streams;
+    context.gate.session_started();
     let mut session = Session {
-        context: link,
+        context,
         outbound,
         reported: BTreeMap::new(),
         tasks: JoinSet::new(),
@@ -182,20 +182,20 @@ async fn open(
     messages: mpsc::Receiver<v1::FromAgent>,
 ) -> Result<(Streaming<v1::ToAgent>, Option<Heard>), SessionError> {
     let hello = Say::Hello(v1::Hello {
-        agent: link.agent.to_string(),
-        region: link.region.to_string(),
+        agent: context.agent.to_string(),
+        region: context.region.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        unfinished: link.executor.unfinished().iter().map(|intent| intent.seq.0).collect(),
-        promise_address: link.promise_address.clone(),
+        unfinished: context.executor.unfinished().iter().map(|intent| intent.seq.0).collect(),
+        promise_address: context.promise_address.clone(),
         forward_to: target.forward_to.clone(),
-        journal: link.journal.0.to_vec(),
-        process: link.process,
-        serves_dns: link.serves_dns,
-        serves_health_checks: link.serves_health_checks,
-        mesh_instance: link.watchlist_store.list().mesh_instance,
+        journal: context.journal.0.to_vec(),
+        process: context.process,
+        serves_dns: context.serves_dns,
+        serves_health_checks: context.serves_health_checks,
+        mesh_instance: context.watchlist_store.list().mesh_instance,
     });
     let _ = outbound.try_send(v1::FromAgent { message: Some(hello) });
-    let channel = grpc::connect(&target.address, &link.identities).map_err(|error| SessionError {
+    let channel = grpc::connect(&target.address, &context.identities).map_err(|error| SessionError {
         reason: error.to_string(),
         reached: false,
         hint: Some(error.hint()),

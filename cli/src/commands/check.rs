@@ -51,14 +51,14 @@ pub async fn check(context: &Context, args: &CheckArgs) -> CommandResult {
 }
 
 async fn load_manifest(context: &Context, file_or_service: &str) -> Result<Manifest, Failure> {
-    let path = Path::new(what);
+    let path = Path::new(file_or_service);
     let is_file = path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml")
         || path.exists()
-        || what == "-";
+        || file_or_service == "-";
     if is_file {
         return manifest::load(path).map(|(manifest, _)| manifest);
     }
-    let id = ServiceId::new(what).map_err(|error| Failure::usage(format!("{file_or_service}: {error}")))?;
+    let id = ServiceId::new(file_or_service).map_err(|error| Failure::usage(format!("{file_or_service}: {error}")))?;
     let service = context.mesh()?.find_service(&id).await?;
     service.map(|service| service.manifest).ok_or_else(|| {
         Failure::refused(format!("there is no file and no service {file_or_service}"))
@@ -176,7 +176,7 @@ impl EnvironmentChecker<'_> {
         region: &RegionId,
         spec: &infrastructure::Bucket,
     ) -> Vec<Diagnostic> {
-        let (name, deploy) = (self.environment.expand(&wanted.name, region), self.deploy_command());
+        let (name, deploy) = (self.environment.expand(&spec.name, region), self.deploy_command());
         let resource = CheckedResource { kind: "bucket", name: &name, region, deploy_command: &deploy };
         let bucket = match account.bucket(&name).await {
             Ok(bucket) => bucket,
@@ -188,8 +188,8 @@ impl EnvironmentChecker<'_> {
             resource.encryption(bucket.encryption().await),
         ];
         diagnostics.extend(resource.location(bucket.region()));
-        let other = self.environment.regions.get(1).zip(wanted.replica.as_ref());
-        let may_write = wanted.probe && !self.args.read_only;
+        let other = self.environment.regions.get(1).zip(spec.replica.as_ref());
+        let may_write = spec.probe && !self.args.read_only;
         let Some((region, replica)) = other else {
             if may_write {
                 diagnostics.extend(resource.probe_object(bucket.probe(None, self.args.within).await, ""));
@@ -219,28 +219,28 @@ impl EnvironmentChecker<'_> {
         may_write: bool,
     ) -> Vec<Diagnostic> {
         let rules = bucket.replication().await;
-        let mut diagnostics = vec![named.replication(rules.as_deref().map_err(Clone::clone), replica)];
+        let mut diagnostics = vec![resource.replication(rules.as_deref().map_err(Clone::clone), replica)];
         let rule = rules.as_deref().unwrap_or_default().iter().find(|rule| rule.target == replica);
         // Check older objects only if there is a rule; without one, all would be missing for the same reason.
         if let Some(rule) = rule {
             let missing = bucket.missing_in(other, &rule.prefix, OBJECTS_CHECKED_MAX).await;
-            diagnostics.push(named.older_objects(missing, replica));
+            diagnostics.push(resource.older_objects(missing, replica));
         }
         if may_write {
             let other = rule.map(|_| other);
-            diagnostics.extend(named.probe_object(bucket.probe(other, self.args.within).await, replica));
+            diagnostics.extend(resource.probe_object(bucket.probe(other, self.args.within).await, replica));
         }
         diagnostics
     }
 
     async fn check_table(&self, account: &Account, region: &RegionId, spec: &infrastructure::Table) -> Vec<Diagnostic> {
-        let (name, deploy) = (self.environment.expand(&wanted.name, region), self.deploy_command());
+        let (name, deploy) = (self.environment.expand(&spec.name, region), self.deploy_command());
         let resource = CheckedResource { kind: "table", name: &name, region, deploy_command: &deploy };
         let table = account.table(region, &name);
         let description = table.describe().await;
-        let mut diagnostics = vec![resource.billing(description.as_ref().map_err(Clone::clone), wanted.on_demand)];
+        let mut diagnostics = vec![resource.billing(description.as_ref().map_err(Clone::clone), spec.on_demand)];
         if let Ok(description) = description.as_ref()
-            && wanted.probe
+            && spec.probe
             && !self.args.read_only
         {
             diagnostics.extend(resource.probe_item(table.probe(description).await));

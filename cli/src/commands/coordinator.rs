@@ -86,7 +86,7 @@ async fn is_bootstrapped(profile: &Profile, address: &str) -> Result<bool, Failu
 }
 
 async fn node_change(context: &Context, verb: &str, request: Change, node: &NodeChangeArgs) -> CommandResult {
-    change(context, &format!("{verb} {}", node.id), wanted, &node.approvals, node.yes).await
+    change(context, &format!("{verb} {}", node.id), request, &node.approvals, node.yes).await
 }
 
 async fn change(context: &Context, text: &str, request: Change, approvals: &ApprovalArgs, yes: bool) -> CommandResult {
@@ -98,7 +98,7 @@ async fn change(context: &Context, text: &str, request: Change, approvals: &Appr
     }
     confirm(&format!("Type yes to change the coordinators ({text}):"), &["yes"], yes, "change the coordinators")?;
     let membership =
-        mesh.change_membership(wanted, &approvals).await.map_err(|failure| with_approval_hint(failure, &subject))?;
+        mesh.change_membership(request, &approvals).await.map_err(|failure| with_approval_hint(failure, &subject))?;
     show(context, &membership)
 }
 

@@ -200,7 +200,7 @@ async fn with_progress<T>(
     task: impl Future<Output = Result<T, CopyError>>,
 ) -> Result<Option<T>, Failure> {
     tokio::select! {
-        result = work => result.map(Some).map_err(to_failure),
+        result = task => result.map(Some).map_err(to_failure),
         () = report_progress(context, name, report) => Ok(None),
         _ = tokio::signal::ctrl_c() => {
             context.output.note("stopped; the same command continues from here");

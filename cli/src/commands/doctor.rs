@@ -183,7 +183,7 @@ async fn check_draft(
     path: &Path,
     parsed: Result<(mesh_core::manifest::Manifest, String), Failure>,
 ) -> Vec<Diagnostic> {
-    let (manifest, source) = match read {
+    let (manifest, source) = match parsed {
         Ok(parsed) => parsed,
         Err(failure) => return manifest_errors(&failure),
     };

@@ -70,9 +70,9 @@ async fn plan(
     endpoint: &AgentEndpoint,
     output: &Path,
 ) -> CommandResult {
-    let mut client = connect(context, at)?;
+    let mut client = connect(context, endpoint)?;
     let response = client.inspect(v1::EmergencyInspectRequest { service: service.to_string() });
-    let response = with_timeout(response).await.map_err(|status| agent_failure(&status, at))?.into_inner();
+    let response = with_timeout(response).await.map_err(|status| agent_failure(&status, endpoint))?.into_inner();
     if Duration::from_millis(response.silent_ms) < LEADERLESS_MIN {
         context.output.note(&format!(
             "Agent {} had contact with a leader {} s ago, or was started then. While a leader answers, use `meshctl \
@@ -100,11 +100,11 @@ async fn plan(
     let now = unix_now();
     let plan = emergency::plan(&state, to, now).map_err(|refusal| Failure::refused(refusal.to_string()))?;
     let is_third = |region: &RegionId| emergency::third_regions(&state.manifest, &plan).any(|third| third == region);
-    if let Some(region) = given_up.iter().find(|region| !is_third(region)) {
+    if let Some(region) = abandoned_regions.iter().find(|region| !is_third(region)) {
         return Err(Failure::usage(format!("{region} is not a third region in which {service} can write"))
-            .hint("leave out `--give-up`: the plan names the region that the service leaves"));
+            .hint("leave out `--abandon`: the plan names the region that the service leaves"));
     }
-    let order = EmergencyOrder { plan_hash: plan_hash(&plan), plan, created_at: now, abandoned_regions: given_up };
+    let order = EmergencyOrder { plan_hash: plan_hash(&plan), plan, created_at: now, abandoned_regions };
     emergency::check_third_regions(&state.manifest, &order, &reachable_regions)
         .map_err(|refusal| Failure::refused(refusal.to_string()))?;
     let wire = v1::EmergencyOrder {
@@ -121,8 +121,8 @@ async fn plan(
              --agent {}={}",
             render_plan(context, &order.plan),
             risk_statement(&order),
-            at.agent,
-            at.address,
+            endpoint.agent,
+            endpoint.address,
             file = output.display()
         )
     })?;
@@ -204,8 +204,8 @@ async fn run(context: &Context, files: &[PathBuf], endpoint: &AgentEndpoint, yes
     let service = order.plan.service.as_str();
     let question = format!("Type {service} to move it to {} without coordinators:", order.plan.to);
     confirm(&question, &["yes", service], yes, "fail over")?;
-    let mut client = connect(context, at)?;
-    let mut printer = ProgressPrinter { context, endpoint: at, last_run: None, last_line: None };
+    let mut client = connect(context, endpoint)?;
+    let mut printer = ProgressPrinter { context, endpoint, last_run: None, last_line: None };
     let poll = async {
         let (mut retry, mut last_seen) = (true, Instant::now());
         loop {
@@ -219,7 +219,7 @@ async fn run(context: &Context, files: &[PathBuf], endpoint: &AgentEndpoint, yes
                 }
                 // Once it is under way, an agent that does not answer may be restarting.
                 Err(status) if !retry && is_transient(&status) && last_seen.elapsed() < UNREACHABLE_TIMEOUT => {}
-                Err(status) => return Err(agent_failure(&status, at)),
+                Err(status) => return Err(agent_failure(&status, endpoint)),
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

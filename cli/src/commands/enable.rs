@@ -182,7 +182,7 @@ pub async fn disable(context: &Context, args: &ServiceArgs) -> CommandResult {
 
 fn print_result(context: &Context, service: &Service, enabled: bool, changed: bool) -> CommandResult {
     let id = &service.manifest.service;
-    context.output.emit(&json!({ "service": id, "armed": enabled, "changed": changed }), || {
+    context.output.emit(&json!({ "service": id, "enabled": enabled, "changed": changed }), || {
         match (enabled, changed) {
             (true, true) if service.manifest.traffic.is_empty() => {
                 format!("{id}: armed\nnext: meshctl failover {id} --to REGION --dry-run")

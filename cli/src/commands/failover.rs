@@ -82,7 +82,7 @@ pub(super) async fn rejoin(
     let plans = mesh.plan(PlanKind::Rejoin, Some(region), None, services).await?;
     require_plans(&plans, services)?;
     let action = format!("rebuild the PostgreSQL servers of {region}");
-    run_plans(context, &mesh, &plans, &action, how).await
+    run_plans(context, &mesh, &plans, &action, options).await
 }
 
 pub(super) async fn run_plans(
@@ -94,9 +94,9 @@ pub(super) async fn run_plans(
 ) -> CommandResult {
     let output = &context.output;
     // The plan is for the person and goes to stderr, so it never mixes with `--json`.
-    output.note(&render_plans(mesh, plans, how.verbose, output.style).await);
+    output.note(&render_plans(mesh, plans, options.verbose, output.style).await);
     if plans.planned.iter().any(|planned| planned.existing_run.is_none()) {
-        confirm_plans(plans, what, how.yes)?;
+        confirm_plans(plans, action, options.yes)?;
     }
     let waves: BTreeSet<u32> = plans.planned.iter().map(|planned| planned.wave).collect();
     let has_multiple_waves = waves.len() > 1;
@@ -106,8 +106,8 @@ pub(super) async fn run_plans(
         if has_multiple_waves {
             output.note(&format!("{} {nth} of {}", output.style.bold("wave"), waves.len()));
         }
-        let runs = start(context, mesh, &wave_plans, &how.overrides).await?;
-        if how.no_wait {
+        let runs = start(context, mesh, &wave_plans, &options.overrides).await?;
+        if options.no_wait {
             return print_started(context, plans, *wave, &runs);
         }
         match follow_move(mesh, output, &runs).await? {
@@ -140,7 +140,7 @@ async fn start(
     for planned in planned {
         let started = match &planned.existing_run {
             Some(run) => Ok((run.clone(), true)),
-            None => mesh.start_run(&planned.plan, &planned.hash, despite).await,
+            None => mesh.start_run(&planned.plan, &planned.hash, overrides).await,
         };
         let (run, existing) = started.map_err(|failure| with_started_runs(failure, &runs))?;
         let verb = if existing { "attached to" } else { "started" };

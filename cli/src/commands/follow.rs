@@ -94,7 +94,9 @@ pub async fn follow_workflow(
                     return Ok(FollowResult::Interrupted);
                 };
                 last = runs.pop();
-            } else if is_settled(&snapshot.run) || is_over(&snapshot.run) || exit_code(last.as_slice()) == Exit::Blocked
+            } else if is_settled(&snapshot.run)
+                || is_finished(&snapshot.run)
+                || exit_code(last.as_slice()) == Exit::Blocked
             {
                 return Ok(FollowResult::Settled(last.into_iter().chain([snapshot.run]).collect()));
             } else {
@@ -123,7 +125,7 @@ async fn follow_until(
     is_finished: fn(&Run) -> bool,
 ) -> Result<FollowResult, Failure> {
     let screen = ProgressDisplay::new(output, runs.len() > 1);
-    let all = join_all(runs.iter().map(|run| follow_one(mesh, output, &screen, run, is_over)));
+    let all = join_all(runs.iter().map(|run| follow_one(mesh, output, &screen, run, is_finished)));
     let result = tokio::select! {
         settled = all => FollowResult::Settled(settled.into_iter().collect::<Result<_, _>>()?),
         () = redraw(&screen) => FollowResult::Interrupted,
@@ -207,7 +209,7 @@ async fn follow_one(
                         (last_seen, backoff) = (Instant::now(), RECONNECT_MIN);
                         let run = snapshot.run.clone();
                         screen.show(snapshot);
-                        if !is_over(&run) {
+                        if !is_finished(&run) {
                             blocked = None;
                         } else if may_change_target(&run) {
                             let until = blocked.map(|(_, until)| until);

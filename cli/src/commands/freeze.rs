@@ -15,7 +15,7 @@ use crate::render::status::MeshStatus;
 use crate::render::text;
 
 pub async fn freeze(context: &Context, service: Option<&ServiceId>, duration: Duration, reason: &str) -> CommandResult {
-    let result = context.mesh()?.freeze(service, lasting, reason).await?;
+    let result = context.mesh()?.freeze(service, duration, reason).await?;
     let value = json!({
         "service": service,
         "until": result.until,

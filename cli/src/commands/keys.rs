@@ -193,8 +193,9 @@ pub(super) async fn sign(
 ) -> Result<(Run, u32), Failure> {
     context.output.note(statement);
     let question = format!("Type {} to sign this with {}:", run.id, signer.key);
-    confirm(&question, &["yes", run.id.as_str()], how.yes, "approve")?;
-    let lifetime = how.minutes.map_or_else(|| signature_lifetime(subject), |minutes| Duration::from_secs(minutes * 60));
+    confirm(&question, &["yes", run.id.as_str()], args.yes, "approve")?;
+    let lifetime =
+        args.minutes.map_or_else(|| signature_lifetime(subject), |minutes| Duration::from_secs(minutes * 60));
     let now = signing_time(unix_now(), mesh.run_snapshot(&run.id).await?.now);
     let approval = signer.sign(mesh.name(), subject, now, lifetime)?;
     mesh.approve(&run.id, &approval).await

@@ -93,7 +93,7 @@ pub async fn apply(context: &Context, args: &ApplyArgs) -> CommandResult {
     let version = mesh.apply(&manifest, &source, expected).await?;
     let enabled = stored.as_ref().is_some_and(|service| service.enabled);
     let value = json!({
-        "service": manifest.service, "version": version, "changed": true, "armed": enabled, "regions_without_agent": regions_without_agent,
+        "service": manifest.service, "version": version, "changed": true, "enabled": enabled, "regions_without_agent": regions_without_agent,
     });
     context.output.emit(&value, || format!("{}: version {version} is stored", manifest.service))?;
     let current = match stored.as_ref().and_then(|service| service.current_run.as_ref()) {

@@ -118,12 +118,12 @@ async fn approve_step(
     signing: &SigningArgs,
 ) -> Result<(Run, u32), Failure> {
     let step = StepId::new(step).map_err(Failure::invalid_response)?;
-    let run = &seen.run;
+    let run = &snapshot.run;
     if !migration::pending_approvals(run).iter().any(|pending| *pending.step == step) {
-        let earliest = migration::earliest_end_times(run, seen.now).get(&step).copied().unwrap_or(seen.now);
+        let earliest = migration::earliest_end_times(run, snapshot.now).get(&step).copied().unwrap_or(snapshot.now);
         return Err(Failure::refused(format!(
             "it is too early: {}",
-            render::describe_prerequisites(run, &step, earliest, seen.now)
+            render::describe_prerequisites(run, &step, earliest, snapshot.now)
         ))
         .hint(format!("`meshctl status {} --migration` shows what it waits for", run.plan.service)));
     }
@@ -204,7 +204,7 @@ async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no
             run.plan.from
         ))
         .hint(format!(
-            "`meshctl run abort {} --reason TEXT` ends the clean-up; `meshctl run show {}` shows what was removed",
+            "`meshctl run abort {} --reason TEXT` ends the cleanup; `meshctl run show {}` shows what was removed",
             run.id, run.id
         )));
     }

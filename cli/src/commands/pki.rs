@@ -91,13 +91,13 @@ pub async fn pki(context: &Context, command: PkiCommand) -> CommandResult {
 
 async fn revoke(context: &Context, principal: &Principal, reason: &str, yes: bool) -> CommandResult {
     let mesh = context.mesh()?;
-    let name = holder.name.as_str();
+    let name = principal.name.as_str();
     context.output.note(&format!(
         "Every certificate of {principal} is refused from now on, also one that is issued later. This cannot be undone."
     ));
     confirm(&format!("Type {name} to deny it:"), &[name], yes, "deny a certificate")?;
-    let keys = mesh.deny(holder, reason).await?;
-    context.output.emit(&json!({ "denied": holder, "keys": keys }), || {
+    let keys = mesh.deny(principal, reason).await?;
+    context.output.emit(&json!({ "denied": principal, "keys": keys }), || {
         let mut message = format!("The certificates of {principal} are refused.");
         if !keys.is_empty() {
             let keys = keys.join(", ");

@@ -75,16 +75,16 @@ pub async fn render_plans(mesh: &Mesh, plans: &Plans, verbose: bool, style: Text
     let mut wave = None;
     for (planned, estimate) in plans.planned.iter().zip(&estimate) {
         if has_multiple_waves && wave != Some(planned.wave) {
-            out.push_str(&format!("{}\n", paint.bold(&format!("Wave {}", planned.wave.saturating_add(1)))));
+            out.push_str(&format!("{}\n", style.bold(&format!("Wave {}", planned.wave.saturating_add(1)))));
         }
         wave = Some(planned.wave);
-        out.push_str(&render::render(&planned.plan, &planned.hash, estimate, verbose, paint));
+        out.push_str(&render::render(&planned.plan, &planned.hash, estimate, verbose, style));
         if let Some(run) = &planned.existing_run {
-            out.push_str(&format!("{} {run} is doing this already\n", paint.yellow("note:")));
+            out.push_str(&format!("{} {run} is doing this already\n", style.yellow("note:")));
         }
     }
     for skipped in &plans.skipped {
-        out.push_str(&format!("{} {}: {}\n", paint.yellow("left out:"), skipped.service, skipped.reason));
+        out.push_str(&format!("{} {}: {}\n", style.yellow("left out:"), skipped.service, skipped.reason));
     }
     out
 }
@@ -140,7 +140,7 @@ pub(super) async fn run_preflight(
     verbose: bool,
     operation: &str,
 ) -> CommandResult {
-    dry_run_before(context, mesh, plans, verbose, what, None).await
+    dry_run_before(context, mesh, plans, verbose, operation, None).await
 }
 
 /// `later`: what follows the plans, and cannot be checked until they have run.
@@ -172,7 +172,7 @@ pub(super) async fn dry_run_before(
             "leaves_silent_region": forecast == PreflightOutcome::SourceUnreachable,
             "not_checked": not_checked,
             "steps": checks.iter().map(|check| json!({
-                "step": check.step, "verdict": preflight::result_name(check.result), "detail": check.detail, "agent": check.agent,
+                "step": check.step, "result": preflight::result_name(check.result), "detail": check.detail, "agent": check.agent,
             })).collect::<Vec<_>>(),
         }));
     }

@@ -24,14 +24,14 @@ pub async fn resolve(context: &Context, run: Option<&RunId>, note: Option<&str>)
             return Err(Failure::refused(format!("no entry of lost writes belongs to a run {run}"))
                 .hint("`meshctl run resolve` without an argument lists all open entries, each with its run"));
         }
-        context.output.emit(&json!({ "left_behind": entries }), || render_entries(&entries, &view))?;
+        context.output.emit(&json!({ "lost_writes": entries }), || render_entries(&entries, &view))?;
         return Ok(Exit::Ok);
     };
     if note.trim().is_empty() {
         return Err(Failure::usage("the note is empty").hint("state what was done with the writes: the audit keeps it"));
     }
     mesh.resolve_lost_writes(run, note).await?;
-    context.output.emit(&json!({ "run": run, "reconciled": true }), || {
+    context.output.emit(&json!({ "run": run, "resolved": true }), || {
         format!("{run}: the writes that it left behind are marked as resolved")
     })?;
     Ok(Exit::Ok)

@@ -54,7 +54,7 @@ pub async fn status(context: &Context, id: &ServiceId, measure: bool) -> Command
     };
     let signals = view.signals_for(id);
     let measurements =
-        if counted && service.active_rollout().is_some() { measure_traffic(&mesh, id).await } else { Vec::new() };
+        if measure && service.active_rollout().is_some() { measure_traffic(&mesh, id).await } else { Vec::new() };
     let value = json!({
         "service": id,
         "rollout": service.rollout,

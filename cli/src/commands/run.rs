@@ -133,8 +133,8 @@ pub async fn abort(context: &Context, name: &RunId, reason: &str, yes: bool) -> 
 async fn control(context: &Context, name: &RunId, control: RunControl, effect: &str) -> CommandResult {
     let mesh = context.mesh()?;
     let run = resolve(&mesh, name).await?;
-    let response = mesh.control(&run, order).await?;
-    print_result(context, &response.run, what)
+    let response = mesh.control(&run, control).await?;
+    print_result(context, &response.run, effect)
 }
 
 fn print_result(context: &Context, run: &mesh_core::state::run::Run, effect: &str) -> CommandResult {
@@ -160,7 +160,7 @@ pub async fn history(context: &Context, service: Option<&ServiceId>, limit: u32)
         for run in &runs {
             let took = run.ended_at.map(|end| text::duration(end.since(run.started_at)));
             let state = match run.state.as_str() {
-                "held" => "HELD".to_owned(),
+                "blocked" => "BLOCKED".to_owned(),
                 state if run.paused => format!("{state} (paused)"),
                 state => state.to_owned(),
             };

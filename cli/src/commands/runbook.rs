@@ -45,7 +45,7 @@ fn to_json(report: &LintReport, file: &str) -> serde_json::Value {
     let LintReport { findings: diagnostics, unparsed, unchecked, commands, nothing_checked } = report;
     json!({
         "file": file, "ok": report.passes(), "commands": commands, "nothing_checked": nothing_checked,
-        "findings": diagnostics, "unread": unparsed, "unchecked": unchecked,
+        "findings": diagnostics, "unparsed": unparsed, "unchecked": unchecked,
     })
 }
 

@@ -168,11 +168,11 @@ async fn confirm_failback(
     // Read before the plans are made, so that they show each of these entries.
     let service = get_service(mesh, id).await?;
     let confirmed =
-        service.unresolved_lost_writes().filter(|lost| lost.region == *home).map(|lost| lost.run.clone()).collect();
+        service.unresolved_lost_writes().filter(|lost| lost.region == *primary).map(|lost| lost.run.clone()).collect();
     let rebuilds = state::has_databases(&service);
-    if !args.yes || service.fence_runs.get(home).is_none_or(|fence_run| fence_run.is_refence) {
+    if !args.yes || service.fence_runs.get(primary).is_none_or(|fence_run| fence_run.is_refence) {
         for kind in rebuilds.then_some(PlanKind::Reprotect).into_iter().chain([PlanKind::Switchover]) {
-            let plans = mesh.plan(kind, Some(home), None, std::slice::from_ref(id)).await?;
+            let plans = mesh.plan(kind, Some(primary), None, std::slice::from_ref(id)).await?;
             output.note(&render_plans(mesh, &plans, false, output.style).await);
             // No switchover can be planned during that run.
             if plans.planned.iter().any(|planned| planned.existing_run.is_some()) {

@@ -218,18 +218,18 @@ async fn fetch_dashboard(mesh: &Mesh, timings_by_run: &mut BTreeMap<RunId, StepT
     for (service, id) in runs.take(ACTIVE_RUNS_MAX) {
         // It may have ended a moment ago.
         let Ok(run) = mesh.run(&id).await else { continue };
-        let timings = match paces.get(&id) {
+        let timings = match timings_by_run.get(&id) {
             Some(timings) => timings.clone(),
             None => {
                 let timings = fetch_timings(mesh, &id).await.unwrap_or_default();
-                paces.insert(id, timings.clone());
+                timings_by_run.insert(id, timings.clone());
                 timings
             }
         };
         let waits = view.runs.get(service).map(|(_, waits)| waits.clone()).unwrap_or_default();
         active_runs.push(ActiveRun { run, waits, timings });
     }
-    paces.retain(|id, _| active_runs.iter().any(|active| active.run.id == *id));
+    timings_by_run.retain(|id, _| active_runs.iter().any(|active| active.run.id == *id));
     Ok(Dashboard { view, active_runs, stale_reason: None })
 }
 

@@ -13,13 +13,13 @@ use crate::render::text;
 const QUIET_ZONE: i32 = 4;
 
 pub async fn ui(context: &Context, qr: bool, allow_actions: bool) -> CommandResult {
-    let (url, lifetime) = context.mesh()?.web_link(acts).await?;
+    let (url, lifetime) = context.mesh()?.web_link(allow_actions).await?;
     let code = if qr { format!("\n{}", render_qr_code(&url)?) } else { String::new() };
     let value = json!({ "url": url, "valid_ms": duration_millis(lifetime) });
     context.output.emit(&value, || format!("{url}{code}"))?;
     if !context.output.json {
         let lifetime = text::duration(lifetime);
-        let access = if acts {
+        let access = if allow_actions {
             "to act in your name for one hour. Do not pass it on"
         } else {
             "with read-only access. With --act it can also approve, pause and freeze"

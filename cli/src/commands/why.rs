@@ -49,7 +49,7 @@ async fn aws_health(mesh: &Mesh, service: &ServiceId, at: Option<Timestamp>) -> 
     let Some(view) = mesh.status(false).await.ok().and_then(|status| MeshStatus::from_proto(status).ok()) else {
         return Vec::new();
     };
-    view.services.get(service).map(|state| view.aws_health(state, then.unwrap_or(view.now))).unwrap_or_default()
+    view.services.get(service).map(|state| view.aws_health(state, at.unwrap_or(view.now))).unwrap_or_default()
 }
 
 fn lines(aws: &[String]) -> String {

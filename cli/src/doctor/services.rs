@@ -36,7 +36,7 @@ pub fn check_state(service: &Service) -> Vec<Diagnostic> {
         format!("version {} is stored; active in {}", service.version, service.active),
     )];
     diagnostics.push(if service.enabled {
-        Diagnostic::ok("armed", "a failover may be started")
+        Diagnostic::ok("enabled", "a failover may be started")
     } else {
         Diagnostic::warning(
             "observing",

@@ -1,11 +1,11 @@
 //! The service's databases. A failover fences and promotes them, so a person must decide about each one that may not
 //! belong to the service.
 
-use mesh_core::diagnostics::alike::{Ownership, ownership};
+use mesh_core::diagnostics::matching::{Ownership, ownership};
 use mesh_core::diagnostics::{DiscoveredDatabase, ResourceListing};
 use mesh_core::model::resource_id::ResourceId;
 
-use super::matching::MatchedResources;
+use super::declared::MatchedResources;
 use super::{DraftScope, text};
 
 #[derive(Default)]

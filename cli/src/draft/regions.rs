@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::diagnostics::alike::{NameMatch, Ownership, name_match, ownership};
+use mesh_core::diagnostics::matching::{NameMatch, Ownership, name_match, ownership};
 use mesh_core::diagnostics::{DiscoveredDatabase, Inventory};
 use mesh_core::model::aws::elb;
 use mesh_core::model::ids::{RegionId, ServiceId};

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::diagnostics::alike::{self, NameMatch, ResourcePairs, name_match};
+use mesh_core::diagnostics::matching::{self, NameMatch, ResourcePairs, name_match};
 use mesh_core::diagnostics::{Diagnostic, DiscoveredCluster, Inventory, NodeGroup, ResourceListing};
 use mesh_core::kinds::eks::Eks;
 use mesh_core::kinds::rds::Rds;
-use mesh_core::kinds::{KEYS, ONES, ResourceKind};
+use mesh_core::kinds::{KEYS, NOUNS_WITH_ARTICLE, ResourceKind};
 
 use super::databases::{DatabasePair, Databases};
-use super::matching::{self, MatchedResources};
+use super::declared::{self, MatchedResources};
 use super::{DraftScope, text};
 
 /// Entries of one list of a manifest.
@@ -43,7 +43,7 @@ pub fn resources(scope: &DraftScope<'_>) -> ResourceSections {
         for entry in declared.entries.iter().filter(|entry| entry.resource.key() == *kind) {
             let short_name = strip_service_prefix(scope.service, entry.name.rsplit('/').next().unwrap_or(entry.name));
             let name = names.allocate(entry.resource.drafted_as().unwrap_or(short_name), kind);
-            entries.push(matching::yaml(scope, &name, entry));
+            entries.push(declared::yaml(scope, &name, entry));
         }
     }
     notes.push_str(&declared.notes);
@@ -98,7 +98,8 @@ fn unreadable(scope: &DraftScope<'_>) -> Vec<UnreadableKind> {
         Eks::KEY => inventory.clusters.gap().cloned(),
         _ => inventory.resources.get(kind).and_then(ResourceListing::gap).cloned(),
     };
-    let kinds = KEYS.iter().zip(ONES).map(|(kind, noun)| (*noun, [gap(in_primary, kind), gap(in_standby, kind)]));
+    let kinds =
+        KEYS.iter().zip(NOUNS_WITH_ARTICLE).map(|(kind, noun)| (*noun, [gap(in_primary, kind), gap(in_standby, kind)]));
     let to_unreadable = |(description, gaps): (&'static str, [Option<Diagnostic>; 2])| {
         let gaps: Vec<String> =
             gaps.iter().flatten().map(|gap| format!("{}: {} ({})", gap.subject, gap.text, gap.remediation)).collect();
@@ -260,7 +261,7 @@ fn clusters<'a>(
     explicit.extend(in_primary.iter().chain(in_standby).filter(hosts_service).map(|cluster| cluster.name.clone()));
     let names_of =
         |list: &'a [DiscoveredCluster]| list.iter().map(|cluster| cluster.name.as_str()).collect::<Vec<&str>>();
-    let matches = alike::pair_resources(scope.service, &explicit, &names_of(in_primary), &names_of(in_standby));
+    let matches = matching::pair_resources(scope.service, &explicit, &names_of(in_primary), &names_of(in_standby));
     others.push(("eks", matches.others.clone()));
     let by_name = |list: &'_ [DiscoveredCluster], name: &str| list.iter().position(|cluster| cluster.name == name);
     let entries = matches.pairs.iter().filter_map(|(first, other)| {
@@ -394,7 +395,7 @@ fn largest(groups: &[NodeGroup]) -> Option<&NodeGroup> {
 }
 
 fn most_similar<'a>(group: &NodeGroup, others: &'a [NodeGroup]) -> Option<&'a NodeGroup> {
-    others.iter().max_by_key(|other| alike::score(&group.name, &other.name))
+    others.iter().max_by_key(|other| matching::score(&group.name, &other.name))
 }
 
 /// The topic that both regions have under one name.

@@ -1,12 +1,12 @@
 //! Names that point at the primary, and what they would answer with the standby active.
 
-use mesh_core::diagnostics::alike::{self, NameMatch, distinctive_tokens, name_match};
+use mesh_core::diagnostics::matching::{self, NameMatch, distinctive_tokens, name_match};
 use mesh_core::diagnostics::{DiagnosticLevel, ResourceListing, Zone, ZoneName};
 use mesh_core::manifest::{RecordData, RecordSet, RoutingPolicy};
 use mesh_core::model::aws::elb;
 
 use super::databases::Databases;
-use super::{DraftScope, matching, text};
+use super::{DraftScope, declared, text};
 
 /// Records that one draft takes; a manifest has no more.
 const RECORDS_MAX: usize = 8;
@@ -140,7 +140,7 @@ fn writer_records(scope: &DraftScope<'_>, zones: &[&Zone]) -> String {
     let host = |endpoint: &Option<String>| Some(endpoint.as_ref()?.rsplit_once(':')?.0.to_lowercase());
     let mut out = String::new();
     let names = zones.iter().flat_map(|zone| zone.names.items().iter().map(move |name| (zone, name)));
-    let databases = Databases::from_scope(scope, &matching::MatchedResources::from_scope(scope)).entries;
+    let databases = Databases::from_scope(scope, &declared::MatchedResources::from_scope(scope)).entries;
     let matches = names.filter_map(|(zone, name)| {
         let [only] = name.sets.as_slice() else { return None };
         let points_at = target(only)?.trim_end_matches('.').to_lowercase();
@@ -294,7 +294,7 @@ fn counterpart(scope: &DraftScope<'_>, set: &RecordSet, all: &[ZoneRecord<'_>]) 
             let name = elb::name_of(target).filter(|_| elb::region_of(target) == Some(scope.standby))?;
             // Many load balancers are called `prod`, so the DNS names that point to one decide whose it is.
             let is_match =
-                alike::score(primary_balancer, name) == 100 && belongs_to_service(scope, candidate, scope.standby);
+                matching::score(primary_balancer, name) == 100 && belongs_to_service(scope, candidate, scope.standby);
             let zone = elb::zone_of(target)?;
             is_match.then(|| (zone.to_owned(), target.trim_end_matches('.').to_owned(), candidate.name.record.clone()))
         })

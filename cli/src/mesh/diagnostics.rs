@@ -49,11 +49,11 @@ impl Mesh {
     }
 
     async fn query_agents(&self, scope: Scope) -> Result<Vec<AgentResponse>, Failure> {
-        self.query_agents_with_limits(DIAGNOSTICS_LIMITS, about).await
+        self.query_agents_with_limits(DIAGNOSTICS_LIMITS, scope).await
     }
 
     async fn query_agents_with_limits(&self, limits: CallLimits, scope: Scope) -> Result<Vec<AgentResponse>, Failure> {
-        let request = v1::DiagnoseRequest { scope: Some(about) };
+        let request = v1::DiagnoseRequest { scope: Some(scope) };
         let slow = self.with_limits(limits);
         let response = slow.call(|mut client| {
             let request = request.clone();

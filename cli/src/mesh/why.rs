@@ -78,7 +78,7 @@ impl Mesh {
     ) -> Result<FreezeResult, Failure> {
         let request = v1::FreezeRequest {
             service: service.map(ServiceId::to_string).unwrap_or_default(),
-            duration_ms: duration_millis(lasting),
+            duration_ms: duration_millis(duration),
             reason: reason.to_owned(),
         };
         let slow = self.with_limits(SLOW_CALL_LIMITS);

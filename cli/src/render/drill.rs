@@ -21,7 +21,7 @@ pub fn describe_plan(service: &Service, to: &RegionId) -> String {
         ),
         false => format!("After that {id} switches back to {source} without asking again."),
     };
-    format!("{runs} Before it switches back, its checks must pass in {to} for {soak}: the TTL and `drills.stay`.")
+    format!("{runs} Before it switches back, its checks must pass in {to} for {soak}: the TTL and `drills.duration`.")
 }
 
 pub fn stage(drill: &Drill) -> String {
@@ -31,7 +31,7 @@ pub fn stage(drill: &Drill) -> String {
         DrillStage::Switchover => format!("out to {target}"),
         DrillStage::ReprotectSource => format!("the databases of {source} are made to follow {target}"),
         DrillStage::Soak => {
-            format!("it stays in {target} until its checks have passed there for the TTL and `drills.stay`")
+            format!("it stays in {target} until its checks have passed there for the TTL and `drills.duration`")
         }
         DrillStage::Failback => format!("back home to {source}"),
         DrillStage::ReprotectTarget => format!("the databases of {target} are made to follow {source} again"),
@@ -79,7 +79,7 @@ pub fn result(id: &ServiceId, drill: &Drill) -> String {
 /// The newest first, and below the table why some did not pass, or what they could not confirm.
 pub fn table(drills: &[(&ServiceId, &Drill)], now: Timestamp, style: TextStyle) -> String {
     if drills.is_empty() {
-        return "no drills yet: `meshctl drill SERVICE --rehearse` changes nothing".to_owned();
+        return "no drills yet: `meshctl drill SERVICE --preflight` changes nothing".to_owned();
     }
     let mut table = Table::new(&["service", "kind", "to", "result", "age", "started", "by"]).optional_columns(2);
     let mut reasons = Vec::new();

@@ -89,7 +89,7 @@ impl MigrationStatus<'_> {
             "started_at": run.started_at,
             "ended_at": run.ended_at,
             "summary": self.headline(service),
-            "asks": pending.iter().map(|pending| json!({
+            "pending_approvals": pending.iter().map(|pending| json!({
                 "step": pending.step,
                 "text": pending.question.text,
                 "by": pending.question.by,
@@ -106,7 +106,7 @@ impl MigrationStatus<'_> {
             "pause_parts": self.cutover_run.map(migration::write_downtime_steps).unwrap_or_default().iter().map(|(step, took)| json!({
                 "step": step, "ms": duration_millis(*took),
             })).collect::<Vec<_>>(),
-            "held": if let RunState::Blocked { reason, .. } = &run.state { Some(reason) } else { None },
+            "blocked": if let RunState::Blocked { reason, .. } = &run.state { Some(reason) } else { None },
             "rollback": self.rollback_command(service),
         })
     }
@@ -167,7 +167,12 @@ impl MigrationStatus<'_> {
             let commands = condition.remediations.iter().map(|remediation| {
                 format!("           {}:\n             {}\n", remediation.description, remediation.command)
             });
-            return vec![format!("  {}     {}\n{}", style.red("held"), condition.text, commands.collect::<String>())];
+            return vec![format!(
+                "  {}     {}\n{}",
+                style.red("blocked"),
+                condition.text,
+                commands.collect::<String>()
+            )];
         }
         if let Some(pause) = &run.paused {
             lines.push(format!(

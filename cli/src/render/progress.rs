@@ -121,7 +121,7 @@ fn state_change(before: Option<&Run>, now: &Run, style: TextStyle) -> Option<Str
     let took = duration(now).map(text::duration).unwrap_or_default();
     match &now.state {
         RunState::Running => before.is_some().then(|| "  running again".to_owned()),
-        RunState::RollingBack => Some(format!("  {}: undoing what is reversible", style.yellow("unwinding"))),
+        RunState::RollingBack => Some(format!("  {}: undoing what is reversible", style.yellow("rolling-back"))),
         RunState::Done => Some(format!("  {} {} in {took}", style.green("done:"), now.id)),
         RunState::Compensated => {
             Some(format!("  {} {} in {took}; {}", style.yellow("compensated:"), now.id, remaining_changes(now)))

@@ -355,7 +355,7 @@ fn steps(summary: &Summary, style: TextStyle) -> String {
 // A second fault.
 
 fn second_fault_table(second_faults: &SecondFaultSummary, style: TextStyle) -> String {
-    let mut table = Table::new(&["second", "runs", "moved", "back p50", "p95", "held", "not begun", "no quorum"]);
+    let mut table = Table::new(&["second", "runs", "moved", "back p50", "p95", "blocked", "not begun", "no quorum"]);
     let mut worst: Vec<(&String, &Summary)> = second_faults.by_fault.iter().collect();
     worst.sort_by_key(|(name, summary)| {
         (summary.done * 1_000 / summary.runs.max(1), std::cmp::Reverse(summary.recovery.percentile(95)), *name)

@@ -343,7 +343,7 @@ pub fn service(view: &MeshStatus, service: &Service, style: TextStyle) -> String
 
 /// Whether the service is armed or only observed.
 const fn mode(service: &Service) -> &'static str {
-    if service.enabled { "armed" } else { "observing" }
+    if service.enabled { "enabled" } else { "observing" }
 }
 
 fn regions(service: &Service, style: TextStyle) -> String {
@@ -377,7 +377,7 @@ fn signal_table(signals: &[&Signal], now: Timestamp, style: TextStyle) -> String
     if signals.is_empty() {
         return "  nothing yet\n".to_owned();
     }
-    let mut table = Table::new(&["region", "subject", "observer", "sees", "when"]);
+    let mut table = Table::new(&["region", "subject", "observer", "result", "when"]);
     for signal in signals {
         table.row(vec![
             signal.region.to_string(),

@@ -99,7 +99,7 @@ pub fn health_line(health: &RegionHealth, at: Timestamp, style: TextStyle) -> St
 }
 
 fn reports(reports: &[ObserverReport], at: Timestamp, style: TextStyle) -> String {
-    let mut table = Table::new(&["observer", "region", "check", "sees", "counts"]);
+    let mut table = Table::new(&["observer", "region", "check", "result", "counts"]);
     for report in reports {
         let result = match &report.result {
             ObservedResult::Passing => "passing".to_owned(),

@@ -32,7 +32,7 @@ pub struct Session {
 
 impl Session {
     pub async fn acquire(state_dir: &Path) -> Result<Self, Failure> {
-        let path = home.join("lock");
+        let path = state_dir.join("lock");
         let lock =
             private_file_options().truncate(false).open(&path).map_err(|error| Failure::file(&path, "open", &error))?;
         loop {
@@ -43,7 +43,7 @@ impl Session {
             }
         }
         fcntl_setfd(&lock, FdFlags::empty()).map_err(|error| Failure::file(&path, "share", &error.into()))?;
-        let path = home.join("attempts.json");
+        let path = state_dir.join("attempts.json");
         let text = std::fs::read(&path).unwrap_or_default();
         // Unreadable notes only mean that a person has to remove the lock.
         let mut killed_attempts: Vec<Attempt> = serde_json::from_slice(&text).unwrap_or_default();

@@ -35,7 +35,7 @@ fn wrong_commands_are_found_and_prose_is_ignored() {
         ("then meshctl arm shop", 1),
         ("`meshctl stauts`", 1),
         ("`meshctl run \\\n     report {run}`", 1),
-        ("meshctl --profile ann.toml failover --override-freeze REASON", 1),
+        ("meshctl --profile ann.toml failover --despite-freeze REASON", 1),
         ("meshctl admin key sign --subject \"erase 3\" -o ann.approval", 1),
         ("meshctl reads it; `meshctl run show {run} -o html --json`", 0),
     ] {

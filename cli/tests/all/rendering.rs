@@ -229,7 +229,7 @@ fn the_expected_time_is_that_until_the_service_has_moved_and_not_its_clients() {
     let before = estimate_duration(&plan, None);
     let from = plan.from.clone();
     plan.steps.push(Step {
-        id: StepId::new("clients-leave-api").expect("a name"),
+        id: StepId::new("client-drain-api").expect("a name"),
         action: Action::AwaitClientDrain { from, balancers: BTreeSet::new(), percent: 99 },
         timeout: Duration::from_secs(100_000),
         ..plan.steps[0].clone()
@@ -762,8 +762,8 @@ fn sample_evaluation(
         at: at(20_000),
         regions: BTreeMap::from([(region("us-east-1"), primary), (region("us-west-2"), standby)]),
         rules: vec![
-            rule("armed", RuleState::Passed, "shop is armed"),
-            rule("verdict", health_rule, "us-east-1 must have been down for 3 s"),
+            rule("enabled", RuleState::Passed, "shop is armed"),
+            rule("health", health_rule, "us-east-1 must have been down for 3 s"),
             rule("rpo", RuleState::Missing, "replication lag was never measured while both regions were up"),
             rule("order", RuleState::NotApplicable, "it depends on no other service"),
         ],
@@ -898,11 +898,8 @@ fn not_ready(cause: readiness::NotReadyCause) -> status::MeshStatus {
 fn a_service_without_a_ready_standby_is_listed_first_with_time_reason_and_command() {
     let view = not_ready(readiness::NotReadyCause::Replica);
     assert_golden("unprotected.txt", &status::render(&view, TextStyle::PLAIN));
-    assert_eq!(
-        view.json()["services"][0]["protection"],
-        serde_json::json!({ "state": "unprotected", "since": STARTED })
-    );
-    assert_eq!(view.json()["attention"][0]["kind"], "unprotected");
+    assert_eq!(view.json()["services"][0]["readiness"], serde_json::json!({ "state": "not-ready", "since": STARTED }));
+    assert_eq!(view.json()["alert_conditions"][0]["kind"], "not-ready");
 }
 
 #[test]
@@ -924,10 +921,10 @@ fn unknown_readiness_is_never_shown_as_ready() {
             readiness.map(|readiness| (id.clone(), ReadinessCheck { readiness, at: at(5_000) })).into_iter().collect();
         let rendered = status::render(&view, TextStyle::PLAIN);
         assert!(rendered.contains("not known whether protected: ") && rendered.contains(reason), "{rendered}");
-        assert_eq!(view.json()["services"][0]["protection"]["state"], "unknown");
+        assert_eq!(view.json()["services"][0]["readiness"]["state"], "unknown");
     }
     view.services.values_mut().for_each(|service| service.enabled = false);
-    assert_eq!(view.json()["services"][0]["protection"], serde_json::Value::Null, "nobody can move it");
+    assert_eq!(view.json()["services"][0]["readiness"], serde_json::Value::Null, "nobody can move it");
 }
 
 /// What a terminal of 80 columns and 24 lines shows.

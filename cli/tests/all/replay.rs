@@ -170,9 +170,12 @@ fn a_slower_policy_would_have_waited_and_the_difference_names_the_rule() {
     assert_eq!(value["acts"], at(FAILS_FROM + 3).as_millis());
     assert_eq!(value["acts_changed"], at(FAILS_FROM + 30).as_millis());
     let first = &value["differences"][0];
-    assert_eq!((&first["recorded"]["conclusion"], &first["changed"]["conclusion"]), (&"act".into(), &"nothing".into()));
+    assert_eq!(
+        (&first["recorded"]["conclusion"], &first["changed"]["conclusion"]),
+        (&"failover".into(), &"no-action".into())
+    );
     let rules = first["changed"]["rules"].as_array().expect("rules");
-    assert!(rules.iter().any(|rule| rule["rule"] == "verdict" && rule["state"] != "held"), "{rules:?}");
+    assert!(rules.iter().any(|rule| rule["rule"] == "health" && rule["state"] != "passed"), "{rules:?}");
 }
 
 #[test]

@@ -145,7 +145,7 @@ async fn forward_to_agent(
             Ok(Ok(None)) => return Status::ok("the leader ended it"),
             Ok(Err(status)) => return status,
             Err(_) => {
-                place.discard_connection();
+                slot.discard_connection();
                 return Status::unavailable("the leader is silent");
             }
         };

@@ -85,7 +85,7 @@ fn routing_by_region(cluster: &ClusterState) -> BTreeMap<RegionId, Vec<v1::Routi
     updates
 }
 
-/// The records that agents in all regions serve for names with `steer: mesh-dns`.
+/// The records that agents in all regions serve for names with `routing: mesh-dns`.
 fn served_names(cluster: &ClusterState) -> v1::ServedNames {
     let names = cluster.services.values().flat_map(|service| {
         let run = service.current_run.as_ref().and_then(|run| cluster.runs.get(run));

@@ -103,8 +103,8 @@ async fn serve_session(
     mut inbound: Streaming<v1::FromAgent>,
     outbound: Outbound,
 ) {
-    let caller = &speaker.agent;
-    let session = match handshake(&node, &speaker, &mut inbound, &outbound).await {
+    let caller = &origin.agent;
+    let session = match handshake(&node, &origin, &mut inbound, &outbound).await {
         Ok(Handshake::Accepted(session)) => session,
         Ok(Handshake::Forward { hello, leader }) => {
             relay::forward(&node, caller, (*hello, leader), inbound, outbound).await;
@@ -148,7 +148,7 @@ async fn handshake(
     outbound: &Outbound,
 ) -> Result<Handshake, Status> {
     let hello = receive_hello(inbound).await?;
-    let (agent, region) = verify_identity(&speaker.agent, &hello)?;
+    let (agent, region) = verify_identity(&origin.agent, &hello)?;
     if node.draining.is_cancelled() {
         return Err(Status::unavailable("this coordinator is stopping"));
     }
@@ -160,7 +160,7 @@ async fn handshake(
         Ok(Reply::Refused(refused)) => return Err(refusal::to_status(&refused)),
         Ok(Reply::Ok | Reply::ManifestApplied { .. } | Reply::RunStarted { .. } | Reply::IntentOpened { .. }) => {}
         Err(ConsensusError::NotLeader { .. }) => {
-            if let Some(leader) = relay::forward_target(node, &hello).filter(|_| speaker.via.is_none()) {
+            if let Some(leader) = relay::forward_target(node, &hello).filter(|_| origin.via.is_none()) {
                 return Ok(Handshake::Forward { hello: Box::new(hello), leader });
             }
             let _ = outbound.try_send(Ok(not_leader(node)));
@@ -174,7 +174,7 @@ async fn handshake(
     let version = hello.version.chars().take(VERSION_MAX).collect();
     let session = Session::new(agent, region, version, outbound.clone()).with_process(hello.process);
     let listeners = Listeners { dns: hello.serves_dns, health_checks: hello.serves_health_checks };
-    let session = Arc::new(session.with_listeners(listeners).forwarded_by(speaker.via.clone()));
+    let session = Arc::new(session.with_listeners(listeners).forwarded_by(origin.via.clone()));
     if node.sessions.for_agent(&session.agent).is_some_and(|live| live.is_other_live_process(&session)) {
         return Err(Status::failed_precondition(format!(
             "another process runs as {}, with a copy of this data directory: stop one of them, and give it a name and an empty \
@@ -330,7 +330,7 @@ async fn next_completed<F>(commits: &mut FuturesUnordered<F>) -> F::Output
 where
     F: Future,
 {
-    match settling.next().await {
+    match commits.next().await {
         Some(result) => result,
         None => pending().await,
     }

@@ -143,7 +143,7 @@ impl Admission {
 /// Periodically logs why this node is not in a group, until it is admitted to one.
 pub async fn log_until_admitted(admission: Arc<Admission>, peers: Arc<RaftPeers>, initial_members: Vec<NodeInfo>) {
     let node = admission.identity.node;
-    let others: Vec<_> = founders.iter().filter(|member| member.id != node).collect();
+    let others: Vec<_> = initial_members.iter().filter(|member| member.id != node).collect();
     let mut was_lost = false;
     for attempt in 0_u64.. {
         if admission.group().is_some() {

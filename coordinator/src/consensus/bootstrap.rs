@@ -64,7 +64,7 @@ impl Consensus {
     /// Checks that all founders answer and that none of them has a vote or a log entry.
     async fn check_initial_members(&self, initial_members: &[NodeInfo]) -> Result<(), ConsensusError> {
         let own = self.config.node_id;
-        let others = founders.iter().filter(|member| member.id != own);
+        let others = initial_members.iter().filter(|member| member.id != own);
         let responses = join_all(others.map(|member| fetch_status(&self.peers, member, None))).await;
         let statuses: Vec<v1::NodeStatusResponse> =
             responses.into_iter().collect::<Result<_, _>>().map_err(|missing| {
@@ -85,7 +85,7 @@ impl Consensus {
 
     /// Admits all founders to one group, lowest id first. Reuses the group of an earlier attempt, if there is one.
     async fn admit_initial_members(&self, initial_members: &[NodeInfo]) -> Result<GroupId, ConsensusError> {
-        let mut in_order: Vec<&NodeInfo> = founders.iter().collect();
+        let mut in_order: Vec<&NodeInfo> = initial_members.iter().collect();
         in_order.sort_unstable_by_key(|member| member.id);
         let mut group = GroupId::random();
         for (index, member) in in_order.into_iter().enumerate() {
@@ -102,11 +102,11 @@ impl Consensus {
     }
 
     async fn admit(&self, member: &NodeInfo, group: GroupId) -> Result<GroupId, ConsensusError> {
-        if founder.id == self.config.node_id {
+        if member.id == self.config.node_id {
             return self.admission.admit(group).map_err(super::storage_error);
         }
-        let status = fetch_status(&self.peers, founder, Some(group)).await.map_err(ConsensusError::Unavailable)?;
+        let status = fetch_status(&self.peers, member, Some(group)).await.map_err(ConsensusError::Unavailable)?;
         let admitted = status.group.as_deref().map(GroupId::try_from).transpose().map_err(super::storage_error)?;
-        admitted.ok_or_else(|| refused(format!("node {} could not be admitted", founder.id)))
+        admitted.ok_or_else(|| refused(format!("node {} could not be admitted", member.id)))
     }
 }

@@ -242,11 +242,11 @@ async fn fetch_state(
     node: &NodeInfo,
     majority: Option<&StateChecksum>,
 ) -> Result<u64, ConsensusError> {
-    let request = v1::NodeStatusRequest { admit: None, at: right.map(|majority| majority.index), diverged: None };
+    let request = v1::NodeStatusRequest { admit: None, at: majority.map(|majority| majority.index), diverged: None };
     let peer_status =
         fetch_member_status(STATUS_TIMEOUT, peers, node, request).await.map_err(ConsensusError::Unavailable)?;
     // A node that no longer has such an old mark has been compared with the majority since then.
-    if peer_status.checksum.and_then(checksum_from_proto).is_some_and(|checksum| Some(&checksum) != right) {
+    if peer_status.checksum.and_then(checksum_from_proto).is_some_and(|checksum| Some(&checksum) != majority) {
         return Err(refused("it does not hold the state of the majority either".to_owned()));
     }
     let failed = |status: tonic::Status| ConsensusError::Unavailable(status.message().to_owned());

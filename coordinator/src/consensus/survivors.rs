@@ -28,7 +28,7 @@ pub async fn find_survivors(
 ) -> BTreeSet<String> {
     let mut addresses: BTreeMap<&str, Vec<u64>> =
         members.nodes.values().map(|node| (node.address.as_str(), Vec::new())).collect();
-    for member in founders {
+    for member in initial_members {
         addresses.entry(&member.address).or_default().push(member.id);
     }
     let probes = addresses.into_iter().map(|(address, new)| async move {

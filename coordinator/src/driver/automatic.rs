@@ -50,7 +50,7 @@ impl Drop for TermGuard<'_> {
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>, leader_since: Timestamp) {
     let _term = TermGuard(&node);
-    node.evaluations.begin(led_since);
+    node.evaluations.begin(leader_since);
     let (mut applied, mut signal_changes) = (node.replica.applied(), node.signals.changes());
     let (mut changed_services, mut proposals, mut throttle) =
         (ChangedServices::default(), Proposals::default(), EvaluationThrottle::default());
@@ -59,8 +59,8 @@ pub async fn run(node: Arc<Node>, leader_since: Timestamp) {
         applied.mark_unchanged();
         signal_changes.mark_unchanged();
         let started_at = Instant::now();
-        let monitor_commands = evaluate_due_services(&node, led_since, &mut changed_services, &mut monitor).await;
-        let due = due_commands(&node, led_since).into_iter().chain(gate_commands(&node, led_since));
+        let monitor_commands = evaluate_due_services(&node, leader_since, &mut changed_services, &mut monitor).await;
+        let due = due_commands(&node, leader_since).into_iter().chain(gate_commands(&node, leader_since));
         for command in due.chain(monitor_commands) {
             proposals.propose_pipelined(&node, command);
         }
@@ -75,7 +75,7 @@ pub async fn run(node: Arc<Node>, leader_since: Timestamp) {
         };
         tokio::pin!(cooldown);
         // Proposals in flight keep making progress during the rest.
-        while tokio::select! { () = &mut resting => false, () = proposals.next_done() => true } {}
+        while tokio::select! { () = &mut cooldown => false, () = proposals.next_done() => true } {}
         let pause = node.evaluations.until_next_evaluation(node.now(), EVALUATION_INTERVAL_MAX);
         let pause = proposals.until_retry().unwrap_or(pause).min(pause);
         tokio::select! {
@@ -98,11 +98,11 @@ async fn evaluate_due_services(
     let mut commands = Vec::new();
     let mut services: BTreeSet<ServiceId> = node.signals.take_changed();
     services.extend(node.evaluations.due(node.now(), EVALUATION_INTERVAL_MAX));
-    node.replica.with_cluster(|cluster| services.extend(editions.take_changed(cluster)));
+    node.replica.with_cluster(|cluster| services.extend(changed_services.take_changed(cluster)));
     if services.is_empty() {
         return commands;
     }
-    let snapshot = ObserverSnapshot::take(node, led_since);
+    let snapshot = ObserverSnapshot::take(node, leader_since);
     for (index, service) in (1..).zip(services) {
         let evaluation = node.replica.with_cluster(|cluster| {
             let stored = cluster.services.get(&service)?;

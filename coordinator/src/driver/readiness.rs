@@ -64,7 +64,7 @@ struct Schedule {
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>, leader_since: Timestamp) {
     let interval = node.timing.readiness_interval;
-    let mut rng = StdRng::seed_from_u64(led_since.as_millis() ^ node.id);
+    let mut rng = StdRng::seed_from_u64(leader_since.as_millis() ^ node.id);
     let mut schedules: BTreeMap<ServiceId, Schedule> = BTreeMap::new();
     loop {
         let now = Instant::now();
@@ -96,7 +96,7 @@ pub async fn run(node: Arc<Node>, leader_since: Timestamp) {
             sleep(POLL_INTERVAL).await;
             continue;
         }
-        let result = check_service(&node, led_since, &id).await;
+        let result = check_service(&node, leader_since, &id).await;
         let is_not_ready = matches!(result, Some(ServiceReadiness::NotReady { .. }));
         let healthy_standby = match &result {
             Some(ServiceReadiness::Ready { standby: by }) => is_healthy(&node, &id, by).then(|| by.clone()),
@@ -190,7 +190,7 @@ async fn check_service(node: &Node, leader_since: Timestamp, id: &ServiceId) -> 
     }
     let mut regions = BTreeMap::new();
     for to in standby::targets(&service) {
-        regions.insert(to.clone(), check_standby(node, led_since, &service, to).await?);
+        regions.insert(to.clone(), check_standby(node, leader_since, &service, to).await?);
     }
     let checks = ReadinessChecks { version: service.version, active: service.active.clone(), regions: regions.clone() };
     node.evaluations.set_readiness_checks(id, checks);
@@ -212,7 +212,7 @@ async fn check_standby(
         Err(error) => Err(error),
     };
     let id = &service.manifest.service;
-    let evidence = ObserverSnapshot::take(node, led_since).evidence(node, [id]);
+    let evidence = ObserverSnapshot::take(node, leader_since).evidence(node, [id]);
     let lags = loss::samples(service, &evidence, Onset::now(evidence.now));
     let results = results.as_deref().map_err(|error| *error);
     Some(standby::standby_readiness(service, to, results, &lags, evidence.now))
@@ -242,7 +242,7 @@ async fn check_step<'a>(node: &Node, plan: &Plan, step: &'a Step, position: usiz
 
 /// Stores the result, and commits it if people need to know of a change.
 async fn record_result(node: &Node, id: &ServiceId, result: ServiceReadiness) {
-    let tracker = ReadinessTracker::record(node.evaluations.readiness(id).as_ref(), found, node.now());
+    let tracker = ReadinessTracker::record(node.evaluations.readiness(id).as_ref(), result, node.now());
     node.evaluations.set_readiness(id, tracker.clone());
     let Some(command) = node.replica.with_cluster(|cluster| standby::due(cluster, id, &tracker)) else { return };
     info!(service = %id, protection = ?tracker.readiness, "committing whether a standby could take over");

@@ -25,7 +25,7 @@ pub async fn run(node: Arc<Node>, leader_since: Timestamp) {
         applied.mark_unchanged();
         let ended: Vec<Run> = node.replica.with_cluster(|cluster| {
             exported.retain(|id| cluster.runs.contains_key(id));
-            let ended = cluster.runs.values().filter(|run| run.ended_at.is_some_and(|at| at >= led_since));
+            let ended = cluster.runs.values().filter(|run| run.ended_at.is_some_and(|at| at >= leader_since));
             ended.filter(|run| run.state.is_terminal() && !exported.contains(&run.id)).cloned().collect()
         });
         for run in ended {

@@ -33,7 +33,7 @@ pub async fn query_agent<T>(
     send: impl Fn(&Session) -> oneshot::Receiver<T>,
 ) -> Result<T, QueryError> {
     loop {
-        match timeout_at(deadline, ask(&session)).await {
+        match timeout_at(deadline, send(&session)).await {
             Ok(Ok(response)) => return Ok(response),
             Err(_) => return Err(QueryError::TimedOut),
             Ok(Err(_)) if !session.has_ended() => return Err(QueryError::Busy),

@@ -27,16 +27,16 @@ pub async fn export_audit(
     node: &Arc<Node>,
     request: CallerRequest<v1::ExportAuditRequest>,
 ) -> Result<Response<StreamOf<v1::AuditRecord>>, Status> {
-    match route::route(node, asked.forwarded).await? {
+    match route::route(node, request.forwarded).await? {
         Route::Forward(mut leader) => {
-            let records = leader.export_audit(forward_stream(&asked.caller, asked.body)).await?.into_inner();
+            let records = leader.export_audit(forward_stream(&request.caller, request.body)).await?.into_inner();
             let draining = node.draining.clone();
             Ok(Response::new(Box::pin(records.take_until(draining.cancelled_owned()))))
         }
         Route::Local => {
             let last = *node.replica.applied().borrow();
             let (records, stream) = mpsc::channel(PAGE_SIZE);
-            tokio::spawn(export(Arc::clone(node), asked.body.from_index, last, records));
+            tokio::spawn(export(Arc::clone(node), request.body.from_index, last, records));
             Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
         }
     }

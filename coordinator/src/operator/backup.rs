@@ -21,16 +21,16 @@ pub async fn backup(
     node: &Arc<Node>,
     request: CallerRequest<v1::BackupRequest>,
 ) -> Result<Response<StreamOf<v1::BackupChunk>>, Status> {
-    match route::route(node, asked.forwarded).await? {
+    match route::route(node, request.forwarded).await? {
         Route::Forward(mut leader) => {
-            let chunks = leader.backup(forward_stream(&asked.caller, asked.body)).await?.into_inner();
+            let chunks = leader.backup(forward_stream(&request.caller, request.body)).await?.into_inner();
             let draining = node.draining.clone();
             Ok(Response::new(Box::pin(chunks.take_until(draining.cancelled_owned()))))
         }
         Route::Local => {
             // The route has waited for ReadIndex: the backup holds every commit that was acknowledged before.
             let backup = node.replica.backup().await.map_err(|error| refusal::from_consensus(&error))?;
-            tracing::info!(by = %asked.caller, "a backup is sent");
+            tracing::info!(by = %request.caller, "a backup is sent");
             let (chunks, stream) = mpsc::channel(CHUNK_QUEUE_MAX);
             tokio::task::spawn_blocking(move || {
                 let send = |data| chunks.blocking_send(Ok(v1::BackupChunk { data })).is_ok();

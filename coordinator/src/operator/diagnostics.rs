@@ -199,7 +199,7 @@ fn traffic_query(node: &Node, measure: MeasureParams) -> QueryPlan {
 }
 
 async fn run_query(node: &Node, run_query: AgentQuery, role: AccessRole, deadline: Instant) -> v1::AgentDiagnostics {
-    let AgentQuery { session, request } = ask;
+    let AgentQuery { session, request } = run_query;
     let (agent, region) = (session.agent.to_string(), session.region.to_string());
     let request = v1::DiagnosticsQuery::from(&request);
     let by_viewer = !is_allowed(role, "/mesh.v1.Operator/StartRun");

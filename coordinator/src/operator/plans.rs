@@ -175,7 +175,7 @@ pub async fn start_due(node: &Node, id: &ServiceId, kind: PlanKind, to: &RegionI
 }
 
 pub async fn start_requested(node: &Node, id: &ServiceId, request: &RunRequest, by: &str) -> Result<(), Status> {
-    plan_and_start(node, id, wanted, by, None).await
+    plan_and_start(node, id, request, by, None).await
 }
 
 /// Plans and starts the run of a procedure's step.
@@ -194,7 +194,7 @@ async fn plan_and_start(
     let evidence = collect_evidence(node, std::slice::from_ref(id));
     let planned = node.replica.with_cluster(|cluster| {
         let service = cluster.services.get(id).ok_or_else(|| reads::service_not_found(id))?;
-        plan_one(cluster, service, wanted, &evidence)
+        plan_one(cluster, service, request, &evidence)
     })?;
     let PlannedRun { plan, hash: plan_hash, .. } = planned;
     drills::admit(node, &plan)?;

@@ -53,7 +53,7 @@ pub async fn route(node: &Node, forwarded: bool) -> Result<Route, Status> {
             "this coordinator is in no mesh yet: `meshctl admin cluster init` founds a new one",
         )),
         None => Err(Status::unavailable("no leader is known: an election is in progress, or the quorum is lost")),
-        Some(_) if passed_on => {
+        Some(_) if forwarded => {
             Err(Status::unavailable("the leader changed while the request was passed on: ask again"))
         }
         Some((_, address)) => Ok(Route::Forward(client(node, &address)?)),

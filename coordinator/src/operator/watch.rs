@@ -28,15 +28,15 @@ pub async fn watch_run(
     node: &Arc<Node>,
     request: CallerRequest<v1::GetRunRequest>,
 ) -> Result<Response<StreamOf<v1::GetRunResponse>>, Status> {
-    let id = reads::run_id(&asked.body.run)?;
-    match route::route(node, asked.forwarded).await? {
+    let id = reads::run_id(&request.body.run)?;
+    match route::route(node, request.forwarded).await? {
         Route::Local => {
             if !node.replica.with_cluster(|cluster| cluster.runs.contains_key(&id)) {
                 return Ok(once(reads::find_run(node, &id).await?));
             }
         }
         Route::Forward(mut leader) => {
-            let run = leader.get_run(forward(&asked.caller, asked.body)).await?.into_inner();
+            let run = leader.get_run(forward(&request.caller, request.body)).await?.into_inner();
             // An ended run will not change any more, and may already have left the state.
             if run.run.as_ref().is_some_and(|run| run.ended_at.is_some()) {
                 return Ok(once(run));

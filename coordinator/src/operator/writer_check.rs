@@ -95,7 +95,7 @@ fn write_state(check: &v1::StepCheck) -> WriteState {
         // A database that was fenced at an older generation is reported as ready to be fenced again, although it is
         // closed.
         Verdict::Ready => match serde_json::from_str::<PreFenceState>(&check.detail) {
-            Ok(before) if before.state.as_deref() == Some("closed") && before.databases_admitting == Some(0) => {
+            Ok(before) if before.state.as_deref() == Some("fenced") && before.databases_admitting == Some(0) => {
                 WriteState::NotWritable
             }
             Ok(_) => WriteState::Writable,
@@ -129,12 +129,12 @@ mod tests {
 
     #[test]
     fn a_fenceable_database_accepts_writes_unless_already_fenced() {
-        let fenced = r#"{"state":"closed","token":"3/7","databases_admitting":0}"#;
-        let partly_fenced = r#"{"state":"closed","token":"3/7","databases_admitting":2}"#;
+        let fenced = r#"{"state":"fenced","token":"3/7","databases_admitting":0}"#;
+        let partly_fenced = r#"{"state":"fenced","token":"3/7","databases_admitting":2}"#;
         for (result, detail, expected) in [
             (Verdict::Satisfied, r#"{"replica_of":"primary"}"#, WriteState::NotWritable),
             (Verdict::Ready, r#"{"security_groups":["sg-open"]}"#, WriteState::Writable),
-            (Verdict::Ready, r#"{"state":"open","read_only":false}"#, WriteState::Writable),
+            (Verdict::Ready, r#"{"state":"unfenced","read_only":false}"#, WriteState::Writable),
             (Verdict::Ready, fenced, WriteState::NotWritable),
             (Verdict::Ready, partly_fenced, WriteState::Writable),
             (Verdict::Ready, "a change is under way", WriteState::Unknown("a change is under way".to_owned())),

@@ -43,7 +43,7 @@ macro_rules! at_leader {
         let request = $request;
         let asked = async {
             match route::route($node, false).await? {
-                Route::Here => match $node.peers.denials().refusal($person) {
+                Route::Local => match $node.peers.denials().refusal($person) {
                     Some(reason) => Err(Status::permission_denied(reason)),
                     None => $handler($node, $person, request).await,
                 },
@@ -270,7 +270,7 @@ async fn execute(node: &Node, person: &Identity, action: &OperatorAction, form: 
     let order = |run: &RunId, order| v1::ControlRunRequest { run: run.to_string(), operation: Some(order) };
     match action {
         OperatorAction::Approve(run, _) => {
-            let request = v1::ApproveRequest { run: run.to_string(), approval: Some(approval(filled)?) };
+            let request = v1::ApproveRequest { run: run.to_string(), approval: Some(approval(form)?) };
             let response = at_leader!(node, person, approve, approvals::approve, request)?;
             Ok(action::approval_result(run, response.missing))
         }
@@ -284,8 +284,8 @@ async fn execute(node: &Node, person: &Identity, action: &OperatorAction, form: 
             Ok(action::resume_result(run))
         }
         OperatorAction::Freeze(service) => {
-            let duration_ms = u64::from(filled.minutes) * 60_000;
-            let request = v1::FreezeRequest { service: name(service), duration_ms, reason: filled.reason };
+            let duration_ms = u64::from(form.minutes) * 60_000;
+            let request = v1::FreezeRequest { service: name(service), duration_ms, reason: form.reason };
             let response = at_leader!(node, person, freeze, freeze::freeze, request)?;
             let (until, silent_after) =
                 (Timestamp::from_millis(response.until), Duration::from_millis(response.silent_after_ms));

@@ -112,7 +112,7 @@ impl PageRequest {
         let runs: Vec<&RunId> = runs.take(ACTIVE_RUNS_MAX).collect();
         let mut active_runs = Vec::new();
         for run in runs {
-            match self.reader.run(seen, run).await {
+            match self.reader.run(snapshot, run).await {
                 Ok((run, _)) => active_runs.push(run),
                 // It has ended and left the state since the status was read.
                 Err(status) if status.code() == tonic::Code::NotFound => {}
@@ -124,15 +124,15 @@ impl PageRequest {
 }
 
 pub async fn overview(request: PageRequest) -> PageResult {
-    let page_error = asked.page_error();
-    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let page_error = request.page_error();
+    let snapshot = request.reader.status().await.map_err(&page_error)?;
     let services: Vec<&Service> = snapshot.view.services.values().collect();
     let activity = page::overview::Activity {
-        active_runs: asked.active_runs(&snapshot, &services).await.map_err(&page_error)?,
-        runs: asked.reader.runs(&snapshot, None, RECENT_RUNS_MAX).await.map_err(&page_error)?,
-        permissions: asked.permissions(&snapshot),
+        active_runs: request.active_runs(&snapshot, &services).await.map_err(&page_error)?,
+        runs: request.reader.runs(&snapshot, None, RECENT_RUNS_MAX).await.map_err(&page_error)?,
+        permissions: request.permissions(&snapshot),
     };
-    Ok(asked.respond(
+    Ok(request.respond(
         &snapshot,
         "Now",
         Tab::Overview,
@@ -141,16 +141,16 @@ pub async fn overview(request: PageRequest) -> PageResult {
 }
 
 pub async fn service(request: PageRequest, Path(service): Path<String>) -> PageResult {
-    let page_error = asked.page_error();
+    let page_error = request.page_error();
     let id: ServiceId = service_id(&service).map_err(&page_error)?;
-    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let snapshot = request.reader.status().await.map_err(&page_error)?;
     let service = snapshot.view.services.get(&id).ok_or_else(|| page_error(service_not_found(&id)))?;
-    let evaluation = asked.reader.why_not(&snapshot, &id, "").await.map_err(&page_error)?;
+    let evaluation = request.reader.why_not(&snapshot, &id, "").await.map_err(&page_error)?;
     // Without the evaluation the page still shows the data from the status.
     let evaluation: Option<EvaluationRecord> =
         evaluation.and_then(|evaluation| decode_required(evaluation.evaluation, "evaluation").ok());
-    let active_runs = asked.active_runs(&snapshot, &[service]).await.map_err(&page_error)?;
-    let runs = asked.reader.runs(&snapshot, Some(&id), RECENT_RUNS_MAX).await.map_err(&page_error)?;
+    let active_runs = request.active_runs(&snapshot, &[service]).await.map_err(&page_error)?;
+    let runs = request.reader.runs(&snapshot, Some(&id), RECENT_RUNS_MAX).await.map_err(&page_error)?;
     let body = page::service::service(
         &snapshot.view,
         &id,
@@ -158,36 +158,36 @@ pub async fn service(request: PageRequest, Path(service): Path<String>) -> PageR
         evaluation.as_ref(),
         &active_runs,
         &runs,
-        asked.permissions(&snapshot),
+        request.permissions(&snapshot),
     );
-    Ok(asked.respond(&snapshot, id.as_str(), Tab::Overview, &body))
+    Ok(request.respond(&snapshot, id.as_str(), Tab::Overview, &body))
 }
 
 pub async fn runs(request: PageRequest) -> PageResult {
-    let page_error = asked.page_error();
-    let snapshot = asked.reader.status().await.map_err(&page_error)?;
-    let runs = asked.reader.runs(&snapshot, None, LISTED_RUNS_MAX).await.map_err(&page_error)?;
-    Ok(asked.respond(&snapshot, "Runs", Tab::Runs, &page::lists::runs(&runs, snapshot.view.now)))
+    let page_error = request.page_error();
+    let snapshot = request.reader.status().await.map_err(&page_error)?;
+    let runs = request.reader.runs(&snapshot, None, LISTED_RUNS_MAX).await.map_err(&page_error)?;
+    Ok(request.respond(&snapshot, "Runs", Tab::Runs, &page::lists::runs(&runs, snapshot.view.now)))
 }
 
 pub async fn run(request: PageRequest, Path(run): Path<String>) -> PageResult {
-    let page_error = asked.page_error();
+    let page_error = request.page_error();
     let id = run_id(&run).map_err(&page_error)?;
-    let snapshot = asked.reader.status().await.map_err(&page_error)?;
-    let (run, _) = asked.reader.run(&snapshot, &id).await.map_err(&page_error)?;
-    Ok(asked.respond(
+    let snapshot = request.reader.status().await.map_err(&page_error)?;
+    let (run, _) = request.reader.run(&snapshot, &id).await.map_err(&page_error)?;
+    Ok(request.respond(
         &snapshot,
         id.as_str(),
         Tab::Runs,
-        &page::run::page(&run, snapshot.view.now, asked.permissions(&snapshot)),
+        &page::run::page(&run, snapshot.view.now, request.permissions(&snapshot)),
     ))
 }
 
 pub async fn notifications(request: PageRequest) -> PageResult {
-    let page_error = asked.page_error();
-    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let page_error = request.page_error();
+    let snapshot = request.reader.status().await.map_err(&page_error)?;
     let lines = notifications::all(&snapshot.view, &|_| true);
-    Ok(asked.respond(
+    Ok(request.respond(
         &snapshot,
         "Notifications",
         Tab::Notifications,
@@ -201,20 +201,20 @@ pub struct AuditPageQuery {
 }
 
 pub async fn audit(request: PageRequest, Query(AuditPageQuery { before }): Query<AuditPageQuery>) -> PageResult {
-    let page_error = asked.page_error();
-    let snapshot = asked.reader.status().await.map_err(&page_error)?;
+    let page_error = request.page_error();
+    let snapshot = request.reader.status().await.map_err(&page_error)?;
     let before = before.unwrap_or_else(|| snapshot.view.applied_index.saturating_add(1));
     let from = before.saturating_sub(AUDIT_SPAN);
     let span = usize::try_from(before - from).unwrap_or_default();
-    let mut records = asked.reader.audit(&snapshot, from, span).await.map_err(&page_error)?;
+    let mut records = request.reader.audit(&snapshot, from, span).await.map_err(&page_error)?;
     records.retain(|record| record.index < before);
     records.reverse();
     let older = (from > 1).then_some(from);
-    Ok(asked.respond(&snapshot, "Audit", Tab::Audit, &page::lists::audit(&records, older, snapshot.view.now)))
+    Ok(request.respond(&snapshot, "Audit", Tab::Audit, &page::lists::audit(&records, older, snapshot.view.now)))
 }
 
 pub async fn not_found(request: PageRequest) -> Response {
-    asked.page_error()(Status::not_found("There is no such page.")).into_response()
+    request.page_error()(Status::not_found("There is no such page.")).into_response()
 }
 
 /// The response for a visitor who is not admitted: a page, or JSON for the API.

@@ -102,7 +102,7 @@ macro_rules! query_leader {
         };
         match answered {
             Some(Ok(answer)) => Ok(answer),
-            Some(Err(status)) if !is_lost(&status) => Err(status),
+            Some(Err(status)) if !is_leader_unavailable(&status) => Err(status),
             Some(Err(_)) | None => $seen.record_fallback($handler(&$self.node, &$self.name, request).await),
         }
     }};
@@ -197,17 +197,17 @@ impl StatusReader {
     ) -> Result<Vec<RunSummary>, Status> {
         let service = service.map(ToString::to_string).unwrap_or_default();
         let request = v1::ListRunsRequest { service, limit };
-        let response = query_leader!(self, seen, list_runs, reads::list_runs, request)?;
+        let response = query_leader!(self, snapshot, list_runs, reads::list_runs, request)?;
         response.runs.into_iter().map(RunSummary::from_proto).collect::<Result<_, _>>().map_err(unreadable)
     }
 
     /// The run, and how many of its lines were left out.
     pub async fn run(&self, snapshot: &StatusSnapshot, id: &RunId) -> Result<(RunView, u32), Status> {
         let request = v1::GetRunRequest { run: id.to_string() };
-        let response = query_leader!(self, seen, get_run, reads::get_run, request)?;
+        let response = query_leader!(self, snapshot, get_run, reads::get_run, request)?;
         let run: Run = decode_required(response.run, "run").map_err(unreadable)?;
         let is_running = run.state == RunState::Running;
-        let remaining = if is_running { self.step_timings(&run).await.forecast(&run, seen.view.now) } else { None };
+        let remaining = if is_running { self.step_timings(&run).await.forecast(&run, snapshot.view.now) } else { None };
         let run_view = RunView {
             run,
             waits: decode_all(response.waits).map_err(unreadable)?,
@@ -267,7 +267,7 @@ impl StatusReader {
         to: &str,
     ) -> Result<Option<v1::WhyNotResponse>, Status> {
         let request = v1::WhyNotRequest { service: service.to_string(), to: to.to_owned() };
-        match query_leader!(self, seen, why_not, why::why_not, request) {
+        match query_leader!(self, snapshot, why_not, why::why_not, request) {
             Ok(response) => Ok(Some(response)),
             Err(status) if is_leader_unavailable(&status) => Ok(None),
             Err(status) => Err(status),
@@ -291,11 +291,11 @@ impl StatusReader {
                 }
             }
         };
-        let result = if seen.is_confirmed() { timeout(RESPONSE_TIMEOUT, call).await.ok() } else { None };
+        let result = if snapshot.is_confirmed() { timeout(RESPONSE_TIMEOUT, call).await.ok() } else { None };
         match result {
             Some(Ok(records)) => Ok(records),
             Some(Err(status)) if !is_leader_unavailable(&status) => Err(status),
-            Some(Err(_)) | None => seen.record_fallback(self.local_audit(from, limit).await),
+            Some(Err(_)) | None => snapshot.record_fallback(self.local_audit(from, limit).await),
         }
     }
 

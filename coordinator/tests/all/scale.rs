@@ -242,7 +242,7 @@ struct Measurement {
 
 /// Starts the binary on a copy of the disk, and asks it.
 async fn measure(disk: &Disk, installation: &Installation, config: &Path, runs: usize) -> Measurement {
-    let data = site.path("data");
+    let data = installation.path("data");
     disk.store.flush();
     copy(&disk.dir, &data);
     let opened = {
@@ -258,7 +258,7 @@ async fn measure(disk: &Disk, installation: &Installation, config: &Path, runs: 
     };
     let started = Instant::now();
     let process = Process::start(config, &[]);
-    let client = site.client();
+    let client = installation.client();
     let status = client.call(|channel| async move {
         OperatorClient::new(channel).get_status(v1::GetStatusRequest { stale: false }).await
     });

@@ -139,7 +139,7 @@ impl Aws {
         let (result, date_ms) = loop {
             attempts += 1;
             // The futures of the SDK have many kilobytes.
-            let error = match attempt::run(action, within, Box::pin(send())).await {
+            let error = match attempt::run(action, time_limit, Box::pin(send())).await {
                 (Err(error), _) if error.is_retryable() && attempts < self.attempts_max => error,
                 last => break last,
             };

@@ -151,7 +151,7 @@ pub async fn copy(options: &BucketOptions, tracker: &ProgressTracker) -> Result<
         None => Ok(None),
     };
     let follow = options.follow.is_some();
-    let state_dir = match state_dir::lock_or_wait(&options.state_dir, follow, clock.latest_ms(), report, load_progress)
+    let state_dir = match state_dir::lock_or_wait(&options.state_dir, follow, clock.latest_ms(), tracker, load_progress)
         .await?
     {
         LockResult::Locked(state_dir) => state_dir,
@@ -176,7 +176,7 @@ pub async fn copy(options: &BucketOptions, tracker: &ProgressTracker) -> Result<
     state_dir.save(&state)?;
     let encryption = TargetEncryption { kms_key: options.kms_key.clone() };
     let (state, estimated_total, outcome) = (Mutex::new(state), Mutex::default(), Mutex::default());
-    Copier { options, tracker: report, state_dir, source, target, encryption, clock, state, estimated_total, outcome }
+    Copier { options, tracker, state_dir, source, target, encryption, clock, state, estimated_total, outcome }
         .execute()
         .await
 }

@@ -173,7 +173,7 @@ impl Bucket {
     ) -> Result<(Option<ReplicationResult>, Vec<String>), CallError> {
         let key = format!("{PROBE}-{:016x}", rand::rng().random::<u64>());
         let version = self.bucket.put(&key, PROBE).await?;
-        let result = self.wait_for_replication(&key, replica, within).await;
+        let result = self.wait_for_replication(&key, replica, time_limit).await;
         let mut leftovers = Vec::new();
         for location in std::iter::once(self).chain(replica) {
             if let Err(error) = location.bucket.remove(&key, version.as_deref()).await {
@@ -205,10 +205,10 @@ impl Bucket {
                 Some("PENDING" | "COMPLETED" | "COMPLETE") => {}
                 other => return Ok(Some(ReplicationResult::Failed(other.map(str::to_owned)))),
             }
-            if started_at.elapsed() >= within {
-                return Ok(Some(ReplicationResult::TimedOut(within)));
+            if started_at.elapsed() >= time_limit {
+                return Ok(Some(ReplicationResult::TimedOut(time_limit)));
             }
-            sleep(POLL_INTERVAL.min(within)).await;
+            sleep(POLL_INTERVAL.min(time_limit)).await;
         }
     }
 
@@ -229,7 +229,7 @@ impl Bucket {
                     }
                 }
             }
-            if is_last || result.checked >= most {
+            if is_last || result.checked >= limit {
                 result.is_complete = is_last;
                 return Ok(result);
             }
@@ -278,7 +278,7 @@ impl Table {
             "B" => Attribute::B(Binary(random.to_be_bytes().to_vec())),
             _ => Attribute::S(format!("{PROBE}-{random:016x}")),
         };
-        let key = Item(described.key.iter().map(|(name, kind)| (name.clone(), value(kind))).collect());
+        let key = Item(description.key.iter().map(|(name, kind)| (name.clone(), value(kind))).collect());
         self.0.put(&key, None).await?;
         let item = self.0.get(&key).await;
         let leftovers =

@@ -28,7 +28,7 @@ impl RateLimiter {
 
     pub async fn acquire(&self, cost: &CapacityUnits, priority: Priority) {
         loop {
-            let result = self.lock().reserve(self.started.elapsed(), cost, urgency);
+            let result = self.lock().reserve(self.started.elapsed(), cost, priority);
             match result {
                 Ok(wait) if wait.is_zero() => return,
                 Ok(wait) => return sleep(wait).await,

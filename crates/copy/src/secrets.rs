@@ -60,7 +60,7 @@ pub enum SecretStatus {
     Extraneous,
     /// It was deleted in the source, and its copy stays: somebody has changed it.
     Changed,
-    /// The source has lost most of its secrets, as after its clean-up. The copy stays: it may be the only one.
+    /// The source has lost most of its secrets, as after its cleanup. The copy stays: it may be the only one.
     Orphaned,
 }
 
@@ -114,7 +114,7 @@ pub async fn verify(options: &SecretsOptions) -> Result<Vec<SecretOutcome>, Copy
     Ok(outcomes)
 }
 
-/// Keeps the copies if more of them would go than the source has left. A secret that survived the source's clean-up must not
+/// Keeps the copies if more of them would go than the source has left. A secret that survived the source's cleanup must not
 /// cause the deletion of all others in the region that serves.
 fn prevent_mass_deletion(leftovers: &mut [SecretOutcome], in_source: &[SecretOutcome]) {
     let remaining =

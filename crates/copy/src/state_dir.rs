@@ -73,8 +73,8 @@ pub(crate) async fn lock_or_wait(
             return Err(CopyError::refused("another process is already running this copy")
                 .hint("without --follow this command waits until the target is in sync"));
         }
-        if let Some(progress) = notes()? {
-            report.set(progress.clone());
+        if let Some(progress) = load_progress()? {
+            tracker.set(progress.clone());
             if progress.in_sync_until_ms.is_some_and(|until_ms| until_ms >= called_ms) {
                 return Ok(LockResult::InSync(progress));
             }

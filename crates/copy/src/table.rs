@@ -109,7 +109,7 @@ pub async fn copy(options: &TableOptions, tracker: &ProgressTracker) -> Result<P
         None => Ok(None),
     };
     let state_dir =
-        match state_dir::lock_or_wait(&options.state_dir, options.follow, clock.latest_ms(), report, load_progress)
+        match state_dir::lock_or_wait(&options.state_dir, options.follow, clock.latest_ms(), tracker, load_progress)
             .await?
         {
             LockResult::Locked(state_dir) => state_dir,
@@ -130,7 +130,7 @@ pub async fn copy(options: &TableOptions, tracker: &ProgressTracker) -> Result<P
     state_dir.save(&state)?;
     let run = Copier {
         options,
-        tracker: report,
+        tracker,
         state_dir,
         stream,
         has_images: description.stream_view() == Some(STREAM_VIEW_TYPE),

@@ -250,35 +250,39 @@ fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Opti
             (by.clone(), "apply-manifest", Some(manifest.service.clone()), None)
         }
         Command::SetEnabled { service, enabled, by, .. } => {
-            (by.clone(), if *enabled { "arm" } else { "disarm" }, Some(service.clone()), None)
+            (by.clone(), if *enabled { "enable" } else { "disable" }, Some(service.clone()), None)
         }
         Command::RemoveService { service, by } => (by.clone(), "remove-service", Some(service.clone()), None),
         Command::RegisterAgent { .. } => (mesh(), "register-agent", None, None),
         Command::RetireAgent { by, .. } => (by.clone(), "retire-agent", None, None),
-        Command::RecordNewerGeneration { service, .. } => (mesh(), "note-newer", Some(service.clone()), None),
-        Command::RecordMissingReports { service, .. } => (mesh(), "note-unheard", Some(service.clone()), None),
+        Command::RecordNewerGeneration { service, .. } => {
+            (mesh(), "record-newer-generation", Some(service.clone()), None)
+        }
+        Command::RecordMissingReports { service, .. } => {
+            (mesh(), "record-missing-reports", Some(service.clone()), None)
+        }
         Command::AcceptWriter { service, by, .. } => (by.clone(), "accept-writer", Some(service.clone()), None),
-        Command::RevokeOthers { service, .. } => (mesh(), "end-others", Some(service.clone()), None),
+        Command::RevokeOthers { service, .. } => (mesh(), "revoke-others", Some(service.clone()), None),
         Command::ConfirmWriter { service, .. } => (mesh(), "confirm-writer", Some(service.clone()), None),
         Command::BindJournal { .. } => (mesh(), "bind-journal", None, None),
         Command::ForgetJournal { by, .. } => (by.clone(), "forget-journal", None, None),
         Command::DenyIdentity { by, .. } => (by.clone(), "deny-identity", None, None),
-        Command::RecordCoordinator { .. } => (mesh(), "note-coordinator", None, None),
+        Command::RecordCoordinator { .. } => (mesh(), "record-coordinator", None, None),
         Command::RetireCoordinator { by, .. } => (by.clone(), "retire-coordinator", None, None),
         Command::StartRun { plan, by, .. } => (by.clone(), "start-run", Some(plan.service.clone()), None),
         Command::ChangeTarget { run, .. } => (mesh(), "change-target", None, Some(run.clone())),
         Command::OpenIntent { run, .. } => (mesh(), "open-intent", None, Some(run.clone())),
-        Command::FinishIntent { run, .. } => (mesh(), "close-intent", None, Some(run.clone())),
-        Command::RecordStall { run, .. } => (mesh(), "note-stall", None, Some(run.clone())),
+        Command::FinishIntent { run, .. } => (mesh(), "finish-intent", None, Some(run.clone())),
+        Command::RecordStall { run, .. } => (mesh(), "record-stall", None, Some(run.clone())),
         Command::FailStep { run, .. } => (mesh(), "fail-step", None, Some(run.clone())),
         Command::Grant { run, .. } => (mesh(), "grant", None, Some(run.clone())),
         Command::FinishWait { run, .. } => (mesh(), "finish-wait", None, Some(run.clone())),
         Command::Recheck { run, .. } => (mesh(), "recheck", None, Some(run.clone())),
         Command::Revoke { run } => (mesh(), "revoke", None, Some(run.clone())),
-        Command::ProveFenced { run, .. } => (mesh(), "prove-closed", None, Some(run.clone())),
-        Command::SetLeasePeers { service, .. } => (mesh(), "set-ask-list", Some(service.clone()), None),
-        Command::RetireLeasePeers { service, .. } => (mesh(), "retire-ask-lists", Some(service.clone()), None),
-        Command::RecordAddress { .. } => (mesh(), "note-address", None, None),
+        Command::ProveFenced { run, .. } => (mesh(), "prove-fenced", None, Some(run.clone())),
+        Command::SetLeasePeers { service, .. } => (mesh(), "set-lease-peers", Some(service.clone()), None),
+        Command::RetireLeasePeers { service, .. } => (mesh(), "retire-lease-peers", Some(service.clone()), None),
+        Command::RecordAddress { .. } => (mesh(), "record-address", None, None),
         Command::Pause { run, by } => (by.clone(), "pause", None, Some(run.clone())),
         Command::Resume { run, by } => (by.clone(), "resume", None, Some(run.clone())),
         Command::Abort { run, by, .. } => (by.clone(), "abort", None, Some(run.clone())),
@@ -292,26 +296,28 @@ fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Opti
         Command::Unfreeze { service, by } => (by.clone(), "unfreeze", service.clone(), None),
         Command::Acknowledge { service, by } => (by.clone(), "acknowledge", Some(service.clone()), None),
         Command::SetTtls { service, .. } => (mesh(), "set-ttls", Some(service.clone()), None),
-        Command::RecordOverdueDrill { service } => (mesh(), "note-overdue-drill", Some(service.clone()), None),
+        Command::RecordOverdueDrill { service } => (mesh(), "record-overdue-drill", Some(service.clone()), None),
         Command::RecordGates { run, .. } => (mesh(), "record-gates", None, Some(run.clone())),
         Command::RaiseAlert { service, .. } => (mesh(), "raise-alert", Some(service.clone()), None),
-        Command::RecordFailoverNeeded { service, .. } => (mesh(), "note-automatic", Some(service.clone()), None),
-        Command::RecordNotReady { service, .. } => (mesh(), "note-unprotected", Some(service.clone()), None),
-        Command::RecordDrift { service, .. } => (mesh(), "note-drift", Some(service.clone()), None),
-        Command::Refence { service, .. } => (mesh(), "fence-again", Some(service.clone()), None),
-        Command::ResolveAlert { service, .. } => (mesh(), "end-alert", Some(service.clone()), None),
-        Command::RecordDivergence { .. } => (mesh(), "note-replicas", None, None),
-        Command::RecordCertificateExpiry { .. } => (mesh(), "note-certificate", None, None),
-        Command::RecordAwsEvent { .. } => (mesh(), "note-aws-event", None, None),
-        Command::AssignNotification { service, .. } => (mesh(), "ask-notification", Some(service.clone()), None),
+        Command::RecordFailoverNeeded { service, .. } => {
+            (mesh(), "record-failover-needed", Some(service.clone()), None)
+        }
+        Command::RecordNotReady { service, .. } => (mesh(), "record-not-ready", Some(service.clone()), None),
+        Command::RecordDrift { service, .. } => (mesh(), "record-drift", Some(service.clone()), None),
+        Command::Refence { service, .. } => (mesh(), "refence", Some(service.clone()), None),
+        Command::ResolveAlert { service, .. } => (mesh(), "resolve-alert", Some(service.clone()), None),
+        Command::RecordDivergence { .. } => (mesh(), "record-divergence", None, None),
+        Command::RecordCertificateExpiry { .. } => (mesh(), "record-certificate-expiry", None, None),
+        Command::RecordAwsEvent { .. } => (mesh(), "record-aws-event", None, None),
+        Command::AssignNotification { service, .. } => (mesh(), "assign-notification", Some(service.clone()), None),
         Command::TestNotifications { service, by } => (by.clone(), "test-notifications", Some(service.clone()), None),
         Command::AcknowledgeNotifications { service, by } => {
             (by.clone(), "acknowledge-notifications", Some(service.clone()), None)
         }
-        Command::FinishNotification { service, .. } => (mesh(), "close-notification", Some(service.clone()), None),
-        Command::ResolveLostWrites { run, by, .. } => (by.clone(), "reconcile", None, Some(run.clone())),
-        Command::RecordLoss { run, .. } => (mesh(), "note-loss", None, Some(run.clone())),
-        Command::RaiseClusterVersion { .. } => (mesh(), "raise-level", None, None),
+        Command::FinishNotification { service, .. } => (mesh(), "finish-notification", Some(service.clone()), None),
+        Command::ResolveLostWrites { run, by, .. } => (by.clone(), "resolve-lost-writes", None, Some(run.clone())),
+        Command::RecordLoss { run, .. } => (mesh(), "record-loss", None, Some(run.clone())),
+        Command::RaiseClusterVersion { .. } => (mesh(), "raise-cluster-version", None, None),
         Command::Restored { by, .. } => (by.clone(), "restored", None, None),
     }
 }

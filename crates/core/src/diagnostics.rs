@@ -10,8 +10,8 @@ use crate::kinds::FieldMap;
 use crate::manifest::{Manifest, RecordSet};
 use crate::model::ids::RegionId;
 
-pub mod alike;
 mod listing;
+pub mod matching;
 pub mod preset;
 pub mod shares;
 

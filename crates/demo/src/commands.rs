@@ -143,7 +143,7 @@ async fn forward_stderr(output: &Output, stderr: Option<ChildStderr>, stderr_lin
     let mut lines = BufReader::new(stderr).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         output.note(&line);
-        said.push(line);
+        stderr_lines.push(line);
     }
     std::future::pending().await
 }
@@ -207,7 +207,7 @@ pub async fn status(context: &Context, dir: Option<&Path>) -> CommandResult {
         MeshStatus::from_proto(Mesh::open(&meshctl::profile::load(Some(&layout.profile()))?)?.status(false).await?)?;
     let running = state.processes.values().filter(|runs| **runs).count();
     let value = json!({
-        "dir": layout.dir, "running": running, "dead": state.dead, "parted": state.partitioned, "mesh": view.json(),
+        "dir": layout.dir, "running": running, "dead": state.dead, "partitioned": state.partitioned, "mesh": view.json(),
     });
     context.output.emit(&value, || {
         format!("{}\n{}\n{}", describe_faults(&state), render(&view, context.output.style), usage_text(&layout))

@@ -91,7 +91,7 @@ impl Deployment {
         processes: impl Fn() -> Processes,
         progress: &ProgressLog<'_>,
     ) -> Result<Self, Failure> {
-        Self::start_in(shop::WORLD, dir, programs, processes, story).await
+        Self::start_in(shop::WORLD, dir, programs, processes, progress).await
     }
 
     /// In another world of the double, which holds the demo's own and more.
@@ -102,8 +102,8 @@ impl Deployment {
         processes: impl Fn() -> Processes,
         progress: &ProgressLog<'_>,
     ) -> Result<Self, Failure> {
-        let mut deployment = Self::start_empty(world_file, dir, programs, processes, story).await?;
-        deployment.register_service(story, &ManifestOptions::default()).await?;
+        let mut deployment = Self::start_empty(world_file, dir, programs, processes, progress).await?;
+        deployment.register_service(progress, &ManifestOptions::default()).await?;
         Ok(deployment)
     }
 
@@ -115,7 +115,7 @@ impl Deployment {
         processes: impl Fn() -> Processes,
         progress: &ProgressLog<'_>,
     ) -> Result<Self, Failure> {
-        Self::start_on(None, world_file, dir, programs, processes, story).await
+        Self::start_on(None, world_file, dir, programs, processes, progress).await
     }
 
     /// The same on a network that can be cut between any two regions, as the applications and the coordinators use it.
@@ -128,7 +128,7 @@ impl Deployment {
     ) -> Result<(Self, Network), Failure> {
         let regions = World::parse(world_file).map_err(Failure::failed)?.processes();
         let mut network = Network::new(&DialerRegistry::default(), &regions);
-        let deployment = Self::start_on(Some(&mut network), world_file, dir, programs, processes, story).await?;
+        let deployment = Self::start_on(Some(&mut network), world_file, dir, programs, processes, progress).await?;
         network.relay_apps(&deployment.ready.apps).await?;
         Ok((deployment, network))
     }
@@ -146,9 +146,9 @@ impl Deployment {
         let mut double = processes();
         layout.write(&layout.world(), world_file)?;
         let ready = start_double(&layout, &programs, &mut double).await?;
-        story.log(&format!("the AWS double answers at {}, its DNS at {}", ready.aws, ready.dns));
+        progress.log(&format!("the AWS double answers at {}, its DNS at {}", ready.aws, ready.dns));
         let (mesh, leader) = start_coordinators(&layout, &programs, &world, &processes, network.as_deref_mut()).await?;
-        story.log(&format!("three coordinators agree on node {leader} as their leader"));
+        progress.log(&format!("three coordinators agree on node {leader} as their leader"));
         let mut deployment = Self {
             layout,
             programs,
@@ -161,7 +161,7 @@ impl Deployment {
             health_routing: false,
         };
         deployment.start_agents(network.as_deref()).await?;
-        story.log("six agents are connected, two a region");
+        progress.log("six agents are connected, two a region");
         Ok(deployment)
     }
 
@@ -238,7 +238,7 @@ impl Deployment {
         progress: &ProgressLog<'_>,
         manifest_options: &ManifestOptions,
     ) -> Result<(), Failure> {
-        let path = self.write_manifest(plot)?;
+        let path = self.write_manifest(manifest_options)?;
         let admin = self.layout.profile();
         self.meshctl(&admin, &["apply", "-f", &path.display().to_string(), "--yes"]).await?;
         self.enable(shop::SERVICE).await?;
@@ -249,13 +249,13 @@ impl Deployment {
             self.meshctl(&admin, &["admin", "key", "enroll", &format!("{key}.pub"), "--yes"]).await?;
         }
         let [old, _] = self.world.database_regions();
-        story.log(&format!(
+        progress.log(&format!(
             "service {} is stored and armed, active in {old}; keys of {} are enrolled",
             shop::SERVICE,
             APPROVERS.join(" and ")
         ));
         self.meshctl(&admin, &["traffic", "init", "--service", shop::SERVICE, "--yes"]).await?;
-        story.log(match self.health_routing {
+        progress.log(match self.health_routing {
             true => "the public name follows two health checks, which ask the agents of each region",
             false => "the traffic record has its fencing token",
         });
@@ -408,7 +408,7 @@ pub async fn bootstrap(layout: &Layout, started: &mut Processes) -> Result<(), F
     tokio::pin!(request);
     loop {
         tokio::select! {
-            result = &mut founding => return result.map(drop),
+            result = &mut request => return result.map(drop),
             () = tokio::time::sleep(POLL_INTERVAL) => ensure_running(started)?,
         }
     }

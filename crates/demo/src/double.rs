@@ -109,7 +109,7 @@ impl DoubleClient {
 
     /// How lost regions meet callers from now on: `silent`, as a real loss, or `reset`.
     pub async fn set_unreachable_mode(&self, mode: &str) -> Result<(), String> {
-        self.post("settings", &serde_json::json!({ "unreachable": how })).await
+        self.post("settings", &serde_json::json!({ "unreachable": mode })).await
     }
 
     /// Nothing passes between the regions of each pair; between all others it does.

@@ -40,7 +40,7 @@ pub async fn execute(
     writers: Writers,
     report: &mut FailbackReport,
 ) -> Result<(), Failure> {
-    story.log(&format!("$ meshctl failback {SERVICE}"));
+    progress.log(&format!("$ meshctl failback {SERVICE}"));
     let started_at = unix_now().as_millis();
     command_within(&host.deployment, "operator", &["failback", SERVICE, "--yes"], FAILBACK_TIMEOUT).await?;
     let deadline = Instant::now() + FIRST_WRITE_TIMEOUT;
@@ -50,15 +50,15 @@ pub async fn execute(
         spans = host.double.write_spans().await.map_err(Failure::failed)?;
     }
     let followed = until_application_writes(&writers, OLD).await;
-    seen.application_regions = writers.application_regions();
+    report.application_regions = writers.application_regions();
     let accepted = writers.stop().await;
-    seen.check(&spans, started_at);
+    report.check(&spans, started_at);
     followed?;
     let address = host.deployment.world.database(&host.deployment.ready, OLD);
     let address = address.ok_or_else(|| Failure::failed(format!("no database in {OLD}")))?;
     let stored_ids = list(&address).await.map_err(Failure::failed)?;
-    seen.missing_writes = Some(lost_writes(&accepted, NEW, &stored_ids));
-    story.log(&format!(
+    report.missing_writes = Some(lost_writes(&accepted, NEW, &stored_ids));
+    progress.log(&format!(
         "{SERVICE} is at home in {OLD}, with every write that {NEW} had accepted. {NEW} is closed, and the database \
          of the incident is kept under another name. `meshctl service reprotect {SERVICE}` makes {NEW} the standby \
          again."

@@ -84,9 +84,9 @@ async fn until_deleted(dir: &Path) {
 }
 
 async fn start(dir: &Path, empty: bool, progress: &ProgressLog<'_>) -> Result<(Host, UnixListener), Failure> {
-    let mut host = Host::start(&shop::playground(), dir, Programs::find()?, story).await?;
+    let mut host = Host::start(&shop::playground(), dir, Programs::find()?, progress).await?;
     if !empty {
-        host.register_service(story).await?;
+        host.register_service(progress).await?;
     }
     let listener = control::listen(dir).map_err(|error| Failure::file(dir, "listen in", &error))?;
     Ok((host, listener))
@@ -102,7 +102,8 @@ impl Host {
     ) -> Result<Self, Failure> {
         let launcher = programs.clone();
         let (deployment, network) =
-            Deployment::start_in_network(world_file, dir, programs, || Processes::attached(&launcher), story).await?;
+            Deployment::start_in_network(world_file, dir, programs, || Processes::attached(&launcher), progress)
+                .await?;
         let double = DoubleClient::new(&deployment.ready.aws).map_err(Failure::failed)?;
         let host = Self { deployment, double, network, dead: Vec::new(), partitioned: BTreeSet::new() };
         host.deployment.write_manifest(&host.manifest_options())?;
@@ -116,7 +117,7 @@ impl Host {
     /// Gives the mesh its service, and two people their keys.
     pub async fn register_service(&mut self, progress: &ProgressLog<'_>) -> Result<(), Failure> {
         let manifest_options = self.manifest_options();
-        self.deployment.register_service(story, &manifest_options).await
+        self.deployment.register_service(progress, &manifest_options).await
     }
 
     /// One request after another, until one asks for the end.
@@ -170,10 +171,10 @@ impl Host {
             );
         }
         self.double.set_unreachable_mode(if refuse { "reset" } else { "silent" }).await.map_err(Failure::failed)?;
-        self.dead.push((region.to_owned(), death));
+        self.dead.push((region.to_owned(), mode));
         // Cut the links first, so that no last message leaves the dying region.
         self.set_links().await?;
-        match death {
+        match mode {
             OutageMode::AwsOnly => self.double.region(region, "down").await.map_err(Failure::failed),
             OutageMode::Silent | OutageMode::Refusing => self.deployment.kill_region(&self.double, region).await,
         }
@@ -197,12 +198,12 @@ impl Host {
     }
 
     async fn partition(&mut self, first: &str, second: &str) -> Result<(), Failure> {
-        self.validate_region(one)?;
-        self.validate_region(other)?;
-        if one == other {
+        self.validate_region(first)?;
+        self.validate_region(second)?;
+        if first == second {
             return Err(Failure::refused(format!("{first} cannot be cut off from itself")));
         }
-        self.partitioned.insert((one.min(other).to_owned(), one.max(other).to_owned()));
+        self.partitioned.insert((first.min(second).to_owned(), first.max(second).to_owned()));
         self.set_links().await
     }
 

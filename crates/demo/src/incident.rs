@@ -108,14 +108,14 @@ pub async fn execute(
     host.handle(Request::Kill { region: OLD.to_owned(), aws_only: false, refuse: false }).await?;
     let moved = tokio::spawn(until_name_points_to_new(host.deployment.ready.dns.clone(), names(&host.deployment)?));
     progress.log(&format!("{OLD} dies, with everything in it. (In a demo of yours: `mesh-demo kill {OLD}`.)"));
-    let result = move_service(&host.deployment, &progress, killed_at, seen).await;
-    seen.dns_moved_ms = join_with_timeout(moved).await.map(|at| at.saturating_sub(killed_at));
+    let result = move_service(&host.deployment, &progress, killed_at, report).await;
+    report.dns_moved_ms = join_with_timeout(moved).await.map(|at| at.saturating_sub(killed_at));
     let result = match result {
         Ok(()) => until_application_writes(&writers, NEW).await,
         Err(failure) => Err(failure),
     };
     if result.is_err() {
-        seen.check(&host, killed_at, now_ms()).await;
+        report.check(&host, killed_at, now_ms()).await;
         return result;
     }
 
@@ -127,18 +127,18 @@ pub async fn execute(
     let fenced = until_fenced(&host.double, returned_at).await;
     if fenced.is_ok() {
         progress.log(&format!("The mesh has fenced the old database. Nobody had to ask. One writer again, in {NEW}."));
-        seen.warning_ended = Some(until_warning(&host.deployment, false).await);
+        report.warning_ended = Some(until_warning(&host.deployment, false).await);
         if command(&host.deployment, "operator", &["run", "resolve"]).await.is_ok() {
             progress
                 .log("What only the old database has is kept for people to look at: `meshctl run resolve` lists it.");
         }
     }
-    seen.check(&host, killed_at, returned_at).await;
+    report.check(&host, killed_at, returned_at).await;
     if let Err(failure) = fenced {
-        seen.fenced_ms = None;
+        report.fenced_ms = None;
         return Err(failure);
     }
-    failback::execute(&host, &progress, writers, &mut seen.failback).await
+    failback::execute(&host, &progress, writers, &mut report.failback).await
 }
 
 fn writer_name(deployment: &Deployment) -> WriterName {
@@ -187,7 +187,7 @@ async fn until_fenced(double: &DoubleClient, returned_at: u64) -> Result<(), Fai
     let quiet = u64::try_from(QUIET_PERIOD.as_millis()).unwrap_or(u64::MAX);
     while Instant::now() < deadline {
         let spans = double.write_spans().await.map_err(Failure::failed)?;
-        let last = last_write(&spans, OLD).unwrap_or_default().max(returned);
+        let last = last_write(&spans, OLD).unwrap_or_default().max(returned_at);
         if now_ms().saturating_sub(last) > quiet {
             return Ok(());
         }
@@ -213,37 +213,37 @@ async fn move_service(
     report: &mut IncidentReport,
 ) -> Result<(), Failure> {
     let evaluation = |evaluation: &Value| {
-        evaluation.pointer(&format!("/regions/{OLD}/verdict")).is_some_and(|health| health == "down")
+        evaluation.pointer(&format!("/regions/{OLD}/health")).is_some_and(|health| health == "down")
     };
-    until(stand, &["why", SERVICE], DETECTION_TIMEOUT, evaluation).await?;
-    seen.down_ms = Some(now_ms().saturating_sub(killed));
-    let after = text::duration(Duration::from_millis(now_ms().saturating_sub(killed)));
-    story.log(&format!("After {after} the mesh reports {OLD} as down."));
+    until(deployment, &["why", SERVICE], DETECTION_TIMEOUT, evaluation).await?;
+    report.down_ms = Some(now_ms().saturating_sub(killed_at));
+    let after = text::duration(Duration::from_millis(now_ms().saturating_sub(killed_at)));
+    progress.log(&format!("After {after} the mesh reports {OLD} as down."));
 
-    story.log(&format!("$ meshctl failover --to {NEW}"));
+    progress.log(&format!("$ meshctl failover --to {NEW}"));
     let args = ["failover", "--to", NEW, "--yes", "--no-wait"];
-    let started = command_json(stand, "operator", &args).await?;
+    let started = command_json(deployment, "operator", &args).await?;
     let run = started.pointer("/runs/0").and_then(Value::as_str).map(str::to_owned);
     let run = run.ok_or_else(|| Failure::failed("`meshctl failover` started no run"))?;
-    story.log(&format!(
+    progress.log(&format!(
             "Nobody can ask the dead database whether it has stopped accepting writes. So two people have to accept that its \
              last writes may be lost, before {NEW} takes over."
         ));
     let deadline = Instant::now() + MOVE_TIMEOUT;
     let mut signed = false;
     loop {
-        let now = command_json(stand, "operator", &["run", "show", &run]).await.unwrap_or_default();
+        let now = command_json(deployment, "operator", &["run", "show", &run]).await.unwrap_or_default();
         match text_of(&now, "state") {
             Some("done") => break,
             // An approval lapses where more is expected to be lost than was signed: then both sign again.
-            Some("held") => {
+            Some("blocked") => {
                 for person in APPROVERS {
-                    let key = stand.layout.key(person).display().to_string();
+                    let key = deployment.layout.key(person).display().to_string();
                     // One that came too late, or is not needed any more, is refused.
-                    let _ = command_json(stand, person, &["run", "approve", &run, "--key", &key, "--yes"]).await;
+                    let _ = command_json(deployment, person, &["run", "approve", &run, "--key", &key, "--yes"]).await;
                 }
                 if !std::mem::replace(&mut signed, true) {
-                    story.log(&format!("Two people sign: {}, each with their own key.", APPROVERS.join(" and ")));
+                    progress.log(&format!("Two people sign: {}, each with their own key.", APPROVERS.join(" and ")));
                 }
             }
             Some(_) | None => {}
@@ -254,9 +254,9 @@ async fn move_service(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    seen.run_ended_ms = Some(now_ms().saturating_sub(killed));
-    story.log(&format!("Done: {SERVICE} runs in {NEW}, and its public name and {WRITER_NAME} point there."));
-    seen.warned = Some(until_warning(stand, true).await);
+    report.run_ended_ms = Some(now_ms().saturating_sub(killed_at));
+    progress.log(&format!("Done: {SERVICE} runs in {NEW}, and its public name and {WRITER_NAME} point there."));
+    report.warned = Some(until_warning(deployment, true).await);
     Ok(())
 }
 
@@ -264,8 +264,8 @@ async fn move_service(
 async fn until_warning(deployment: &Deployment, expected: bool) -> bool {
     let deadline = Instant::now() + DETECTION_TIMEOUT / 6;
     while Instant::now() < deadline {
-        let output = command(stand, "operator", &["status"]).await;
-        if output.is_ok_and(|output| output.contains(WARNING) == wanted) {
+        let output = command(deployment, "operator", &["status"]).await;
+        if output.is_ok_and(|output| output.contains(WARNING) == expected) {
             return true;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -279,17 +279,17 @@ async fn until(
     time_limit: Duration,
     condition: impl Fn(&Value) -> bool,
 ) -> Result<(), Failure> {
-    let deadline = Instant::now() + within;
+    let deadline = Instant::now() + time_limit;
     let mut last = Value::Null;
     while Instant::now() < deadline {
-        match command_json(stand, "operator", args).await {
-            Ok(value) if reached(&value) => return Ok(()),
+        match command_json(deployment, "operator", args).await {
+            Ok(value) if condition(&value) => return Ok(()),
             Ok(value) => last = value,
             Err(failure) => last = Value::String(failure.to_string()),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let seconds = within.as_secs();
+    let seconds = time_limit.as_secs();
     Err(Failure::failed(format!(
         "`meshctl {}` did not show the expected state within {seconds} s: {last}",
         args.join(" ")
@@ -298,12 +298,12 @@ async fn until(
 
 /// The JSON that a command prints.
 async fn command_json(deployment: &Deployment, person: &str, args: &[&str]) -> Result<Value, Failure> {
-    let output = command(stand, person, &[&["--json"], args].concat()).await?;
+    let output = command(deployment, person, &[&["--json"], args].concat()).await?;
     serde_json::from_str(&output).map_err(Failure::invalid_response)
 }
 
 async fn command(deployment: &Deployment, person: &str, args: &[&str]) -> Result<String, Failure> {
-    command_within(stand, person, args, COMMAND_TIMEOUT).await
+    command_within(deployment, person, args, COMMAND_TIMEOUT).await
 }
 
 /// The real command; what it prints is part of an error only.
@@ -313,10 +313,10 @@ pub(crate) async fn command_within(
     args: &[&str],
     time_limit: Duration,
 ) -> Result<String, Failure> {
-    let mut command = stand.programs.meshctl(&stand.layout.profile_of(person));
+    let mut command = deployment.programs.meshctl(&deployment.layout.profile_of(person));
     command.args(args).env("NO_COLOR", "1");
     let command_line = format!("meshctl {}", args.join(" "));
-    let result = tokio::time::timeout(within, command.output()).await;
+    let result = tokio::time::timeout(time_limit, command.output()).await;
     let result = result.map_err(|_| Failure::failed(format!("`{command_line}` did not end")))?;
     let result = result.map_err(|error| Failure::failed(format!("`{command_line}`: {error}")))?;
     if result.status.success() {
@@ -333,14 +333,14 @@ impl IncidentReport {
             None => Err("the double's world has no queue".to_owned()),
         };
         if let Some(pages) = self.observation("pages", pages) {
-            let since = pages.iter().filter(|page| page.at_ms >= killed).map(|page| page.at_ms - killed);
+            let since = pages.iter().filter(|page| page.at_ms >= killed_at).map(|page| page.at_ms - killed_at);
             self.page_ms = since.min();
         }
         let observation = (host.double.write_spans().await, host.double.activities().await);
         if let (Some(spans), Some(activities)) =
             (self.observation("writes", observation.0), self.observation("the provider's time", observation.1))
         {
-            self.check_writes(&spans, &activities, killed, returned);
+            self.check_writes(&spans, &activities, killed_at, returned_at);
         }
     }
 

@@ -63,7 +63,7 @@ impl Network {
         dialers: &DialerRegistry,
         regions: &BTreeMap<String, String>,
     ) -> Result<Self, Failure> {
-        let mut network = Self::new(diallers, regions);
+        let mut network = Self::new(dialers, regions);
         network.relay_apps(apps).await?;
         Ok(network)
     }
@@ -84,7 +84,7 @@ impl Network {
         let relay = Relay {
             region: region.to_owned(),
             local_address,
-            upstream: behind.to_owned(),
+            upstream: upstream.to_owned(),
             cut: self.cut.subscribe(),
             lost: Arc::clone(&self.lost),
             dialers: self.dialers.clone(),
@@ -153,8 +153,8 @@ impl Relay {
             let _ = connection.until_link_up(Direction::Out).await;
             return;
         };
-        let _ = (dialled.set_nodelay(true), listening.set_nodelay(true));
-        let (from_dialer, to_dialer) = dialled.into_split();
+        let _ = (inbound.set_nodelay(true), listening.set_nodelay(true));
+        let (from_dialer, to_dialer) = inbound.into_split();
         let (from_app, to_app) = listening.into_split();
         tokio::select! {
             _ = connection.pump(from_dialer, to_app, Direction::In) => {}
@@ -201,7 +201,7 @@ impl Connection<'_> {
         loop {
             let read = input.read(&mut buffer).await;
             // The close of a connection must not cross a cut either.
-            self.until_link_up(way).await?;
+            self.until_link_up(direction).await?;
             let length = read?;
             if length == 0 {
                 return output.shutdown().await;
@@ -217,7 +217,7 @@ impl Connection<'_> {
             return Ok(());
         }
         let source_region = self.source_region().await.ok_or(io::ErrorKind::NotConnected)?.to_owned();
-        let link = match way {
+        let link = match direction {
             Direction::In => (source_region, self.relay.region.clone()),
             Direction::Out => (self.relay.region.clone(), source_region),
         };
@@ -264,7 +264,7 @@ mod tests {
             let mut response = [0];
             stream.read_exact(&mut response).await.is_ok()
         };
-        timeout(within, request).await.unwrap_or(false)
+        timeout(time_limit, request).await.unwrap_or(false)
     }
 
     async fn network() -> Network {

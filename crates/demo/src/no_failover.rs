@@ -137,28 +137,28 @@ async fn execute(
         network.heal();
         let lost = network.take_lost();
         let writes = writers.accepted_in(OLD).saturating_sub(before);
-        verdict.cuts.push(partition_result(cut, &evaluation, lost, writes)?);
+        report.cuts.push(partition_result(cut, &evaluation, lost, writes)?);
         until_healthy(&mesh, &service).await?;
         progress.log("the network is repaired, and every observer sees every region as healthy");
     }
     writers.stop().await;
     let failover = mesh_core::plan::PlanKind::Failover.to_string();
     let runs = mesh.runs(Some(&service), 100).await?;
-    verdict.failovers = Some(runs.iter().filter(|run| run.kind == failover).count());
-    verdict.active = mesh.find_service(&service).await?.map(|service| service.active.to_string());
+    report.failovers = Some(runs.iter().filter(|run| run.kind == failover).count());
+    report.active = mesh.find_service(&service).await?.map(|service| service.active.to_string());
     Ok(())
 }
 
 async fn start(dir: &Path, programs: Programs, progress: &ProgressLog<'_>) -> Result<(Deployment, Network), Failure> {
     let launcher = programs.clone();
     let mut deployment =
-        Deployment::start_empty(shop::WORLD, dir, programs, || Processes::attached(&launcher), story).await?;
+        Deployment::start_empty(shop::WORLD, dir, programs, || Processes::attached(&launcher), progress).await?;
     let dialers = DialerRegistry::default();
     let network = Network::in_front_of(&deployment.ready.apps, &dialers, &deployment.world.processes()).await?;
     network.register_processes(&deployment.mesh);
     let manifest_options =
         ManifestOptions { probe_addresses: Some(network.addresses.clone()), policy: POLICY.to_owned() };
-    deployment.register_service(story, &manifest_options).await?;
+    deployment.register_service(progress, &manifest_options).await?;
     Ok((deployment, network))
 }
 
@@ -175,7 +175,7 @@ async fn until_failure_sustained(
         let evaluation = mesh.evaluation(service, None).await?;
         let now = why::headline(&evaluation);
         if now != last_headline {
-            story.log(&now);
+            progress.log(&now);
             last_headline = now;
         }
         if !primary(&evaluation)?.reports.iter().any(|view| matches!(view.result, ObservedResult::Failing { .. })) {
@@ -292,7 +292,7 @@ mod tests {
             health: HealthStatus::Suspect,
             pattern: cut.pattern.unwrap_or(FailurePattern::Asymmetric),
             conclusion: "no".to_owned(),
-            blocked_by: BTreeMap::from([("verdict".to_owned(), "suspect".to_owned())]),
+            blocked_by: BTreeMap::from([("health".to_owned(), "suspect".to_owned())]),
             lost: 3,
             writes: 100,
         };

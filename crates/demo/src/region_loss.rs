@@ -157,7 +157,7 @@ async fn execute(
 ) -> Result<(), Failure> {
     let progress = ProgressLog { output, started_at: Instant::now() };
     output.note(&format!("A mesh of three regions as real processes on this machine; files in {}", dir.display()));
-    let (lost_region, health_routing) = (seen.lost, seen.is_without_route53());
+    let (lost_region, health_routing) = (report.lost, report.is_without_route53());
     let mut deployment = start(dir, programs, &progress, health_routing).await?;
     let mesh = Mesh::open(&profile::load(Some(&deployment.layout.profile()))?)?;
     let double = DoubleClient::new(&deployment.ready.aws).map_err(Failure::failed)?;
@@ -170,7 +170,7 @@ async fn execute(
     let writers = Writers::start_with_leases(&databases, &deployment.leases);
     warm_up(&writers, lost_region).await?;
     progress
-        .log(&format!("clients write to both databases; {lost_region} accepts, {} is a read-only replica", seen.to));
+        .log(&format!("clients write to both databases; {lost_region} accepts, {} is a read-only replica", report.to));
     let service = ServiceId::new(SERVICE).map_err(|error| Failure::failed(error.to_string()))?;
     until_healthy(&mesh, &service).await?;
     transfer_leadership(&mesh).await?;
@@ -185,34 +185,34 @@ async fn execute(
     progress.log(&format!(
         "{lost_region} is gone: application, database, AWS{gone}, two agents and the leader. Nobody does anything."
     ));
-    let name = DnsWatcher::watch(&deployment, &seen.to);
+    let name = DnsWatcher::watch(&deployment, &report.to);
     let run = until_failover_starts(&mesh, &service, &progress).await?;
-    seen.run = Some(run.to_string());
+    report.run = Some(run.to_string());
     progress.log(&format!("$ meshctl run watch {run}"));
     let result = run_meshctl(output, &deployment, &["run", "watch", run.as_str()], END_TIMEOUT).await;
     if let Err(failure) = result {
-        seen.failures.push(failure.to_string());
+        report.failures.push(failure.to_string());
     }
     let deadline = Instant::now() + FIRST_WRITE_TIMEOUT;
-    while writers.accepted_in(&seen.to) == 0 && Instant::now() < deadline {
+    while writers.accepted_in(&report.to) == 0 && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     tokio::time::sleep(SETTLE_TIME).await;
     let accepted = writers.stop().await;
     progress.log(&format!("$ meshctl why {run}"));
     if let Err(failure) = run_meshctl(output, &deployment, &["why", run.as_str()], COMMAND_TIMEOUT).await {
-        seen.failures.push(failure.to_string());
+        report.failures.push(failure.to_string());
     }
     let (run, _, _) = mesh.explain_run(&run).await?;
     if health_routing {
         let since = |at: Timestamp| routing_changed_at(&run).map(|changed_at| duration_millis(at.since(changed_at)));
-        seen.dns_moved_ms = name.moved_at().and_then(since);
-        let effects = seen.observation("effects", double.effects().await);
-        seen.record_changes = effects.map(|all| {
+        report.dns_moved_ms = name.moved_at().and_then(since);
+        let effects = report.observation("effects", double.effects().await);
+        report.record_changes = effects.map(|all| {
             all.iter().skip(changes_before).filter(|effect| effect.service == "route53" && effect.mutating).count()
         });
     }
-    check(seen, &deployment, &double, (&run, lost), (&accepted, &databases)).await;
+    check(report, &deployment, &double, (&run, lost), (&accepted, &databases)).await;
     Ok(())
 }
 
@@ -223,13 +223,13 @@ async fn start(
     health_routing: bool,
 ) -> Result<Deployment, Failure> {
     let launcher = programs.clone();
-    let world = if by_health { shop::WORLD.to_owned() } else { world() };
+    let world = if health_routing { shop::WORLD.to_owned() } else { world() };
     let mut deployment =
-        Deployment::start_empty(&world, dir, programs, || Processes::attached(&launcher), story).await?;
-    deployment.health_routing = by_health;
+        Deployment::start_empty(&world, dir, programs, || Processes::attached(&launcher), progress).await?;
+    deployment.health_routing = health_routing;
     let manifest_options =
         ManifestOptions { probe_addresses: Some(deployment.ready.apps.clone()), policy: POLICY.to_owned() };
-    deployment.register_service(story, &manifest_options).await?;
+    deployment.register_service(progress, &manifest_options).await?;
     Ok(deployment)
 }
 
@@ -329,13 +329,13 @@ async fn until_failover_starts(mesh: &Mesh, service: &ServiceId, progress: &Prog
             && let Some(newest) =
                 runs.into_iter().find(|run| run.kind == mesh_core::plan::PlanKind::Failover.to_string())
         {
-            story.log(&format!("the mesh has decided: run {} to {}", newest.run, newest.to));
+            progress.log(&format!("the mesh has decided: run {} to {}", newest.run, newest.to));
             return RunId::new(newest.run).map_err(Failure::invalid_response);
         }
         if let Ok(evaluation) = mesh.evaluation(service, None).await {
             let now = why::headline(&evaluation);
             if now != last_headline {
-                story.log(&now);
+                progress.log(&now);
                 last_headline = now;
             }
         }
@@ -352,42 +352,42 @@ async fn check(
     (accepted, databases): (&[AcceptedWrite], &[(String, String)]),
 ) {
     let since = |at: Timestamp| duration_millis(at.since(lost.mesh_time));
-    seen.detection_ms = why::cause(run).map(|evaluation| since(evaluation.at));
-    seen.decision_ms = Some(since(run.started_at));
-    seen.run_ms = run.ended_at.map(since);
-    let first = first_in(accepted, &seen.to);
-    seen.first_write_ms = first.map(|at| duration_millis(at.saturating_sub(lost.client_time)));
-    seen.writers_max = writers_max(accepted, seen.lost, &seen.to);
-    seen.accepted_before = accepted.iter().filter(|write| write.region == seen.lost).count();
-    seen.accepted_after = accepted.iter().filter(|write| write.region == seen.to).count();
-    seen.predicted_loss_ms = match &run.loss {
+    report.detection_ms = why::cause(run).map(|evaluation| since(evaluation.at));
+    report.decision_ms = Some(since(run.started_at));
+    report.run_ms = run.ended_at.map(since);
+    let first = first_in(accepted, &report.to);
+    report.first_write_ms = first.map(|at| duration_millis(at.saturating_sub(lost.client_time)));
+    report.writers_max = writers_max(accepted, report.lost, &report.to);
+    report.accepted_before = accepted.iter().filter(|write| write.region == report.lost).count();
+    report.accepted_after = accepted.iter().filter(|write| write.region == report.to).count();
+    report.predicted_loss_ms = match &run.loss {
         PredictedLoss::Lag { lag, age, .. } => Some(duration_millis(lag.saturating_add(*age))),
         PredictedLoss::Nothing => Some(0),
         PredictedLoss::Unknown => None,
     };
-    let survivor = match databases.iter().find(|(region, _)| *region == seen.to) {
+    let survivor = match databases.iter().find(|(region, _)| *region == report.to) {
         Some((_, address)) => list(address).await,
-        None => Err(format!("no database in {}", seen.to)),
+        None => Err(format!("no database in {}", report.to)),
     };
-    if let Some(survivor) = seen.observation("the writes of the new database", survivor) {
-        seen.lost_writes = Some(lost_writes(accepted, seen.lost, &survivor));
-        let old = || accepted.iter().filter(|write| write.region == seen.lost);
+    if let Some(survivor) = report.observation("the writes of the new database", survivor) {
+        report.lost_writes = Some(lost_writes(accepted, report.lost, &survivor));
+        let old = || accepted.iter().filter(|write| write.region == report.lost);
         let first_lost = old().filter(|write| !survivor.contains(&write.id)).map(|write| write.at).min();
         let last = old().map(|write| write.at).max().unwrap_or_default();
-        seen.measured_loss_ms = Some(first_lost.map_or(0, |first| duration_millis(last.saturating_sub(first))));
+        report.measured_loss_ms = Some(first_lost.map_or(0, |first| duration_millis(last.saturating_sub(first))));
     }
-    seen.duplicate_effects =
-        seen.observation("effects", double.effects().await.map(|effects| duplicate_effects(&effects)));
-    let notifications = match stand.world.queue() {
+    report.duplicate_effects =
+        report.observation("effects", double.effects().await.map(|effects| duplicate_effects(&effects)));
+    let notifications = match deployment.world.queue() {
         Some(queue) => double.count_run_notifications(queue).await,
         None => Err("the double's world has no queue".to_owned()),
     };
-    seen.notifications = seen.observation("notifications", notifications);
-    let api = match (stand.world.public_name(), app_port(&stand.ready)) {
-        (Some(name), Some(port)) => lookup::health(&stand.ready.dns, name, port).await,
+    report.notifications = report.observation("notifications", notifications);
+    let api = match (deployment.world.public_name(), app_port(&deployment.ready)) {
+        (Some(name), Some(port)) => lookup::health(&deployment.ready.dns, name, port).await,
         _ => Err("the double's world has no public name".to_owned()),
     };
-    seen.api_region = seen.observation("the public API", api).map(|health| health.region);
+    report.api_region = report.observation("the public API", api).map(|health| health.region);
 }
 
 impl ScenarioReport for RegionLossReport {

@@ -52,17 +52,17 @@ pub async fn run_scenario<V: ScenarioReport>(
     let dir = dir.map_err(|error| Failure::failed(format!("cannot make a directory for the demo: {error}")))?;
     let output = &context.output;
     let result = tokio::select! {
-        result = play(output, dir.path(), programs, &mut verdict) => result,
+        result = execute(output, dir.path(), programs, &mut report) => result,
         () = shutdown_signal() => {
             output.note("interrupted; everything that was started is being stopped");
             return Ok(Exit::Interrupted);
         }
     };
     if let Err(failure) = result {
-        verdict.fail(failure.to_string());
+        report.fail(failure.to_string());
     }
-    let passed = verdict.finalize();
-    output.emit(&verdict, || verdict.report())?;
+    let passed = report.finalize();
+    output.emit(&report, || report.report())?;
     if passed {
         return Ok(Exit::Ok);
     }
@@ -92,16 +92,16 @@ pub async fn run_meshctl(
     args: &[&str],
     time_limit: Duration,
 ) -> Result<(), Failure> {
-    let mut command = stand.programs.meshctl(&stand.layout.profile_of("operator"));
+    let mut command = deployment.programs.meshctl(&deployment.layout.profile_of("operator"));
     command.args(args).stdout(Stdio::from(std::io::stderr()));
     if !output.style.color {
         command.env("NO_COLOR", "1");
     }
     let fail = |reason: String| Failure::failed(format!("meshctl {} {reason}", args.join(" ")));
     let mut child = command.spawn().map_err(|error| fail(format!("cannot be run: {error}")))?;
-    let result = tokio::time::timeout(within, child.wait()).await;
+    let result = tokio::time::timeout(time_limit, child.wait()).await;
     let status = result
-        .map_err(|_| fail(format!("did not end within {} s", within.as_secs())))?
+        .map_err(|_| fail(format!("did not end within {} s", time_limit.as_secs())))?
         .map_err(|error| fail(format!("was lost: {error}")))?;
     if status.success() { Ok(()) } else { Err(fail(format!("ended with {status}"))) }
 }

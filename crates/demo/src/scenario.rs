@@ -60,7 +60,7 @@ async fn execute(output: &Output, dir: &Path, programs: Programs, result: &mut F
     output.note(&format!("A mesh of three regions as real processes on this machine; files in {}", dir.display()));
     let launcher = programs.clone();
     let deployment = Deployment::start(dir, programs, || Processes::attached(&launcher), &progress).await?;
-    verdict.up_ms = Some(duration_millis(progress.started_at.elapsed()));
+    result.up_ms = Some(duration_millis(progress.started_at.elapsed()));
     let double = DoubleClient::new(&deployment.ready.aws).map_err(Failure::failed)?;
 
     let databases =
@@ -79,10 +79,10 @@ async fn execute(output: &Output, dir: &Path, programs: Programs, result: &mut F
     let run = writers.elapsed().saturating_sub(command_at);
     match finished {
         Ok(()) => {
-            verdict.run_ms = Some(duration_millis(run));
+            result.run_ms = Some(duration_millis(run));
             progress.log(&format!("the command ended after {}", text::duration(run)));
         }
-        Err(failure) => verdict.failures.push(failure.to_string()),
+        Err(failure) => result.failures.push(failure.to_string()),
     }
     let deadline = Instant::now() + FIRST_WRITE_TIMEOUT;
     while writers.accepted_in(NEW) == 0 && Instant::now() < deadline {
@@ -90,9 +90,9 @@ async fn execute(output: &Output, dir: &Path, programs: Programs, result: &mut F
     }
     tokio::time::sleep(SETTLE_TIME).await;
     let accepted = writers.stop().await;
-    verdict.check_writes(&accepted, OLD, NEW, command_at);
+    result.check_writes(&accepted, OLD, NEW, command_at);
 
-    let mut builder = ReportBuilder { result: verdict };
+    let mut builder = ReportBuilder { result };
     builder.provider_time(double.activities().await, activities_before, last_run(&deployment).await);
     builder.effects(double.effects().await.map(|effects| duplicate_effects(&effects)));
     builder.notifications(&double, &deployment).await;
@@ -104,7 +104,7 @@ async fn execute(output: &Output, dir: &Path, programs: Programs, result: &mut F
 
 /// The run that the command started.
 async fn last_run(deployment: &Deployment) -> Result<Run, Failure> {
-    let mesh = Mesh::open(&profile::load(Some(&stand.layout.profile()))?)?;
+    let mesh = Mesh::open(&profile::load(Some(&deployment.layout.profile()))?)?;
     let newest = mesh.runs(None, 1).await?.into_iter().next();
     let id = newest.and_then(|line| RunId::new(line.run).ok()).ok_or_else(|| Failure::failed("no run is listed"))?;
     mesh.run(&id).await
@@ -134,7 +134,7 @@ impl ReportBuilder<'_> {
     }
 
     async fn notifications(&mut self, double: &DoubleClient, deployment: &Deployment) {
-        let observed = match stand.world.queue() {
+        let observed = match deployment.world.queue() {
             Some(queue) => double.count_run_notifications(queue).await,
             None => Err("the double's world has no queue".to_owned()),
         };
@@ -162,8 +162,8 @@ impl ReportBuilder<'_> {
     }
 
     async fn api(&mut self, deployment: &Deployment) {
-        let observed = match (stand.world.public_name(), app_port(&stand.ready)) {
-            (Some(name), Some(port)) => lookup::health(&stand.ready.dns, name, port).await,
+        let observed = match (deployment.world.public_name(), app_port(&deployment.ready)) {
+            (Some(name), Some(port)) => lookup::health(&deployment.ready.dns, name, port).await,
             _ => Err("the double's world has no public name".to_owned()),
         };
         if let Some(health) = self.observation("the public API", observed) {

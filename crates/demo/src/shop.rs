@@ -320,7 +320,7 @@ pub fn with_health_routing(yaml: &str, endpoints: &BTreeMap<String, String>) -> 
         yaml.contains(&format!("  {region}: primary")) || yaml.contains(&format!("  {region}: standby"))
     });
     let endpoints: String = sites.map(by_region).collect();
-    let routing = format!("    steer: route53-health\n    health-endpoints:\n{endpoints}    active:\n");
+    let routing = format!("    routing: route53-health\n    health-endpoints:\n{endpoints}    active:\n");
     let own_health = yaml.replace("evaluate-target-health: true", "evaluate-target-health: false");
     format!("{}\naccepted-risks: [route53-health-fail-open]\n", own_health.replacen("    active:\n", &routing, 1))
 }

@@ -125,7 +125,7 @@ async fn application(name: WriterName, started_at: Instant, accepted: Arc<Mutex<
             let mut stream = BufReader::new(stream);
             // After a refusal the name may point to another database.
             while let Ok(Some(id)) = write(&mut stream, APPLICATION, &mut sent).await {
-                record(&accepted, AcceptedWrite { region: region.clone(), id, at: began.elapsed() });
+                record(&accepted, AcceptedWrite { region: region.clone(), id, at: started_at.elapsed() });
                 tokio::time::sleep(INTERVAL).await;
             }
         }

@@ -83,10 +83,10 @@ impl ResourceProvider for ApiGatewayProvider {
 
 /// Checks that a stage could be closed, in the active region, or opened, in any other region.
 async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams, stage: &ApiStage) -> Diagnostic {
-    let subject = format!("{} api-gateway {}/{}", scene.region, of.api, of.stage);
-    let is_active = examination.active == *scene.region;
-    let action = Action::from(if is_active { of.fence_step() } else { of.unfence_step() });
-    let observation = match preflight::observe(scene, examination, &subject, action).await {
+    let subject = format!("{} api-gateway {}/{}", context.region, stage.api, stage.stage);
+    let is_active = request.active == *context.region;
+    let action = Action::from(if is_active { stage.fence_step() } else { stage.unfence_step() });
+    let observation = match preflight::observe(context, request, &subject, action).await {
         Ok(observation) => observation,
         Err(diagnostic) => return diagnostic,
     };

@@ -57,10 +57,10 @@ pub enum StageStep {
     #[serde(rename = "api-gateway-check")]
     Check { api: String, stage: String },
     /// UpdateStage: blocks the requests of every route, and notes the former limits on the stage.
-    #[serde(rename = "api-gateway-close")]
+    #[serde(rename = "api-gateway-fence")]
     Fence { api: String, stage: String },
     /// Restores exactly the limits that the close noted on the stage, or sets `open` if it noted none.
-    #[serde(rename = "api-gateway-open")]
+    #[serde(rename = "api-gateway-unfence")]
     Unfence { api: String, stage: String, limits: Throttle },
 }
 
@@ -90,8 +90,8 @@ impl StepSpec for StageStep {
     fn name(&self) -> &'static str {
         match self {
             Self::Check { .. } => "api-gateway-check",
-            Self::Fence { .. } => "api-gateway-close",
-            Self::Unfence { .. } => "api-gateway-open",
+            Self::Fence { .. } => "api-gateway-fence",
+            Self::Unfence { .. } => "api-gateway-unfence",
         }
     }
 
@@ -232,8 +232,12 @@ impl ResourceKind for ApiGateway<'_> {
         let changes = self.stages.get(region).into_iter().flat_map(|ApiStage { api, stage, .. }| {
             let (api, stage) = (arn(format!("/apis/{api}")), || arn(format!("/apis/{api}/stages/{stage}")));
             [
-                IamStatement { name: "LookAtTheStage", actions: &["apigateway:GET"], resources: vec![api, stage()] },
-                IamStatement { name: "CloseAndOpenTheStage", actions: &["apigateway:PATCH"], resources: vec![stage()] },
+                IamStatement { name: "ReadTheStage", actions: &["apigateway:GET"], resources: vec![api, stage()] },
+                IamStatement {
+                    name: "FenceAndUnfenceTheStage",
+                    actions: &["apigateway:PATCH"],
+                    resources: vec![stage()],
+                },
             ]
         });
         Permissions { changes: changes.collect(), ..Permissions::default() }

@@ -244,11 +244,11 @@ fn check(resource: &AutoScaling, group: &Group, source_peak: Option<u32>, from: 
     if let (true, Some(fields)) = (share > resource.min_capacity, output.as_object_mut()) {
         let text = Problem::new(
             format!(
-                "`at-least` is {}, and {from} needed {share} within 24 hours: if that region is lost, its size \
+                "`min-capacity` is {}, and {from} needed {share} within 24 hours: if that region is lost, its size \
                  cannot be read",
                 resource.min_capacity
             ),
-            "raise `at-least` in the manifest",
+            "raise `min-capacity` in the manifest",
         );
         fields.insert(WARNINGS.to_owned(), json!([text]));
     }

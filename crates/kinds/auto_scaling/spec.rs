@@ -1,6 +1,6 @@
 //! EC2 Auto Scaling groups: the target's gets as much capacity as the old region had, and traffic waits until it serves.
 //!
-//! A lost region cannot report its capacity. The manifest's `at-least` is used then, so `meshctl doctor` compares it
+//! A lost region cannot report its capacity. The manifest's `min-capacity` is used then, so `meshctl doctor` compares it
 //! with the capacity of a healthy region.
 
 use std::collections::BTreeMap;
@@ -99,7 +99,12 @@ impl ResourceKind for AutoScaling {
         for (region, group) in &self.groups {
             check_text(group, &format!("{field_path}.{region}"), problems);
         }
-        problems.require(self.min_capacity > 0, &format!("{path}.at-least"), "no instance would serve", "1 or more");
+        problems.require(
+            self.min_capacity > 0,
+            &format!("{path}.min-capacity"),
+            "no instance would serve",
+            "1 or more",
+        );
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {

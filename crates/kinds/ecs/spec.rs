@@ -72,7 +72,7 @@ impl Template for EcsStep {
                 role: StepRole::Capacity,
                 scope: PlanScope::Undo,
                 title: "give service {service} its former count",
-                details: "service {service} of {cluster}: the count that {as_of} noted",
+                details: "service {service} of {cluster}: the count that {baseline_step} noted",
                 precondition: "the service is active, and its former count is known",
                 read_back: "the service has its former desired count",
             },

@@ -169,12 +169,12 @@ async fn observe_nodes(
     decide: impl FnOnce(&NodeGroup, ScalingConfig) -> ResourceObservation,
 ) -> Result<ResourceObservation, ReadError> {
     let (group, &NodeScaling { min, max, desired }) =
-        own.group().ok_or_else(|| not_in_manifest("node group", &aws.region))?;
+        spec.group().ok_or_else(|| not_in_manifest("node group", &aws.region))?;
     let eks = Client::new(&aws.config);
-    let observed = decide(&eks.node_group(&own.cluster, group).await?, ScalingConfig { min, max, desired });
+    let observed = decide(&eks.node_group(&spec.cluster, group).await?, ScalingConfig { min, max, desired });
     // The change was accepted but is not in effect yet, so check whether it is pending or has failed.
     let (ResourceObservation::Ready { .. }, Some(update)) = (&observed, accepted) else { return Ok(observed) };
-    Ok(match eks.update(&own.cluster, group, update).await {
+    Ok(match eks.update(&spec.cluster, group, update).await {
         Ok(UpdateStatus::Failed(reason)) => blocked(format!("EKS gave update {update} up: {reason}")),
         Ok(UpdateStatus::InProgress(status)) => pending(format!("update {update} is {status}")),
         Ok(UpdateStatus::Successful) => pending(format!("update {update} succeeded, but is not visible yet")),

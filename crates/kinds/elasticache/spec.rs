@@ -66,7 +66,7 @@ impl Template for ElasticacheStep {
                 read_back: "the replication group is the primary of the datastore, which is available",
             },
             Self::Rollback => &StepInfo {
-                name: "elasticache-give-back",
+                name: "elasticache-rollback",
                 role: StepRole::StopRequests,
                 scope: PlanScope::Undo,
                 title: "let the cache {source} take the writes again",

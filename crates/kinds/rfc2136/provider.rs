@@ -239,8 +239,8 @@ const fn is_prerequisite_failure(code: ResponseCode) -> bool {
 
 /// The reads of the preflight check, which `doctor` makes, too.
 async fn inspect(connection: &mut Connection, zone: &str, record: &str) -> Result<check::NameState, ZoneError> {
-    let mut listing = read_listing(link, record).await?;
-    listing.other_types = read_other_types(link, record).await?;
+    let mut listing = read_listing(connection, record).await?;
+    listing.other_types = read_other_types(connection, record).await?;
     Ok(name_state(zone, record, listing))
 }
 
@@ -266,7 +266,7 @@ async fn try_update(
     listing: &RecordListing,
 ) -> Result<(), ZoneError> {
     let message = update::no_op(zone, record, listing).map_err(|reason| ZoneError::Refused(reason.into()))?;
-    match link.send(message).await {
+    match connection.send(message).await {
         SendResult::Answered(ResponseCode::NoError, _) => Ok(()),
         SendResult::Answered(code, reason) if is_prerequisite_failure(code) || code == ResponseCode::ServFail => {
             Err(ZoneError::Unavailable(reason.to_string()))
@@ -278,19 +278,21 @@ async fn try_update(
 
 /// The token is read before and after the records, so that they belong together.
 async fn read_listing(connection: &mut Connection, record: &str) -> Result<RecordListing, ZoneError> {
-    let tokens = read_token(link, record).await?;
+    let tokens = read_token(connection, record).await?;
     let mut records: BTreeMap<RecordKind, (u32, Vec<String>)> = BTreeMap::new();
     // A CNAME is returned for a query of any type.
     let queries: [(RecordType, &[RecordType]); 2] =
         [(RecordType::A, &[RecordType::A, RecordType::CNAME]), (RecordType::AAAA, &[RecordType::AAAA])];
     for (query_type, kinds) in queries {
-        for entry in link.query(record, query_type).await?.iter().filter(|entry| kinds.contains(&entry.record_type())) {
+        for entry in
+            connection.query(record, query_type).await?.iter().filter(|entry| kinds.contains(&entry.record_type()))
+        {
             if let Some((kind, value)) = value(entry) {
                 records.entry(kind).or_insert_with(|| (entry.ttl, Vec::new())).1.push(value);
             }
         }
     }
-    if read_token(link, record).await? != tokens {
+    if read_token(connection, record).await? != tokens {
         return Err(ZoneError::Unavailable(format!("{record} was changed while it was read")));
     }
     let set = |(kind, (ttl_seconds, values))| RecordSet {
@@ -304,7 +306,7 @@ async fn read_listing(connection: &mut Connection, record: &str) -> Result<Recor
 }
 
 async fn read_token(connection: &mut Connection, record: &str) -> Result<Vec<TxtSet>, ZoneError> {
-    let records = link.query(&token_name(record), RecordType::TXT).await?;
+    let records = connection.query(&token_name(record), RecordType::TXT).await?;
     let texts = records.iter().filter_map(|entry| {
         if let RData::TXT(txt) = &entry.data { Some(format!("\"{}\"", answer::joined(&txt.txt_data))) } else { None }
     });
@@ -326,7 +328,7 @@ fn value(entry: &Record) -> Option<(RecordKind, String)> {
 async fn read_other_types(connection: &mut Connection, record: &str) -> Result<BTreeSet<String>, ZoneError> {
     let mut others = BTreeSet::new();
     for kind in OTHER_RECORD_TYPES {
-        if link.query(record, kind).await?.iter().any(|entry| entry.record_type() == kind) {
+        if connection.query(record, kind).await?.iter().any(|entry| entry.record_type() == kind) {
             others.insert(kind.to_string());
         }
     }

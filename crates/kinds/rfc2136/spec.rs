@@ -36,7 +36,7 @@ impl DnsProvider for Rfc2136 {
     fn weights_unsupported_reason(&self, _: &ServiceId, name: &TrafficRecord) -> Option<String> {
         Some(format!(
             "{} is in zone {}, whose server does not support weights: its traffic goes to one region at a time. To shift \
-             it, make it a CNAME of a name with `steer: mesh-dns` or `steer: route53-records`, and put that name \
+             it, make it a CNAME of a name with `routing: mesh-dns` or `routing: route53-records`, and put that name \
              into the manifest instead",
             name.record, name.zone_id
         ))

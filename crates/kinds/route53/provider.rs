@@ -175,7 +175,7 @@ impl Route53Provider {
             // A control plane that does not answer is not asked again.
             let (zone, listing) = (zone?, listing?);
             let name = zones::ManagedName { zone_id, zone: &zone, record, listing: &listing };
-            let deadline = tokio::time::Instant::now() + other_zones_within;
+            let deadline = tokio::time::Instant::now() + other_zones_timeout;
             let (missing, other_zones) = tokio::join!(
                 self.route53.missing_references(zone_id, record, sets),
                 self.zones.find_conflicts(&self.route53, &self.resolver, &name, deadline),

@@ -122,7 +122,7 @@ impl DnsProvider for HealthCheckRouting {
 
     fn weights_unsupported_reason(&self, service: &ServiceId, name: &TrafficRecord) -> Option<String> {
         Some(format!(
-            "{} follows health checks, which cannot be weighted: its traffic goes to one region at a time. Write `steer: \
+            "{} follows health checks, which cannot be weighted: its traffic goes to one region at a time. Write `routing: \
              route53-records` for it, then `meshctl traffic repair {service}`, to shift it",
             name.record
         ))

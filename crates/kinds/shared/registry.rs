@@ -16,8 +16,8 @@ macro_rules! kinds {
 
         /// The keys of the kinds in a resource of the manifest.
         pub const KEYS: &[&str] = &[$( <$Spec>::KEY, )+];
-        /// [`ResourceKind::ONE`] of each, in the same order.
-        pub const ONES: &[&str] = &[$( <$Spec>::ONE, )+];
+        /// [`ResourceKind::NOUN_WITH_ARTICLE`] of each, in the same order.
+        pub const NOUNS_WITH_ARTICLE: &[&str] = &[$( <$Spec>::NOUN_WITH_ARTICLE, )+];
 
         /// The keys of the kinds that a check of kind `aws-status` may name.
         pub fn keys_with_status() -> Vec<&'static str> {
@@ -31,7 +31,7 @@ macro_rules! kinds {
                 if let ResourceSpec::$Kind(resource) = resource { Some(resource) } else { None }
             }
 
-            pub fn write(&self) -> Keys {
+            pub fn write(&self) -> FieldMap {
                 keys(self)
             }
         } )+
@@ -42,7 +42,7 @@ macro_rules! kinds {
             }
 
             pub const fn lag(&self) -> Option<&'static str> {
-                match self { $( Self::$Kind(_) => <$Spec>::LAG, )+ }
+                match self { $( Self::$Kind(_) => <$Spec>::LAG_SOURCE, )+ }
             }
 
             pub const fn lag_interval(&self) -> Duration {
@@ -69,7 +69,7 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(_) => <$Spec>::DATABASE, )+ }
             }
 
-            pub fn write(&self) -> Keys {
+            pub fn write(&self) -> FieldMap {
                 match self { $( Self::$Kind(resource) => resource.write(), )+ }
             }
 
@@ -78,7 +78,7 @@ macro_rules! kinds {
             }
 
             pub fn shared(&self) -> Option<&str> {
-                match self { $( Self::$Kind(resource) => resource.shared(), )+ }
+                match self { $( Self::$Kind(resource) => resource.global_name(), )+ }
             }
 
             pub fn identities(&self) -> Vec<(&RegionId, String)> {
@@ -89,7 +89,7 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(resource) => resource.templates(from, to), )+ }
             }
 
-            pub fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<writer::Found<'m>> {
+            pub fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<writer::WriterResult<'m>> {
                 match self { $( Self::$Kind(resource) => resource.writer(name, from, to), )+ }
             }
 
@@ -97,12 +97,12 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(resource) => resource.warning(to), )+ }
             }
 
-            pub fn count_permission(&self) -> Option<Change> {
+            pub fn count_permission(&self) -> Option<IamStatement> {
                 match self { $( Self::$Kind(resource) => resource.count_permission(), )+ }
             }
 
-            pub fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
-                match self { $( Self::$Kind(resource) => resource.check(context, path, found), )+ }
+            pub fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
+                match self { $( Self::$Kind(resource) => resource.check(context, path, problems), )+ }
             }
 
             pub fn permissions(&self, region: &RegionId) -> Permissions {
@@ -120,14 +120,14 @@ macro_rules! kinds {
 
         impl ResourceStep {
             /// `None`: no such kind, or parameters that do not fit it.
-            pub fn read(kind: &str, parameters: Keys) -> Option<Self> {
+            pub fn read(kind: &str, parameters: FieldMap) -> Option<Self> {
                 $( if kind == <$Spec>::KEY {
                     return serde_json::from_value(parameters.into()).ok().map(Self::$Kind);
                 } )+
                 None
             }
 
-            pub fn write(&self) -> Keys {
+            pub fn write(&self) -> FieldMap {
                 keys(self)
             }
 

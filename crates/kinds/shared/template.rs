@@ -23,7 +23,7 @@ pub trait Template: Copy + 'static {
 
 /// The role and the texts of one step of a kind. In the texts, `{source}` and `{target}` stand for the resource in the
 /// old and the new region, `{from}` and `{to}` for these regions, `{all}` for the name that all regions share, and
-/// `{as_of}` and `{lag_max}` for the fields of the [`StepParams`]. [`ResourceKind::placeholders`] adds more.
+/// `{baseline_step}` and `{lag_max}` for the fields of the [`StepParams`]. [`ResourceKind::placeholders`] adds more.
 #[derive(Debug)]
 pub struct StepInfo {
     /// The id of the step is this name, followed by the name of the resource.
@@ -202,7 +202,7 @@ impl<R: ResourceKind, D> StepParams<R, D> {
             ("{to}", to.to_string()),
             ("{from}", from.to_string()),
             ("{all}", resource.global_name().unwrap_or_default().to_owned()),
-            ("{as_of}", self.baseline_step.as_ref().map_or("the look", StepId::as_str).to_owned()),
+            ("{baseline_step}", self.baseline_step.as_ref().map_or("the look", StepId::as_str).to_owned()),
         ];
         let placeholders = placeholders.into_iter().chain(resource.placeholders(to));
         placeholders.fold(text.to_owned(), |text, (placeholder, value)| text.replace(placeholder, &value))

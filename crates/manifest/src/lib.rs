@@ -58,9 +58,9 @@ fn read_all(yaml: &str, diagnostics: &mut Diagnostics) -> Option<Manifest> {
     diagnostics.add_problems(&manifest, |path| positions.original_path(path), &positions.locations);
     // The profile only affects automatic failovers, which are off by default.
     if preset == Preset::Fastest && !positions.locations.contains_key("policy.automatic") {
-        let location = positions.locations.get("profile").copied().unwrap_or(location::SourceLocation::START);
+        let location = positions.locations.get("preset").copied().unwrap_or(location::SourceLocation::START);
         let hint = "add `automatic: full` to `policy`; `off`, if only people are to move the service for now";
-        diagnostics.add(location, "profile", "`fastest` is for automatic failovers, and none is asked for", hint);
+        diagnostics.add(location, "preset", "`fastest` is for automatic failovers, and none is asked for", hint);
     }
     Some(manifest)
 }

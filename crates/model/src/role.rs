@@ -178,7 +178,7 @@ impl StepRole {
     /// What manifests call steps of this role.
     pub const fn kind(self) -> Option<&'static str> {
         match self {
-            Self::TargetPreflight | Self::Preflight => Some("look"),
+            Self::TargetPreflight | Self::Preflight => Some("preflight"),
             Self::Fence | Self::StopRequests => Some("fence"),
             Self::CatchUp | Self::AwaitLag => Some("data"),
             Self::Promote | Self::Unfence => Some("promotion"),

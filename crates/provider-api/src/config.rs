@@ -65,7 +65,7 @@ pub struct Supervisor {
     pub working_directory: PathBuf,
 }
 
-/// The server of a zone with `steer: rfc2136`: `[dns.zones."ZONE"]` of the agent's configuration.
+/// The server of a zone with `routing: rfc2136`: `[dns.zones."ZONE"]` of the agent's configuration.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ZoneConfig {

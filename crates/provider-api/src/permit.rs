@@ -18,7 +18,7 @@ pub struct PermitExpired;
 
 /// Runs `calling`, whose requests are sent only while `permit` says so.
 pub async fn while_permitted<F: Future>(permit: Arc<dyn Fn() -> bool + Send + Sync>, call: F) -> F::Output {
-    PERMIT.scope(permit, calling).await
+    PERMIT.scope(permit, call).await
 }
 
 /// May what was just signed be sent? Outside of [`while_permitted`] nothing limits it.

@@ -69,7 +69,7 @@ impl AwsInbox {
         let mut texts = vec![(KEY, id), (WRITTEN_AT, at.as_str()), ("region", region), ("environment", environment)];
         texts.extend(by);
         let until = [("expirationTime", (now + ITEM_TTL).as_secs())];
-        with_timeout(table, self.tables.put(table, new.then_some(KEY), &texts, &until)).await
+        with_timeout(table, self.tables.put(table, if_absent.then_some(KEY), &texts, &until)).await
     }
 }
 
@@ -83,7 +83,7 @@ fn format_time(unix_time: Duration) -> String {
 }
 
 async fn with_timeout<T>(table: &str, request: impl Future<Output = Result<T, ReadError>>) -> Result<T, String> {
-    let result = timeout(TABLE_TIMEOUT, asked).await.map_err(|_| format!("{table} did not answer"))?;
+    let result = timeout(TABLE_TIMEOUT, request).await.map_err(|_| format!("{table} did not answer"))?;
     result.map_err(ReadError::reason)
 }
 

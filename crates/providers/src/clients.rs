@@ -105,7 +105,7 @@ async fn read(
     from: Timestamp,
     until: Timestamp,
 ) -> Result<Vec<Vec<Point>>, ReadError> {
-    let TrafficMetric { namespace, metric, statistic, unit: _ } = published;
+    let TrafficMetric { namespace, metric, statistic, unit: _ } = traffic_metric;
     let names = cloudwatch.dimension_values(namespace, metric, DIMENSION).await?;
     let matching = names.iter().filter(|name| metrics.matches_dimension(name));
     let series: Vec<Series<'_>> = matching

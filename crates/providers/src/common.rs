@@ -54,7 +54,7 @@ impl CommonProvider {
         region: &RegionId,
         timeout: Duration,
     ) -> Result<Duration, ProbeError> {
-        self.prober.probe(question, about, timeout, unix_now()).await
+        self.prober.probe(request, region, timeout, unix_now()).await
     }
 
     /// Why this agent may not carry out `job`, if so: databases, clusters, tables and topics are reached with its own

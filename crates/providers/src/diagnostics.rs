@@ -129,7 +129,7 @@ fn truncate(region: &RegionId, mut findings: Vec<Diagnostic>) -> Vec<Diagnostic>
 pub async fn with_timeout<T>(subject: &str, part: impl Future<Output = T>) -> Result<T, Diagnostic> {
     timeout(PART_TIMEOUT, part).await.map_err(|_| {
         let text = format!("no answer within {} s", PART_TIMEOUT.as_secs());
-        Diagnostic::unknown(what, text, "check whether AWS is healthy in this region, then ask again")
+        Diagnostic::unknown(subject, text, "check whether AWS is healthy in this region, then ask again")
     })
 }
 

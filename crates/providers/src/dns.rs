@@ -116,7 +116,7 @@ impl Resolver {
         let mut lookups: FuturesUnordered<_> = (0u32..)
             .zip(self.nameservers.iter().take(NAMESERVERS_MAX))
             .map(|(index, server)| {
-                let request = ask(*server);
+                let request = lookup(*server);
                 async move {
                     tokio::time::sleep(STAGGER * index).await;
                     request.await.map_err(|error| match error {

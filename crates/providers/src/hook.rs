@@ -73,7 +73,7 @@ impl Hooks {
 }
 
 async fn run(argv: &[String], job: &Job, hook: &str, timeout_ms: u64) -> Result<ProcessOutput, ProcessError> {
-    let Some((program, arguments)) = words.split_first() else {
+    let Some((program, arguments)) = argv.split_first() else {
         return Err(ProcessError::NotStarted("no command is configured".to_owned()));
     };
     let mut command = Command::new(program);

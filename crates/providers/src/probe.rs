@@ -73,7 +73,7 @@ impl Prober {
         timeout: Duration,
         now: Timestamp,
     ) -> Result<Duration, ProbeError> {
-        match question {
+        match request {
             ProbeRequest::Http(http) => self.dialer.http(http, timeout).await.map(|result| result.latency),
             ProbeRequest::Tcp { address } => self.dialer.tcp(address, timeout).await,
             ProbeRequest::Grpc(grpc) => self.dialer.grpc(grpc, timeout).await,
@@ -81,11 +81,11 @@ impl Prober {
             ProbeRequest::Resource(request) => {
                 Err(ProbeError::prober(format!("no provider is registered for {}", request.name)))
             }
-            ProbeRequest::Cloudwatch(metric) => self.regional_clients.metric(metric, about, timeout, now).await,
+            ProbeRequest::Cloudwatch(metric) => self.regional_clients.metric(metric, region, timeout, now).await,
             ProbeRequest::Alarm { alarm, published_in } => {
                 self.regional_clients.alarm(alarm, published_in, timeout).await
             }
-            ProbeRequest::Prometheus(prometheus) => self.dialer.prometheus(prometheus, about, timeout).await,
+            ProbeRequest::Prometheus(prometheus) => self.dialer.prometheus(prometheus, region, timeout).await,
         }
     }
 }

@@ -77,15 +77,15 @@ pub(crate) async fn run(
     capture_max: usize,
 ) -> Result<ProcessOutput, ProcessError> {
     command.process_group(0).kill_on_drop(true).stderr(Stdio::piped());
-    command.stdout(if keep > 0 { Stdio::piped() } else { Stdio::null() });
+    command.stdout(if capture_max > 0 { Stdio::piped() } else { Stdio::null() });
     let program = command.as_std().get_program().to_string_lossy().into_owned();
     let mut child = command.spawn().map_err(|error| ProcessError::NotStarted(format!("{program}: {error}")))?;
     let _group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)));
     // Held to the end: a supervisor ends the program when this is closed.
     let _input = child.stdin.take();
-    timeout(within, wait_with_output(&mut child, keep))
+    timeout(time_limit, wait_with_output(&mut child, capture_max))
         .await
-        .map_err(|_| ProcessError::TimedOut(within))?
+        .map_err(|_| ProcessError::TimedOut(time_limit))?
         .map_err(ProcessError::Io)
 }
 
@@ -96,16 +96,17 @@ async fn wait_with_output(child: &mut Child, capture_max: usize) -> std::io::Res
         tokio::select! {
             status = child.wait() => break status?,
             more = read_pipe(&mut stderr, &mut captured_stderr, STDERR_MAX), if stderr.is_some() => if !more { stderr = None },
-            more = read_pipe(&mut stdout, &mut captured_stdout, keep), if stdout.is_some() => if !more { stdout = None },
+            more = read_pipe(&mut stdout, &mut captured_stdout, capture_max), if stdout.is_some() => if !more { stdout = None },
         }
     };
     // A child process may keep a pipe open, so do not wait for the pipes to close.
     while captured_stderr.has_capacity(STDERR_MAX)
         && timeout(PIPE_DRAIN_TIMEOUT, read_pipe(&mut stderr, &mut captured_stderr, STDERR_MAX)).await == Ok(true)
     {}
-    while captured_stdout.has_capacity(keep)
-        && timeout(PIPE_DRAIN_TIMEOUT, read_pipe(&mut stdout, &mut captured_stdout, keep)).await == Ok(true)
-    {}
+    while captured_stdout.has_capacity(capture_max)
+        && timeout(PIPE_DRAIN_TIMEOUT, read_pipe(&mut stdout, &mut captured_stdout, capture_max)).await == Ok(true)
+    {
+    }
     let text = captured_stderr.text().replace(['\n', '\t'], " ");
     let captured_stderr = if text.is_empty() { String::new() } else { format!(": {text}") };
     Ok(ProcessOutput { status, stderr: captured_stderr, stdout: captured_stdout })
@@ -121,9 +122,9 @@ async fn read_pipe<P: AsyncRead + Unpin>(
     let mut buffer = [0; 4096];
     let Some(pipe) = pipe else { return false };
     let Ok(length) = pipe.read(&mut buffer).await else { return false };
-    let remaining = keep.saturating_sub(to.prefix.len()).min(length);
-    to.prefix.extend(buffer.iter().take(remaining));
-    to.bytes = to.bytes.saturating_add(length);
+    let remaining = capture_max.saturating_sub(output.prefix.len()).min(length);
+    output.prefix.extend(buffer.iter().take(remaining));
+    output.bytes = output.bytes.saturating_add(length);
     length > 0
 }
 

@@ -166,7 +166,7 @@ impl Programs {
         time_limit: Duration,
         capture_max: usize,
     ) -> Result<ProcessOutput, ProcessError> {
-        let Some((name, arguments)) = words.split_first() else {
+        let Some((name, arguments)) = argv.split_first() else {
             return Err(ProcessError::NotStarted("there is no command".to_owned()));
         };
         let program = self
@@ -180,7 +180,7 @@ impl Programs {
             command.env("AWS_MAX_ATTEMPTS", "1");
         }
         process::set_job_environment(&mut command, job);
-        process::run(command, within, keep).await
+        process::run(command, time_limit, capture_max).await
     }
 
     fn command(&self, path: &Path) -> Result<Command, ProcessError> {

@@ -111,7 +111,7 @@ impl Receivers {
 
     /// Checks that this agent has the secret and reaches the receiver. The messages contain no secret.
     pub(crate) async fn check(&self, receiver: &Receiver) -> Result<String, ReceiverError> {
-        let target = self.target(outlet).await.map_err(ReceiverError::Secret)?;
+        let target = self.target(receiver).await.map_err(ReceiverError::Secret)?;
         let deadline = Deadline::after(self.timeout);
         let connection = dial(&self.dialer, &target.url, target.ca_file.as_deref(), deadline).await;
         let address = connection.map_err(ReceiverError::Unreachable)?.address;
@@ -124,11 +124,11 @@ impl Receivers {
     }
 
     async fn target(&self, receiver: &Receiver) -> Result<Target, String> {
-        let file = outlet.secret();
+        let file = receiver.secret();
         let bytes = self.dialer.trust.files.read(file).await.map_err(|error| error.to_string())?;
         let text = String::from_utf8(bytes).map_err(|_| format!("{file} holds no text"))?;
         // The error names the file and never what it holds.
-        Target::parse(outlet, &text).map_err(|reason| format!("{file}: {reason}"))
+        Target::parse(receiver, &text).map_err(|reason| format!("{file}: {reason}"))
     }
 
     fn remaining_pause(&self, receiver: &Receiver) -> Option<Duration> {

@@ -28,11 +28,11 @@ pub(crate) async fn observe(
     dialer: &Dialer,
 ) -> ResourceObservation {
     let started = Instant::now();
-    let required = question.consecutive.max(1);
+    let required = request.consecutive.max(1);
     let probe = HttpProbe {
-        url: question.url.to_owned(),
-        expect_status: question.expect_status,
-        body_contains: question.body_contains.map(str::to_owned),
+        url: request.url.to_owned(),
+        expect_status: request.expect_status,
+        body_contains: request.body_contains.map(str::to_owned),
         latency_max: None,
         ca_file: None,
         host: None,
@@ -48,7 +48,7 @@ pub(crate) async fn observe(
             Ok(_) => {}
             Err(error) => {
                 return ResourceObservation::Pending {
-                    note: format!("pass {pass} of {required} at {}: {error}", question.url),
+                    note: format!("pass {pass} of {required} at {}: {error}", request.url),
                 };
             }
         }
@@ -56,7 +56,7 @@ pub(crate) async fn observe(
             tokio::time::sleep(SPACING).await;
         }
     }
-    ResourceObservation::Satisfied { read_back: read_back(question.url, required, &responses) }
+    ResourceObservation::Satisfied { read_back: read_back(request.url, required, &responses) }
 }
 
 fn read_back(url: &str, passes: u32, responses: &[HttpProbeResult]) -> String {

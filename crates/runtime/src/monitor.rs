@@ -117,7 +117,7 @@ async fn run_with_timeout<T: Send + 'static>(
 ) -> Result<T, String> {
     let call = async {
         let _permit = shared.requests.acquire().await;
-        blocking::run(ask).await
+        blocking::run(check).await
     };
     match timeout(RESPONSE_TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(response),

@@ -93,7 +93,7 @@ impl Systemd {
         };
         loop {
             let liveness = {
-                let program = Arc::clone(&watched);
+                let program = Arc::clone(&program);
                 timeout(LIVENESS_TIMEOUT, blocking::run(move || program.check_liveness())).await
             };
             match (stuck_loop(), liveness) {

@@ -205,7 +205,7 @@ impl SimConfig {
                 let slow = format!("  - watchdog: {{ reaction: {}s }}\n", self.slowest_reaction_s());
                 let slow = if self.features.lifecycle.slow_fence { slow } else { String::new() };
                 let second_fence =
-                    if self.features.lifecycle.two_fences { "  - active: postgresql-read-only\n" } else { "" };
+                    if self.features.lifecycle.two_fences { "  - database: postgresql-read-only\n" } else { "" };
                 format!("fence:\n  - lease-endpoint: {{ reaction: {}s }}\n{slow}{second_fence}{terms}", self.reaction_s)
             }
         };

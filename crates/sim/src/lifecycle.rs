@@ -42,7 +42,7 @@ const LEASE_LENGTHS_S: [u64; 2] = [15, 5];
 const RETIRE: &str = "/mesh.v1.Operator/RetireAgent";
 const DENY: &str = "/mesh.v1.Operator/DenyIdentity";
 const APPLY: &str = "/mesh.v1.Operator/ApplyManifest";
-const DIAGNOSE: &str = "/mesh.v1.Operator/Survey";
+const DIAGNOSE: &str = "/mesh.v1.Operator/Diagnose";
 const ACKNOWLEDGE: &str = "/mesh.v1.Operator/Acknowledge";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

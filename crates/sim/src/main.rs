@@ -1,4 +1,4 @@
-//! `mesh-sim run SEED`, `mesh-sim swarm --seeds N`, `mesh-sim noise --alerts N`, `mesh-sim rows`.
+//! `mesh-sim run SEED`, `mesh-sim swarm --seeds N`, `mesh-sim noise --episodes N`, `mesh-sim rows`.
 
 #![allow(clippy::print_stdout, reason = "its output is its purpose")]
 
@@ -21,8 +21,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const USAGE: &str = "mesh-sim run SEED [--minutes M] [--life] | \
                      swarm --seeds N [--from SEED] [--minutes M] [--life] [--threads N] [--planted SEEDS] | \
-                     noise --alerts N [--from SEED] [--fastest] | rows [--seeds N] | planted [BUG] [--seeds N] | control [BUG] [--from SEED] [--seeds N] | \
-                     alerts --from SEED [--fastest] | explain SEED [--minutes M] [--life]";
+                     noise --episodes N [--from SEED] [--fastest] | rows [--seeds N] | planted [BUG] [--seeds N] | control [BUG] [--from SEED] [--seeds N] | \
+                     episodes --from SEED [--fastest] | explain SEED [--minutes M] [--life]";
 const MINUTES: u64 = 30;
 /// Entries of the log that explain a violation.
 const EXPLAIN_ENTRIES: usize = 45;
@@ -30,10 +30,10 @@ const EXPLAIN_ENTRIES: usize = 45;
 const MINIMISED_MAX: usize = 3;
 
 /// Options with a number.
-const NUMERIC_OPTIONS: [&str; 6] = ["--seeds", "--from", "--minutes", "--threads", "--planted", "--alerts"];
+const NUMERIC_OPTIONS: [&str; 6] = ["--seeds", "--from", "--minutes", "--threads", "--planted", "--episodes"];
 
 /// Options without one. `--life`: seeds have what a fleet goes through in months. `--fastest`: as with that profile.
-const FLAGS: [&str; 3] = ["--told", "--life", "--fastest"];
+const FLAGS: [&str; 3] = ["--verbose", "--life", "--fastest"];
 
 /// An option that is not known, or has no number where it wants one.
 fn usage_error(args: &[String]) -> Option<String> {
@@ -73,9 +73,9 @@ fn main() -> ExitCode {
         }
         Some("noise") => {
             let planted_bug = args.iter().find_map(|arg| BUGS.iter().copied().find(|bug| *arg == format!("{bug:?}")));
-            noise(preset(&args), number("--from", 1), number("--alerts", 20_000), planted_bug)
+            noise(preset(&args), number("--from", 1), number("--episodes", 20_000), planted_bug)
         }
-        Some("alerts") => episodes(preset(&args), number("--from", 1)),
+        Some("episodes") => episodes(preset(&args), number("--from", 1)),
         Some("explain") => {
             let Some(seed) = args.get(1).and_then(|seed| seed.parse().ok()) else { return usage() };
             explain(seed, number("--minutes", MINUTES), lifecycle)
@@ -216,7 +216,7 @@ fn noise(preset: Preset, from: u64, episodes: u64, planted_bug: Option<Bug>) -> 
         }
     }
     for seed in noise.false_failovers.iter().take(20) {
-        eprintln!("a false failover: mesh-sim alerts --from {seed}{}", option(noise.preset));
+        eprintln!("a false failover: mesh-sim episodes --from {seed}{}", option(noise.preset));
     }
     for (seed, violation) in noise.violations.iter().take(20) {
         eprintln!("{}: {} (seed {seed}, at {} s)", violation.rule, violation.text, violation.at / SECOND);
@@ -256,8 +256,8 @@ fn control(args: &[String], from: u64, seeds: u64, minutes: u64) -> ExitCode {
         for (seed, violation, report) in planted::control(*bug, from, seeds, minutes) {
             clean = false;
             println!("{bug:?} seed {seed} at {} ms {}: {}", violation.at / MILLI, violation.rule, violation.text);
-            println!("  again: mesh-sim control {bug:?} --from {seed} --seeds 1 --told");
-            for line in report.iter().filter(|_| args.iter().any(|arg| arg == "--told")) {
+            println!("  again: mesh-sim control {bug:?} --from {seed} --seeds 1 --verbose");
+            for line in report.iter().filter(|_| args.iter().any(|arg| arg == "--verbose")) {
                 println!("    {line}");
             }
         }

@@ -177,7 +177,7 @@ fn episode(kind: usize, config: &SimConfig, rng: &mut Rng) -> (&'static str, boo
     let single = |fault: Fault| vec![(fault, LONG)];
     match kind {
         0 => ("isolated-other", false, single(Fault::Cut(links_except_primary(other, regions)))),
-        1 => ("parted", true, single(Fault::Cut(both_ways(PRIMARY, other)))),
+        1 => ("partitioned", true, single(Fault::Cut(both_ways(PRIMARY, other)))),
         2 => ("one-way-out", true, single(Fault::Cut(one_way(PRIMARY, other)))),
         3 => ("one-way-in", true, single(Fault::Cut(one_way(other, PRIMARY)))),
         4 => ("parted-others", false, single(Fault::Cut(both_ways(other, third)))),

@@ -53,7 +53,7 @@ pub const LIFECYCLE_SOMETIMES: [&str; 12] = [
 pub fn false_failovers(noise: &Noise, elapsed: Duration) -> Value {
     json!({
         "bench": "false_failovers",
-        "profile": noise.preset.name(),
+        "preset": noise.preset.name(),
         "value": noise.failovers,
         "unit": "failovers",
         "alerts": noise.episodes,
@@ -209,7 +209,7 @@ impl Swarm {
             "violations": self.violating.len(),
             "unknown": self.unknown,
             "unknown_for": self.unknown_for,
-            "verdict": self.result(),
+            "health": self.result(),
             "never": self.uncovered(),
             "seeds_per_second_per_core": round(self.seeds as f64 / timing.cpu_time.as_secs_f64().max(1e-9)),
             "simulated_years": round(self.simulated as f64 / YEAR as f64),

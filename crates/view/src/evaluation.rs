@@ -25,7 +25,7 @@ pub fn run_json(run: &Run, omitted: u32, alert_conditions: &[AlertCondition], aw
         "run": shapes::run(run),
         "evaluation": cause(run).map(json),
         "left_out": omitted,
-        "attention": alert_conditions,
+        "alert_conditions": alert_conditions,
         "aws_health": aws_health,
     })
 }
@@ -44,11 +44,11 @@ pub struct EvaluationContext {
 pub fn service_json(evaluation: &EvaluationRecord, context: &EvaluationContext) -> Value {
     let mut output = json(evaluation);
     if let Some(members) = output.as_object_mut() {
-        members.insert("attention".to_owned(), value!(context.alert_conditions));
+        members.insert("alert_conditions".to_owned(), value!(context.alert_conditions));
         members.insert("alerts".to_owned(), value!(context.alerts));
         members.insert("aws_health".to_owned(), value!(context.aws_health));
         if !context.forwarded.is_empty() {
-            members.insert("passed_on".to_owned(), value!(context.forwarded));
+            members.insert("forwarded".to_owned(), value!(context.forwarded));
         }
     }
     output
@@ -57,10 +57,10 @@ pub fn service_json(evaluation: &EvaluationRecord, context: &EvaluationContext) 
 /// An evaluation. Times are Unix milliseconds.
 pub fn json(evaluation: &EvaluationRecord) -> Value {
     let (kind, to, message) = match &evaluation.conclusion {
-        Conclusion::NoAction { text } => ("nothing", None, text.as_str()),
+        Conclusion::NoAction { text } => ("no-action", None, text.as_str()),
         Conclusion::Blocked { text } => ("blocked", None, text.as_str()),
         Conclusion::Notify { to, text } => ("notify", Some(to), text.as_str()),
-        Conclusion::Failover { to, .. } => ("act", Some(to), ""),
+        Conclusion::Failover { to, .. } => ("failover", Some(to), ""),
     };
     let regions: serde_json::Map<String, Value> =
         evaluation.regions.iter().map(|(region, health)| (region.to_string(), region_json(health))).collect();
@@ -74,18 +74,18 @@ pub fn json(evaluation: &EvaluationRecord) -> Value {
         "rules": evaluation.rules.iter().map(|rule| value!({
             "rule": rule.rule, "state": rule.state, "text": rule.text,
         })).collect::<Vec<_>>(),
-        "next_look": evaluation.next_evaluation_at,
+        "next_evaluation_at": evaluation.next_evaluation_at,
     })
 }
 
 fn region_json(health: &RegionHealth) -> Value {
     value!({
-        "verdict": health.health,
+        "health": health.health,
         "pattern": health.pattern,
         "since": health.since,
         "quorum": health.quorum,
         "missing": health.missing,
-        "views": health.reports.iter().map(report_json).collect::<Vec<_>>(),
+        "reports": health.reports.iter().map(report_json).collect::<Vec<_>>(),
     })
 }
 
@@ -96,7 +96,7 @@ fn report_json(report: &ObserverReport) -> Value {
         ObservedResult::Unknown { reason } => ("unknown", None, Some(reason)),
     };
     value!({
-        "observer": report.observer, "region": report.region, "subject": report.subject, "sees": result, "since": since,
-        "reason": reason, "counts": report.has_vote, "because": report.reason,
+        "observer": report.observer, "region": report.region, "subject": report.subject, "result": result, "since": since,
+        "reason": reason, "has_vote": report.has_vote, "vote_reason": report.reason,
     })
 }

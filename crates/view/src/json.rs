@@ -118,7 +118,7 @@ fn intent(intent: &Intent) -> Value {
         "generation": intent.generation,
         "agent": intent.agent,
         "opened_at": intent.opened_at,
-        "closed_at": intent.finished_at,
+        "finished_at": intent.finished_at,
         "result": outcome.map(|outcome| result_name(outcome.result)),
         "detail": outcome.map(|outcome| &outcome.detail),
         "calls": outcome.map(|outcome| outcome.calls),

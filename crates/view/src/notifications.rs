@@ -71,7 +71,7 @@ pub fn count_possible_duplicates(deliveries: &[Delivery]) -> usize {
 
 /// The shape of `alert list --json`.
 pub fn json(deliveries: &[Delivery]) -> Value {
-    json!({ "notifications": deliveries, "unknown": count_unknown(deliveries), "marked": count_possible_duplicates(deliveries) })
+    json!({ "notifications": deliveries, "unknown": count_unknown(deliveries), "possible_duplicate": count_possible_duplicates(deliveries) })
 }
 
 /// The notifications of one service, without AWS Health events.

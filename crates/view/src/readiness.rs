@@ -24,7 +24,7 @@ pub struct ReadinessCheck {
 pub enum Readiness {
     Ready {
         by: String,
-        #[serde(rename = "looked_at")]
+        #[serde(rename = "checked_at")]
         checked_at: Timestamp,
     },
     /// Committed: it lasts until a check finds a standby that could take over.

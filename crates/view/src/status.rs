@@ -139,7 +139,7 @@ impl MeshStatus {
     pub fn service(&self, id: &ServiceId) -> Option<Value> {
         let mut value = service_json(self.services.get(id)?, &self.signals_for(id));
         if let Value::Object(members) = &mut value {
-            members.insert("attention".to_owned(), json!(self.alert_conditions_for(id)));
+            members.insert("alert_conditions".to_owned(), json!(self.alert_conditions_for(id)));
         }
         Some(value)
     }
@@ -155,7 +155,7 @@ impl MeshStatus {
                 );
                 members.insert("aws_health".to_owned(), json!(self.aws_health(service, self.now)));
                 let readiness = ServiceView::new(self, service).readiness();
-                members.insert("protection".to_owned(), json!(readiness));
+                members.insert("readiness".to_owned(), json!(readiness));
                 if let Some((state, waits)) = self.runs.get(id) {
                     members.insert("run_state".to_owned(), json!(state));
                     members.insert("waits".to_owned(), json!(waits));
@@ -167,11 +167,11 @@ impl MeshStatus {
             "mesh": self.mesh,
             "now": self.now,
             "stale": self.stale,
-            "attention": self.alert_conditions,
+            "alert_conditions": self.alert_conditions,
             "answered_by": self.answered_by,
             "applied_index": self.applied_index,
             "state_hash": self.state_hash,
-            "signals_left_out": self.signals_omitted,
+            "signals_omitted": self.signals_omitted,
             "freeze": self.active_freeze(None),
             "services": services.collect::<Vec<_>>(),
             "agents": self.agents.iter().map(agent_json).collect::<Vec<_>>(),
@@ -197,7 +197,7 @@ fn agent_json(agent: &v1::AgentStatus) -> Value {
         "region": agent.region,
         "connected": agent.connected,
         "version": agent.version,
-        "last_heard_ms_ago": agent.last_seen_ms_ago,
+        "last_seen_ms_ago": agent.last_seen_ms_ago,
         "open_intents": agent.open_intents,
         "via": agent.via,
     })
@@ -212,7 +212,7 @@ pub fn members_json(membership: &v1::Membership) -> Vec<Value> {
             "voter": member.voter,
             "leader": member.id == membership.leader,
             "matched_index": member.matched_index,
-            "last_heard_ms_ago": member.last_seen_ms_ago,
+            "last_seen_ms_ago": member.last_seen_ms_ago,
             "state_differs": member.state_diverged,
             "state_unclear": member.state_unclear,
             "certificates": member.certificates,
@@ -228,7 +228,7 @@ pub fn service_json(service: &Service, signals: &[&Signal]) -> Value {
         "writer": service.manifest.writer,
         "regions": service.manifest.regions,
         "active": service.active,
-        "armed": service.enabled,
+        "enabled": service.enabled,
         "authority": service.authority,
         "version": service.version,
         "generation": service.generation,
@@ -241,10 +241,10 @@ pub fn service_json(service: &Service, signals: &[&Signal]) -> Value {
         "max_time_without_standby_ms": service.manifest.objectives.max_time_without_standby.map(duration_millis),
         "open_calls": service.open_calls,
         "unfenced": service.unfenced_regions().collect::<BTreeMap<_, _>>(),
-        "left_behind": service.lost_writes,
+        "lost_writes": service.lost_writes,
         "unconfirmed": service.unconfirmed,
         "automatic": service.manifest.policy.automatic.name(),
-        "automatic_at": service.last_automatic_at,
+        "last_automatic_at": service.last_automatic_at,
         "acknowledged_at": service.acknowledged_at,
         "cooldown_until": cooldown_until(service),
         "freeze": service.freeze,
@@ -264,10 +264,10 @@ fn signal_json(signal: &Signal) -> Value {
         Reading::Failing { reason, since } => ("failing", json!({ "reason": reason, "since": since })),
         Reading::ReplicaLag { lag } => ("replica-lag", json!({ "lag_ms": duration_millis(*lag) })),
         Reading::Items { from, source_count, target_count } => {
-            ("items", json!({ "from": from, "there": source_count, "here": target_count }))
+            ("items", json!({ "from": from, "source_count": source_count, "target_count": target_count }))
         }
         Reading::Fence { state, .. } => ("fence", json!({ "fence": state })),
-        Reading::Drift { reason, points_to } => ("drift", json!({ "reason": reason, "leads_to": points_to })),
+        Reading::Drift { reason, points_to } => ("drift", json!({ "reason": reason, "points_to": points_to })),
         Reading::Unknown { reason } => ("unknown", json!({ "reason": reason })),
     };
     json!({

@@ -352,7 +352,7 @@ fn untrusted_text_is_escaped() {
         page::sign_in::sign_in_page(HOSTILE, HOSTILE, AccessRole::Admin, HOSTILE),
         confirmation(
             &OperatorAction::Approve(active.run.id.clone(), None),
-            &ActionPrompt::approve(&blocked_run(), None, "ann").expect("held"),
+            &ActionPrompt::approve(&blocked_run(), None, "ann").expect("blocked"),
         ),
         page::sign_in::signed_out(HOSTILE, HOSTILE),
         page::sign_in::failed(HOSTILE, HOSTILE),

@@ -68,7 +68,7 @@ impl TryFrom<v1::Action> for Action {
             Wire::Question(question) => Ok(Self::Approve { question: Fields("Action").nested("question", question)? }),
             Wire::Preflight(v1::Nothing {}) => Ok(Self::Preflight),
             Wire::ChildRun(v1::ChildRun { kind, to, shares }) => {
-                const F: Fields = Fields("OtherRun");
+                const F: Fields = Fields("ChildRun");
                 Ok(Self::ChildRun {
                     kind: F.enumeration::<v1::PlanKind, _>("kind", kind)?,
                     to: F.name("to", to)?,
@@ -78,12 +78,12 @@ impl TryFrom<v1::Action> for Action {
             Wire::HookFence(hook) => Ok(Self::HookFence { hook: Fields("Action").text("hook_fence", hook)? }),
             Wire::HookUnfence(hook) => Ok(Self::HookUnfence { hook: Fields("Action").text("hook_unfence", hook)? }),
             Wire::AwaitDnsPropagation(v1::AwaitDnsPropagation { names }) => {
-                const F: Fields = Fields("ResolversAnswer");
+                const F: Fields = Fields("AwaitDnsPropagation");
                 let names: Vec<(String, Vec<RecordSet>)> = F.list("names", names)?;
                 Ok(Self::AwaitDnsPropagation { names: names.into_iter().collect() })
             }
             Wire::AwaitClientDrain(v1::AwaitClientDrain { from, balancers, percent }) => {
-                const F: Fields = Fields("ClientsLeave");
+                const F: Fields = Fields("AwaitClientDrain");
                 let (from, balancers) = (F.name("from", from)?, F.text_set("balancers", balancers)?);
                 Ok(Self::AwaitClientDrain { from, balancers, percent })
             }

@@ -22,7 +22,7 @@ const ON_TIMEOUT: Custom<TimeoutAction, Option<On>> = Custom {
 };
 
 enums! {
-    v1::AlertKind, "AttentionKind" => AlertKind {
+    v1::AlertKind, "AlertKind" => AlertKind {
         SecondWriter, FenceDrift, DnsDrift,
         LossApproval, Approval, Decision, FailoverBlocked, FailoverRecommended, Started, Unfenced, NotReady, StandbyOverdue, ReadinessRestored, WriterUnconfirmed, SwitchoverMissed,
         StateDivergence, Moved, RolledBack, AwsHealth, Test, Drill, Down, Recovered, Certificate,

@@ -20,13 +20,13 @@ const FINDING: Truncated = Truncated(DIAGNOSTIC_TEXT_MAX);
 const KEYS: Custom<FieldMap, BTreeMap<String, v1::KeyValue>> = Custom {
     encode: encode_keys,
     decode: |wire, at| {
-        decode_keys(Fields("FoundThing"), wire).map_err(|error| at.sibling(&error.path).refuse(error.reason))
+        decode_keys(Fields("DiscoveredResource"), wire).map_err(|error| at.sibling(&error.path).refuse(error.reason))
     },
 };
 
 enums! {
-    v1::DiagnosticsDepth, "SurveyDepth" => DiagnosticScope { Agent, Region }
-    v1::DiagnosticSeverity, "FindingLevel" => DiagnosticLevel { Ok, Warning, Problem, Unknown }
+    v1::DiagnosticsDepth, "DiagnosticsDepth" => DiagnosticScope { Agent, Region }
+    v1::DiagnosticSeverity, "DiagnosticSeverity" => DiagnosticLevel { Ok, Warning, Problem, Unknown }
 }
 
 oneofs! {

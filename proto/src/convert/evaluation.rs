@@ -4,8 +4,8 @@ use mesh_core::health::{FailurePattern, HealthStatus, ObservedResult, ObserverRe
 use super::prelude::*;
 
 enums! {
-    v1::HealthStatus, "Verdict" => HealthStatus { Healthy, Suspect, Down, Unknown }
-    v1::FailurePattern, "Pattern" => FailurePattern {
+    v1::HealthStatus, "HealthStatus" => HealthStatus { Healthy, Suspect, Down, Unknown }
+    v1::FailurePattern, "FailurePattern" => FailurePattern {
         Healthy, Outage, LocalOnly, OutsideOnly, Asymmetric, GrayFailure, Flapping, NoData, MostRegionsDown
     }
     v1::RuleState, "RuleState" => RuleState { Passed, Blocking, Missing, NotApplicable }

@@ -5,7 +5,7 @@ use mesh_core::controller::readiness::{NotReadyCause, ServiceReadiness};
 use super::prelude::*;
 
 enums! {
-    v1::NotReadyCause, "ProtectionCause" => NotReadyCause { Unfenced, Replica, Lag, Capacity, Dns, Manifest }
+    v1::NotReadyCause, "NotReadyCause" => NotReadyCause { Unfenced, Replica, Lag, Capacity, Dns, Manifest }
 }
 
 oneofs! {

@@ -159,7 +159,7 @@ fn journal_records() -> Vec<(&'static str, v1::journal_record::Record)> {
         ("journal-outcome", Record::Outcome(v1::JournalOutcome { service: service(), intent: 21, outcome })),
         ("journal-acknowledged", Record::Acknowledged(v1::OutcomeAck { service: service(), intent: 21 })),
         ("journal-name", Record::Name(v1::JournalName { id: values::journal().0.to_vec() })),
-        ("journal-floor", Record::MinGeneration(v1::MinGeneration { service: service(), generation: 7 })),
+        ("journal-min-generation", Record::MinGeneration(v1::MinGeneration { service: service(), generation: 7 })),
     ]
 }
 

@@ -275,7 +275,7 @@ fn an_error_names_the_member_of_a_oneof_and_the_field_on_the_wire() {
     let note =
         v1::log_command::Command::RecordDivergence(v1::RecordDivergence { diverged: vec![1, 1], ..Default::default() });
     let command = decode_error::<(Timestamp, Command), _>(v1::LogCommand { at: 1, command: Some(note) }, |_| {});
-    assert_starts_with(&command, "NoteReplicas.differing: holds a member twice");
+    assert_starts_with(&command, "RecordDivergence.diverged: holds a member twice");
 }
 
 #[test]

@@ -1224,7 +1224,7 @@ pub fn evaluation() -> EvaluationRecord {
             RegionHealth { since: None, ..health(HealthStatus::Healthy, FailurePattern::Healthy) },
         ),
         rules: vec![
-            rule("verdict", RuleState::Passed),
+            rule("health", RuleState::Passed),
             rule("freeze", RuleState::Blocking),
             rule("rpo", RuleState::Missing),
             rule("order", RuleState::NotApplicable),
@@ -1438,10 +1438,13 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ("retire-agent", Command::RetireAgent { agent: id("use1-a"), by: by.clone() }),
         ("bind-journal", Command::BindJournal { agent: id("use1-a"), journal: journal() }),
         (
-            "note-newer",
+            "record-newer-generation",
             Command::RecordNewerGeneration { service: id("shop"), agent: id("use1-a"), generation: Generation(9) },
         ),
-        ("note-unheard", Command::RecordMissingReports { service: id("shop"), agents: [id("usw2-a")].into() }),
+        (
+            "record-missing-reports",
+            Command::RecordMissingReports { service: id("shop"), agents: [id("usw2-a")].into() },
+        ),
         (
             "accept-writer",
             Command::AcceptWriter {
@@ -1451,7 +1454,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 by: by.clone(),
             },
         ),
-        ("end-others", Command::RevokeOthers { service: id("shop"), next_generation: Generation(9) }),
+        ("revoke-others", Command::RevokeOthers { service: id("shop"), next_generation: Generation(9) }),
         (
             "confirm-writer",
             Command::ConfirmWriter {
@@ -1462,7 +1465,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("forget-journal", Command::ForgetJournal { agent: id("use1-a"), by: by.clone() }),
         ("deny-identity", Command::DenyIdentity { principal: holder(), reason: "stolen".to_owned(), by: by.clone() }),
-        ("note-coordinator", Command::RecordCoordinator { id: 4, name: "coordinator-4".to_owned() }),
+        ("record-coordinator", Command::RecordCoordinator { id: 4, name: "coordinator-4".to_owned() }),
         ("retire-coordinator", Command::RetireCoordinator { id: 4, by: by.clone() }),
         (
             "start-run",
@@ -1489,7 +1492,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("open-intent", Command::OpenIntent { run: run.clone(), step: step.clone(), direction, agent: id("use1-a") }),
         (
-            "close-intent",
+            "finish-intent",
             Command::FinishIntent { run: run.clone(), step: step.clone(), direction, seq: IntentSeq(21), outcome },
         ),
         (
@@ -1506,16 +1509,16 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ("finish-wait", Command::FinishWait { run: run.clone(), step: id("soak") }),
         ("revoke", Command::Revoke { run: run.clone() }),
         (
-            "prove-closed",
+            "prove-fenced",
             Command::ProveFenced {
                 run: run.clone(),
                 region: region("us-east-1"),
                 proof: FenceProof::LeaseExpired { waited: ms(16_000), promises: set([id("usw2-a")]) },
             },
         ),
-        ("set-ask-list", Command::SetLeasePeers { service: id("shop"), members: set([id("use1-a"), id("usw2-a")]) }),
-        ("retire-ask-lists", Command::RetireLeasePeers { service: id("shop"), version: 4 }),
-        ("note-address", Command::RecordAddress { agent: id("use1-a"), address: Some("10.0.0.4:7010".to_owned()) }),
+        ("set-lease-peers", Command::SetLeasePeers { service: id("shop"), members: set([id("use1-a"), id("usw2-a")]) }),
+        ("retire-lease-peers", Command::RetireLeasePeers { service: id("shop"), version: 4 }),
+        ("record-address", Command::RecordAddress { agent: id("use1-a"), address: Some("10.0.0.4:7010".to_owned()) }),
         (
             "restored",
             Command::Restored {
@@ -1536,7 +1539,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("unfreeze", Command::Unfreeze { service: None, by: by.clone() }),
         ("acknowledge", Command::Acknowledge { service: id("shop"), by: by.clone() }),
-        ("note-overdue-drill", Command::RecordOverdueDrill { service: id("shop") }),
+        ("record-overdue-drill", Command::RecordOverdueDrill { service: id("shop") }),
         (
             "record-gates",
             Command::RecordGates {
@@ -1558,7 +1561,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("set-ttls", Command::SetTtls { service: id("shop"), short: true }),
         (
-            "note-automatic",
+            "record-failover-needed",
             Command::RecordFailoverNeeded {
                 service: id("shop"),
                 to: region("us-west-2"),
@@ -1566,7 +1569,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         (
-            "note-unprotected",
+            "record-not-ready",
             Command::RecordNotReady {
                 service: id("shop"),
                 to: region("us-west-2"),
@@ -1576,7 +1579,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         (
-            "note-drift",
+            "record-drift",
             Command::RecordDrift {
                 service: id("shop"),
                 kind: AlertKind::SecondWriter,
@@ -1586,7 +1589,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         (
-            "fence-again",
+            "refence",
             Command::Refence {
                 service: id("shop"),
                 region: region("us-east-1"),
@@ -1594,9 +1597,9 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 steps: [id("rds-fence-database")].into(),
             },
         ),
-        ("end-alert", Command::ResolveAlert { service: id("shop"), kind: AlertKind::FailoverBlocked }),
+        ("resolve-alert", Command::ResolveAlert { service: id("shop"), kind: AlertKind::FailoverBlocked }),
         (
-            "note-stall",
+            "record-stall",
             Command::RecordStall {
                 run: id("shop-g7"),
                 step: id("step-0"),
@@ -1606,7 +1609,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         (
-            "ask-notification",
+            "assign-notification",
             Command::AssignNotification {
                 service: id("shop"),
                 kind: AlertKind::Decision,
@@ -1618,7 +1621,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         (
-            "note-aws-event",
+            "record-aws-event",
             Command::RecordAwsEvent {
                 id: "c-1".to_owned(),
                 region: region("us-west-2"),
@@ -1635,11 +1638,11 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ("test-notifications", Command::TestNotifications { service: id("shop"), by: by.clone() }),
         ("acknowledge-notifications", Command::AcknowledgeNotifications { service: id("shop"), by: by.clone() }),
         (
-            "note-certificate",
+            "record-certificate-expiry",
             Command::RecordCertificateExpiry { until: Some(at(12)), components: vec!["agent usw2-a".to_owned()] },
         ),
         (
-            "close-notification",
+            "finish-notification",
             Command::FinishNotification {
                 service: id("shop"),
                 seq: IntentSeq(22),
@@ -1647,12 +1650,12 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         (
-            "reconcile",
+            "resolve-lost-writes",
             Command::ResolveLostWrites { run: run.clone(), note: "entered again".to_owned(), by: by.clone() },
         ),
-        ("note-replicas", Command::RecordDivergence { diverged: [2, 3].into(), no_majority: true }),
-        ("raise-level", Command::RaiseClusterVersion { cluster_version: 3 }),
-        ("note-loss", Command::RecordLoss { run: run.clone(), loss: losses().remove(1) }),
+        ("record-divergence", Command::RecordDivergence { diverged: [2, 3].into(), no_majority: true }),
+        ("raise-cluster-version", Command::RaiseClusterVersion { cluster_version: 3 }),
+        ("record-loss", Command::RecordLoss { run: run.clone(), loss: losses().remove(1) }),
         ("pause", Command::Pause { run: run.clone(), by: by.clone() }),
         ("resume", Command::Resume { run: run.clone(), by: by.clone() }),
         ("abort", Command::Abort { run: run.clone(), by: by.clone(), reason }),
@@ -1671,7 +1674,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ("revoke-key", Command::RevokeKey { key: id("ada-1"), approvals: approvals.clone(), by: by.clone() }),
         ("remove-service", Command::RemoveService { service: id("shop"), by: by.clone() }),
         (
-            "set-armed",
+            "set-enabled",
             Command::SetEnabled { service: id("shop"), enabled: true, writer: Some(id("us-west-2")), by: by.clone() },
         ),
         (
@@ -1683,7 +1686,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 by: by.clone(),
             },
         ),
-        ("note-membership", Command::RecordMembership { text: "promote 4".to_owned(), approvals, by }),
+        ("record-membership", Command::RecordMembership { text: "promote 4".to_owned(), approvals, by }),
     ]
 }
 
@@ -1738,7 +1741,7 @@ pub fn findings() -> Vec<Diagnostic> {
         level,
         subject: format!("subject of {}", level.as_str()),
         text: "text".to_owned(),
-        remediation: "mend".to_owned(),
+        remediation: "remediation".to_owned(),
         is_dns_drift: level == DiagnosticLevel::Problem,
     };
     DiagnosticLevel::ALL.into_iter().map(finding).collect()

@@ -54,13 +54,13 @@ impl Measurement {
 }
 
 pub async fn run(env: &BenchEnv, rounds: u32, duration: Duration) -> anyhow::Result<()> {
-    let dir = site.dir()?;
-    let mut mesh = Mesh::start(site, dir.path(), None).await?;
+    let dir = env.dir()?;
+    let mut mesh = Mesh::start(env, dir.path(), None).await?;
     let layout = Layout { dir: dir.path().to_owned() };
     let (mut secured, mut plain) = (None, None);
-    if site.etcd.is_some() {
-        secured = Some(Etcd::start(site, &layout, Security::MutualTls, None).await.context("etcd with TLS")?);
-        plain = Some(Etcd::start(site, &layout, Security::None, None).await.context("etcd without TLS")?);
+    if env.etcd.is_some() {
+        secured = Some(Etcd::start(env, &layout, Security::MutualTls, None).await.context("etcd with TLS")?);
+        plain = Some(Etcd::start(env, &layout, Security::None, None).await.context("etcd without TLS")?);
     }
     let mut first = 0;
     for (bench, clients) in [("commit_1_client", 1), ("commit_64_clients", 64)] {
@@ -77,9 +77,9 @@ pub async fn run(env: &BenchEnv, rounds: u32, duration: Duration) -> anyhow::Res
             peers.push((Contender::new(clients), etcd.pids()));
         }
         for _ in 0..rounds {
-            own.measure(lasting).await?;
+            own.measure(duration).await?;
             for (peer, _) in &mut peers {
-                peer.measure(lasting).await?;
+                peer.measure(duration).await?;
             }
         }
         own.count_fsyncs(&pids).await?;
@@ -87,7 +87,7 @@ pub async fn run(env: &BenchEnv, rounds: u32, duration: Duration) -> anyhow::Res
             peer.count_fsyncs(pids).await?;
         }
         let mut peers = peers.into_iter().map(|(contender, _)| contender.measurement);
-        print(site, bench, &own.measurement, peers.next(), peers.next());
+        print(env, bench, &own.measurement, peers.next(), peers.next());
     }
     Ok(())
 }
@@ -103,7 +103,7 @@ impl<C: Client> Contender<C> {
     }
 
     async fn measure(&mut self, duration: Duration) -> anyhow::Result<()> {
-        let (clients, measurement) = round(std::mem::take(&mut self.clients), lasting).await?;
+        let (clients, measurement) = round(std::mem::take(&mut self.clients), duration).await?;
         self.clients = clients;
         self.measurement.rounds.push(measurement);
         Ok(())

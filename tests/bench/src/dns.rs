@@ -55,18 +55,18 @@ pub async fn run(env: &BenchEnv, options: DnsOptions) -> anyhow::Result<()> {
     for (kind, name) in [(Kind::Bind, "bind"), (Kind::Knot, "knot"), (Kind::PowerDns, "powerdns")] {
         // It says itself that it is not installed.
         if let Some(server) = NameServer::start(kind).await {
-            bench_rfc2136(site, &server, name, options.changes).await.with_context(|| name.to_owned())?;
+            bench_rfc2136(env, &server, name, options.changes).await.with_context(|| name.to_owned())?;
         }
     }
-    bench_mesh_dns(site, options).await.context("mesh-dns")?;
+    bench_mesh_dns(env, options).await.context("mesh-dns")?;
     // Each of these runs waits for seconds, until the double's health checkers agree.
-    bench_route53_health(site, options.changes.div_ceil(2)).await.context("route53-health")
+    bench_route53_health(env, options.changes.div_ceil(2)).await.context("route53-health")
 }
 
 async fn bench_mesh_dns(env: &BenchEnv, options: DnsOptions) -> anyhow::Result<()> {
     let servers = ports::free(AGENTS.len())?;
     let named: String = servers.iter().zip(1..).map(|(at, nth)| format!("\"ns{nth}.{ZONE}\" = \"{at}\"\n")).collect();
-    let harness = DnsHarness::start(site, |_, nth| {
+    let harness = DnsHarness::start(env, |_, nth| {
         let listen = servers.get(nth).map(ToString::to_string).unwrap_or_default();
         (String::new(), format!("[name_server]\nlisten = \"{listen}\"\n[name_server.zones.\"{ZONE}\"]\n{named}"))
     });
@@ -82,7 +82,7 @@ async fn bench_mesh_dns(env: &BenchEnv, options: DnsOptions) -> anyhow::Result<(
 }
 
 async fn bench_route53_health(env: &BenchEnv, changes: u32) -> anyhow::Result<()> {
-    let harness = DnsHarness::start(site, |_, _| Default::default()).await?;
+    let harness = DnsHarness::start(env, |_, _| Default::default()).await?;
     let endpoints = [(OLD, harness.health_endpoint(OLD)?), (NEW, harness.health_endpoint(NEW)?)];
     let named: String = endpoints.iter().map(|(region, at)| format!("      {region}: \"{at}\"\n")).collect();
     let (zone_id, zone) = HOSTED_ZONE;
@@ -107,7 +107,7 @@ fn manifest(routing: &str, zone: &str, record: &str) -> String {
         .collect();
     format!(
         "apiVersion: mesh/v1\nservice: web\nwriter: multi\nregions: {{ {OLD}: primary, {NEW}: standby }}\n\
-         objectives: {{ rto: 2m, rpo: 0s }}\ntraffic:\n  - name: api\n    steer: {routing}\n    zone-id: {zone}\n    \
+         objectives: {{ rto: 2m, rpo: 0s }}\ntraffic:\n  - name: api\n    routing: {routing}\n    zone-id: {zone}\n    \
          record: {record}\n    active:\n{answers}"
     )
 }
@@ -116,7 +116,7 @@ async fn bench_rfc2136(env: &BenchEnv, server: &NameServer, name: &str, changes:
     let direct = raw::changes(server.address, changes).await?;
     let table =
         format!("[dns.zones.\"{}\"]\nservers = [\"{}\"]\nkey_file = \"key\"\n", name_server::ZONE, server.address);
-    let harness = DnsHarness::start(site, |dir, _| {
+    let harness = DnsHarness::start(env, |dir, _| {
         let credentials = dir.join("credentials");
         (format!("credentials_dir = {credentials:?}"), table.clone())
     });
@@ -147,7 +147,7 @@ async fn measure_failovers(
     let mut durations_ms = Vec::new();
     for (region, address) in ADDRESSES.iter().rev().cycle().take(usize::try_from(changes)?) {
         let watchers = watch(region, *address);
-        let run = ground.run(PlanKind::Failover, id, Some(&RegionId::new(*region)?)).await?;
+        let run = harness.run(PlanKind::Failover, id, Some(&RegionId::new(*region)?)).await?;
         let committed_at_ms = committed_at_ms(&run).context("the run changed no name")?;
         let mut last = f64::MIN;
         for watcher in watchers {
@@ -206,7 +206,7 @@ async fn per_core(pid: u32, at: SocketAddr, record: &str, count: u64) -> anyhow:
 
 async fn shares(harness: &DnsHarness, id: &ServiceId, at: SocketAddr, record: &str, count: u64) -> anyhow::Result<()> {
     for percent in [10, 50, 90] {
-        ground.shift(id, &Shares::split(NEW, percent, OLD)).await?;
+        harness.shift(id, &Shares::split(NEW, percent, OLD)).await?;
         let stats = query::run_load(at, record, count).await?;
         let address_of =
             |region: &str| ADDRESSES.iter().find(|(other, _)| *other == region).map(|(_, address)| address);

@@ -90,14 +90,14 @@ impl Etcd {
         security: Security,
         timing: Option<(u64, u64)>,
     ) -> anyhow::Result<Self> {
-        let program = site.etcd.clone().context("etcd is not installed (apt-get install etcd-server)")?;
+        let program = env.etcd.clone().context("etcd is not installed (apt-get install etcd-server)")?;
         let tls = security == Security::MutualTls;
         let scheme = if tls { "https" } else { "http" };
         let (clients, peers) = (ports::free(3)?, ports::free(3)?);
         let names = ["a", "b", "c"].map(|name| format!("etcd-{scheme}-{name}"));
         let cluster: Vec<String> =
             names.iter().zip(&peers).map(|(name, peer)| format!("{name}={scheme}://{peer}")).collect();
-        let mut processes = Processes::attached(&site.programs);
+        let mut processes = Processes::attached(&env.programs);
         for ((name, client), peer) in names.iter().zip(&clients).zip(&peers) {
             let node_dir = layout.dir.join(name);
             std::fs::create_dir_all(&node_dir)?;

@@ -70,7 +70,7 @@ async fn postgresql(programs: &Programs, runs: u32) -> anyhow::Result<Times> {
 }
 
 async fn rds(env: &BenchEnv, programs: &Programs, runs: u32) -> anyhow::Result<Times> {
-    let (dir, output) = (site.dir()?, Output::new(true));
+    let (dir, output) = (env.dir()?, Output::new(true));
     let progress = ProgressLog { output: &output, started_at: Instant::now() };
     let deployment =
         Deployment::start(dir.path(), programs.clone(), || Processes::attached(programs), &progress).await?;

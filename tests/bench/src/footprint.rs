@@ -32,14 +32,14 @@ struct Footprint {
 }
 
 pub async fn run(env: &BenchEnv, window: Duration) -> anyhow::Result<()> {
-    let dir = site.dir()?;
+    let dir = env.dir()?;
     let output = Output::new(true);
     let progress = ProgressLog { output: &output, started_at: Instant::now() };
-    let programs = site.programs.clone();
-    let deployment = Deployment::start(dir.path(), programs, || Processes::attached(&site.programs), &progress).await?;
+    let programs = env.programs.clone();
+    let deployment = Deployment::start(dir.path(), programs, || Processes::attached(&env.programs), &progress).await?;
     let layout = Layout { dir: dir.path().to_owned() };
-    let etcd = match site.etcd {
-        Some(_) => Some(Etcd::start(site, &layout, Security::MutualTls, None).await.context("etcd")?),
+    let etcd = match env.etcd {
+        Some(_) => Some(Etcd::start(env, &layout, Security::MutualTls, None).await.context("etcd")?),
         None => None,
     };
     tokio::time::sleep(SETTLE_TIME).await;
@@ -67,14 +67,14 @@ pub async fn run(env: &BenchEnv, window: Duration) -> anyhow::Result<()> {
             binary_mb: std::fs::metadata(program)?.len() as f64 / (1024.0 * 1024.0),
         })
     };
-    let coordinator = measure(&coordinators, &site.programs.coordinator)?;
-    let agent = measure(&agents, &site.programs.agent)?;
-    let peer = match &site.etcd {
+    let coordinator = measure(&coordinators, &env.programs.coordinator)?;
+    let agent = measure(&agents, &env.programs.agent)?;
+    let peer = match &env.etcd {
         Some(program) => Some(measure(&etcds, program)?),
         None => None,
     };
     let name = match peer {
-        Some(_) => format!("{} at rest", site.etcd_version()),
+        Some(_) => format!("{} at rest", env.etcd_version()),
         None => "skipped: etcd is not installed (apt-get install etcd-server)".to_owned(),
     };
     let detail = |own: &Footprint, goal: f64| {

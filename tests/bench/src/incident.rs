@@ -14,9 +14,9 @@ pub async fn run(env: &BenchEnv, runs: u32) -> anyhow::Result<()> {
     let output = Output::new(false);
     let mut incidents = Vec::new();
     for _ in 0..runs {
-        let dir = site.dir()?;
+        let dir = env.dir()?;
         let mut incident = IncidentReport::default();
-        if let Err(failure) = execute(&output, dir.path(), site.programs.clone(), &mut incident).await {
+        if let Err(failure) = execute(&output, dir.path(), env.programs.clone(), &mut incident).await {
             incident.failures.push(failure.to_string());
         }
         incidents.push(incident);

@@ -27,11 +27,11 @@ const SETTLED_AFTER: Duration = Duration::from_secs(2);
 const ETCD_TIMING: Timing = Timing { heartbeat: 100, election_min: 1000, election_max: 2000 };
 
 pub async fn run(env: &BenchEnv, kills: u32) -> anyhow::Result<()> {
-    let (same, defaults) = (site.dir()?, site.dir()?);
-    let mut tuned = MeshKills::new(Mesh::start(site, same.path(), Some(ETCD_TIMING)).await?);
-    let mut own = MeshKills::new(Mesh::start(site, defaults.path(), None).await?);
-    let mut peer = match site.etcd {
-        Some(_) => Some(start_etcd(site, same.path()).await?),
+    let (same, defaults) = (env.dir()?, env.dir()?);
+    let mut tuned = MeshKills::new(Mesh::start(env, same.path(), Some(ETCD_TIMING)).await?);
+    let mut own = MeshKills::new(Mesh::start(env, defaults.path(), None).await?);
+    let mut peer = match env.etcd {
+        Some(_) => Some(start_etcd(env, same.path()).await?),
         None => None,
     };
     let (mut tuned_gaps, mut own_gaps, mut peer_gaps) = (Gaps::default(), Gaps::default(), Gaps::default());
@@ -43,7 +43,7 @@ pub async fn run(env: &BenchEnv, kills: u32) -> anyhow::Result<()> {
         own_gaps.record(own.kill().await?);
     }
     let name = match peer {
-        Some(_) => format!("{} with TLS, heartbeat 100 ms, election timeout 1000 to 2000 ms", site.etcd_version()),
+        Some(_) => format!("{} with TLS, heartbeat 100 ms, election timeout 1000 to 2000 ms", env.etcd_version()),
         None => "skipped: etcd is not installed (apt-get install etcd-server)".to_owned(),
     };
     for (bench, gaps, timing) in [
@@ -63,7 +63,7 @@ pub async fn run(env: &BenchEnv, kills: u32) -> anyhow::Result<()> {
 
 async fn start_etcd(env: &BenchEnv, dir: &Path) -> anyhow::Result<Etcd> {
     let timing = Some((ETCD_TIMING.heartbeat, ETCD_TIMING.election_min));
-    Etcd::start(site, &Layout { dir: dir.to_owned() }, Security::MutualTls, timing).await.context("etcd")
+    Etcd::start(env, &Layout { dir: dir.to_owned() }, Security::MutualTls, timing).await.context("etcd")
 }
 
 #[derive(Default)]

@@ -21,7 +21,7 @@ pub trait Client: Send + 'static {
 /// Has all clients commit for `lasting`; returns them with what was measured.
 pub async fn round<C: Client>(clients: Vec<C>, duration: Duration) -> anyhow::Result<(Vec<C>, Round)> {
     let started_at = Instant::now();
-    let (count_from, end) = (started_at + WARM_UP, started_at + WARM_UP + lasting);
+    let (count_from, end) = (started_at + WARM_UP, started_at + WARM_UP + duration);
     let tasks: Vec<_> = clients
         .into_iter()
         .map(|mut client| {
@@ -46,7 +46,7 @@ pub async fn round<C: Client>(clients: Vec<C>, duration: Duration) -> anyhow::Re
             })
         })
         .collect();
-    let (mut clients, mut round) = (Vec::new(), Round { elapsed: lasting, ..Round::default() });
+    let (mut clients, mut round) = (Vec::new(), Round { elapsed: duration, ..Round::default() });
     for task in tasks {
         let (client, latencies, failed, last) = task.await?;
         anyhow::ensure!(failed <= FAILURES_MAX, "a client failed {failed} times, last: {last:?}");

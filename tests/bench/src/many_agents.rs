@@ -74,7 +74,7 @@ pub async fn run(env: &BenchEnv, sizes: &[usize], trials: u32, window: Duration)
     );
     let mut smallest = None;
     for agents in sizes {
-        let measurement = measure(site, *agents, episodes, window).await.with_context(|| format!("{agents} agents"))?;
+        let measurement = measure(env, *agents, trials, window).await.with_context(|| format!("{agents} agents"))?;
         print_report(&measurement, smallest.as_ref());
         smallest = smallest.or(Some(measurement));
     }
@@ -82,8 +82,8 @@ pub async fn run(env: &BenchEnv, sizes: &[usize], trials: u32, window: Duration)
 }
 
 async fn measure(env: &BenchEnv, agents: usize, trials: u32, window: Duration) -> anyhow::Result<Measurement> {
-    let dir = site.dir()?;
-    let mut mesh = Mesh::start(site, dir.path(), None).await?;
+    let dir = env.dir()?;
+    let mut mesh = Mesh::start(env, dir.path(), None).await?;
     let layout = Layout { dir: dir.path().to_owned() };
     let leader = mesh.wait_until_ready().await?;
     apply(&mesh, leader).await?;
@@ -115,7 +115,7 @@ async fn measure(env: &BenchEnv, agents: usize, trials: u32, window: Duration) -
 
     let log: PathBuf = layout.log(&Mesh::name(leader));
     let (mut total, mut own) = (Round::default(), Round::default());
-    for nth in 0..episodes {
+    for nth in 0..trials {
         let (from_failure, from_quorum) = run_trial(&scenario, &log).await.with_context(|| format!("alert {nth}"))?;
         total.latencies.push(from_failure);
         own.latencies.push(from_quorum);
@@ -174,10 +174,10 @@ async fn apply(mesh: &Mesh, leader: u64) -> anyhow::Result<()> {
 /// From the failure, and from the floor, to the verdict.
 async fn run_trial(scenario: &Scenario, log: &std::path::Path) -> anyhow::Result<(Duration, Duration)> {
     let mut health_log = HealthLog::from_now(log)?;
-    let failed = scene.fail();
+    let failed = scenario.fail();
     let down = health_log.wait_for(FAILING_REGION, "down", HEALTH_TIMEOUT).await?;
-    let quorum_at = scene.quorum_at().context("a verdict before a quorum saw it")?;
-    scene.heal();
+    let quorum_at = scenario.quorum_at().context("a verdict before a quorum saw it")?;
+    scenario.heal();
     health_log.wait_for(FAILING_REGION, "healthy", HEALTH_TIMEOUT).await?;
     // A log line has whole microseconds.
     Ok((down.saturating_sub(failed), down.saturating_sub(quorum_at)))

@@ -55,13 +55,13 @@ impl Mesh {
         let layout = Layout::create(dir)?;
         let addresses = ports::free(3)?;
         layout.profiles(&addresses)?;
-        let mut processes = Processes::attached(&site.programs);
+        let mut processes = Processes::attached(&env.programs);
         for (name, config) in layout.coordinators(&addresses, &World::read().map_err(anyhow::Error::msg)?)? {
             if let Some(timing) = timing {
                 add_timing(&config, timing)?;
             }
             let args = [OsString::from("--config"), config.into_os_string()];
-            processes.start(&name, &site.programs.coordinator, &args, &layout.log(&name))?;
+            processes.start(&name, &env.programs.coordinator, &args, &layout.log(&name))?;
         }
         deployment::bootstrap(&layout, &mut processes).await?;
         let profile = meshctl::profile::load(Some(&layout.profile()))?;

@@ -315,7 +315,7 @@ fn trial_json(trial: Trial, measurement: &Result<Measurement, String>) -> Value 
     let leader = format!("{:?}", trial.leader).to_lowercase();
     match measurement {
         Ok(measurement) => json!({
-            "rtt": trial.rtt.to_string(), "leader": leader, "elected": measurement.elected, "verdict": measurement.detected,
+            "rtt": trial.rtt.to_string(), "leader": leader, "elected": measurement.elected, "health": measurement.detected,
             "decision": measurement.decision, "closed": measurement.fenced, "granted": measurement.granted, "first_write": measurement.first_write,
             "last_write": measurement.last_write, "two_writers": measurement.two_writers, "lost_rows": measurement.lost_rows,
             "baseline": trial.is_baseline, "timeline": measurement.timeline,
@@ -362,13 +362,13 @@ fn print_report(
         "rtt_ms": rtt.to_string(), "leader": format!("{leader:?}").to_lowercase(), "runs": measurement.len(),
         "not_recovered": measurement.len() - recovered.len(), "not_raised": results.len() - measurement.len(),
         "two_writers": measurement.iter().filter(|measurement| measurement.two_writers).count(),
-        "first_write": percentiles(&first), "verdict": percentiles(&all(|measurement| measurement.detected)),
+        "first_write": percentiles(&first), "health": percentiles(&all(|measurement| measurement.detected)),
         "decision": percentiles(&all(|measurement| measurement.decision)), "closed": percentiles(&all(|measurement| measurement.fenced)),
         "granted": percentiles(&all(|measurement| measurement.granted)), "elected": percentiles(&elections),
         "writes_end": percentiles(&all(|measurement| measurement.last_write)), "overhead": percentiles(&overheads),
         "overhead_after_election": percentiles(&after_election), "lost_rows": percentiles(&all(|measurement| Some(measurement.lost_rows as f64))),
         "goal_ms": goal, "beyond_goal": first.iter().filter(|first| **first > goal).count() + (measurement.len() - recovered.len()),
-        "terms": { "profile": timing.preset.name(), "sustained_ms": duration_millis(timing.sustained),
+        "terms": { "preset": timing.preset.name(), "sustained_ms": duration_millis(timing.sustained),
             "lease_ms": duration_millis(timing.lease), "margin_ms": duration_millis(timing.margin),
             "reaction_ms": duration_millis(timing.reaction) },
         "side_by_side": options.side_by_side, "promotion_alone_ms": rounded(promotion, 0),

@@ -1,4 +1,4 @@
-//! `protect_overhead`: the wall time of `meshctl service reprotect` on the AWS double, minus the time in which RDS itself worked on the
+//! `reprotect_overhead`: the wall time of `meshctl service reprotect` on the AWS double, minus the time in which RDS itself worked on the
 //! run's critical path. The demo's service switches over before each run, there and back in turns.
 //!
 //! `report`: the wall time of `meshctl run show -o html` for each of these switchovers.
@@ -27,11 +27,11 @@ const GOAL_MS: f64 = 1_000.0;
 const REPORT_GOAL_MS: f64 = 1_000.0;
 
 pub async fn run(env: &BenchEnv, runs: usize) -> anyhow::Result<()> {
-    let dir = site.dir()?;
+    let dir = env.dir()?;
     let output = Output::new(true);
     let progress = ProgressLog { output: &output, started_at: Instant::now() };
     let deployment =
-        Deployment::start(dir.path(), site.programs.clone(), || Processes::attached(&site.programs), &progress).await?;
+        Deployment::start(dir.path(), env.programs.clone(), || Processes::attached(&env.programs), &progress).await?;
     let (mut overheads, mut provider_times, mut reports) = (Vec::new(), Vec::new(), Vec::new());
     for to in [NEW, OLD].into_iter().cycle().take(runs) {
         meshctl(&deployment, &["switchover", SERVICE, "--to", to, "--yes"]).await?;
@@ -48,7 +48,7 @@ pub async fn run(env: &BenchEnv, runs: usize) -> anyhow::Result<()> {
         "all": overheads.iter().map(|ms| rounded(*ms, 0)).collect::<Vec<_>>(),
     });
     let peer = "the provider's own time in the same runs";
-    report::line("protect_overhead", "ms", median(overheads), peer, Some(median(provider_times)), details);
+    report::line("reprotect_overhead", "ms", median(overheads), peer, Some(median(provider_times)), details);
     let all: Vec<f64> = reports.iter().map(|ms| rounded(*ms, 0)).collect();
     report::line(
         "report",
@@ -62,30 +62,30 @@ pub async fn run(env: &BenchEnv, runs: usize) -> anyhow::Result<()> {
 }
 
 async fn meshctl(deployment: &Deployment, args: &[&str]) -> anyhow::Result<()> {
-    let output = stand.programs.meshctl(&stand.layout.profile()).args(args).output().await?;
+    let output = deployment.programs.meshctl(&deployment.layout.profile()).args(args).output().await?;
     ensure!(output.status.success(), "meshctl {}: {}", args.join(" "), String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 
 async fn newest_run(deployment: &Deployment) -> anyhow::Result<Run> {
-    let mesh = Mesh::open(&meshctl::profile::load(Some(&stand.layout.profile()))?)?;
+    let mesh = Mesh::open(&meshctl::profile::load(Some(&deployment.layout.profile()))?)?;
     let runs = mesh.runs(Some(&ServiceId::new(SERVICE)?), 1).await?;
     Ok(mesh.run(&RunId::new(&*runs.first().context("the service has no run")?.run)?).await?)
 }
 
 /// From the start of the command to its end, for the newest run.
 async fn report_ms(deployment: &Deployment) -> anyhow::Result<f64> {
-    let run = newest_run(stand).await?;
+    let run = newest_run(deployment).await?;
     let started_at = Instant::now();
-    meshctl(stand, &["run", "show", run.id.as_str(), "-o", "html"]).await?;
+    meshctl(deployment, &["run", "show", run.id.as_str(), "-o", "html"]).await?;
     Ok(started_at.elapsed().as_secs_f64() * 1e3)
 }
 
 /// The provider's own time in the newest run, which is a `protect`.
 async fn provider_ms(deployment: &Deployment) -> anyhow::Result<u64> {
-    let run = newest_run(stand).await?;
+    let run = newest_run(deployment).await?;
     ensure!(run.plan.kind == PlanKind::Reprotect, "the newest run, {}, is no protect", run.id);
-    let double = DoubleClient::new(&stand.ready.aws).map_err(anyhow::Error::msg)?;
+    let double = DoubleClient::new(&deployment.ready.aws).map_err(anyhow::Error::msg)?;
     let mut activities = double.activities().await.map_err(anyhow::Error::msg)?;
     activities.extend(run.plan.steps.iter().filter_map(|step| first_lag(&run, step)));
     Ok(provider_time_ms(&run, &activities))

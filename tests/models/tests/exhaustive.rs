@@ -224,7 +224,7 @@ fn a_provider_refusal_is_found_before_the_one_way_step() {
     }
     // Nobody decides anything about a notification.
     assert_eq!(ends.get("done"), Some(&1), "{ends:?}");
-    assert!(ends.get("held").is_some_and(|blocked| *blocked >= 4), "{ends:?}");
+    assert!(ends.get("blocked").is_some_and(|blocked| *blocked >= 4), "{ends:?}");
 }
 
 #[test]

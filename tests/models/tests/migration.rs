@@ -165,7 +165,7 @@ fn every_kill_in_the_cleanup_lets_the_migration_end() {
         assert_eq!(mesh.main_run().state, RunState::Done, "under {:?}", mesh.faults);
         assert_serves(mesh, NEW);
     });
-    assert_among(&steps, &["clean-up.last-backup", "clean-up.destroy"]);
+    assert_among(&steps, &["cleanup.last-backup", "cleanup.destroy"]);
 }
 
 #[test]

@@ -23,7 +23,16 @@ use crate::setup::service_id;
 use crate::world::{Notification, World};
 
 /// Kinds of notifications that are about something else than clients or writers.
-const ROUTINE: [&str; 8] = ["unprotected", "overdue", "missed", "drill", "approval", "test", "certificate", "replica"];
+const ROUTINE: [&str; 8] = [
+    "not-ready",
+    "standby-overdue",
+    "switchover-missed",
+    "drill",
+    "approval",
+    "test",
+    "certificate",
+    "state-divergence",
+];
 
 /// A class of violations. Its text names no region, time or number, so that shrinking can keep it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

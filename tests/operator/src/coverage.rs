@@ -19,7 +19,7 @@ pub const FEATURES: [&str; 25] = [
     "failover",
     "switchover",
     "automatic",
-    "protect",
+    "reprotect",
     "shift",
     "rollout",
     "migration",
@@ -99,7 +99,7 @@ impl Coverage {
             add("failover", run.plan.kind == PlanKind::Failover);
             add("switchover", run.plan.kind == PlanKind::Switchover);
             add("automatic", matches!(run.cause, RunCause::Automatic { .. }));
-            add("protect", matches!(run.plan.kind, PlanKind::Reprotect | PlanKind::Rejoin));
+            add("reprotect", matches!(run.plan.kind, PlanKind::Reprotect | PlanKind::Rejoin));
             add("migration", run.plan.is_migration());
             add(
                 "procedure",

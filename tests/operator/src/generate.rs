@@ -40,7 +40,7 @@ const THEMES: [&[(u64, &str)]; 14] = [
     ],
     &[
         (3, "meshctl drill {s} --to {o}"),
-        (1, "meshctl drill {s} --to {o} --rehearse"),
+        (1, "meshctl drill {s} --to {o} --preflight"),
         (3, "meshctl switchover {s} --to {o} --in 90s"),
         (2, "meshctl run start {s} maintain"),
         (1, "wait 12000s"),
@@ -255,7 +255,7 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
             simulation.leader.is_none(),
             &[
                 (14, "meshctl emergency {s} --to {o}"),
-                (6, "meshctl emergency {s} --to {o} --give-up"),
+                (6, "meshctl emergency {s} --to {o} --abandon"),
                 (10, "start-coordinators"),
             ],
         ),

@@ -96,7 +96,7 @@ impl Simulation {
                 let (at, confirms_all) = (line.has("--in").then_some(soon), line.has("--yes"));
                 return self.workflow(&line, Workflow::Failback { at, confirmed, confirms_all });
             }
-            "emergency" => return self.order_emergency(line.region.ok_or("no region")?, line.has("--give-up")),
+            "emergency" => return self.order_emergency(line.region.ok_or("no region")?, line.has("--abandon")),
             "run approve" => return self.approve(&self.run_of(&line)?.clone(), &line),
             "migrate cutover" => return self.approve_step(line.service, migration::CUTOVER),
             "migrate finish" => return self.approve_step(line.service, migration::FINISH),
@@ -114,7 +114,7 @@ impl Simulation {
             }
             "traffic rollout start" => return self.workflow(&line, Workflow::Rollout { name: "west".to_owned() }),
             "drill" => {
-                let kind = if line.has("--rehearse") { DrillKind::Preflight } else { DrillKind::Switchover };
+                let kind = if line.has("--preflight") { DrillKind::Preflight } else { DrillKind::Switchover };
                 return self.workflow(&line, Workflow::Drill { kind, until: in_an_hour });
             }
             "freeze" => Command::Freeze { service: named.map(service_id), until: in_an_hour, by, reason: reason() },

@@ -30,7 +30,7 @@ pub const OPTIONS: [&str; 12] = [
     "three-regions",
     "two-agents",
     "migration",
-    "automatic-protect",
+    "automatic-reprotect",
     "deep-check",
     "drills",
     "short-ttl",
@@ -172,7 +172,7 @@ checks:
   - {{ name: api, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms }}
   - {{ name: gate, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms, observe-only: true }}
   - {{ name: errors, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms, observe-only: true }}
-traffic: [{{ name: www, steer: {routing}, zone-id: {zone}, record: {name}.example.com, active: {records}{endpoints} }}]
+traffic: [{{ name: www, routing: {routing}, zone-id: {zone}, record: {name}.example.com, active: {records}{endpoints} }}]
 notifications: [{{ name: oncall, severity: info, webhook: {{ payload: pagerduty, secret-file: pagerduty }} }}]
 procedures:
   maintain:
@@ -195,8 +195,8 @@ policy:
             line("  ttl-before-move: 10s");
         }
         let engine = self.engine().filter(|_| is_single);
-        if self.has("automatic-protect") && engine.is_some() {
-            line("  protect: automatic");
+        if self.has("automatic-reprotect") && engine.is_some() {
+            line("  reprotect: automatic");
         }
         line(if is_single { "writer: single" } else { "writer: multi" });
         if self.follows_health_checks(service) {
@@ -259,7 +259,7 @@ policy:
             ("cache", "cache, elasticache: { global-datastore: cache, groups", "cache-#"),
             ("capacity", "tasks, ecs: { services", "{ cluster: c#, service: app, tasks: 1 }"),
             ("capacity", "pods, eks: { clusters", cluster),
-            ("capacity", "instances, auto-scaling: { at-least: 1, groups", "group-#"),
+            ("capacity", "instances, auto-scaling: { min-capacity: 1, groups", "group-#"),
             ("events", "events, lambda-event-source: { mappings", "[mapping-#]"),
         ];
         let declared = resources.into_iter().filter(|(option, ..)| self.declares(option));
@@ -269,7 +269,7 @@ policy:
     fn fences_of_orders(self) -> Vec<String> {
         let fence = match KINDS[self.kind] {
             "postgres-lease" => Some("{ lease-endpoint: { reaction: 1s } }"),
-            "postgres-two-fences" => Some("{ lease-endpoint: { reaction: 1s } }, { active: postgresql-read-only }"),
+            "postgres-two-fences" => Some("{ lease-endpoint: { reaction: 1s } }, { database: postgresql-read-only }"),
             "table" => Some("{ hook: stop-writers }"),
             _ => None,
         };
@@ -297,13 +297,13 @@ policy:
   watch: 120s
   gates: [gate]
   retain-source: 30s
-  clean-up: [{ name: destroy, run: "destroy {source}", repeatable: true }]"#,
+  cleanup: [{ name: destroy, run: "destroy {source}", repeatable: true }]"#,
             );
         }
         if self.has("migration") && self.has_table() {
             lines.push(
                 r#"  data:
-    - { name: table, copy: "copy {source} {target}", verify: "verify {source} {target}", back: "copy {source} {target}" }"#,
+    - { name: table, copy: "copy {source} {target}", verify: "verify {source} {target}", reverse-copy: "copy {source} {target}" }"#,
             );
         }
         lines

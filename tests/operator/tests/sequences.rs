@@ -18,7 +18,7 @@ const READS: &[&str] = &[];
 /// Every RPC, with the verbs of the scripts that stand for it.
 const RPCS: &[(&str, &[&str])] = &[
     ("ApplyManifest", &["apply"]),
-    ("SetArmed", &["service enable", "service disable"]),
+    ("SetEnabled", &["service enable", "service disable"]),
     ("RemoveService", &["service delete"]),
     ("RetireAgent", &["admin cluster retire-agent"]),
     ("ReplaceAgent", &["admin cluster replace-agent"]),
@@ -31,7 +31,7 @@ const RPCS: &[(&str, &[&str])] = &[
     ("RevokeKey", &["admin key revoke"]),
     ("EraseAudit", &["admin audit erase"]),
     ("ChangeMembership", &["admin cluster remove"]),
-    ("FoundMesh", &["restore"]),
+    ("Bootstrap", &["restore"]),
     ("Backup", &["backup"]),
     ("Freeze", &["freeze"]),
     ("Unfreeze", &["unfreeze"]),
@@ -39,16 +39,16 @@ const RPCS: &[(&str, &[&str])] = &[
     ("StartRun", &["traffic rollout start", "drill"]),
     ("TestNotifications", &["alert test"]),
     ("AcknowledgeNotifications", &["alert ack"]),
-    ("Reconcile", &["run resolve"]),
+    ("ResolveLostWrites", &["run resolve"]),
     ("Run", &["emergency"]),
     ("Join", &["emergency"]),
-    ("Carry", &["emergency"]),
-    ("Look", READS),
+    ("Execute", &["emergency"]),
+    ("Inspect", READS),
     ("GetStatus", READS),
     ("GetService", READS),
     ("MakePlan", READS),
     ("CheckPlan", READS),
-    ("Survey", READS),
+    ("Diagnose", READS),
     ("GetRun", READS),
     ("ListRuns", READS),
     ("WatchRun", READS),
@@ -62,7 +62,7 @@ const RPCS: &[(&str, &[&str])] = &[
 ];
 
 /// A mesh of one version has no level to raise. `tests/whole` plays upgrades.
-const COMMANDS_NOT_PLAYED: [&str; 1] = ["raiselevel"];
+const COMMANDS_NOT_PLAYED: [&str; 1] = ["raiseclusterversion"];
 
 #[test]
 fn every_rpc_is_played_or_only_reads() {

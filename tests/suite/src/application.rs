@@ -133,7 +133,7 @@ impl Dataset {
             let compared: Value = response.expect("the double answers").json().await.expect("JSON");
             assert_eq!(compared["equal"], true, "{path}: {compared}");
         }
-        for (key, value) in &ledger.written {
+        for (key, value) in &write_log.written {
             assert_eq!(self.read(old, *key).await, *value, "the last write of {key:?} is lost");
         }
     }
@@ -179,7 +179,7 @@ impl Dataset {
                     "Key": { "pk": pk }, "UpdateExpression": "SET #text = :text",
                     "ExpressionAttributeNames": { "#text": "text" }, "ExpressionAttributeValues": { ":text": text },
                 });
-                let (operation, input) = match (value, is_there) {
+                let (operation, input) = match (value, exists) {
                     (None, _) => ("DeleteItem", json!({ "Key": { "pk": pk } })),
                     (Some(_), true) => ("UpdateItem", update),
                     (Some(_), false) => ("PutItem", json!({ "Item": { "pk": pk, "text": text } })),

@@ -40,7 +40,7 @@ impl Harness {
     /// The same with coordinators that elect no other leader because the machine is busy for some seconds.
     pub async fn start_with_a_steady_leader(policy: &str) -> Self {
         let setup = Self::prepare();
-        let timing = json!({ "protection": READINESS_INTERVAL_MS, "election_min": 5000, "election_max": 6000 });
+        let timing = json!({ "readiness_interval": READINESS_INTERVAL_MS, "election_min": 5000, "election_max": 6000 });
         std::fs::write(Layout::timing(setup.0.path()), timing.to_string()).expect("a file");
         Self::start_automatic_with(setup, policy).await
     }
@@ -80,7 +80,7 @@ impl Harness {
         self.register_service(WEB, &yaml).await;
         self.ctl(&["traffic", "init", "--service", WEB, "--yes"]).await.expect(0);
         self.until_evaluated(WEB, "every region is healthy", |evaluation| {
-            evaluation["regions"].as_object().is_some_and(|all| all.values().all(|item| item["verdict"] == "healthy"))
+            evaluation["regions"].as_object().is_some_and(|all| all.values().all(|item| item["health"] == "healthy"))
         })
         .await;
     }
@@ -111,7 +111,7 @@ impl Harness {
         loop {
             let output = self.ctl(&["--json", "why", service]).await;
             let evaluation = if output.code == 0 { output.json() } else { Value::Null };
-            if reached(&evaluation) {
+            if condition(&evaluation) {
                 return evaluation;
             }
             assert!(
@@ -179,6 +179,6 @@ impl Harness {
 /// The rules that are in the way.
 pub fn blocking_rules(evaluation: &Value) -> Vec<String> {
     let rules = evaluation["rules"].as_array().cloned().unwrap_or_default();
-    let blocking_rules = rules.iter().filter(|rule| rule["state"] == "blocks" || rule["state"] == "missing");
+    let blocking_rules = rules.iter().filter(|rule| rule["state"] == "blocking" || rule["state"] == "missing");
     blocking_rules.filter_map(|rule| rule["rule"].as_str().map(str::to_owned)).collect()
 }

@@ -144,15 +144,15 @@ impl ChaosSchedule {
         let mut failover_task = None;
         while started_at.elapsed() < self.duration() {
             let now = started_at.elapsed();
-            active.advance_to(self, wide, Some(now));
+            active.advance_to(self, wan_harness, Some(now));
             if failover_task.is_none() && self.failover_at.is_some_and(|at| at <= now) {
-                let profile = wide.harness.deployment.layout.profile();
+                let profile = wan_harness.harness.deployment.layout.profile();
                 let failover = ["--json", "failover", "--to", STANDBY, "--yes", "--no-wait"];
                 failover_task = Some(tokio::spawn(async move { meshctl(&profile, &failover).await }));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        active.advance_to(self, wide, None);
+        active.advance_to(self, wan_harness, None);
         let output = match failover_task {
             Some(failover_task) => Some(failover_task.await.unwrap_or_else(|error| panic!("{error}"))),
             None => None,

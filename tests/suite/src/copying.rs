@@ -35,7 +35,7 @@ impl CopyHarness {
     /// A table of that name and a bucket in each of two regions. `more` replaces settings of the double.
     pub async fn create(capacity: Option<(i64, i64)>, overrides: &Value) -> Self {
         let mut settings = json!({ "dynamodb_item_count_ms": 3_600_000, "log_items": false });
-        settings.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
+        settings.as_object_mut().expect("an object").extend(overrides.as_object().expect("an object").clone());
         let table = |region| json!({ "table": TABLE, "regions": [region], "stream": "NEW_AND_OLD_IMAGES", "capacity": capacity });
         let world = json!({
             "account": "123456789012",

@@ -27,7 +27,7 @@ pub struct ExternalClient {
 
 impl ExternalClient {
     pub async fn new(harness: &Harness) -> Self {
-        Self::at(rig.deployment.ready.aws.clone()).await
+        Self::at(harness.deployment.ready.aws.clone()).await
     }
 
     pub async fn at(endpoint: String) -> Self {
@@ -92,7 +92,7 @@ impl ExternalClient {
 
     /// Takes the fencing token of the name away, as a person who does not know what it is for.
     pub async fn remove_token(&self, harness: &Harness, record: &str) {
-        let token = rig.token(record).await.expect("there is a token");
+        let token = harness.token(record).await.expect("there is a token");
         self.change(&[(
             ChangeAction::Delete,
             set(&format!("_mesh.{record}"), RrType::Txt).values(60, &[&token]).build(),
@@ -186,7 +186,7 @@ impl Harness {
         let deadline = std::time::Instant::now() + LONG_TIMEOUT;
         loop {
             let state = self.get("state").await;
-            if reached(&state) {
+            if condition(&state) {
                 return;
             }
             assert!(std::time::Instant::now() < deadline, "the double did not reach: {description}; {state}");

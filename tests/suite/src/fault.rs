@@ -58,14 +58,14 @@ impl WanHarness {
 
     /// Keeps it up for at least so long. A flapping link ends cut.
     pub async fn sustain(&self, active_fault: &ActiveFault, time: Duration) {
-        let WanFault::Flapping(_, period) = broken.fault else { return tokio::time::sleep(time).await };
+        let WanFault::Flapping(_, period) = active_fault.fault else { return tokio::time::sleep(time).await };
         let started_at = Instant::now();
         let mut flaps = 1;
         while flaps < FLAPS || started_at.elapsed() < time {
             tokio::time::sleep(period).await;
-            self.set(broken, false);
+            self.set(active_fault, false);
             tokio::time::sleep(period).await;
-            self.set(broken, true);
+            self.set(active_fault, true);
             flaps += 1;
         }
     }

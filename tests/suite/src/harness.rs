@@ -87,7 +87,7 @@ impl Harness {
     pub(crate) fn prepare() -> (TempDir, Programs, Output) {
         let dir = tempfile::Builder::new().prefix("mesh-suite-").tempdir().expect("a temporary directory");
         // A look at a standby would meet the fault that a test has set for a failover.
-        let timing = json!({ "protection": READINESS_INTERVAL_MS }).to_string();
+        let timing = json!({ "readiness_interval": READINESS_INTERVAL_MS }).to_string();
         std::fs::write(Layout::timing(dir.path()), timing).expect("a file");
         let programs = Programs::next_to(&crate::binaries().join("meshctl")).expect("the programs are built");
         (dir, programs, Output::new(true))
@@ -121,7 +121,7 @@ impl Harness {
 
     /// Something small is decided: a service of this name is stored.
     pub async fn commit_dummy_service(&self, description: &str) {
-        let name = format!("decided-{}", what.replace(' ', "-"));
+        let name = format!("decided-{}", description.replace(' ', "-"));
         let yaml = format!(
             "apiVersion: mesh/v1\nservice: {name}\nwriter: multi\nregions: {{ us-east-1: primary, us-west-2: standby }}\n\
              objectives: {{ rto: 2m, rpo: 0s }}\ntraffic:\n  - name: www\n    zone-id: Z0123456789WEBEXAMPLE\n    \
@@ -161,7 +161,7 @@ impl Harness {
         let mut last = String::from("nothing was read");
         while Instant::now() < deadline {
             match mesh.run(run).await {
-                Ok(run) if reached(&run) => return run,
+                Ok(run) if condition(&run) => return run,
                 Ok(run) => last = describe(&run),
                 Err(failure) => last = failure.to_string(),
             }

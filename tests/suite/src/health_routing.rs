@@ -61,7 +61,7 @@ impl Harness {
     ) {
         let deadline = Instant::now() + LONG_TIMEOUT;
         loop {
-            assert_eq!(self.resolved_region().await, named, "until {description} in {region}");
+            assert_eq!(self.resolved_region().await, resolved_region, "until {description} in {region}");
             let state = self.get("state").await;
             let checks = state["health_checks"].as_array().cloned().unwrap_or_default();
             let is_of =
@@ -71,7 +71,7 @@ impl Harness {
                 healthy: check["healthy"] == true,
                 last: check["last"].as_str().unwrap_or_default().to_owned(),
             };
-            if reached(&status) {
+            if condition(&status) {
                 return;
             }
             assert!(Instant::now() < deadline, "{region} never came to: {description}; {status:?}");

@@ -69,18 +69,18 @@ impl Harness {
     }
 
     pub async fn history(&mut self, relays: &Relays, config: &HistoryConfig) -> RecordedHistory {
-        let shared = Arc::new(client::SharedState::new(course.services.clone()));
-        let mut rng = StdRng::seed_from_u64(course.seed);
+        let shared = Arc::new(client::SharedState::new(config.services.clone()));
+        let mut rng = StdRng::seed_from_u64(config.seed);
         HistoryClient::new(&shared, self.connections(relays), rng.random()).create_services().await;
         let mut clients = JoinSet::new();
         let stop = Arc::new(AtomicBool::new(false));
-        for _ in 0..course.clients {
+        for _ in 0..config.clients {
             let client = HistoryClient::new(&shared, self.connections(relays), rng.random());
             clients.spawn(client.run_until(Arc::clone(&stop)));
         }
         let mut nemesis = Nemesis::new(self.connections(relays), rng.random());
         nemesis.until_leader().await;
-        for fault in &course.faults {
+        for fault in &config.faults {
             tokio::time::sleep(Duration::from_millis(rng.random_range(FAULT_INTERVAL_MS))).await;
             nemesis.inject(self, relays, *fault, &shared.recorder).await;
         }

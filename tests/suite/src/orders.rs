@@ -99,17 +99,17 @@ impl OrdersHarness {
     /// The calling thread is in the operator's namespace until this is dropped, and must not be left by its tasks: use a
     /// runtime of one thread.
     pub async fn start(programs: &Programs, config: &OrdersConfig) -> Result<Self, String> {
-        let wan = create_wan(setting.round_trips)?;
+        let wan = create_wan(config.round_trips)?;
         let inside = wan.namespace(OPERATOR).enter().map_err(|error| error.to_string())?;
-        let pair = start_pair(&wan, setting).await?;
+        let pair = start_pair(&wan, config).await?;
         let directory = tempfile::Builder::new().prefix("mesh-orders-").tempdir().map_err(|error| error.to_string())?;
         let layout = Layout::create(directory.path()).map_err(failure_text)?;
         let mut processes = Processes::attached(programs);
         start_mesh(&wan, programs, &layout, &pair, &mut processes).map_err(failure_text)?;
         deployment::bootstrap(&layout, &mut processes).await.map_err(failure_text)?;
         let applications = [
-            OrdersApplication::start(&wan, PRIMARY, ports(PRIMARY, setting), 0).await?,
-            OrdersApplication::start(&wan, STANDBY, ports(STANDBY, setting), 1).await?,
+            OrdersApplication::start(&wan, PRIMARY, ports(PRIMARY, config), 0).await?,
+            OrdersApplication::start(&wan, STANDBY, ports(STANDBY, config), 1).await?,
         ];
         let orders = Self {
             applications,
@@ -121,7 +121,7 @@ impl OrdersHarness {
             _namespace_guard: inside,
             wan,
         };
-        orders.register_service(setting).await?;
+        orders.register_service(config).await?;
         Ok(orders)
     }
 
@@ -138,7 +138,7 @@ impl OrdersHarness {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         let path = self.layout.dir.join("orders.yaml");
-        std::fs::write(&path, setting.manifest(address(PRIMARY), address(STANDBY), &self.pair))
+        std::fs::write(&path, config.manifest(address(PRIMARY), address(STANDBY), &self.pair))
             .map_err(|error| error.to_string())?;
         self.ctl(&["apply", "-f", &path.display().to_string(), "--yes"]).await?;
         mesh.set_enabled(&service(), true).await.map_err(failure_text)?;
@@ -217,7 +217,7 @@ impl OrdersHarness {
 
     /// The run with its cause, as soon as it has ended.
     pub async fn until_settled(&self, run: &RunId, time_limit: Duration) -> Result<Run, String> {
-        let (mesh, deadline) = (self.mesh(), Instant::now() + within);
+        let (mesh, deadline) = (self.mesh(), Instant::now() + time_limit);
         loop {
             let last = match mesh.explain_run(run).await {
                 Ok((run, ..)) if run.state.is_terminal() => return Ok(run),
@@ -272,7 +272,7 @@ async fn start_pair(wan: &Wan, config: &OrdersConfig) -> Result<Pair, String> {
         port: SERVER_PORT,
         namespace: Some(wan.namespace(region).link().to_owned()),
     };
-    let settings = Settings { fsync: setting.fsync, trust: true, ..Settings::default() };
+    let settings = Settings { fsync: config.fsync, trust: true, ..Settings::default() };
     let pair = Pair::start_at(&bin_dir, &settings, &[location(PRIMARY), location(STANDBY)]).await;
     let pair = pair.map_err(|error| error.to_string())?;
     let limit = format!("ALTER ROLE {} SET statement_timeout = '{STATEMENT_TIMEOUT}'", mesh_support::postgres::APP);

@@ -32,13 +32,13 @@ pub async fn limit(harness: &Harness, files: &[&str]) {
     for (agent, region) in AGENTS {
         let statements: Vec<Value> = files.iter().flat_map(|file| statements(file, region)).collect();
         let policy = json!({ "Version": "2012-10-17", "Statement": statements });
-        rig.post(&format!("policies/{agent}"), &policy).await;
+        harness.post(&format!("policies/{agent}"), &policy).await;
     }
 }
 
 /// From here on each agent may do what `meshctl generate iam` prints for the manifest, and nothing else.
 pub async fn limit_to_manifest(harness: &Harness, manifest: &str) {
-    limit_to_manifests(rig, &[manifest.to_owned()]).await;
+    limit_to_manifests(harness, &[manifest.to_owned()]).await;
 }
 
 /// The same for several services: each agent has the statements of all.
@@ -47,9 +47,9 @@ pub async fn limit_to_manifests(harness: &Harness, manifests: &[String]) {
         let mut statements = Vec::new();
         for manifest in manifests {
             let args = ["--json", "generate", "iam", manifest, "--region", region, "--account", ACCOUNT];
-            let policy = rig.ctl(&args).await.expect(0).json();
+            let policy = harness.ctl(&args).await.expect(0).json();
             statements.extend(policy.get("Statement").and_then(Value::as_array).expect("statements").clone());
         }
-        rig.post(&format!("policies/{agent}"), &json!({ "Version": "2012-10-17", "Statement": statements })).await;
+        harness.post(&format!("policies/{agent}"), &json!({ "Version": "2012-10-17", "Statement": statements })).await;
     }
 }

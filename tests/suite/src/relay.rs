@@ -152,8 +152,8 @@ impl Links {
         self.until_link_up(&dialer, &self.to).await;
         self.until_link_up(&self.to, &dialer).await;
         let Ok(listening) = TcpStream::connect(self.listen).await else { return };
-        let _ = (dialled.set_nodelay(true), listening.set_nodelay(true));
-        let (from_dialer, to_dialer) = dialled.into_split();
+        let _ = (inbound.set_nodelay(true), listening.set_nodelay(true));
+        let (from_dialer, to_dialer) = inbound.into_split();
         let (from_listener, to_listener) = listening.into_split();
         tokio::select! {
             _ = self.pump(from_dialer, to_listener, &dialer, &self.to) => {}

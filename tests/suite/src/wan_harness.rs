@@ -171,7 +171,7 @@ impl WanHarness {
         round_trips: [Duration; 3],
         manifest_options: impl FnOnce(&DoubleEndpoints) -> ManifestOptions,
     ) -> Option<Self> {
-        Self::start_with(round_trips, Clocks::System, plot).await
+        Self::start_with(round_trips, Clocks::System, manifest_options).await
     }
 
     pub async fn start_with(
@@ -194,7 +194,7 @@ impl WanHarness {
         harness.until_all_connected().await;
         let output = Output::new(true);
         let (progress, manifest_options) =
-            (ProgressLog { output: &output, started_at: Instant::now() }, plot(&harness.deployment.ready));
+            (ProgressLog { output: &output, started_at: Instant::now() }, manifest_options(&harness.deployment.ready));
         harness
             .deployment
             .register_service(&progress, &manifest_options)

@@ -82,7 +82,7 @@ async fn session(
             return None;
         }
         if line.starts_with("OK") {
-            let mut accepted = seen.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut accepted = accepted.lock().unwrap_or_else(PoisonError::into_inner);
             let own = accepted.entry((service.to_owned(), region.to_owned())).or_default();
             if own.len() < ACCEPTED_MAX {
                 own.push(AcceptedWrite { sent_at, acknowledged_at: Instant::now() });

@@ -42,7 +42,7 @@ impl WanHarness {
             .until_evaluated(SERVICE, "every region is healthy", |evaluation| {
                 evaluation["regions"]
                     .as_object()
-                    .is_some_and(|all| all.values().all(|item| item["verdict"] == "healthy"))
+                    .is_some_and(|all| all.values().all(|item| item["health"] == "healthy"))
             })
             .await;
     }

@@ -92,7 +92,7 @@ impl Router {
     /// Passes on what one site sends until it ends.
     pub async fn serve(&self, mut port: ChildStdout, queues: &[DeliveryQueue]) -> io::Result<()> {
         while let Some(packet) = frame::receive(&mut port).await? {
-            self.forward(&packet, ways)?;
+            self.forward(&packet, queues)?;
         }
         Ok(())
     }

@@ -158,7 +158,7 @@ impl Judge {
                 let thing = self.effects.applied.get(&id);
                 let replaced = |thing: &String| self.effects.touched[thing].intent != intent.seq;
                 if thing.is_some_and(|thing| !replaced(thing)) {
-                    let text = format!("{} {} was told as refused, and it was applied", intent.key, intent.seq);
+                    let text = format!("{} {} was verbose as refused, and it was applied", intent.key, intent.seq);
                     self.violated(at, "UnknownIsNotFailed", text);
                 }
             }
@@ -189,7 +189,7 @@ impl Judge {
             _ => None,
         };
         if let Some(wrong) = wrong {
-            self.violated(at, "DoneMeansReadBack", format!("{} was told as done: {wrong}", intent.key));
+            self.violated(at, "DoneMeansReadBack", format!("{} was verbose as done: {wrong}", intent.key));
         }
     }
 
@@ -281,7 +281,7 @@ impl Judge {
         self.trace.line(at, format!("cloud: {} {} {}", job.action.name(), job.key, job.token));
         self.count("effect");
         if let Some(OutcomeResult::Refused { .. }) = self.effects.intents.get(&id).and_then(|known| known.closed) {
-            let text = format!("{} {} is applied, and was told as refused", job.key, job.token);
+            let text = format!("{} {} is applied, and was verbose as refused", job.key, job.token);
             self.violated(at, "UnknownIsNotFailed", text);
         }
         let newest = self.effects.touched.get(&thing).copied();

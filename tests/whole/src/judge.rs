@@ -185,7 +185,7 @@ impl Judge {
 
     /// Somebody was told that this version of a service is committed.
     pub fn promise(&mut self, at: Duration, service: &str, version: u64) {
-        self.trace.line(at, format!("told: {service} has version {version}"));
+        self.trace.line(at, format!("verbose: {service} has version {version}"));
         self.count("acknowledged");
         self.whole_since.get_or_insert(at);
         let known = self.promised.entry(service.to_owned()).or_default();
@@ -209,7 +209,7 @@ impl Judge {
         for (service, promised) in &floor.promised {
             let shown = versions.get(service).copied().unwrap_or_default();
             if shown < *promised {
-                let text = format!("a read shows {service} at version {shown}, {promised} was told before");
+                let text = format!("a read shows {service} at version {shown}, {promised} was verbose before");
                 self.violated(at, "Linearizable", text);
             }
         }
@@ -265,7 +265,7 @@ impl Judge {
         for (service, promised) in self.promised.clone() {
             if versions[&service] < promised {
                 let found = versions[&service];
-                let text = format!("{service} was told to have version {promised}, coordinator {id} has {found}");
+                let text = format!("{service} was verbose to have version {promised}, coordinator {id} has {found}");
                 self.violated(at, "DurableAck", text);
             }
         }
@@ -275,7 +275,7 @@ impl Judge {
                 replica.with_cluster(|cluster| cluster.runs.contains_key(&run)) || retired()
             });
             if !known {
-                self.violated(at, "DurableAck", format!("run {run} was told to have begun, coordinator {id} has none"));
+                self.violated(at, "DurableAck", format!("run {run} was verbose to have begun, coordinator {id} has none"));
             }
         }
     }

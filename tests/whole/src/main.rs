@@ -41,7 +41,7 @@ enum Command {
         seed: u64,
         /// Tell what happens.
         #[arg(long)]
-        told: bool,
+        verbose: bool,
         /// A defect that the judges must find.
         #[arg(long, default_value_t, value_enum)]
         planted: Planted,
@@ -68,12 +68,12 @@ enum Command {
 
 fn main() -> ExitCode {
     match Args::parse().command {
-        Command::Run { seed, told, planted, json } => {
+        Command::Run { seed, verbose, planted, json } => {
             if std::env::var_os("RUST_LOG").is_some() {
                 let filter = tracing_subscriber::EnvFilter::from_default_env();
                 tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
             }
-            match world::run(Wanted { seed, told, planted }) {
+            match world::run(Wanted { seed, verbose, planted }) {
                 Ok(report) => tell(&report, seed, json),
                 Err(error) => {
                     eprintln!("seed {seed}: {error:#}");

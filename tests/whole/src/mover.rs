@@ -82,7 +82,7 @@ impl Person {
             });
             match enabled.await {
                 Ok(_) => return,
-                Err(error) => self.note("arm", &error),
+                Err(error) => self.note("enable", &error),
             }
             tokio::time::sleep(LOOKS_EVERY).await;
         }
@@ -118,7 +118,7 @@ impl Person {
         });
         let run = started.await.map_err(|error| self.note("start", &error)).ok()?.run;
         let mut judge = self.site.judge();
-        judge.trace.line(now(), format!("told: {} to {to} begins as {run}", kind.as_str_name()));
+        judge.trace.line(now(), format!("verbose: {} to {to} begins as {run}", kind.as_str_name()));
         judge.count(if kind == v1::PlanKind::Rejoin { "rejoin begun" } else { "failover begun" });
         judge.promise_run(&run);
         Some(run)
@@ -156,7 +156,7 @@ impl Person {
                 }
             };
             let mut judge = self.site.judge();
-            judge.trace.line(now(), format!("told: {how}: {run}"));
+            judge.trace.line(now(), format!("verbose: {how}: {run}"));
             judge.count(how);
             return;
         }
@@ -180,11 +180,11 @@ impl Person {
 
     async fn order(&self, run: &str, order: v1::control_run_request::Operation) {
         let request = v1::ControlRunRequest { run: run.to_owned(), operation: Some(order) };
-        let told = ask(&self.client, |mut operator| {
+        let verbose = ask(&self.client, |mut operator| {
             let request = request.clone();
             async move { operator.control_run(request).await }
         });
-        if let Err(error) = told.await {
+        if let Err(error) = verbose.await {
             self.note("order", &error);
         }
     }

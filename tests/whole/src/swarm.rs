@@ -80,7 +80,7 @@ pub fn run(from: u64, seeds: u64, jobs: usize, planted: Planted, first: bool) ->
         reasons.iter().for_each(|reason| eprintln!("seed {seed}: {reason}"));
         if *seed > 0 {
             let planted = planted.name();
-            eprintln!("  again: (cd tests/whole && cargo run --locked -- run {seed} --told --planted {planted})");
+            eprintln!("  again: (cd tests/whole && cargo run --locked -- run {seed} --verbose --planted {planted})");
         }
     }
     let seconds = began.elapsed().as_secs_f64();
@@ -100,11 +100,11 @@ pub fn run(from: u64, seeds: u64, jobs: usize, planted: Planted, first: bool) ->
 
 /// What a process made of a seed.
 fn one(seed: u64, planted: Planted) -> Result<Value, String> {
-    let told = |error: std::io::Error| error.to_string();
-    let mut command = Command::new(std::env::current_exe().map_err(told)?);
+    let verbose = |error: std::io::Error| error.to_string();
+    let mut command = Command::new(std::env::current_exe().map_err(verbose)?);
     command.args(["run", &seed.to_string(), "--json", "--planted", &planted.name()]);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(told)?;
+    let mut child = command.spawn().map_err(verbose)?;
     // What it says is read while it runs: a full pipe would stop it.
     let listen = |pipe: Option<Box<dyn Read + Send>>| {
         thread::spawn(move || {
@@ -116,14 +116,14 @@ fn one(seed: u64, planted: Planted) -> Result<Value, String> {
     let stderr = listen(child.stderr.take().map(|pipe| Box::new(pipe) as Box<dyn Read + Send>));
     let began = Instant::now();
     let in_time = loop {
-        match child.try_wait().map_err(told)? {
+        match child.try_wait().map_err(verbose)? {
             Some(_) => break true,
             None if began.elapsed() >= SEED_WITHIN => break false,
             None => thread::sleep(LOOKS_EVERY),
         }
     };
     if !in_time {
-        child.kill().and_then(|()| child.wait()).map_err(told)?;
+        child.kill().and_then(|()| child.wait()).map_err(verbose)?;
     }
     let said =
         |pipe: thread::JoinHandle<std::io::Result<Vec<u8>>>| pipe.join().ok().and_then(Result::ok).unwrap_or_default();

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 pub struct Trace {
     hash: Sha256,
     lines: u64,
-    pub told: bool,
+    pub verbose: bool,
 }
 
 impl Trace {
@@ -16,7 +16,7 @@ impl Trace {
         let line = format!("{:>9.3} {}\n", at.as_secs_f64(), text.as_ref());
         self.hash.update(&line);
         self.lines += 1;
-        if self.told {
+        if self.verbose {
             print!("{line}");
         }
     }

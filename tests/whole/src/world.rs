@@ -48,7 +48,7 @@ const PEOPLES_HOST: &str = "people";
 pub struct Wanted {
     pub seed: u64,
     /// Tell what happens.
-    pub told: bool,
+    pub verbose: bool,
     pub planted: Planted,
 }
 
@@ -88,10 +88,10 @@ enum Link {
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 fn note_panics() {
-    let told = std::panic::take_hook();
+    let verbose = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         PANICS.lock().unwrap_or_else(PoisonError::into_inner).push(info.to_string());
-        told(info);
+        verbose(info);
     }));
 }
 
@@ -107,7 +107,7 @@ fn simulate(wanted: Wanted) -> anyhow::Result<Report> {
     blocking::run_inline_on_this_thread();
     let mut rng = StdRng::seed_from_u64(wanted.seed);
     let mut judge = Judge::default();
-    judge.trace.told = wanted.told;
+    judge.trace.verbose = wanted.verbose;
     judge.levels = (1..=COUNT).map(|id| (id, 0)).collect();
     // Drawn apart, so that all others are as they were.
     let mut apart = StdRng::seed_from_u64(!wanted.seed);
@@ -257,7 +257,7 @@ impl World<'_> {
         let whole = self.site.judge().whole_since;
         let now = self.sim.elapsed();
         if whole.is_none() {
-            self.site.judge().violated(now, "Converges", "nobody was told of a commit after everything had healed");
+            self.site.judge().violated(now, "Converges", "nobody was verbose of a commit after everything had healed");
         }
         if self.a_run_is_going() {
             self.site.judge().violated(now, "Converges", "a run has not ended");

@@ -49,7 +49,7 @@ impl Host {
         let socket = directory.path().join("notify");
         let systemd = UnixDatagram::bind(&socket).expect("a socket");
         let guard = Command::new(env!("CARGO_BIN_EXE_mesh-agent"))
-            .args(["guard", "--service", "shop", "--every-ms", INTERVAL_MS, "--endpoint", &address])
+            .args(["guard", "--service", "shop", "--interval-ms", INTERVAL_MS, "--endpoint", &address])
             .env("NOTIFY_SOCKET", &socket)
             .stdin(Stdio::null())
             .stderr(Stdio::null())
@@ -80,7 +80,7 @@ impl Host {
                 self.renew();
             }
             let state = self.next_state().await;
-            if state.lines().any(|line| line == wanted) {
+            if state.lines().any(|line| line == expected) {
                 return keepalives;
             }
             keepalives += usize::from(state.contains("WATCHDOG=1"));

@@ -68,7 +68,7 @@ fn lease(generation: u64, peer: &str, address: Option<String>) -> Vec<v1::LeaseU
 
 async fn wait_for(description: &str, leases: &Leases, condition: impl Fn(&str) -> bool) {
     let waiting = async {
-        while !holds(leases.write_lease(&service()).expect("it has leases").state()) {
+        while !condition(leases.write_lease(&service()).expect("it has leases").state()) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -83,13 +83,13 @@ async fn a_region_keeps_writing_without_coordinators_until_a_newer_generation_is
     // The leader has told it of this generation, too.
     peer.leases.revoke_below(&service(), Generation(3)).await.expect("written");
     writer.leases.handle_updates(lease(3, "usw2-a", peer.address.clone()), SystemClock.stamp()).expect("understood");
-    wait_for("a hold", &writer.leases, |state| state == "hold").await;
+    wait_for("a hold", &writer.leases, |state| state == "extension").await;
     // More than one promise long: it is prolonged again and again.
     let renewed = async {
         tokio::time::sleep(2 * LEASE_DURATION).await;
     };
     renewed.await;
-    wait_for("a hold still", &writer.leases, |state| state == "hold").await;
+    wait_for("a hold still", &writer.leases, |state| state == "extension").await;
     peer.leases.revoke_below(&service(), Generation(4)).await.expect("written");
     let statuses = peer.leases.statuses();
     assert!(
@@ -120,9 +120,9 @@ async fn request_promise(
     service: &str,
     generation: u64,
 ) -> Option<String> {
-    let identities = mesh.identities(AccessRole::Agent, asker.0, asker.1);
+    let identities = mesh.identities(AccessRole::Agent, requester.0, requester.1);
     let name = AgentId::new("usw2-a").expect("a name");
-    let channel = grpc::connect_to_agent(giver.address.as_deref().expect("it listens"), &identities, &name);
+    let channel = grpc::connect_to_agent(peer.address.as_deref().expect("it listens"), &identities, &name);
     let request = v1::PromiseRequest { service: service.to_owned(), generation, length_ms: 60_000, round: 1 };
     let reply = AgentPeerClient::new(channel.expect("usable")).promise(request).await;
     reply.expect("an answer").into_inner().refused

@@ -81,7 +81,7 @@ impl Dialog {
 
 /// Reads the current state, and words the question.
 pub async fn open_dialog(context: &Context, mesh: &Mesh, request: ActionRequest) -> Result<Dialog, Failure> {
-    let action = match wish {
+    let action = match request {
         ActionRequest::Action(action) => action,
         ActionRequest::PauseOrResume(id) => OperatorAction::pause_or_resume(&mesh.run(&id).await?),
     };
@@ -114,11 +114,11 @@ pub fn request_for_key(key: KeyEvent, view: &MeshStatus, cursor: Cursor) -> Opti
 
 /// Carries out a confirmed action, unless the state has changed since the question. Returns the result in words.
 pub async fn execute(context: &Context, mesh: &Mesh, dialog: Dialog) -> Result<String, Failure> {
-    let subject = &question.prompt.subject;
-    if !build_prompt(context, mesh, &question.action).await?.matches_subject(subject) {
+    let subject = &dialog.prompt.subject;
+    if !build_prompt(context, mesh, &dialog.action).await?.matches_subject(subject) {
         return Err(Failure::refused("nothing was changed: the state is no longer the one that you were shown"));
     }
-    match &question.action {
+    match &dialog.action {
         OperatorAction::Approve(run, _) => {
             let approval =
                 load_signer(context)?.sign(mesh.name(), subject, unix_now(), action::signature_lifetime(subject))?;
@@ -131,7 +131,7 @@ pub async fn execute(context: &Context, mesh: &Mesh, dialog: Dialog) -> Result<S
         OperatorAction::Resume(run) => mesh.control(run, RunControl::Resume).await.map(|_| action::resume_result(run)),
         OperatorAction::Freeze(service) => {
             let (duration, reason) =
-                question.parse_freeze().ok_or_else(|| Failure::usage("a freeze needs a time and a reason"))?;
+                dialog.parse_freeze().ok_or_else(|| Failure::usage("a freeze needs a time and a reason"))?;
             let frozen = mesh.freeze(service.as_ref(), duration, reason).await?;
             Ok(action::freeze_result(service.as_ref(), frozen.until, &frozen.unacknowledged, frozen.silent_after))
         }

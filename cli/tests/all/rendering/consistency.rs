@@ -86,7 +86,7 @@ fn every_format_has_the_readiness_and_the_freeze_of_the_json() {
     let expired = status::MeshStatus { now: at(60_000), ..sample_status() };
     for view in [sample_status(), not_ready(readiness::NotReadyCause::Replica), unchecked, expired] {
         let json = view.json();
-        let state = &json["services"][0]["protection"]["state"];
+        let state = &json["services"][0]["readiness"]["state"];
         let is_frozen = json["services"][0]["freeze"]["until"].as_u64() > json["now"].as_u64();
         let (terminal, pages) = (status::render(&view, WIDE), pages(&view));
         for text in [
@@ -94,7 +94,7 @@ fn every_format_has_the_readiness_and_the_freeze_of_the_json() {
             pages,
             top::render_text(&top::Dashboard { view, active_runs: Vec::new(), stale_reason: None }, 200),
         ] {
-            assert_eq!(text.contains("NOT PROTECTED"), state == "unprotected", "{text}");
+            assert_eq!(text.contains("NOT PROTECTED"), state == "not-ready", "{text}");
             assert_eq!(text.contains("not known whether protected"), state == "unknown", "{text}");
             assert_eq!(text.contains("frozen"), is_frozen, "{text}");
         }

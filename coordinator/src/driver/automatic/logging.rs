@@ -44,10 +44,10 @@ fn log_health(
     let since_ms = current.since.map(|since| evaluation.at.since(since).as_millis());
     match current.health {
         HealthStatus::Down => {
-            warn!(%service, %region, health, pattern, before, failing, needed, fresh, since_ms, "verdict");
+            warn!(%service, %region, health, pattern, before, failing, needed, fresh, since_ms, "health");
         }
         HealthStatus::Healthy | HealthStatus::Suspect | HealthStatus::Unknown => {
-            info!(%service, %region, health, pattern, before, failing, needed, fresh, since_ms, "verdict");
+            info!(%service, %region, health, pattern, before, failing, needed, fresh, since_ms, "health");
         }
     }
 }
@@ -61,10 +61,10 @@ struct ConclusionKey {
 
 fn conclusion_key(evaluation: &FailoverEvaluation) -> ConclusionKey {
     let kind = match evaluation.conclusion {
-        Conclusion::NoAction { .. } => "nothing",
+        Conclusion::NoAction { .. } => "no-action",
         Conclusion::Blocked { .. } => "blocked",
         Conclusion::Notify { .. } => "notify",
-        Conclusion::Failover { .. } => "act",
+        Conclusion::Failover { .. } => "failover",
     };
     let blocking = match evaluation.conclusion {
         Conclusion::Blocked { .. } => evaluation

@@ -26,13 +26,13 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     let meter = global::meter("mesh-coordinator");
     let changes = |name, description| meter.u64_counter(name).with_description(description).build();
     Metrics {
-        health_changes: changes("mesh.service.verdict.changes", "Changes of a region's verdict."),
+        health_changes: changes("mesh.service.health.changes", "Changes of a region's verdict."),
         conclusion_changes: changes(
             "mesh.service.conclusion.changes",
             "Changes of the conclusion of automatic failover.",
         ),
         pass_duration: meter
-            .f64_histogram("mesh.judging.duration")
+            .f64_histogram("mesh.evaluation.duration")
             .with_unit("s")
             .with_description("Time that the leader took to judge the services that were due.")
             .with_boundaries(PASS_BOUNDS.to_vec())
@@ -44,7 +44,7 @@ pub fn record_health_change(service: &ServiceId, region: &RegionId, current: &Re
     let labels = [
         KeyValue::new("service", service.to_string()),
         KeyValue::new("region", region.to_string()),
-        KeyValue::new("verdict", current.health.name()),
+        KeyValue::new("health", current.health.name()),
         KeyValue::new("pattern", current.pattern.name()),
     ];
     METRICS.health_changes.add(1, &labels);

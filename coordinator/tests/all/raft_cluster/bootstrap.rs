@@ -122,21 +122,21 @@ async fn an_initial_member_that_lost_its_disk_does_not_participate() {
 
 /// An orchestrator may restart a coordinator on a new volume: all its founders together can be a minority today.
 async fn wipe_initial_members_of_a_grown_mesh(initial_members: u64, grown: u64) {
-    let mut cluster = Cluster::started(founders, NO_SNAPSHOTS).await;
+    let mut cluster = Cluster::started(initial_members, NO_SNAPSHOTS).await;
     cluster.register("before").await;
-    let others: Vec<u64> = (founders + 1..=grown).collect();
+    let others: Vec<u64> = (initial_members + 1..=grown).collect();
     cluster.grow(&others).await;
-    for lost in 1..=founders {
+    for lost in 1..=initial_members {
         cluster.stop(lost).await;
         cluster.wipe(lost);
     }
-    for lost in 1..=founders {
+    for lost in 1..=initial_members {
         cluster.start(lost).await;
     }
     for number in 0..5 {
         cluster.register_among(&others, &format!("after-{number}")).await;
     }
-    for lost in 1..=founders {
+    for lost in 1..=initial_members {
         wait_for("the empty node to answer", || async { cluster.node_status(others[0], lost).await.is_ok() }).await;
         let status = cluster.node_status(others[0], lost).await.expect("it answers");
         assert!(!status.admitted && status.pristine, "an empty disk founded a mesh: {status:?}");

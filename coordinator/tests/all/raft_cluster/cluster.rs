@@ -64,7 +64,7 @@ impl Cluster {
             clock_skew: Arc::default(),
             fatal_errors: Arc::default(),
         };
-        let all = founders + 3;
+        let all = initial_members + 3;
         for id in 1..=all {
             cluster.servers.insert(id, Arc::new(watch::Sender::new(None)));
         }
@@ -72,13 +72,13 @@ impl Cluster {
             let link = Link::new(Arc::clone(&cluster.servers[&to])).await;
             cluster.links.lock().unwrap_or_else(PoisonError::into_inner).insert((from, to), link);
         }
-        cluster.initial_members = (1..=founders).map(initial_member).collect();
+        cluster.initial_members = (1..=initial_members).map(initial_member).collect();
         cluster
     }
 
     pub async fn started(initial_members: u64, snapshot_every: u64) -> Self {
-        let mut cluster = Self::new(founders, snapshot_every).await;
-        for id in 1..=founders {
+        let mut cluster = Self::new(initial_members, snapshot_every).await;
+        for id in 1..=initial_members {
             cluster.start(id).await;
         }
         cluster.node(1).bootstrap().await.expect("all founders run");
@@ -288,7 +288,7 @@ impl Cluster {
     }
 
     pub async fn node_status(&self, caller: u64, target: u64) -> Result<mesh_proto::v1::NodeStatusResponse, String> {
-        self.request_status(asking, of, tonic::Request::new(mesh_proto::v1::NodeStatusRequest::default())).await
+        self.request_status(caller, target, tonic::Request::new(mesh_proto::v1::NodeStatusRequest::default())).await
     }
 
     pub async fn request_status(
@@ -297,9 +297,9 @@ impl Cluster {
         target: u64,
         mut request: tonic::Request<mesh_proto::v1::NodeStatusRequest>,
     ) -> Result<mesh_proto::v1::NodeStatusResponse, String> {
-        let dial = self.dial(asking, &self.running[&asking].identities);
-        let mut client = mesh_proto::v1::raft_client::RaftClient::new(dial(&address(of))?);
-        request.metadata_mut().insert("mesh-node", of.into());
+        let dial = self.dial(caller, &self.running[&caller].identities);
+        let mut client = mesh_proto::v1::raft_client::RaftClient::new(dial(&address(target))?);
+        request.metadata_mut().insert("mesh-node", target.into());
         client.node_status(request).await.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
     }
 

@@ -61,20 +61,20 @@ async fn in_a_rolling_upgrade_commands_flow_and_a_new_one_is_refused_until_every
 /// The node leads afterwards: a new leader asks for the members' levels at once.
 async fn restart_as_next_version(cluster: &mut Cluster, workload: &Workload, id: u64) {
     cluster.stop(id).await;
-    flow.wait_for_commits().await;
+    workload.wait_for_commits().await;
     let started = cluster.try_start_in(id, |defaults| Environment {
         supported_version: NEXT_VERSION,
         required_version,
         ..defaults
     });
     started.await.expect("the next version reads the disk");
-    flow.add_node(cluster, id);
+    workload.add_node(cluster, id);
     let cluster = &*cluster;
     wait_for("the restarted node to lead", || async {
         cluster.node(cluster.leader().await).transfer_leader(id).await.is_ok()
     })
     .await;
-    flow.wait_for_commits().await;
+    workload.wait_for_commits().await;
 }
 
 fn required_version(command: &Command) -> u32 {

@@ -24,7 +24,7 @@ async fn enroll(harness: &Harness, name: &str, owner: &str) -> ApprovalKey {
         public_key: key.public_key.to_vec(),
         approvals: Vec::new(),
     };
-    world.operator(1, AccessRole::Admin, "ann").enroll_key(request).await.expect("enrolled");
+    harness.operator(1, AccessRole::Admin, "ann").enroll_key(request).await.expect("enrolled");
     key
 }
 

@@ -97,14 +97,14 @@ async fn observers(harness: &Harness) -> Vec<(&'static str, &'static str, FakeAg
         (WITNESS, "euc1-a"),
         (WITNESS, "euc1-b"),
     ] {
-        all.push((region_name, name, world.agent(1, region_name, name).await));
+        all.push((region_name, name, harness.agent(1, region_name, name).await));
     }
     all
 }
 
 pub async fn why_not(harness: &Harness, node: usize) -> v1::FailoverEvaluation {
     let request = v1::WhyNotRequest { service: "web".to_owned(), to: String::new() };
-    let response = world.operator(node, AccessRole::Viewer, "vic").why_not(request).await.expect("an answer");
+    let response = harness.operator(node, AccessRole::Viewer, "vic").why_not(request).await.expect("an answer");
     response.into_inner().evaluation.expect("an evaluation")
 }
 
@@ -120,8 +120,8 @@ async fn wait_until(
         for (region_name, name, agent) in observers {
             report_signals(agent, (region_name, name), fails_for(region_name)).await;
         }
-        let evaluation = why_not(world, 1).await;
-        if reached(&evaluation) {
+        let evaluation = why_not(harness, 1).await;
+        if condition(&evaluation) {
             return evaluation;
         }
         assert!(tokio::time::Instant::now() < deadline, "{evaluation:?}");
@@ -174,7 +174,7 @@ async fn a_failure_observed_from_one_region_starts_nothing_and_every_node_explai
     assert_eq!(health(&forwarded, EAST), v1::HealthStatus::Suspect);
     let blocking = |rule: &&v1::RuleResult| rule.state() == v1::RuleState::Blocking;
     let blocking: Vec<&str> = forwarded.rules.iter().filter(blocking).map(|rule| rule.rule.as_str()).collect();
-    assert!(blocking.contains(&"verdict"), "{forwarded:?}");
+    assert!(blocking.contains(&"health"), "{forwarded:?}");
     assert!(web_runs(&harness).is_empty());
 }
 

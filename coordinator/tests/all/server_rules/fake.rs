@@ -104,7 +104,7 @@ impl FakeCluster {
     /// Waits until `count` has reached `least`.
     pub async fn wait_for_count(&self, count: &watch::Sender<u64>, min: u64) {
         let mut count = count.subscribe();
-        let reached = count.wait_for(|count| *count >= least);
+        let reached = count.wait_for(|count| *count >= min);
         let reached = tokio::time::timeout(super::harness::WAIT_TIMEOUT, reached).await;
         reached.expect("it happens").expect("the sender lives");
     }
@@ -113,7 +113,7 @@ impl FakeCluster {
     pub async fn wait_until(&self, description: &str, condition: impl Fn(&ClusterState) -> bool) {
         let mut applied = self.applied.subscribe();
         let wait = async {
-            while !self.with_cluster(&holds) {
+            while !self.with_cluster(&condition) {
                 applied.changed().await.expect("the sender lives");
             }
         };

@@ -139,7 +139,7 @@ impl Harness {
 
     /// A session that has said nothing yet.
     pub async fn connect(&self, id: usize, region_name: &str, name: &str) -> FakeAgent {
-        let channel = self.channel_from(id, AccessRole::Agent, place, name);
+        let channel = self.channel_from(id, AccessRole::Agent, region_name, name);
         let (sender, messages) = mpsc::channel(64);
         let inbound = AgentSessionClient::new(channel).open(ReceiverStream::new(messages)).await.expect("opened");
         FakeAgent { sender, inbound: inbound.into_inner() }
@@ -147,8 +147,8 @@ impl Harness {
 
     /// A session that was welcomed.
     pub async fn agent(&self, id: usize, region_name: &str, name: &str) -> FakeAgent {
-        let mut agent = self.connect(id, place, name).await;
-        agent.hello(place, name).await;
+        let mut agent = self.connect(id, region_name, name).await;
+        agent.hello(region_name, name).await;
         agent.receive_until("a welcome", |message| matches!(message, Hear::Welcome(_)).then_some(())).await;
         agent
     }
@@ -180,7 +180,7 @@ pub struct FakeAgent {
 
 impl FakeAgent {
     pub async fn hello(&self, region_name: &str, name: &str) {
-        let (agent, region) = (name.to_owned(), place.to_owned());
+        let (agent, region) = (name.to_owned(), region_name.to_owned());
         self.send(Say::Hello(v1::Hello {
             agent,
             region,

@@ -31,7 +31,7 @@ async fn connect_agents(harness: &Harness) -> Vec<Member> {
     let mut members = Vec::new();
     for (index, region) in (0..AGENTS).zip([EAST, WEST, WITNESS].into_iter().cycle()) {
         let name = format!("sim-{index:03}");
-        let agent = world.agent(1, region, &name).await;
+        let agent = harness.agent(1, region, &name).await;
         members.push(Member { region, name, agent });
     }
     members

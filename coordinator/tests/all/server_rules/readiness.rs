@@ -30,7 +30,7 @@ async fn respond_to_checks(mut agent: FakeAgent, result: Arc<AtomicI32>) {
     while let Ok(Some(message)) = agent.next().await {
         if let Hear::Check(check) = message {
             assert!(check.job.is_some_and(|job| job.region == WEST), "only the standby is looked at");
-            let result = verdict.load(Ordering::SeqCst);
+            let result = result.load(Ordering::SeqCst);
             agent.send(Say::Check(v1::CheckReport { id: check.id, result, detail: "as it is".to_owned() })).await;
         }
     }
@@ -43,10 +43,10 @@ async fn wait_until(
     condition: impl Fn(&v1::ServiceStatus) -> bool,
 ) -> v1::GetStatusResponse {
     let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
-    let mut operator = world.operator(1, AccessRole::Viewer, "vic");
+    let mut operator = harness.operator(1, AccessRole::Viewer, "vic");
     loop {
         let status = operator.get_status(v1::GetStatusRequest::default()).await.expect("an answer").into_inner();
-        if status.services.iter().any(|service| service.service == "web" && reached(service)) {
+        if status.services.iter().any(|service| service.service == "web" && condition(service)) {
             return status;
         }
         assert!(tokio::time::Instant::now() < deadline, "{description}: {:?}", status.services);

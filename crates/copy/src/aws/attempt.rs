@@ -48,9 +48,9 @@ pub(super) async fn run<T, E: ProvideErrorMetadata + Error + 'static>(
     time_limit: Duration,
     request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> (Result<T, CallError>, Option<u64>) {
-    let observing = async { (timeout(within, request).await, ATTEMPT.with(Cell::get)) };
+    let observing = async { (timeout(time_limit, request).await, ATTEMPT.with(Cell::get)) };
     let (outcome, AttemptInfo { is_sent, date_ms }) = ATTEMPT.scope(Cell::default(), observing).await;
-    let timed_out = || format!("timed out after {} s", within.as_secs());
+    let timed_out = || format!("timed out after {} s", time_limit.as_secs());
     let result = match outcome {
         Ok(result) => result.map_err(|error| CallError::from_sdk(action, &error, is_sent)),
         Err(_) if is_sent => Err(CallError::Unanswered { action, reason: timed_out() }),

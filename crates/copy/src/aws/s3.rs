@@ -55,7 +55,7 @@ pub(crate) struct Upload {
 impl Bucket {
     /// Looks up the bucket's region, which any other region knows. Also returns S3's own time.
     pub async fn find(aws: &Aws, name: &str, lookup_region: &RegionId) -> Result<(Self, Option<u64>), CallError> {
-        let request = s3_client(aws, asked).head_bucket().bucket(name);
+        let request = s3_client(aws, lookup_region).head_bucket().bucket(name);
         let send = || async {
             let error = match request.clone().send().await {
                 Ok(output) => return Ok(output.bucket_region),
@@ -132,7 +132,7 @@ impl Bucket {
         precondition: &Precondition,
         encryption: &TargetEncryption,
     ) -> (Result<String, CallError>, bool) {
-        let (if_match, if_none_match) = conditions(over);
+        let (if_match, if_none_match) = conditions(precondition);
         let request = self
             .client
             .copy_object()
@@ -143,8 +143,8 @@ impl Bucket {
             .set_if_match(if_match)
             .set_if_none_match(if_none_match)
             .set_storage_class(storage_class(object))
-            .set_server_side_encryption(keeping.algorithm())
-            .set_ssekms_key_id(keeping.kms_key.clone());
+            .set_server_side_encryption(encryption.algorithm())
+            .set_ssekms_key_id(encryption.kms_key.clone());
         let CallOutcome { result, may_have_applied, .. } =
             self.aws.call_with_retries(PUT, COPY_TIMEOUT, || request.clone().send()).await;
         (result.and_then(|output| etag(output.copy_object_result.and_then(|result| result.e_tag))), may_have_applied)
@@ -178,8 +178,8 @@ impl Bucket {
             .set_metadata(head.metadata)
             .set_tagging(from.tags(key).await?)
             .set_storage_class(storage_class(object))
-            .set_server_side_encryption(keeping.algorithm())
-            .set_ssekms_key_id(keeping.kms_key.clone());
+            .set_server_side_encryption(encryption.algorithm())
+            .set_ssekms_key_id(encryption.kms_key.clone());
         let send = || {
             // The SDK's setter takes only a date, but S3 stores any text, such as `0`.
             let expires = head.expires_string.clone();
@@ -226,7 +226,7 @@ impl Bucket {
             .iter()
             .zip(1..)
             .map(|(etag, number)| CompletedPart::builder().part_number(number).e_tag(etag).build());
-        let (if_match, if_none_match) = conditions(over);
+        let (if_match, if_none_match) = conditions(precondition);
         let request = self
             .client
             .complete_multipart_upload()

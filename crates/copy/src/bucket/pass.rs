@@ -164,7 +164,7 @@ impl Copier<'_> {
                     lists.merge.copied.add(page, is_last);
                 }
                 MergeStep::Key(key, key_state) => {
-                    if key_state.source.is_some() || key_state.copied.is_some() || unnoted.contains_key(&key) {
+                    if key_state.source.is_some() || key_state.copied.is_some() || unrecorded.contains_key(&key) {
                         chunk.push((key, key_state));
                     }
                 }
@@ -184,10 +184,10 @@ impl Copier<'_> {
             let listings = remaining.iter().map(|result| self.relist(result.key.clone(), result.copied.clone()));
             let actions: Vec<(String, KeyState, CopyAction)> =
                 stream::iter(listings).buffered(CONCURRENCY).try_collect().await?;
-            under.pending.extend(
+            pass_state.pending.extend(
                 actions.iter().filter_map(|(key, key_state, action)| Some((key.clone(), key_state.pending(action)?))),
             );
-            self.state().pass = Some(under.clone());
+            self.state().pass = Some(pass_state.clone());
             self.save()?;
             for (result, retried) in remaining.into_iter().zip(self.execute_all(actions).await?) {
                 *result = retried;
@@ -208,7 +208,7 @@ impl Copier<'_> {
     }
 
     async fn execute_all(&self, actions: Vec<(String, KeyState, CopyAction)>) -> Result<Vec<KeyResult>, CopyError> {
-        stream::iter(deeds).map(|action| self.execute_action(action)).buffered(CONCURRENCY).try_collect().await
+        stream::iter(actions).map(|action| self.execute_action(action)).buffered(CONCURRENCY).try_collect().await
     }
 
     /// With `only_changes`: the note for an object of the target that is the source's, although their ETags differ. A copy gets
@@ -216,14 +216,15 @@ impl Copier<'_> {
     async fn record_if_equal(&self, key: &str, key_state: &KeyState) -> Result<Option<CopyRecord>, CopyError> {
         let may_be_equal =
             |(source, target): &(&Object, &Object)| self.options.only_changes && source.size == target.size;
-        let Some((source, target)) = known.source.as_ref().zip(known.target.as_ref()).filter(may_be_equal) else {
+        let Some((source, target)) = key_state.source.as_ref().zip(key_state.target.as_ref()).filter(may_be_equal)
+        else {
             return Ok(None);
         };
         let is_equal = match compare_contents(&self.source, &self.target, key).await? {
             ObjectComparison::Equal => true,
             // The buckets were equal when the copy began. An object that is younger than that has changed since.
             ObjectComparison::Unverified => {
-                known.copied.is_none() && self.state().first_ms.is_some_and(|first| source.modified_ms <= first)
+                key_state.copied.is_none() && self.state().first_ms.is_some_and(|first| source.modified_ms <= first)
             }
             ObjectComparison::Differs(_) => false,
         };

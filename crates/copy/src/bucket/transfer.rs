@@ -36,8 +36,8 @@ impl Copier<'_> {
         precondition: &Precondition,
     ) -> Result<TransferResult, CopyError> {
         let (written, may_have_applied) = match object.size > self.options.part_bytes {
-            true => self.transfer_multipart(key, object, over).await?,
-            false => self.target.copy(&self.source, (key, object), over, &self.encryption).await,
+            true => self.transfer_multipart(key, object, precondition).await?,
+            false => self.target.copy(&self.source, (key, object), precondition, &self.encryption).await,
         };
         let copied = |target| CopyRecord::new(object, target);
         let error = match written {
@@ -47,7 +47,7 @@ impl Copier<'_> {
         if may_have_applied && CHANGED.contains(&error.code()) {
             // An earlier attempt got no answer. If it has written, the target no longer holds what this one expected.
             let existing = self.target.head(key).await?.and_then(|head| head.e_tag);
-            let expected = match over {
+            let expected = match precondition {
                 Precondition::Absent => None,
                 Precondition::Object(etag) => Some(etag),
             };
@@ -78,7 +78,7 @@ impl Copier<'_> {
         self.save()?;
         let parts = self.parts(object, &upload).await;
         let (written, may_have_applied) = match parts {
-            Ok(parts) => self.target.complete(&upload, &parts, over).await,
+            Ok(parts) => self.target.complete(&upload, &parts, precondition).await,
             Err(error) => (Err(error), false),
         };
         if written.is_err() {

@@ -100,7 +100,7 @@ pub async fn verify(
                 }
             }
         }
-        report.set(Progress { processed: comparison.source_objects, ..Progress::default() });
+        tracker.set(Progress { processed: comparison.source_objects, ..Progress::default() });
     }
     comparison.equal = comparison.differing == 0
         && comparison.unverified == 0
@@ -119,7 +119,7 @@ async fn compare(
     key: String,
     key_state: KeyState,
 ) -> Result<(String, ObjectComparison), CopyError> {
-    let result = match (&known.source, &known.target) {
+    let result = match (&key_state.source, &key_state.target) {
         (None, None) => ObjectComparison::Equal,
         (Some(_), None) => ObjectComparison::Differs("missing in the target"),
         (None, Some(_)) => ObjectComparison::Differs("only in the target"),
@@ -127,7 +127,7 @@ async fn compare(
         (Some(left), Some(right)) if is_same(left, right) => ObjectComparison::Equal,
         (Some(left), Some(right)) => {
             let is_ours = |copied: &CopyRecord| copied.source == left.etag && copied.target == right.etag;
-            match known.copied.as_ref().is_some_and(is_ours) {
+            match key_state.copied.as_ref().is_some_and(is_ours) {
                 true => ObjectComparison::Equal,
                 false => compare_contents(source, target, &key).await?,
             }

@@ -1,4 +1,4 @@
-//! When a copy stops following deletions. A source that was emptied, as by the clean-up of its region, must not empty the
+//! When a copy stops following deletions. A source that was emptied, as by the cleanup of its region, must not empty the
 //! target, which may be the only copy by then.
 
 /// `gone`: how much the source has lost, in this step and earlier ones together. `remaining`: how much it still has.

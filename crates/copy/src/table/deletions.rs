@@ -37,8 +37,8 @@ impl Copier<'_> {
     /// DynamoDB's own count is hours old.
     async fn count_up_to(&self, limit: u64) -> Result<u64, CopyError> {
         let (mut items, mut after) = (0, None);
-        while items < enough {
-            let page_size = (enough - items).min(PAGE_ITEMS);
+        while items < limit {
+            let page_size = (limit - items).min(PAGE_ITEMS);
             let estimate = CapacityUnits::of_table(to_f64(page_size * self.item_bytes) / UNIT_BYTES);
             self.read_limiter.acquire(&estimate, Priority::Change).await;
             let page = self.source.scan((0, 1), after.as_ref(), page_size).await?;

@@ -209,8 +209,8 @@ impl Copier<'_> {
         let estimate = CapacityUnits::of_table(item.map_or(1.0, |item| cost(item.bytes())));
         self.write_limiter.acquire(&estimate, Priority::Change).await;
         let written = match item {
-            Some(item) => self.target.put(item, over).await?,
-            None => self.target.delete(key, over).await?,
+            Some(item) => self.target.put(item, precondition).await?,
+            None => self.target.delete(key, precondition).await?,
         };
         if let WriteResult::Applied(used) = &written {
             self.write_limiter.adjust(&estimate, used, Priority::Change);

@@ -28,10 +28,10 @@ impl Copier<'_> {
     }
 
     async fn segment(&self, index: usize, segments: usize) -> Result<(), CopyError> {
-        let part = (u32::try_from(at).unwrap_or(u32::MAX), u32::try_from(segments).unwrap_or(u32::MAX));
+        let part = (u32::try_from(index).unwrap_or(u32::MAX), u32::try_from(segments).unwrap_or(u32::MAX));
         let mut item_bytes = self.item_bytes;
         loop {
-            let saved = self.state().segments.get(at).cloned().unwrap_or_default();
+            let saved = self.state().segments.get(index).cloned().unwrap_or_default();
             if saved.has_ended {
                 return Ok(());
             }
@@ -49,7 +49,7 @@ impl Copier<'_> {
             item_bytes = u64::try_from(bytes).unwrap_or(u64::MAX).checked_div(count).unwrap_or(item_bytes).max(1);
             let mut state = self.state();
             state.copied += copied;
-            if let Some(segment) = state.segments.get_mut(at) {
+            if let Some(segment) = state.segments.get_mut(index) {
                 segment.items += count;
                 segment.has_ended = page.last_key.is_none();
                 segment.after = page.last_key;

@@ -81,7 +81,7 @@ pub async fn verify(
     let estimated_total = Some(description.item_count()).filter(|count| *count > 0);
     let source = TableReader::new(source, &description, options.share);
     let target = TableReader::new(target.clone(), &target.describe().await?.0, options.share);
-    let mut comparison = compare_items(&source, &target, estimated_total, report).await?;
+    let mut comparison = compare_items(&source, &target, estimated_total, tracker).await?;
     if with_settings {
         let (left, right) = tokio::try_join!(source.table.compared_settings(), target.table.compared_settings())?;
         let differing = comparison.settings.insert(differences(&left, &right));
@@ -97,11 +97,11 @@ async fn compare_items(
     estimated_total: Option<u64>,
     tracker: &ProgressTracker,
 ) -> Result<TableComparison, CopyError> {
-    let progress = Mutex::new(Progress { estimated_total: about, ..Progress::default() });
+    let progress = Mutex::new(Progress { estimated_total, ..Progress::default() });
     let count = |items: u64| {
         let mut progress = lock(&progress);
         progress.processed += items;
-        report.set(progress.clone());
+        tracker.set(progress.clone());
     };
     let (source_sums, target_sums) = tokio::try_join!(source.sums(count), target.sums(|_| ()))?;
     let differing = source_sums.differing(&target_sums);
@@ -167,7 +167,7 @@ impl TableReader {
         let items = Mutex::new(Items::new());
         let keep = |item: &Item| {
             let key = item.key(&self.key).to_string();
-            if wanted.contains(&KeyRange::for_key(key.as_bytes())) {
+            if selected.contains(&KeyRange::for_key(key.as_bytes())) {
                 lock(&items).insert(key, item.digest());
             }
         };
@@ -179,7 +179,7 @@ impl TableReader {
     /// Shows each item once; `count` gets the size of each page.
     async fn for_each_item(&self, visit: &impl Fn(&Item), count: &impl Fn(u64)) -> Result<(), CopyError> {
         let parts =
-            stream::iter(0..SEGMENTS).map(|part| self.segment(part, see, count)).buffer_unordered(READ_CONCURRENCY);
+            stream::iter(0..SEGMENTS).map(|part| self.segment(part, visit, count)).buffer_unordered(READ_CONCURRENCY);
         parts.try_collect::<Vec<()>>().await.map(drop)
     }
 
@@ -191,7 +191,7 @@ impl TableReader {
             self.limiter.acquire(&estimate, Priority::Scan).await;
             let page = self.table.scan((part, SEGMENTS), after.as_ref(), items).await?;
             self.limiter.adjust(&estimate, &page.consumed, Priority::Scan);
-            page.items.iter().for_each(see);
+            page.items.iter().for_each(visit);
             count(u64::try_from(page.items.len()).unwrap_or(u64::MAX));
             after = page.last_key;
             if after.is_none() {

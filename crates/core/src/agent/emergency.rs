@@ -83,7 +83,7 @@ pub enum EmergencyError {
     MoveInProgress(RegionId),
     #[error(
         "no agent of {0} answers, and the service may have moved there. If you know that it has not, make a plan with \
-         `--give-up {0}`"
+         `--abandon {0}`"
     )]
     UnreachableRegion(RegionId),
     #[error("{0} accepts writes, and the plan does not fence it. Close it, or make a plan with `--to {0}`")]
@@ -327,7 +327,7 @@ fn standalone_state(
     now: Timestamp,
 ) -> Result<ClusterState, EmergencyError> {
     let intent = IntentSeq(INTENT_SEQ_BASE.0.saturating_add(now.as_millis()));
-    let removed = RemovedWatermarks { version: state.version.saturating_sub(1), generation: generation, intent };
+    let removed = RemovedWatermarks { version: state.version.saturating_sub(1), generation, intent };
     let mut cluster = ClusterState { mesh: mesh.to_owned(), removed, ..ClusterState::default() };
     let apply_manifest = Command::ApplyManifest {
         manifest: Box::new(state.manifest.clone()),
@@ -349,8 +349,8 @@ fn standalone_state(
                 false => AuthorityState::Fenced { run: run.clone() },
             };
             let regions = state.manifest.regions.keys();
-            let authority = regions
-                .map(|region| (region.clone(), Authority { generation: generation, state: authority_state(region) }));
+            let authority =
+                regions.map(|region| (region.clone(), Authority { generation, state: authority_state(region) }));
             service.authority = authority.collect();
         }
     }

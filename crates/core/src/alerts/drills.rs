@@ -57,7 +57,7 @@ fn overdue(service: &Service, now: Timestamp) -> Option<AlertCondition> {
     };
     let failed = service.drills.last().and_then(|drill| drill.ended.as_ref()).filter(|last| !last.reason.is_empty());
     let failed = failed.map(|last| format!(" The last one {}: {}.", last.result.name(), last.reason));
-    let preflight_flag = if policy.kind == DrillKind::Preflight { " --rehearse" } else { "" };
+    let preflight_flag = if policy.kind == DrillKind::Preflight { " --preflight" } else { "" };
     Some(AlertCondition {
         kind: Attention::Drill,
         service: id.clone(),

@@ -138,7 +138,7 @@ impl<'a> Evaluator<'a> {
 
     fn conclude(&self, rules: &[RuleResult]) -> Conclusion {
         let is_blocking = |rule: &&RuleResult| matches!(rule.state, RuleState::Blocking | RuleState::Missing);
-        let detection_rules = ["verdict", "quorum", "most-regions"];
+        let detection_rules = ["health", "quorum", "most-regions"];
         if let Some(rule) = rules.iter().filter(|rule| detection_rules.contains(&rule.rule)).find(is_blocking) {
             let text = rule.text.clone();
             // A "down" verdict that cannot be trusted is reported as blocked, not as healthy.

@@ -88,7 +88,7 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
     };
     let (kind, subject) = match command {
         Command::OpenIntent { run, step, direction, .. } => ("open-intent", step_subject(run, step, *direction)),
-        Command::FinishIntent { run, step, direction, .. } => ("close-intent", step_subject(run, step, *direction)),
+        Command::FinishIntent { run, step, direction, .. } => ("finish-intent", step_subject(run, step, *direction)),
         Command::FailStep { run, step, direction, .. } => ("fail-step", step_subject(run, step, *direction)),
         Command::Grant { run, step } => ("grant", step_subject(run, step, Direction::Forward)),
         Command::FinishWait { run, step } => ("finish-wait", step_subject(run, step, Direction::Forward)),
@@ -96,33 +96,33 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         Command::RecordGates { run, step, .. } => ("record-gates", step_subject(run, step, Direction::Forward)),
         Command::RaiseAlert { service, kind, .. } => ("raise-alert", format!("{service}/{}/raise", kind.name())),
         Command::StartRun { plan, .. } => ("start-run", format!("{}/start", plan.service)),
-        Command::RecordFailoverNeeded { service, .. } => ("note-automatic", format!("{service}/note")),
-        Command::RecordNotReady { service, .. } => ("note-unprotected", format!("{service}/protection")),
-        Command::RecordDrift { service, kind, .. } => ("note-drift", format!("{service}/{}/note", kind.name())),
-        Command::Refence { service, region, .. } => ("fence-again", format!("{service}/{region}/fence")),
-        Command::ResolveAlert { service, kind } => ("end-alert", format!("{service}/{}/end", kind.name())),
+        Command::RecordFailoverNeeded { service, .. } => ("record-failover-needed", format!("{service}/note")),
+        Command::RecordNotReady { service, .. } => ("record-not-ready", format!("{service}/protection")),
+        Command::RecordDrift { service, kind, .. } => ("record-drift", format!("{service}/{}/note", kind.name())),
+        Command::Refence { service, region, .. } => ("refence", format!("{service}/{region}/fence")),
+        Command::ResolveAlert { service, kind } => ("resolve-alert", format!("{service}/{}/end", kind.name())),
         Command::AssignNotification { service, kind, event, step, .. } => (
-            "ask-notification",
+            "assign-notification",
             format!("{service}/{}/{}/{step}/ask", kind.name(), event.as_deref().unwrap_or_default()),
         ),
-        Command::FinishNotification { service, seq, .. } => ("close-notification", format!("{service}/{seq}/told")),
+        Command::FinishNotification { service, seq, .. } => ("finish-notification", format!("{service}/{seq}/told")),
         Command::RecordStall { run, step, direction, .. } => {
-            ("note-stall", format!("{}/stall", step_subject(run, step, *direction)))
+            ("record-stall", format!("{}/stall", step_subject(run, step, *direction)))
         }
-        Command::RecordLoss { run, .. } => ("note-loss", format!("{run}/loss")),
+        Command::RecordLoss { run, .. } => ("record-loss", format!("{run}/loss")),
         Command::ChangeTarget { run, .. } => ("change-target", format!("{run}/target")),
         Command::Abort { run, .. } => ("abort", format!("{run}/order")),
         Command::Retry { run, .. } => ("retry", format!("{run}/order")),
         Command::Revoke { run } => ("revoke", format!("{run}/revoke")),
-        Command::ProveFenced { run, .. } => ("prove-closed", format!("{run}/closed")),
-        Command::RecordNewerGeneration { service, .. } => ("note-newer", format!("{service}/newer")),
-        Command::RecordMissingReports { service, .. } => ("note-unheard", format!("{service}/unheard")),
-        Command::RevokeOthers { service, .. } => ("end-others", format!("{service}/writer")),
+        Command::ProveFenced { run, .. } => ("prove-fenced", format!("{run}/closed")),
+        Command::RecordNewerGeneration { service, .. } => ("record-newer-generation", format!("{service}/newer")),
+        Command::RecordMissingReports { service, .. } => ("record-missing-reports", format!("{service}/unheard")),
+        Command::RevokeOthers { service, .. } => ("revoke-others", format!("{service}/writer")),
         Command::ConfirmWriter { service, .. } => ("confirm-writer", format!("{service}/writer")),
-        Command::SetLeasePeers { service, .. } => ("set-ask-list", format!("{service}/asks")),
-        Command::RetireLeasePeers { service, version } => ("retire-ask-lists", format!("{service}/asks/{version}")),
-        Command::RecordDivergence { .. } => return ("note-replicas", None),
-        Command::RecordCertificateExpiry { .. } => return ("note-certificate", None),
+        Command::SetLeasePeers { service, .. } => ("set-lease-peers", format!("{service}/asks")),
+        Command::RetireLeasePeers { service, version } => ("retire-lease-peers", format!("{service}/asks/{version}")),
+        Command::RecordDivergence { .. } => return ("record-divergence", None),
+        Command::RecordCertificateExpiry { .. } => return ("record-certificate-expiry", None),
         Command::NameMesh { .. }
         | Command::RaiseClusterVersion { .. }
         | Command::ApplyManifest { .. }

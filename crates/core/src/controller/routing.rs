@@ -159,7 +159,7 @@ pub(crate) fn target<'a>(service: &'a Service, run: Option<&'a Run>) -> &'a Regi
     if forward && !undone { &run.plan.to } else { &run.plan.from }
 }
 
-/// A name with `steer: mesh-dns`, as agents answer it. Without record sets: nobody knows where the service writes, and
+/// A name with `routing: mesh-dns`, as agents answer it. Without record sets: nobody knows where the service writes, and
 /// the previous answer stays in effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServedName {

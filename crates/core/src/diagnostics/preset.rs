@@ -138,7 +138,7 @@ pub fn advice(manifest: &Manifest) -> Vec<Diagnostic> {
         diagnostics.push(Diagnostic::warning(
             SUBJECT,
             text,
-            "shorten its `interval`, or leave it out with `profile: fastest`",
+            "shorten its `interval`, or leave it out with `preset: fastest`",
         ));
     }
     if manifest.writer == WriterMode::Single {

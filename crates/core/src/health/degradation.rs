@@ -14,7 +14,7 @@ pub const TIMER_DELAY_MAX: Duration = Duration::from_secs(1);
 pub const PEERS_MIN: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", tag = "doubt")]
+#[serde(rename_all = "kebab-case", tag = "cause")]
 pub enum Degradation {
     TimersLate,
     /// `dead` of the `of` regions that the observer probes look dead.

@@ -91,9 +91,9 @@ pub enum FenceState {
 impl FenceState {
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Fenced => "closed",
+            Self::Fenced => "fenced",
             Self::Partial => "partial",
-            Self::Unfenced => "open",
+            Self::Unfenced => "unfenced",
             Self::Unknown => "unknown",
         }
     }

@@ -43,7 +43,7 @@ pub struct DrillPolicy {
 impl DrillKind {
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Preflight => "rehearse",
+            Self::Preflight => "preflight",
             Self::Switchover => "switchover",
         }
     }

@@ -9,7 +9,7 @@ pub use crate::model::role::StepRole;
 
 /// The names that manifests use for groups of steps, with their rank. In every plan, a lower rank comes first.
 pub const STEP_KINDS: &[(&str, u8)] = &[
-    ("look", 0),
+    ("preflight", 0),
     ("fence", 1),
     ("promotion", 2),
     ("capacity", 1),

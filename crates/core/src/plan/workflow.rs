@@ -17,11 +17,11 @@ pub const START_DELAY_MAX: Duration = Duration::from_secs(15 * 60);
 /// The id of the step that switches over to the plan's target.
 pub const MOVE: &str = "move";
 /// The id of the step that makes the plan's target a standby.
-pub const REPROTECT_TARGET: &str = "protect-target";
+pub const REPROTECT_TARGET: &str = "reprotect-target";
 /// The ids of the steps that only drills have.
-pub const PREFLIGHT: &str = "rehearse";
-pub const REPROTECT_SOURCE: &str = "protect-source";
-pub const SOAK: &str = "stay";
+pub const PREFLIGHT: &str = "preflight";
+pub const REPROTECT_SOURCE: &str = "reprotect-source";
+pub const SOAK: &str = "soak";
 pub const FAILBACK: &str = "return";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -219,8 +219,8 @@ mod tests {
     fn clients_are_watched_after_the_names_have_moved_and_nothing_waits_for_that() {
         let plan =
             plan_failover(&service_with(with_clients()), &region(WEST), &LossEvidence::default()).expect("a plan");
-        assert_eq!(after(&plan, "clients-leave-api"), BTreeSet::from(["route53-replace-api".to_owned()]));
-        let watch = plan.step(&StepId::new("clients-leave-api").expect("a name")).expect("it is there");
+        assert_eq!(after(&plan, "client-drain-api"), BTreeSet::from(["route53-replace-api".to_owned()]));
+        let watch = plan.step(&StepId::new("client-drain-api").expect("a name")).expect("it is there");
         assert!(matches!(&watch.action, Action::AwaitClientDrain { from, balancers, percent: 99 }
             if *from == region(EAST) && balancers.contains("shop-1.us-east-1.elb.amazonaws.com")));
         assert!(

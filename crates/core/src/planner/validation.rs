@@ -305,7 +305,7 @@ fn check_clients(manifest: &Manifest, problems: &mut Problems) {
         );
     }
     let Some(DrainPolicy { percent, timeout }) = drain else { return };
-    problems.require((1..=100).contains(percent), "policy.moved", "out of range", "1% to 100%");
+    problems.require((1..=100).contains(percent), "policy.drain-threshold", "out of range", "1% to 100%");
     let is_valid = (Duration::from_secs(60)..=Duration::from_secs(3600)).contains(timeout);
     problems.require(is_valid, "policy.drain-timeout", "out of range", "1m to 1h");
 }

@@ -92,12 +92,12 @@ impl<'s> Sequence<'s> {
         if soak.gates.is_empty() {
             return Err(invalid(format!(
                 "no check of {id} covers {to}, so a drill could not show that it works there: add one under `checks`, \
-                 or run `meshctl drill {id} --rehearse`"
+                 or run `meshctl drill {id} --preflight`"
             )));
         }
         self.switchover(MOVE, to, None)?;
         self.reprotect(REPROTECT_SOURCE, active)?;
-        let title = format!("wait until the checks of {to} have passed for the TTL and `drills.stay`");
+        let title = format!("wait until the checks of {to} have passed for the TTL and `drills.duration`");
         self.push(SOAK, title, to, Action::Wait { duration: soak.duration, gates: soak.gates })?;
         self.switchover(FAILBACK, active, None)?;
         self.reprotect(REPROTECT_TARGET, to)

@@ -130,7 +130,7 @@ pub fn check(
     effects(service, run, step, direction).iter().map(decide).max().unwrap_or(GuardDecision::Allow)
 }
 
-/// The decision about the question of a migration that lets its clean-up begin.
+/// The decision about the question of a migration that lets its cleanup begin.
 pub(crate) fn check_finish(service: &Service, run: &Run) -> GuardDecision {
     data::require_active_in_target(service, run)
 }

@@ -25,7 +25,7 @@ pub const REVERSE_COPY_PREFIX: &str = "back-";
 /// The phase that creates the new region.
 pub const BUILD: &str = "build";
 /// The phase that removes the old region.
-pub const CLEANUP: &str = "clean-up";
+pub const CLEANUP: &str = "cleanup";
 
 /// One phase, as a person counts it.
 #[derive(Clone, Debug, PartialEq, Eq)]

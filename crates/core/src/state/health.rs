@@ -52,14 +52,14 @@ pub enum FailurePattern {
 impl FailurePattern {
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Healthy => "well",
+            Self::Healthy => "healthy",
             Self::Outage => "outage",
             Self::LocalOnly => "local-only",
             Self::OutsideOnly => "outside-only",
             Self::Asymmetric => "asymmetric",
-            Self::GrayFailure => "grey",
+            Self::GrayFailure => "gray-failure",
             Self::Flapping => "flapping",
-            Self::NoData => "blind",
+            Self::NoData => "no-data",
             Self::MostRegionsDown => "most-regions-down",
         }
     }
@@ -126,7 +126,7 @@ impl ObserverReport {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", tag = "sees")]
+#[serde(rename_all = "kebab-case", tag = "result")]
 pub enum ObservedResult {
     Passing,
     Failing { since: Timestamp, reason: String },

@@ -53,7 +53,7 @@ impl NotReadyCause {
             Self::Replica => "replica",
             Self::Lag => "lag",
             Self::Capacity => "capacity",
-            Self::Dns => "names",
+            Self::Dns => "dns",
             Self::Manifest => "manifest",
         }
     }

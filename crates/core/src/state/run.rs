@@ -312,8 +312,8 @@ impl RunState {
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Running => "running",
-            Self::RollingBack => "unwinding",
-            Self::Blocked { .. } => "held",
+            Self::RollingBack => "rolling-back",
+            Self::Blocked { .. } => "blocked",
             Self::Done => "done",
             Self::Compensated => "compensated",
             Self::Refused { .. } => "refused",

@@ -26,7 +26,7 @@ fn stage(default: ThrottleLimits, routes: &[(&str, ThrottleLimits)]) -> Stage {
 fn fence() -> Job {
     let action =
         Action::Resource(ResourceStep::ApiGateway(StageStep::Fence { api: "a1".to_owned(), stage: "prod".to_owned() }));
-    test_jobs::job("api-gateway-close-web", action)
+    test_jobs::job("api-gateway-fence-web", action)
 }
 
 /// Generation of the jobs of these tests.
@@ -39,7 +39,7 @@ fn unfence() -> Job {
         stage: "prod".to_owned(),
         limits,
     }));
-    test_jobs::job("api-gateway-open-web", action)
+    test_jobs::job("api-gateway-unfence-web", action)
 }
 
 fn kind(job: &Job, current: &Stage) -> &'static str {

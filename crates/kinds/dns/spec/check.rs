@@ -29,7 +29,7 @@ pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: 
             context.writer == WriterMode::Single && record.routing == Routing::Route53Records,
             &field_path,
             "only a service with a single writer has such a name",
-            "only a service with `writer: single` has one, and its name is moved by `steer: route53-records`",
+            "only a service with `writer: single` has one, and its name is moved by `routing: route53-records`",
         );
     }
     check_regions(context, record.active.keys(), &field_path, problems);
@@ -48,8 +48,8 @@ pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: 
     problems.require(
         record.health_endpoints.is_empty() || record.routing.mechanism() == RoutingMechanism::HealthChecks,
         &format!("{path}.health-endpoints"),
-        "they are used only with `steer: route53-health`",
-        "write `steer: route53-health` beside them, or leave them out",
+        "they are used only with `routing: route53-health`",
+        "write `routing: route53-health` beside them, or leave them out",
     );
 }
 

@@ -11,7 +11,7 @@ pub fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: &str, p
         is_zone,
         &format!("{path}.zone-id"),
         format!("{zone:?} is not the name of a zone"),
-        "with `steer: rfc2136` and `mesh-dns`, write the name of the zone: lower case, without the final dot",
+        "with `routing: rfc2136` and `mesh-dns`, write the name of the zone: lower case, without the final dot",
     );
     let is_apex = record.record == zone;
     let is_within = is_apex || record.record.strip_suffix(zone).is_some_and(|prefix| prefix.ends_with('.'));
@@ -26,7 +26,7 @@ pub fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: &str, p
             || record.routing.provider().weights_unsupported_reason(context.service, record).is_none(),
         &format!("{path}.variants"),
         "variants of a name that does not support weights",
-        "traffic can be shifted with `steer: route53-records` and `mesh-dns`",
+        "traffic can be shifted with `routing: route53-records` and `mesh-dns`",
     );
     let active = record.active.iter().map(|(region, sets)| (format!("{path}.active.{region}"), sets));
     let variants =

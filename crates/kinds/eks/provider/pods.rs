@@ -97,7 +97,7 @@ impl Workloads<'_> {
         if let Some(blocked) = check_count(&current).or_else(|| check_ownership(&current, &job.service, is_selected)) {
             return Ok(blocked);
         }
-        match scale::observe(job.token, &self.min_replicas(), &current, &autoscalers, &looked.not_ready) {
+        match scale::observe(job.token, &self.min_replicas(), &current, &autoscalers, &baseline.not_ready) {
             scale::ScaleProgress::Decided(observation) => Ok(observation),
             scale::ScaleProgress::Unready(unready) => {
                 let pods = self.api.waiting_pods(cluster, namespace).await;
@@ -112,9 +112,9 @@ impl Workloads<'_> {
         baseline: &DeploymentBaseline,
     ) -> Result<ResourceObservation, ReadError> {
         let (current, autoscalers) = self.deployments().await?;
-        let is_selected = |name: &str| looked.deployments.contains_key(name);
+        let is_selected = |name: &str| baseline.deployments.contains_key(name);
         Ok(check_ownership(&current, &job.service, is_selected)
-            .unwrap_or_else(|| restore::observe(job, looked, &current, &autoscalers)))
+            .unwrap_or_else(|| restore::observe(job, baseline, &current, &autoscalers)))
     }
 
     fn min_replicas(&self) -> scale::MinReplicas<'_> {

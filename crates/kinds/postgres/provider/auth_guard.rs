@@ -103,7 +103,7 @@ mod tests {
         let length = stream.read_u32().await.expect("a startup message");
         let mut startup = vec![0; length as usize - 4];
         stream.read_exact(&mut startup).await.expect("a startup message");
-        for part in question.chunks(at_once) {
+        for part in auth_request.chunks(chunk_size) {
             // The client may have hung up.
             let _ = stream.write_all(part).await;
             tokio::task::yield_now().await;

@@ -41,7 +41,7 @@ impl Call {
     ) -> Result<Self, CallResult> {
         let not_applied = |error: ConnectError| CallResult::NotApplied { reason: error.text() };
         let started_at = Instant::now();
-        let session = sessions.call(at, job.token).await.map_err(not_applied)?;
+        let session = sessions.call(instance, job.token).await.map_err(not_applied)?;
         let state = ServerState::read(&session).await.map_err(not_applied)?;
         let deadline_ms = state.now_ms.saturating_add(mesh_core::model::time::duration_millis(CALL_BUDGET));
         let (token, run) = (job.token, job.run.to_string());

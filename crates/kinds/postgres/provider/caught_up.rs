@@ -57,7 +57,7 @@ fn observe_promoted(state: &ServerState, switch_point: Option<u64>, fence: &Fenc
             let output = StepOutput { standalone: true, ..StepOutput::default() };
             let read_back = json!({
                 "timeline": state.timeline,
-                "left_at": format_lsn(switch_point),
+                "switchpoint": format_lsn(switch_point),
                 "last_lsn": format_lsn(fence.last_lsn),
                 "note": "promoted already, with everything up to the fence",
             });

@@ -33,7 +33,7 @@ const OPTIONS: &str = "-c statement_timeout=4000 -c lock_timeout=2000 -c idle_in
                        -c search_path=pg_catalog -c synchronous_commit=local \
                        -c default_transaction_isolation=read\\ committed";
 /// The name of sessions that only observe.
-pub(super) const OBSERVER_SESSION_NAME: &str = "mesh-look";
+pub(super) const OBSERVER_SESSION_NAME: &str = "mesh-observe";
 /// Prefix of the name of sessions that change something; the intent's token follows.
 pub(super) const CALL_SESSION_PREFIX: &str = "mesh-call";
 

@@ -13,19 +13,19 @@ pub(super) async fn check_server(
     request: &DiagnoseParams,
     instances: &BTreeMap<RegionId, PostgresInstance>,
 ) -> Vec<Diagnostic> {
-    let Some(instance) = instances.get(scene.region) else { return Vec::new() };
-    let subject = format!("{} postgresql {}", scene.region, instance.address());
+    let Some(instance) = instances.get(context.region) else { return Vec::new() };
+    let subject = format!("{} postgresql {}", context.region, instance.address());
     // A manifest may name any host and any file of credentials.
-    if !examination.probe {
+    if !request.probe {
         let text = "was not checked: agents connect only to servers in an applied manifest, or in an admin's draft";
         return vec![Diagnostic::warning(subject, text, "apply the manifest, or ask as an admin")];
     }
     // The active region's server need not be a replica.
-    let promoted_ok = examination.active == *scene.region;
-    let source = instances.get(&examination.active).unwrap_or(instance).clone();
+    let promoted_ok = request.active == *context.region;
+    let source = instances.get(&request.active).unwrap_or(instance).clone();
     let check = PostgresStep::CheckReplica { instance: instance.clone(), source, promoted_ok };
     let (mut diagnostics, _) =
-        preflight::run(scene, examination, &subject, Action::Resource(ResourceStep::Postgresql(check))).await;
+        preflight::run(context, request, &subject, Action::Resource(ResourceStep::Postgresql(check))).await;
     for diagnostic in diagnostics.iter_mut().filter(|diagnostic| diagnostic.level == DiagnosticLevel::Unknown) {
         diagnostic.remediation =
             "check that the server runs, and that the agent reaches it and may log in (docs/postgresql.md)".to_owned();

@@ -98,7 +98,7 @@ pub(super) fn observe(status: &FenceStatus, replica_ok: bool, token: Token) -> R
     }
     let Some(record) = record else {
         return ResourceObservation::Ready {
-            before: json!({ "state": "open", "read_only": state.read_only }).to_string(),
+            before: json!({ "state": "unfenced", "read_only": state.read_only }).to_string(),
         };
     };
     if record.token() > token {

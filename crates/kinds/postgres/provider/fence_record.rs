@@ -25,7 +25,7 @@ pub(super) const DATABASES_SQL: &str = "FROM pg_database WHERE datallowconn AND 
 const CREATE_TABLE_SQL: &str = "CREATE SCHEMA IF NOT EXISTS mesh;
 CREATE TABLE IF NOT EXISTS mesh.fence (
   one boolean PRIMARY KEY DEFAULT true CHECK (one),
-  state text NOT NULL CHECK (state IN ('open', 'closed')),
+  state text NOT NULL CHECK (state IN ('unfenced', 'fenced')),
   generation bigint NOT NULL,
   intent bigint NOT NULL,
   run text NOT NULL,
@@ -71,7 +71,7 @@ impl FenceRecord {
 
     pub(super) fn describe(&self) -> String {
         json!({
-            "state": if self.state == RecordedState::Unfenced { "open" } else { "closed" },
+            "state": if self.state == RecordedState::Unfenced { "unfenced" } else { "fenced" },
             "token": self.token().to_string(),
             "databases_admitting": self.admitting,
             "default_transaction_read_only": self.current_read_only,
@@ -91,7 +91,7 @@ pub(super) async fn read(session: &Session, state: &ServerState) -> Result<Optio
     }
     let statement = format!(
         "SELECT coalesce((SELECT json_build_object('state', state, 'generation', generation, 'intent', intent, \
-         'sealed', sealed, 'read_only', read_only, 'kept', {CURRENT_READ_ONLY_SQL}, \
+         'sealed', sealed, 'read_only', read_only, 'current_read_only', {CURRENT_READ_ONLY_SQL}, \
          'admitting', (SELECT count(*) {DATABASES_SQL} AND datconnlimit <> 0), \
          'differing', (SELECT count(*) FROM pg_database d, jsonb_each_text(limits) l \
          WHERE d.datname = l.key AND d.datconnlimit <> l.value::int)) FROM mesh.fence), 'null'::json)"
@@ -125,13 +125,13 @@ DO $mesh$ DECLARE was mesh.fence%ROWTYPE; known boolean; present jsonb; db name;
 BEGIN
   {guard}
   SELECT coalesce(jsonb_object_agg(datname, datconnlimit), '{{}}') INTO present {DATABASES_SQL};
-  IF known AND was.state = 'closed' THEN
+  IF known AND was.state = 'fenced' THEN
     UPDATE mesh.fence SET generation = {generation}, intent = {intent}, run = '{run}', sealed = false,
       ended_before = NULL, limits = present || was.limits;
   ELSE
     DELETE FROM mesh.fence;
     INSERT INTO mesh.fence (state, generation, intent, run, limits, read_only)
-      VALUES ('closed', {generation}, {intent}, '{run}', present, {CURRENT_READ_ONLY_SQL});
+      VALUES ('fenced', {generation}, {intent}, '{run}', present, {CURRENT_READ_ONLY_SQL});
   END IF;
   FOR db IN SELECT datname {DATABASES_SQL} AND datconnlimit <> 0 LOOP
     EXECUTE format('ALTER DATABASE %I CONNECTION LIMIT 0', db);
@@ -147,7 +147,7 @@ pub(super) fn seal_sql(token: Token, ended_before: &str) -> String {
     let (generation, intent) = (token.generation.0, token.intent.0);
     format!(
         "BEGIN READ WRITE; UPDATE mesh.fence SET sealed = true, ended_before = to_timestamp({ended_before}) \
-         WHERE state = 'closed' AND generation = {generation} AND intent = {intent}; COMMIT"
+         WHERE state = 'fenced' AND generation = {generation} AND intent = {intent}; COMMIT"
     )
 }
 
@@ -164,7 +164,7 @@ BEGIN
   IF known THEN
     UPDATE mesh.fence SET generation = {generation}, intent = {intent}, run = '{run}', sealed = false;
   ELSE
-    INSERT INTO mesh.fence (state, generation, intent, run) VALUES ('open', {generation}, {intent}, '{run}');
+    INSERT INTO mesh.fence (state, generation, intent, run) VALUES ('unfenced', {generation}, {intent}, '{run}');
   END IF;
 END $mesh$;
 COMMIT"
@@ -180,12 +180,12 @@ LOCK TABLE mesh.fence IN EXCLUSIVE MODE;
 DO $mesh$ DECLARE was mesh.fence%ROWTYPE; known boolean; db name; former int;
 BEGIN
   {guard}
-  IF was.state = 'closed' THEN
+  IF was.state = 'fenced' THEN
     FOR db, former IN SELECT d.datname, l.value::int FROM pg_database d, jsonb_each_text(was.limits) l
       WHERE d.datname = l.key AND d.datconnlimit <> l.value::int LOOP
       EXECUTE format('ALTER DATABASE %I CONNECTION LIMIT %s', db, former);
     END LOOP;
-    UPDATE mesh.fence SET state = 'open';
+    UPDATE mesh.fence SET state = 'unfenced';
   END IF;
 END $mesh$;
 COMMIT"

@@ -65,7 +65,7 @@ impl PostgresProvider {
     }
 
     async fn replica_state(&self, replica_state: &PostgresInstance, timeout: Duration) -> Result<ServerState, String> {
-        let state = self.state_within(replica, timeout).await?;
+        let state = self.state_within(replica_state, timeout).await?;
         if !state.in_recovery {
             return Err("it is not in recovery".to_owned());
         }

@@ -57,7 +57,7 @@ impl PostgresProvider {
 
     /// Does the replica's own configuration name the address of `source`?
     pub(super) async fn is_upstream(&self, upstream: Option<&UpstreamAddress>, source: &PostgresInstance) -> bool {
-        let Some(UpstreamAddress { host: Some(host), port }) = follows else { return false };
+        let Some(UpstreamAddress { host: Some(host), port }) = upstream else { return false };
         if *port != source.port {
             return false;
         }

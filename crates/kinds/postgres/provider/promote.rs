@@ -130,7 +130,7 @@ pub(super) async fn call(
     job: &Job,
     preflight: &PreflightOutput,
 ) -> CallResult {
-    match promote(sessions, instance, job, looked).await {
+    match promote(sessions, instance, job, preflight).await {
         Ok(reference) => CallResult::Accepted { reference },
         Err(result) => result,
     }
@@ -145,18 +145,18 @@ async fn promote(
     let mut call = Call::begin(sessions, instance, job).await?;
     let state = call.state().await?;
     if state.in_recovery {
-        let started = call.execute(&statement(&call, &state, looked)).await?;
+        let started = call.execute(&statement(&call, &state, preflight)).await?;
         if started != "t" {
             return Err(CallResult::NotApplied {
                 reason: "the server's timeline, identity or token is no longer what the check saw".to_owned(),
             });
         }
         if !await_end_of_recovery(&call).await? {
-            return Ok(format!("promotion from timeline {} began", looked.timeline));
+            return Ok(format!("promotion from timeline {} began", preflight.timeline));
         }
     }
     call.unfence().await?;
-    Ok(format!("promoted from timeline {}", looked.timeline))
+    Ok(format!("promoted from timeline {}", preflight.timeline))
 }
 
 /// The statement that promotes. The server checks the preconditions in the same statement.

@@ -43,7 +43,7 @@ const PROMOTION_INFO_SQL: &str = "SELECT json_build_object(
   'idle_slots', $IDLE_SLOTS$,
   'synchronous_standby_names', current_setting('synchronous_standby_names'),
   'standbys', (SELECT coalesce(json_agg(application_name), '[]') FROM pg_stat_replication WHERE state <> 'backup'),
-  'follows', $FOLLOWS$,
+  'upstream', $FOLLOWS$,
   'settings', $SETTINGS$,
   'logical_slots', $SLOTS$,
   'managers', $MANAGERS$,

@@ -107,7 +107,7 @@ impl RejoinManager {
         let mut attempts = self.attempts();
         match attempts.get(&directory) {
             Some(RejoinProgress::Running) => return CallResult::Accepted { reference: "begun before".to_owned() },
-            Some(RejoinProgress::Failed { token: failed_token, reason }) if *failed_token == by => {
+            Some(RejoinProgress::Failed { token: failed_token, reason }) if *failed_token == token => {
                 return CallResult::Rejected { reason: reason.clone() };
             }
             Some(RejoinProgress::Failed { .. } | RejoinProgress::Finished { .. }) | None => {}
@@ -120,7 +120,7 @@ impl RejoinManager {
         tokio::spawn(async move {
             let progress = match rebuild.run().await {
                 Ok(method) => RejoinProgress::Finished { method },
-                Err(reason) => RejoinProgress::Failed { token: by, reason },
+                Err(reason) => RejoinProgress::Failed { token, reason },
             };
             tracing::info!(directory = %directory.display(), ?progress, "rejoin ended");
             attempts.lock().unwrap_or_else(PoisonError::into_inner).insert(directory, progress);

@@ -17,7 +17,7 @@ const STATE_SQL: &str = "SELECT json_build_object(
   'in_recovery', pg_is_in_recovery(),
   'system_identifier', (SELECT system_identifier::text FROM pg_control_system()),
   'timeline', $TIMELINE$,
-  'followed', greatest(
+  'received_timeline', greatest(
     (SELECT timeline_id FROM pg_control_checkpoint()),
     (SELECT min_recovery_end_timeline FROM pg_control_recovery()),
     (SELECT received_tli FROM pg_stat_wal_receiver)),
@@ -32,7 +32,7 @@ const STATE_SQL: &str = "SELECT json_build_object(
   'apply_delay_ms', CASE WHEN pg_is_in_recovery()
     THEN (SELECT setting::bigint FROM pg_settings WHERE name = 'recovery_min_apply_delay') ELSE 0 END,
   'read_only', current_setting('default_transaction_read_only')::bool,
-  'noted', to_regclass('mesh.fence') IS NOT NULL,
+  'has_fence_table', to_regclass('mesh.fence') IS NOT NULL,
   'retry_interval_ms', (SELECT setting::int FROM pg_settings WHERE name = 'wal_retrieve_retry_interval'),
   'now_ms', round(extract(epoch FROM clock_timestamp()) * 1000))";
 

@@ -18,7 +18,7 @@ pub(super) fn observe(state: &ServerState, record: &Option<FenceRecord>, token: 
     }
     let Some(record) = record else {
         // The fence's call may still arrive. Make the call anyway, so that the fence's older token is refused.
-        return ResourceObservation::Ready { before: json!({ "state": "open" }).to_string() };
+        return ResourceObservation::Ready { before: json!({ "state": "unfenced" }).to_string() };
     };
     if record.token() > token {
         return ResourceObservation::Superseded { current: record.token().to_string() };
@@ -49,7 +49,7 @@ pub(super) async fn call(sessions: &SessionPool, instance: &PostgresInstance, jo
         Err(result) => return result,
     };
     match call.unfence().await {
-        Ok(()) => CallResult::Accepted { reference: "open".to_owned() },
+        Ok(()) => CallResult::Accepted { reference: "unfenced".to_owned() },
         Err(result) => result,
     }
 }

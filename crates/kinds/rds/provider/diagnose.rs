@@ -38,20 +38,19 @@ pub(super) async fn run(
     request: &DiagnoseParams,
     instances: &BTreeMap<RegionId, RdsInstance>,
 ) -> Vec<Diagnostic> {
-    let Some(declared) = instances.get(scene.region) else { return Vec::new() };
-    let subject = format!("{} rds {}", scene.region, declared.instance);
-    let observed = match RdsClient::new(&scene.aws).describe(&declared.instance).await {
+    let Some(declared) = instances.get(context.region) else { return Vec::new() };
+    let subject = format!("{} rds {}", context.region, declared.instance);
+    let observed = match RdsClient::new(&context.aws).describe(&declared.instance).await {
         Ok(observed) => observed,
         Err(error) => return vec![read_failure(&subject, error)],
     };
-    let source = (*scene.region != examination.active).then(|| instances.get_key_value(&examination.active)).flatten();
-    let service = &examination.manifest.service;
-    let expected =
-        Expected { service, region: scene.region, declared, source, rpo: examination.manifest.objectives.rpo };
+    let source = (*context.region != request.active).then(|| instances.get_key_value(&request.active)).flatten();
+    let service = &request.manifest.service;
+    let expected = Expected { service, region: context.region, declared, source, rpo: request.manifest.objectives.rpo };
     let mut diagnostics = evaluate(&subject, &observed, &expected);
     if let (Some((region, source)), Some(_)) = (source, &observed.source) {
-        diagnostics.extend(compare_with_source(scene, &subject, declared, (region, source)).await);
-        let cloudwatch = CloudWatch::new(&scene.aws, scene.config.aws.cloudwatch_period_s);
+        diagnostics.extend(compare_with_source(context, &subject, declared, (region, source)).await);
+        let cloudwatch = CloudWatch::new(&context.aws, context.config.aws.cloudwatch_period_s);
         let now = unix_now();
         diagnostics.push(check_lag(&subject, replica_lag(&cloudwatch, &declared.instance, now).await, expected.rpo));
     }
@@ -66,8 +65,8 @@ async fn compare_with_source(
     declared: &RdsInstance,
     (region, source): (&RegionId, &RdsInstance),
 ) -> Option<Diagnostic> {
-    let primary = RdsClient::new(&cross_region(&scene.aws, region, scene.config.aws.call_timeout));
-    let replica = RdsClient::new(&scene.aws);
+    let primary = RdsClient::new(&cross_region(&context.aws, region, context.config.aws.call_timeout));
+    let replica = RdsClient::new(&context.aws);
     let (replica, primary) = tokio::join!(replica.settings(&declared.instance), primary.settings(&source.instance));
     compare_settings(subject, &replica.ok()??, &primary.ok()??, &source.instance)
 }

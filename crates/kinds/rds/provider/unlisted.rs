@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::diagnostics::alike::{Ownership, ownership};
+use mesh_core::diagnostics::matching::{Ownership, ownership};
 use mesh_core::diagnostics::{DiagnoseParams, Diagnostic, DiscoveredDatabase};
 use mesh_providers::aws::lists::{Listing, truncation_warning};
 use mesh_providers::diagnostics::{DiagnosticContext, read_failure, with_timeout};
@@ -10,16 +10,16 @@ use mesh_providers::diagnostics::{DiagnosticContext, read_failure, with_timeout}
 use super::discover;
 
 pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
-    if !examination.manifest.regions.contains_key(scene.region) {
+    if !request.manifest.regions.contains_key(context.region) {
         return Vec::new();
     }
-    let subject = format!("{} rds", scene.region);
-    match with_timeout(&subject, discover::databases(&scene.aws)).await {
+    let subject = format!("{} rds", context.region);
+    match with_timeout(&subject, discover::databases(&context.aws)).await {
         Ok(Ok(Listing { items, truncated })) => {
-            let warning = evaluate(&subject, examination, scene.region.as_str(), &items);
+            let warning = evaluate(&subject, request, context.region.as_str(), &items);
             warning.into_iter().chain(truncated.then(|| truncation_warning(&subject, items.len()))).collect()
         }
-        Ok(Err(_)) | Err(_) if !scene.needs_aws(examination) => Vec::new(),
+        Ok(Err(_)) | Err(_) if !context.needs_aws(request) => Vec::new(),
         Ok(Err(error)) => vec![read_failure(&subject, error)],
         Err(diagnostic) => vec![diagnostic],
     }

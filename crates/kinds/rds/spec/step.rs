@@ -52,7 +52,7 @@ pub enum RdsStep {
     #[serde(rename = "rds-check-former")]
     CheckFormer { former: FormerInstance },
     /// ModifyDBInstance with a new identifier: the name is free for the replica, the data is kept.
-    #[serde(rename = "rds-set-aside")]
+    #[serde(rename = "rds-rename")]
     Rename { former: FormerInstance },
     /// CreateDBInstanceReadReplica under the name that became free, with the settings of the instance that had it.
     #[serde(rename = "rds-create-replica")]
@@ -101,7 +101,7 @@ impl RdsStep {
     pub const AWAIT_CAUGHT_UP: &str = "rds-await-caught-up";
     pub const BACKUP_RETENTION: &str = "rds-backup-retention";
     pub const CHECK_FORMER: &str = "rds-check-former";
-    pub const RENAME: &str = "rds-set-aside";
+    pub const RENAME: &str = "rds-rename";
     pub const CREATE_REPLICA: &str = "rds-create-replica";
 
     /// Whether a late call neither opens nor closes a database, nor changes its source.

@@ -14,9 +14,9 @@ pub(super) async fn run(
     traffic: &TrafficRecord,
     request: &DiagnoseParams,
 ) -> Vec<Diagnostic> {
-    let subject = format!("{} dns {}", scene.region, traffic.record);
+    let subject = format!("{} dns {}", context.region, traffic.record);
 
-    let state = match with_timeout(&subject, zones.inspect_and_try_update(traffic)).await {
+    let state = match with_timeout(&subject, provider.inspect_and_try_update(traffic)).await {
         Ok(Ok(state)) => state,
         Ok(Err(ZoneError::Refused(reason))) => {
             return vec![Diagnostic::problem(
@@ -32,16 +32,16 @@ pub(super) async fn run(
         Err(diagnostic) => return vec![diagnostic],
     };
     let mut diagnostics = vec![Diagnostic::ok(subject, format!("zone {} takes updates from here", traffic.zone_id))];
-    if examination.include_dns {
+    if request.include_dns {
         let subject = format!("dns {}", traffic.record);
         diagnostics.push(check_current_records(
             &subject,
             traffic,
-            &examination.active,
-            examination.manifest.service.as_str(),
+            &request.active,
+            request.manifest.service.as_str(),
             &state.listing,
         ));
-        diagnostics.extend(evaluate(&subject, traffic, examination, &state));
+        diagnostics.extend(evaluate(&subject, traffic, request, &state));
     }
     diagnostics
 }

@@ -25,25 +25,25 @@ const OTHER_ZONES_TIMEOUT: Duration = Duration::from_secs(20);
 const DNS_PORT: u16 = 53;
 
 pub(super) async fn run(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
-    let mut names: Vec<&TrafficRecord> = examination.manifest.traffic.iter().collect();
+    let mut names: Vec<&TrafficRecord> = request.manifest.traffic.iter().collect();
     names.retain(|traffic| matches!(traffic.routing, Routing::Route53Records | Routing::Route53Health));
     if names.is_empty() {
         return Vec::new();
     }
     // Its own client and cache: a run must not queue behind these reads, and a fix must show at once.
     let provider =
-        Route53Provider::connect(scene.config, &scene.aws, Resolver::new(scene.config.nameservers.clone())).await;
+        Route53Provider::connect(context.config, &context.aws, Resolver::new(context.config.nameservers.clone())).await;
     let mut diagnostics = Vec::new();
-    if examination.include_dns {
-        diagnostics.extend(conflicts::check_registry(scene).await);
+    if request.include_dns {
+        diagnostics.extend(conflicts::check_registry(context).await);
     }
-    diagnostics.extend(health_routing::check_endpoint(scene, examination));
+    diagnostics.extend(health_routing::check_endpoint(context, request));
     for traffic in names {
         diagnostics.extend(
-            check_name(&provider, scene, examination, traffic).await.unwrap_or_else(|diagnostic| vec![diagnostic]),
+            check_name(&provider, context, request, traffic).await.unwrap_or_else(|diagnostic| vec![diagnostic]),
         );
         if traffic.routing == Routing::Route53Health {
-            diagnostics.extend(health_routing::name_servers(&provider, scene, &traffic.record).await);
+            diagnostics.extend(health_routing::name_servers(&provider, context, &traffic.record).await);
         }
     }
     diagnostics
@@ -55,16 +55,15 @@ async fn check_name(
     request: &DiagnoseParams,
     traffic: &TrafficRecord,
 ) -> Result<Vec<Diagnostic>, Diagnostic> {
-    let (route53, manifest, TrafficRecord { zone_id, record, .. }) =
-        (records.route53(), &examination.manifest, traffic);
-    let subject = format!("{} route53 {record}", scene.region);
-    if !examination.include_dns {
+    let (route53, manifest, TrafficRecord { zone_id, record, .. }) = (provider.route53(), &request.manifest, traffic);
+    let subject = format!("{} route53 {record}", context.region);
+    if !request.include_dns {
         read_or_report(&subject, with_retries(|| route53.list(zone_id, record))).await?;
         return Ok(vec![Diagnostic::ok(subject, format!("can be read in zone {zone_id}"))]);
     }
     let sets: Vec<RecordSet> = traffic.active.values().flatten().cloned().collect();
     let state =
-        with_timeout(&subject, with_retries(|| records.inspect(zone_id, record, &sets, OTHER_ZONES_TIMEOUT))).await?;
+        with_timeout(&subject, with_retries(|| provider.inspect(zone_id, record, &sets, OTHER_ZONES_TIMEOUT))).await?;
     let state = state.map_err(|error| read_failure(&subject, error));
     let listing = match &state {
         Ok(state) => state.listing.clone(),
@@ -74,11 +73,11 @@ async fn check_name(
     let (subject, is_health_routed) = (format!("route53 {record}"), traffic.routing == Routing::Route53Health);
     let mut diagnostics = vec![match is_health_routed {
         true => health_routing::check_current_records(&subject, manifest, traffic, &listing),
-        false => check_current_records(&subject, traffic, &examination.active, manifest.service.as_str(), &listing),
+        false => check_current_records(&subject, traffic, &request.active, manifest.service.as_str(), &listing),
     }];
     match state {
         Ok(state) => {
-            diagnostics.extend(evaluate(&subject, traffic, examination, &state));
+            diagnostics.extend(evaluate(&subject, traffic, request, &state));
             diagnostics.extend(
                 traffic
                     .active
@@ -94,15 +93,14 @@ async fn check_name(
         }
         Err(unread) => {
             diagnostics.push(unread);
-            diagnostics.extend(judge_records(&subject, traffic, examination, &listing));
+            diagnostics.extend(judge_records(&subject, traffic, request, &listing));
         }
     }
     let owners = read_or_report(&subject, conflicts::check_controllers(route53, &subject, traffic)).await;
     diagnostics.extend(owners.unwrap_or_else(|diagnostic| vec![diagnostic]));
-    diagnostics.push(check_name_servers(scene, route53, traffic).await);
+    diagnostics.push(check_name_servers(context, route53, traffic).await);
     if is_health_routed {
-        diagnostics
-            .extend(health_routing::check_health_checks(route53, &subject, traffic, examination, &listing).await);
+        diagnostics.extend(health_routing::check_health_checks(route53, &subject, traffic, request, &listing).await);
     }
     Ok(diagnostics)
 }
@@ -144,7 +142,7 @@ async fn check_name_servers(
 ) -> Diagnostic {
     let subject = format!("route53 {} name servers", traffic.record);
     let hint = "open UDP and TCP port 53 from the agents, or set dns.route53_nameservers of the agents";
-    let mut addresses = scene.config.route53_nameservers.clone();
+    let mut addresses = context.config.route53_nameservers.clone();
     if addresses.is_empty() {
         let names = match with_timeout(&subject, route53.name_servers(&traffic.zone_id)).await {
             Ok(Ok(names)) => names,
@@ -152,7 +150,7 @@ async fn check_name_servers(
             Err(diagnostic) => return diagnostic,
         };
         for name in names.iter().take(2) {
-            let resolved = Resolver::new(scene.config.nameservers.clone()).addresses(name).await.unwrap_or_default();
+            let resolved = Resolver::new(context.config.nameservers.clone()).addresses(name).await.unwrap_or_default();
             addresses.extend(resolved.first().map(|ip| std::net::SocketAddr::new(*ip, DNS_PORT)));
         }
     }

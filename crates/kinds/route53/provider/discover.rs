@@ -1,6 +1,6 @@
 //! Lists the hosted zones and their names.
 
-use mesh_core::diagnostics::alike::name_match;
+use mesh_core::diagnostics::matching::name_match;
 use mesh_core::diagnostics::{Diagnostic, ResourceListing, Zone, ZoneName};
 use mesh_providers::aws::lists::{Listing, truncation_warning};
 use mesh_providers::diagnostics::{DiagnosticContext, PART_TIMEOUT, read_failure, with_timeout};
@@ -13,14 +13,14 @@ pub(super) async fn zones(
     is_requested: bool,
     service: &str,
 ) -> ResourceListing<Vec<Zone>> {
-    if !wanted {
+    if !is_requested {
         return ResourceListing::partial(
             Vec::new(),
             Diagnostic::ok("route53", "is the same for all regions, and one agent reads it"),
         );
     }
     let deadline = Instant::now() + PART_TIMEOUT;
-    let route53 = Route53Client::new(&for_route53(&scene.aws, scene.region, &scene.config.aws).await);
+    let route53 = Route53Client::new(&for_route53(&context.aws, context.region, &context.config.aws).await);
     let Listing { items: mut zones, truncated } = match with_timeout("route53", route53.zones()).await {
         Ok(Ok(listed)) => listed,
         Ok(Err(error)) => return ResourceListing::partial(Vec::new(), read_failure("route53", error)),

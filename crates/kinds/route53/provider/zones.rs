@@ -166,8 +166,8 @@ impl ZoneLookup<'_> {
         answers: &ResolverAnswers,
         competing: &[Zone],
     ) -> Result<Option<ZoneIssue>, ReadError> {
-        let Some(is_token_visible) = shown.has_token(name) else { return Ok(None) };
-        for zone in rivals {
+        let Some(is_token_visible) = answers.has_token(name) else { return Ok(None) };
+        for zone in competing {
             let delegation = self.values(&zone.name, RecordType::NS).await?;
             let is_own_zone = zone.name == name.zone.name && !delegation.is_disjoint(&name.zone.name_servers);
             if delegation.is_empty() || is_own_zone {

@@ -14,21 +14,21 @@ const REGIONS: usize = 2;
 pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: &str, problems: &mut Problems) {
     problems.require(
         context.regions.len() == REGIONS,
-        &format!("{path}.steer"),
+        &format!("{path}.routing"),
         format!("{} regions", context.regions.len()),
         "route53-health is for two regions: Route 53 knows one PRIMARY and one SECONDARY. Use route53-records",
     );
     context.require_accepted(
         Risk::Route53HealthFailOpen,
-        &format!("{path}.steer"),
+        &format!("{path}.routing"),
         "while the standby region is active and none of its agents answers, Route 53 sends clients to the fenced primary region",
-        "use `steer: route53-records`",
+        "use `routing: route53-records`",
         problems,
     );
     problems.require(
         record.variants.is_empty(),
         &format!("{path}.variants"),
-        "variants beside `steer: route53-health`",
+        "variants beside `routing: route53-health`",
         "health checks know no shares: use route53-records for a name whose traffic is shifted",
     );
     let kinds = |sets: &[RecordSet]| sets.iter().map(|set| set.kind).collect::<Vec<RecordKind>>();
@@ -62,7 +62,7 @@ fn check_set(set: &RecordSet, path: &str, problems: &mut Problems) {
     problems.require(
         set.routing == RoutingPolicy::Simple,
         path,
-        "weights or roles beside `steer: route53-health`",
+        "weights or roles beside `routing: route53-health`",
         "leave out weight, failover and set-identifier: `meshctl traffic init` gives each region its role",
     );
     let evaluates_target_health = matches!(set.data, RecordData::Alias { evaluate_target_health: true, .. });

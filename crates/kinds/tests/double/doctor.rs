@@ -108,7 +108,7 @@ async fn every_kind_adds_to_the_inventory() {
 }
 
 async fn inspect(harness: &Harness, key: (&str, &str), query: DiagnosticRequest) -> DiagnosticResponse {
-    survey_with(rig, key, rig.double.addresses.dns, &question).await
+    survey_with(harness, key, harness.double.addresses.dns, &query).await
 }
 
 async fn survey_with(
@@ -117,10 +117,11 @@ async fn survey_with(
     name_server: SocketAddr,
     query: &DiagnosticRequest,
 ) -> DiagnosticResponse {
-    let nameservers = vec![rig.double.addresses.dns];
-    let config = ProvidersConfig { nameservers, route53_nameservers: vec![name_server], ..config(&rig.double, key) };
+    let nameservers = vec![harness.double.addresses.dns];
+    let config =
+        ProvidersConfig { nameservers, route53_nameservers: vec![name_server], ..config(&harness.double, key) };
     let providers = Providers::new(config.clone()).await.expect("the configuration is right");
-    DiagnosticsRunner::new("usw2-a".to_owned(), config, providers).inspect(question).await.expect("an answer")
+    DiagnosticsRunner::new("usw2-a".to_owned(), config, providers).inspect(query).await.expect("an answer")
 }
 
 fn request(yaml: &str) -> DiagnoseParams {
@@ -142,7 +143,7 @@ fn request(yaml: &str) -> DiagnoseParams {
 
 async fn diagnose(harness: &Harness, key: (&str, &str), yaml: &str) -> Vec<Diagnostic> {
     let DiagnosticResponse::Diagnostics(diagnostics) =
-        inspect(rig, key, DiagnosticRequest::Diagnose(Box::new(request(yaml)))).await
+        inspect(harness, key, DiagnosticRequest::Diagnose(Box::new(request(yaml)))).await
     else {
         panic!("no findings")
     };

@@ -84,7 +84,7 @@ impl Harness {
     ) -> ResourceObservation {
         for _ in 0..POLLS_MAX {
             let observation = self.observe(job).await;
-            if fits(&observation) {
+            if predicate(&observation) {
                 return observation;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -23,7 +23,7 @@ const WEST: &str = "us-west-2";
 const LONG_TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn run_probe(harness: &Harness, probe: ProbeRequest, region_name: &str) -> ProbeResult {
-    Probes::probe(rig.providers.as_ref(), &question, &region(about), LONG_TIMEOUT).await
+    Probes::probe(harness.providers.as_ref(), &probe, &region(region_name), LONG_TIMEOUT).await
 }
 
 #[track_caller]
@@ -69,8 +69,8 @@ fn msk(cluster: &str) -> ProbeRequest {
 }
 
 async fn control(harness: &Harness, path: &str, body: Value) {
-    let url = format!("{}/_double/{path}", rig.double.addresses.aws);
-    let response = reqwest::Client::new().post(url).json(&order).send().await.expect("the double answers");
+    let url = format!("{}/_double/{path}", harness.double.addresses.aws);
+    let response = reqwest::Client::new().post(url).json(&body).send().await.expect("the double answers");
     assert!(response.status().is_success(), "{path}: {}", response.status());
 }
 
@@ -192,7 +192,7 @@ async fn a_metric_is_compared_where_it_is_published() {
     publish(&harness, "Errors", &[60.0, 90.0]);
     publish(&harness, "Requests", &[1000.0, 1000.0]);
     let run_probe = async |probe: MetricProbe, region_name: &str| {
-        run_probe(&harness, ProbeRequest::Cloudwatch(question), about).await
+        run_probe(&harness, ProbeRequest::Cloudwatch(probe), region_name).await
     };
     assert_failed(run_probe(metric("Latency", None, None), WEST).await, "0.8 is above 0.5, as in 2 periods in a row");
     assert_passed(run_probe(MetricProbe { datapoints: 3, ..metric("Latency", None, None) }, WEST).await);

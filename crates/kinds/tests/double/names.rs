@@ -32,10 +32,11 @@ async fn start(change: impl FnOnce(&mut WorldFile)) -> Harness {
 
 /// `None`: at the double.
 async fn resolve_at(harness: &mut Harness, resolver: Option<std::net::SocketAddr>) {
-    let (double, plain) = (rig.double.addresses.dns, config(&rig.double, ("AKIAMESHUSW2A", "secret-of-usw2-a")));
+    let (double, plain) =
+        (harness.double.addresses.dns, config(&harness.double, ("AKIAMESHUSW2A", "secret-of-usw2-a")));
     let nameservers = vec![resolver.unwrap_or(double)];
     let config = ProvidersConfig { nameservers, route53_nameservers: vec![double], ..plain };
-    rig.providers = Providers::new(config).await.expect("the configuration is right");
+    harness.providers = Providers::new(config).await.expect("the configuration is right");
 }
 
 fn add_zone(file: &mut WorldFile, id: &str, name: &str, private: bool) {
@@ -73,7 +74,7 @@ async fn set_up(harness: &Harness, zone: &str, record: &str) {
         record: record.to_owned(),
     }));
     let create = job("route53-create-token-api", "6.1", action);
-    rig.execute(&create).await;
+    harness.execute(&create).await;
 }
 
 fn preflight(zone: &str, record: &str) -> Job {
@@ -99,19 +100,15 @@ fn replace(record: &str) -> Job {
 
 /// On a slow machine a look gives up on what is only a precaution: it is repeated until it says these words.
 async fn until_refused(harness: &Harness, preflight: &Job, fragment: &str) {
-    rig.observe_until(look, |observation| matches!(observation, ResourceObservation::Blocked { reason } if reason.to_string().contains(words))).await;
+    harness.observe_until(preflight, |observation| matches!(observation, ResourceObservation::Blocked { reason } if reason.to_string().contains(fragment))).await;
 }
 
 async fn until_warned(harness: &Harness, preflight: &Job, fragment: &str) {
-    rig.observe_until(
-        look,
-        |observation| matches!(observation, ResourceObservation::Satisfied { read_back } if read_back.contains(words)),
-    )
-    .await;
+    harness.observe_until(preflight, |observation| matches!(observation, ResourceObservation::Satisfied { read_back } if read_back.contains(fragment))).await;
 }
 
 async fn until_no_warnings(harness: &Harness, preflight: &Job) {
-    rig.observe_until(look, |observation| matches!(observation, ResourceObservation::Satisfied { read_back } if !read_back.contains("warnings")))
+    harness.observe_until(preflight, |observation| matches!(observation, ResourceObservation::Satisfied { read_back } if !read_back.contains("warnings")))
         .await;
 }
 

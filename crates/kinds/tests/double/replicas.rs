@@ -75,7 +75,7 @@ fn check() -> Job {
 }
 
 fn rename() -> Job {
-    job("rds-set-aside-database", "7.2", Action::Resource(ResourceStep::Rds(RdsStep::Rename { former: former() })))
+    job("rds-rename-database", "7.2", Action::Resource(ResourceStep::Rds(RdsStep::Rename { former: former() })))
 }
 
 fn create() -> Job {
@@ -105,13 +105,13 @@ async fn an_old_primary_is_renamed_and_its_replacement_has_its_settings() {
         "{observation}"
     );
     let (renamed, _) = harness.execute(&rename()).await;
-    assert_eq!(renamed["kept"], true);
+    assert_eq!(renamed["retained"], true);
     let snapshot = Action::Resource(ResourceStep::Rds(RdsStep::Snapshot {
         instance: RETAINED.to_owned(),
         snapshot: RETAINED.to_owned(),
     }));
     let mut snapshot = job("rds-snapshot-database", "7.4", snapshot);
-    snapshot.evidence.insert(step("rds-set-aside-database"), renamed.to_string());
+    snapshot.evidence.insert(step("rds-rename-database"), renamed.to_string());
     harness.execute(&snapshot).await;
 
     let (created, calls) = harness.execute(&create()).await;
@@ -221,8 +221,8 @@ async fn in_a_new_region_the_replica_has_its_sources_settings_and_the_manifests_
     };
 
     let rename_job =
-        job("rds-set-aside-database", "7.3", Action::Resource(ResourceStep::Rds(RdsStep::Rename { former: former() })));
-    assert_eq!(harness.execute(&rename_job).await.0["kept"], false);
+        job("rds-rename-database", "7.3", Action::Resource(ResourceStep::Rds(RdsStep::Rename { former: former() })));
+    assert_eq!(harness.execute(&rename_job).await.0["retained"], false);
     let mut create = job(
         "rds-create-replica-database",
         "7.4",

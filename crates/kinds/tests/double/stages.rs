@@ -12,7 +12,7 @@ const LIMITS: Throttle = Throttle { rate: 1000, burst: 500 };
 fn fence() -> Job {
     let action =
         Action::Resource(ResourceStep::ApiGateway(StageStep::Fence { api: API.to_owned(), stage: "prod".to_owned() }));
-    job("api-gateway-close-web", "7.8", action)
+    job("api-gateway-fence-web", "7.8", action)
 }
 
 fn unfence() -> Job {
@@ -21,7 +21,7 @@ fn unfence() -> Job {
         stage: "prod".to_owned(),
         limits: LIMITS,
     }));
-    job("api-gateway-open-web", "9.2", action)
+    job("api-gateway-unfence-web", "9.2", action)
 }
 
 /// A stage with limits, one route of its own, and a variable.

@@ -38,7 +38,7 @@ async fn forward(mut client: TcpStream, server: SocketAddr) -> io::Result<()> {
 async fn copy_with_delay(mut responses: ReadHalf<'_>, mut to_client: WriteHalf<'_>) -> io::Result<()> {
     let mut bytes = vec![0u8; 64 * 1024];
     loop {
-        let read = answers.read(&mut bytes).await?;
+        let read = responses.read(&mut bytes).await?;
         if read == 0 {
             return Ok(());
         }

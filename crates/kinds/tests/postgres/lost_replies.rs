@@ -6,14 +6,18 @@ use mesh_support::postgres::{APP, Pair, Relay, Server};
 
 /// A part of each mutating statement of a fence.
 const FENCE: [&str; 5] = [
-    "VALUES ('closed'",
+    "VALUES ('fenced'",
     "SET default_transaction_read_only = on",
     "pg_reload_conf",
     "pg_terminate_backend(a.pid)",
     "SET sealed = true",
 ];
-const UNFENCE: [&str; 4] =
-    ["VALUES ('open'", "RESET default_transaction_read_only", "pg_reload_conf", "UPDATE mesh.fence SET state = 'open'"];
+const UNFENCE: [&str; 4] = [
+    "VALUES ('unfenced'",
+    "RESET default_transaction_read_only",
+    "pg_reload_conf",
+    "UPDATE mesh.fence SET state = 'unfenced'",
+];
 /// Of an un-fence, which finds the row of the fence.
 const WRITE_TOKEN: &str = "UPDATE mesh.fence SET generation";
 

@@ -12,8 +12,8 @@ use super::harness::{Harness, Run, execute, providers};
 pub async fn rejoin_config(harness: &Harness) -> PostgresConfig {
     let installed = bin_dir().expect("it is installed, or the pair had not started");
     PostgresConfig {
-        bin_dir: Some(wrappers(&installed, rig.pair.directory.path()).expect("scripts")),
-        data_directories: vec![rig.pair.primary.data.clone()],
+        bin_dir: Some(wrappers(&installed, harness.pair.directory.path()).expect("scripts")),
+        data_directories: vec![harness.pair.primary.data.clone()],
     }
 }
 

@@ -20,9 +20,9 @@ const LATE_ROWS: &str = "BEGIN READ WRITE; INSERT INTO ledger SELECT generate_se
 
 /// After a switchover, with an agent that may rebuild the old primary.
 async fn switched_over(harness: &Harness) -> Run {
-    let mut run = rig.run(1);
+    let mut run = harness.run(1);
     run.switch_over().await;
-    run.providers = providers(&rig.credentials, rejoin_config(rig).await).await;
+    run.providers = providers(&harness.credentials, rejoin_config(harness).await).await;
     run
 }
 

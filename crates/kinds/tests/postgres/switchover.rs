@@ -69,7 +69,7 @@ async fn the_new_primary_has_the_limits_of_before_and_a_newer_timeline() {
 async fn a_probe_distinguishes_a_primary_from_a_replica_and_measures_its_lag() {
     let Some(harness) = Harness::start().await else { return };
     let probe = async |instance: &PostgresInstance| {
-        harness.providers.postgres.server_status(at, Duration::from_secs(5)).await.expect("it answers")
+        harness.providers.postgres.server_status(instance, Duration::from_secs(5)).await.expect("it answers")
     };
     let primary = probe(&harness.east).await;
     assert!(primary.writable && !primary.in_recovery && primary.replica.is_none());

@@ -11,18 +11,18 @@ use mesh_support::postgres::{MESH, Server, Settings};
 use super::harness::{Harness, observe};
 
 async fn until(server: &Server, query: &str, expected: &str) {
-    while server.value(question).await.expect("it answers") != answer {
+    while server.value(query).await.expect("it answers") != expected {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
 }
 
 async fn refusal(harness: &Harness) -> Option<String> {
     let action = Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica {
-        instance: rig.west.clone(),
-        source: rig.east.clone(),
+        instance: harness.west.clone(),
+        source: harness.east.clone(),
         promoted_ok: false,
     }));
-    match observe(&rig.providers, &rig.run(1).job(action)).await {
+    match observe(&harness.providers, &harness.run(1).job(action)).await {
         ResourceObservation::Blocked { reason } => Some(reason.to_string()),
         ResourceObservation::Satisfied { .. } => None,
         other => panic!("{other:?}"),

@@ -37,7 +37,7 @@ async fn a_certificate_of_the_named_authority_is_accepted_and_no_other() {
     }
     assert!(status.is_ok(), "{status:?}");
     let encrypted = "SELECT count(*) FROM pg_stat_ssl s JOIN pg_stat_activity a USING (pid) \
-                     WHERE s.ssl AND a.application_name = 'mesh-look'";
+                     WHERE s.ssl AND a.application_name = 'mesh-observe'";
     assert_eq!(server.value(encrypted).await.expect("it answers"), "1");
     let refused = harness.providers.postgres.server_status(&with_ca("other.pem"), Duration::from_secs(5)).await;
     assert!(refused.is_err(), "{refused:?}");

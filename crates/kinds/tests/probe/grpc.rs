@@ -57,7 +57,7 @@ impl TlsProxy {
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let Ok(mut outside) = acceptor.accept(stream).await else { continue };
-                let mut inside = TcpStream::connect((Ipv4Addr::LOCALHOST, behind)).await.expect("it listens");
+                let mut inside = TcpStream::connect((Ipv4Addr::LOCALHOST, backend_port)).await.expect("it listens");
                 tokio::spawn(async move { tokio::io::copy_bidirectional(&mut outside, &mut inside).await.ok() });
             }
         });

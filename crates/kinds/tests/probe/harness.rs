@@ -52,7 +52,7 @@ pub fn region() -> RegionId {
 }
 
 pub async fn run_probe(probe: ProbeRequest, timeout: Duration) -> ProbeResult {
-    Probes::probe(providers(Vec::new(), None).await.as_ref(), &question, &region(), timeout).await
+    Probes::probe(providers(Vec::new(), None).await.as_ref(), &probe, &region(), timeout).await
 }
 
 pub fn get(url: impl Into<String>) -> HttpProbe {
@@ -119,7 +119,7 @@ impl Drop for Server {
 
 impl Server {
     pub async fn start(handler: impl Fn(&str) -> Reply + Send + Sync + 'static) -> Self {
-        Self::accept(answer, |stream| async move { Some(stream) }).await
+        Self::accept(handler, |stream| async move { Some(stream) }).await
     }
 
     /// `wrap` has the accepted connection first.
@@ -134,7 +134,7 @@ impl Server {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let request_count = Arc::new(AtomicUsize::new(0));
-        let (handler, count) = (Arc::new(answer), Arc::clone(&request_count));
+        let (handler, count) = (Arc::new(handler), Arc::clone(&request_count));
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let (wrapping, handler, count) = (wrap(stream), Arc::clone(&handler), Arc::clone(&count));
@@ -170,8 +170,8 @@ async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
             _ => return,
         }
     }
-    heads.fetch_add(1, Ordering::SeqCst);
-    let result = match answer(&String::from_utf8_lossy(&head)) {
+    request_count.fetch_add(1, Ordering::SeqCst);
+    let result = match handler(&String::from_utf8_lossy(&head)) {
         Reply::Text(status, headers, body) => {
             let length = body.len();
             stream

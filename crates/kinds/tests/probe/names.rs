@@ -45,7 +45,7 @@ impl NameServer {
                 let query = request.queries.first().expect("one question").clone();
                 let name = query.name().to_ascii().trim_end_matches('.').to_owned();
                 let mut response = Message::response(request.metadata.id, OpCode::Query);
-                match says(&name, query.query_type()) {
+                match reply(&name, query.query_type()) {
                     DnsReply::Values(values) => values.into_iter().for_each(|data| {
                         response.add_answer(Record::from_rdata(query.name().clone(), 60, data));
                     }),
@@ -60,7 +60,7 @@ impl NameServer {
     }
 
     async fn always(reply: DnsReply) -> Self {
-        Self::start(move |_, _| says.clone()).await
+        Self::start(move |_, _| reply.clone()).await
     }
 }
 
@@ -79,7 +79,7 @@ async fn an_unresolvable_name_fails_and_an_unresponsive_resolver_is_unknown() {
     let server = Server::start(|_| Reply::Text(200, "", "UP")).await;
     let port = server.address.port();
     let probe_with =
-        async |reply: DnsReply, timeout| probe_via(vec![NameServer::always(says).await.address], port, timeout).await;
+        async |reply: DnsReply, timeout| probe_via(vec![NameServer::always(reply).await.address], port, timeout).await;
 
     let resolving = NameServer::start(|_, kind| local(kind)).await;
     assert_passed(probe_via(vec![resolving.address], port, LONG_TIMEOUT).await);

@@ -25,7 +25,7 @@ fn probe(url: String) -> PrometheusProbe {
 }
 
 async fn probe_result(probe: PrometheusProbe) -> ProbeResult {
-    super::harness::run_probe(ProbeRequest::Prometheus(question), LONG_TIMEOUT).await
+    super::harness::run_probe(ProbeRequest::Prometheus(probe), LONG_TIMEOUT).await
 }
 
 #[tokio::test]

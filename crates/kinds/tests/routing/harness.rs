@@ -67,20 +67,20 @@ impl Harness {
         let config = ProvidersConfig {
             region: region(),
             aws,
-            nameservers: vec![at],
-            route53_nameservers: vec![at],
+            nameservers: vec![address],
+            route53_nameservers: vec![address],
             credentials_dir: Some(credentials.path().to_owned()),
             postgresql: Default::default(),
             hooks: Default::default(),
             serves_health_checks: false,
             programs: Default::default(),
             supervisor: None,
-            zones: [(ZONE.to_owned(), ZoneConfig { servers: vec![at], key_file: "key".to_owned() })].into(),
-            name_servers: [(ZONE.to_owned(), [("ns1".to_owned(), at)].into())].into(),
+            zones: [(ZONE.to_owned(), ZoneConfig { servers: vec![address], key_file: "key".to_owned() })].into(),
+            name_servers: [(ZONE.to_owned(), [("ns1".to_owned(), address)].into())].into(),
         };
         let providers = Providers::new(config).await.expect("the configuration is right");
         let harness =
-            Self { providers, server, address: at, zone: zone.to_owned(), record: record.to_owned(), credentials };
+            Self { providers, server, address, zone: zone.to_owned(), record: record.to_owned(), credentials };
         harness.write_key(KEY);
         harness
     }
@@ -122,7 +122,7 @@ impl Harness {
     }
 
     pub async fn preflight(&self, desired: &[RecordSet]) -> ResourceObservation {
-        let (zone, record, sets) = (self.zone.clone(), self.record.clone(), wanted.to_vec());
+        let (zone, record, sets) = (self.zone.clone(), self.record.clone(), desired.to_vec());
         let action = match self.server {
             Server::Route53 { .. } => {
                 Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { zone_id: zone, record, sets }))
@@ -164,7 +164,7 @@ impl Harness {
 
     /// The server is the agent's resolver, too.
     pub async fn observe_resolvers(&self, desired: &[RecordSet]) -> ResourceObservation {
-        let names = [(self.record.clone(), wanted.to_vec())].into();
+        let names = [(self.record.clone(), desired.to_vec())].into();
         self.observe(&job("7.1", Action::AwaitDnsPropagation { names })).await
     }
 

@@ -79,10 +79,10 @@ async fn start(
 
 async fn serve(stream: TcpStream, tls: Tls, acceptor: &TlsAcceptor, transcript: &Transcript) -> io::Result<()> {
     if tls == Tls::Implicit {
-        return run_session(acceptor.accept(stream).await?, (tls, true, true), heard).await.map(drop);
+        return run_session(acceptor.accept(stream).await?, (tls, true, true), transcript).await.map(drop);
     }
-    if let Some(stream) = run_session(stream, (tls, false, true), heard).await? {
-        run_session(acceptor.accept(stream).await?, (tls, true, false), heard).await?;
+    if let Some(stream) = run_session(stream, (tls, false, true), transcript).await? {
+        run_session(acceptor.accept(stream).await?, (tls, true, false), transcript).await?;
     }
     Ok(())
 }
@@ -105,8 +105,8 @@ async fn run_session<S: AsyncRead + AsyncWrite + Unpin>(
     let (mut line, mut in_data) = (String::new(), false);
     while stream.read_line(&mut line).await? > 0 {
         let command = line.trim_end().to_owned();
-        heard.lock().expect("no holder panics").push((is_encrypted, command.clone()));
-        let is_to = |domain| heard.lock().expect("no holder panics").iter().any(|(_, line)| line.contains(domain));
+        transcript.lock().expect("no holder panics").push((is_encrypted, command.clone()));
+        let is_to = |domain| transcript.lock().expect("no holder panics").iter().any(|(_, line)| line.contains(domain));
         let reply = match command.split_once([' ', ':']).map_or(command.as_str(), |(verb, _)| verb) {
             "." if in_data && is_to("@silent.") => return Ok(None),
             "." if in_data && is_to("@full.") => "452 no space",

@@ -47,7 +47,7 @@ impl Stub {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let (handler, recorder) = (Arc::new(answer), Arc::clone(&requests));
+        let (handler, recorder) = (Arc::new(handler), Arc::clone(&requests));
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(serve(stream, Arc::clone(&handler), Arc::clone(&recorder)));
@@ -125,8 +125,8 @@ async fn serve(
     requests: Arc<Mutex<Vec<Request>>>,
 ) {
     while let Some(request) = read_request(&mut stream).await {
-        seen.lock().expect("no holder panics").push(request.clone());
-        let (status, header, body) = match answer(&request) {
+        requests.lock().expect("no holder panics").push(request.clone());
+        let (status, header, body) = match handler(&request) {
             Reply::Text(status, body) => (status, "x-more: none", body),
             Reply::WithHeader(status, header, body) => (status, header, body),
             Reply::Close => return,

@@ -27,7 +27,7 @@ struct Harness {
 
 /// `{url}` in the file's text stands for the receiver's.
 async fn start(file: &str, handler: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> Harness {
-    let stub = Stub::start(answer).await;
+    let stub = Stub::start(handler).await;
     let files = tempfile::tempdir().expect("a directory");
     std::fs::write(files.path().join("chat"), file.replace("{url}", &stub.endpoint())).expect("written");
     let providers = providers_with(&stub.endpoint(), Vec::new(), Some(files.path().to_owned())).await;
@@ -48,7 +48,7 @@ fn notification(payload: Payload, resolves: bool) -> Job {
 }
 
 async fn send_notification(payload: Payload, resolves: bool, file: &str, status: u16) -> (String, Value) {
-    send(notification(payload, closes), file, status).await
+    send(notification(payload, resolves), file, status).await
 }
 
 async fn send(job: Job, file: &str, status: u16) -> (String, Value) {

@@ -29,7 +29,7 @@ pub(super) struct TrafficKeys {
     /// own server (BIND, Knot DNS, PowerDNS). mesh-dns: agents are its name servers.
     #[serde(default)]
     routing: Routing,
-    /// host:port at which Route 53's health checkers reach the agents of each region, with `steer: route53-health`.
+    /// host:port at which Route 53's health checkers reach the agents of each region, with `routing: route53-health`.
     #[serde(default)]
     health_endpoints: BTreeMap<RegionId, String>,
 }

@@ -5,7 +5,7 @@ regions: { us-east-1: primary, us-west-2: standby, eu-west-1: standby }
 objectives: { rto: 2m, rpo: 0s }
 traffic:
   - name: www
-    steer: route53-health
+    routing: route53-health
     health-endpoints: { us-east-1: "0.0.0.0:9184", us-west-2: agents.example.com }
     zone-id: Z1
     record: www.example.com

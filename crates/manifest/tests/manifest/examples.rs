@@ -155,7 +155,7 @@ traffic:
 fn every_key_of_the_policy_and_the_objectives_reaches_the_manifest() {
     let text = example("minimal.yaml").replace("rto: 2m, rpo: 0s", "rto: 11s, rpo: 12s, max-time-without-standby: 4h")
         + "policy: {fence-timeout: 1s, catch-up-timeout: 2s, promote-timeout: 3s, traffic-timeout: 4s, \
-           verify-timeout: 5s, notification-timeout: 6s, moved: 98%, drain-timeout: 7m, protect: automatic, ttl-before-move: 20s}\n";
+           verify-timeout: 5s, notification-timeout: 6s, drain-threshold: 98%, drain-timeout: 7m, reprotect: automatic, ttl-before-move: 20s}\n";
     let manifest = parse(&text, "").expect("it is accepted");
     let policy = manifest.policy;
     let actual = [
@@ -177,7 +177,7 @@ fn every_key_of_the_policy_and_the_objectives_reaches_the_manifest() {
 fn a_preset_fills_omitted_keys_and_needs_an_automatic_failover() {
     let check = |name: &str, more: &str| format!("{{name: {name}, tcp: {{addresses: {{eu-west-1: \"a:1\"}}}}{more}}}");
     let checks = format!("checks: [{}, {}]\n", check("a", ", interval: 7s"), check("b", ""));
-    let with = |more: &str| parse(&(example("minimal.yaml") + "profile: fastest\n" + &checks + more), "");
+    let with = |more: &str| parse(&(example("minimal.yaml") + "preset: fastest\n" + &checks + more), "");
     let manifest = with("policy: {automatic: full}\n").expect("it is accepted");
     let times: Vec<Duration> = manifest.checks.iter().flat_map(|check| [check.interval, check.timeout]).collect();
     assert_eq!(times, [7_000, 500, 500, 500].map(Duration::from_millis));
@@ -185,7 +185,7 @@ fn a_preset_fills_omitted_keys_and_needs_an_automatic_failover() {
     let own = with("policy: {automatic: full, sustained: 5s}\n").expect("it is accepted");
     assert_eq!(own.policy.sustained, Duration::from_secs(5));
     let refused = with("policy: {loss: accept}\n").expect_err("nothing would ever move");
-    assert_eq!(refused.iter().map(|diagnostic| diagnostic.path.as_str()).collect::<Vec<_>>(), ["profile"]);
+    assert_eq!(refused.iter().map(|diagnostic| diagnostic.path.as_str()).collect::<Vec<_>>(), ["preset"]);
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn drills_need_a_time_between_them_and_may_have_a_window() {
     assert_eq!(drills.required_within, Some(Duration::from_secs(90 * 86_400)));
     let least = with("{every: 7d}").expect("accepted").drills.expect("they are there");
     assert_eq!((least.kind, least.window), (DrillKind::Preflight, None));
-    let duration = with("{every: 7d, stay: 10m}").expect("accepted").drills.and_then(|drills| drills.duration);
+    let duration = with("{every: 7d, duration: 10m}").expect("accepted").drills.and_then(|drills| drills.duration);
     assert_eq!(duration, Some(Duration::from_secs(600)));
     for bad in [
         "{window: sun 03:00-05:00}",

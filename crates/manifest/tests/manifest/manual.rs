@@ -32,7 +32,7 @@ const LINKS: &[(&str, &str)] = &[
     ("migration", "#migration"),
     ("infrastructure", "#infrastructure"),
     ("accepted-risks", "#accepted-risks"),
-    ("policy.protect", "operations.md#without-a-person"),
+    ("policy.reprotect", "operations.md#without-a-person"),
     ("resources.rds.instances.subnet-group", "operations.md#the-old-region-is-gone-for-good"),
     ("traffic.variants", "traffic.md#variants"),
     ("steps.run", "steps.md#allow-a-program"),
@@ -184,7 +184,7 @@ fn a_path_suffix_is_enough_and_a_typo_gets_a_suggestion() {
         matches!(find("clusters"), KeyLookup::Several(paths) if paths.contains(&"resources.aurora.clusters".to_owned()))
     );
     assert!(matches!(find("policy.sustaned"), KeyLookup::None(near) if near == ["policy.sustained"]));
-    assert!(matches!(find("cooldown"), KeyLookup::None(near) if near == ["policy.cooldown"]));
+    assert!(matches!(find("cool-down"), KeyLookup::None(near) if near == ["policy.cooldown"]));
     assert!(matches!(find("tomatoes"), KeyLookup::None(near) if near.is_empty()));
 }
 

@@ -23,10 +23,10 @@ impl Dynamodb {
         strings: &[(&str, &str)],
         numbers: &[(&str, u64)],
     ) -> Result<bool, ReadError> {
-        let strings = texts.iter().map(|(name, text)| ((*name).to_owned(), AttributeValue::S((*text).to_owned())));
+        let strings = strings.iter().map(|(name, text)| ((*name).to_owned(), AttributeValue::S((*text).to_owned())));
         let numbers = numbers.iter().map(|(name, number)| ((*name).to_owned(), AttributeValue::N(number.to_string())));
         let put = self.0.put_item().table_name(table).set_item(Some(strings.chain(numbers).collect()));
-        let put = match unless_known {
+        let put = match unless_exists {
             Some(key) => put.condition_expression("attribute_not_exists(#key)").expression_attribute_names("#key", key),
             None => put,
         };

@@ -46,7 +46,7 @@ impl Sqs {
             .queue_url(queue)
             .max_number_of_messages(MESSAGES_MAX)
             .wait_time_seconds(signed(WAIT.as_secs()))
-            .visibility_timeout(signed(hidden.as_secs()))
+            .visibility_timeout(signed(visibility_timeout.as_secs()))
             .send()
             .await;
         let output = result.map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, operation, &error).reason())?;

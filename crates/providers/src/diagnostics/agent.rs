@@ -16,9 +16,9 @@ const SKEW_WARNING: Duration = Duration::from_secs(3);
 const SKEW_MAX: Duration = Duration::from_secs(60);
 
 pub(super) async fn diagnose(context: &DiagnosticContext<'_>) -> Vec<Diagnostic> {
-    let subject = subject_of_agent(scene);
+    let subject = subject_of_agent(context);
     let before = now();
-    match Sts::new(&scene.aws).caller_and_time().await {
+    match Sts::new(&context.aws).caller_and_time().await {
         Err(error) => vec![read_failure(&subject, error)],
         Ok((caller, date)) => {
             let text = format!("is {} of AWS account {}", caller.arn, caller.account);

@@ -9,18 +9,18 @@ use crate::probe::Dialer;
 use crate::receivers::{ReceiverError, Receivers};
 
 pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
-    let config = scene.config;
+    let config = context.config;
     let dialer = Dialer::new(config, Resolver::new(config.nameservers.clone()));
     let receivers = Receivers::new(dialer, config.aws.call_timeout);
-    let notifications = examination.manifest.notifications.iter();
+    let notifications = request.manifest.notifications.iter();
     let notifications =
         notifications.filter_map(|notification| notification.receiver().map(|receiver| (notification, receiver)));
     // A draft may name any mail server, and any file of credentials to send there.
-    if !examination.probe {
-        return notifications.map(|(notification, _)| not_probed(subject(scene, notification))).collect();
+    if !request.probe {
+        return notifications.map(|(notification, _)| not_probed(subject(context, notification))).collect();
     }
     futures::future::join_all(
-        notifications.map(|(notification, receiver)| check_receiver(scene, &receivers, notification, receiver)),
+        notifications.map(|(notification, receiver)| check_receiver(context, &receivers, notification, receiver)),
     )
     .await
 }
@@ -35,14 +35,14 @@ async fn check_receiver(
     notification: &Notification,
     receiver: &Receiver,
 ) -> Diagnostic {
-    let subject = subject(scene, notice);
-    match outlets.check(outlet).await {
+    let subject = subject(context, notification);
+    match receivers.check(receiver).await {
         Ok(text) => Diagnostic::ok(&subject, text),
         Err(ReceiverError::Secret(reason)) => {
             let hint = format!(
                 "put the file {} into `credentials_dir` of {} and of every other agent",
-                outlet.secret(),
-                scene.agent
+                receiver.secret(),
+                context.agent
             );
             Diagnostic::problem(&subject, reason, hint)
         }

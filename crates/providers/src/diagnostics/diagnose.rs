@@ -9,36 +9,36 @@ use mesh_provider_api::config::HookConfig;
 use super::{DiagnosticContext, agent, channels, probes, programs, topics, with_timeout};
 
 pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
-    let mut findings = match with_timeout(&subject_of_agent(scene), agent::diagnose(scene)).await {
+    let mut findings = match with_timeout(&subject_of_agent(context), agent::diagnose(context)).await {
         Ok(results) => results,
         Err(finding) => vec![finding],
     };
-    if !scene.needs_aws(examination)
+    if !context.needs_aws(request)
         && let Some(credentials) = findings.first_mut().filter(|finding| finding.level.is_blocking())
     {
-        *credentials = without_aws(&credentials.subject, &examination.manifest);
+        *credentials = without_aws(&credentials.subject, &request.manifest);
     }
     // Without credentials every further check fails for the same reason.
     let lacks_credentials = findings.first().is_some_and(|credentials| credentials.level.is_blocking());
-    let is_service_region = examination.manifest.regions.contains_key(scene.region);
-    let hooks = examination.manifest.fence.hooks().filter(|_| is_service_region);
-    findings.extend(hooks.filter_map(|hook| missing_hook(&subject_of_agent(scene), &scene.config.hooks, hook)));
-    if examination.scope == DiagnosticScope::Agent || lacks_credentials {
-        findings.extend(programs::disallowed_steps(scene, examination));
+    let is_service_region = request.manifest.regions.contains_key(context.region);
+    let hooks = request.manifest.fence.hooks().filter(|_| is_service_region);
+    findings.extend(hooks.filter_map(|hook| missing_hook(&subject_of_agent(context), &context.config.hooks, hook)));
+    if request.scope == DiagnosticScope::Agent || lacks_credentials {
+        findings.extend(programs::disallowed_steps(context, request));
         return findings;
     }
     let resources =
-        async { if is_service_region { scene.providers.diagnose(scene, examination).await } else { Vec::new() } };
+        async { if is_service_region { context.providers.diagnose(context, request).await } else { Vec::new() } };
     let (resources, topics, channels, probes, programs) = tokio::join!(
         resources,
-        topics::diagnose(scene, examination),
-        channels::diagnose(scene, examination),
-        probes::diagnose(scene, examination),
-        programs::diagnose(scene, examination),
+        topics::diagnose(context, request),
+        channels::diagnose(context, request),
+        probes::diagnose(context, request),
+        programs::diagnose(context, request),
     );
     findings.extend(resources);
-    if is_service_region && examination.include_dns && examination.manifest.traffic.is_empty() {
-        findings.push(without_dns_records(examination));
+    if is_service_region && request.include_dns && request.manifest.traffic.is_empty() {
+        findings.push(without_dns_records(request));
     }
     findings.extend(topics);
     findings.extend(channels);

@@ -31,7 +31,7 @@ impl Discovery<'_> {
         kind: &str,
         read: impl Future<Output = Result<Listing<T>, ReadError>>,
     ) -> ResourceListing<Vec<T>> {
-        to_listing(self.context.region, what, with_timeout(what, read).await)
+        to_listing(self.context.region, kind, with_timeout(kind, read).await)
     }
 
     /// Adds the resources of the kind with this key.
@@ -42,12 +42,12 @@ impl Discovery<'_> {
 }
 
 pub(super) async fn discover(context: &DiagnosticContext<'_>, include_dns: bool, service: &str) -> Inventory {
-    let discovery = Discovery { context: scene, include_dns: names, service, inventory: Mutex::default() };
-    let sts = Sts::new(&scene.aws);
+    let discovery = Discovery { context, include_dns, service, inventory: Mutex::default() };
+    let sts = Sts::new(&context.aws);
     let (caller, topics, ()) = tokio::join!(
         sts.caller(),
-        discovery.list("sns", lists::sns::topics(&scene.aws)),
-        scene.providers.discover(&discovery)
+        discovery.list("sns", lists::sns::topics(&context.aws)),
+        context.providers.discover(&discovery)
     );
     let mut inventory = Inventory { topics, ..std::mem::take(&mut *discovery.inventory()) };
     match caller {

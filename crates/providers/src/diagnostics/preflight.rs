@@ -24,7 +24,7 @@ const RETRY: RetryPolicy =
 
 /// Runs the preflight checks of the manifest's resources of the kind with this key.
 pub async fn check_resources(context: &DiagnosticContext<'_>, request: &DiagnoseParams, key: &str) -> Vec<Diagnostic> {
-    check_resources_with_advice(scene, examination, key, |_, _, _| None).await
+    check_resources_with_advice(context, request, key, |_, _, _| None).await
 }
 
 /// Like [`declared`]. `advice` gets the step, the subject and the read-back of each check that has passed.
@@ -34,14 +34,14 @@ pub async fn check_resources_with_advice(
     key: &str,
     advice: fn(&ResourceStep, &str, &str) -> Option<Diagnostic>,
 ) -> Vec<Diagnostic> {
-    let (region, mut checks) = (scene.region, Vec::new());
-    for (_, spec) in examination.manifest.resource_specs().filter(|(_, spec)| spec.key() == key) {
-        for check in spec.checks(&examination.active, region) {
+    let (region, mut checks) = (context.region, Vec::new());
+    for (_, spec) in request.manifest.resource_specs().filter(|(_, spec)| spec.key() == key) {
+        for check in spec.checks(&request.active, region) {
             let Some(TargetObject { system, name }) = check.target_object(region) else { continue };
             let step = check.draft(None, Duration::ZERO).action;
             checks.push(async move {
                 let subject = format!("{region} {system} {name}");
-                let (mut findings, read_back) = run(scene, examination, &subject, step.clone().into()).await;
+                let (mut findings, read_back) = run(context, request, &subject, step.clone().into()).await;
                 findings.extend(read_back.and_then(|read_back| advice(&step, &subject, &read_back)));
                 findings
             });
@@ -57,11 +57,11 @@ pub async fn run(
     subject: &str,
     action: Action,
 ) -> (Vec<Diagnostic>, Option<String>) {
-    let (finding, read_back) = match observe(scene, examination, subject, action.clone()).await {
+    let (finding, read_back) = match observe(context, request, subject, action.clone()).await {
         Ok(observation) => evaluate(subject.to_owned(), observation),
         Err(finding) => (finding, None),
     };
-    let of_standby = read_back.as_deref().filter(|_| examination.active != *scene.region);
+    let of_standby = read_back.as_deref().filter(|_| request.active != *context.region);
     let finding = of_standby.and_then(|read_back| not_replicating(subject, &action, read_back)).unwrap_or(finding);
     let warnings = read_back.iter().flat_map(|read_back| warnings(subject, read_back));
     (std::iter::once(finding).chain(warnings).collect(), read_back)
@@ -81,9 +81,9 @@ pub async fn observe(
     subject: &str,
     action: Action,
 ) -> Result<ResourceObservation, Diagnostic> {
-    let job = job(scene, examination, action)
+    let job = job(context, request, action)
         .ok_or_else(|| Diagnostic::unknown(subject, "the check could not be made", "report this with the manifest"))?;
-    with_timeout(subject, scene.providers.observe(&job, None)).await
+    with_timeout(subject, context.providers.observe(&job, None)).await
 }
 
 /// The warnings in a check's evidence, as findings.
@@ -141,11 +141,11 @@ pub(crate) fn format_evidence(evidence: &str) -> String {
 pub(super) fn job(context: &DiagnosticContext<'_>, request: &DiagnoseParams, action: Action) -> Option<Job> {
     Some(Job {
         service: request.manifest.service.clone(),
-        run: RunId::new("survey").ok()?,
-        step: StepId::new("survey").ok()?,
+        run: RunId::new("diagnostics").ok()?,
+        step: StepId::new("diagnostics").ok()?,
         direction: Direction::Forward,
         token: Token { generation: Generation(u64::MAX), intent: IntentSeq(0) },
-        key: "survey".to_owned(),
+        key: "diagnostics".to_owned(),
         region: context.region.clone(),
         action,
         time_left: super::PART_TIMEOUT,

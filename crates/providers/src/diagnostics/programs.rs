@@ -21,16 +21,16 @@ const CHECKS_TIMEOUT: Duration = Duration::from_secs(15);
 const STEPS_MAX: usize = 24;
 
 pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
-    if !examination.probe {
-        let has_steps = !local_steps(scene, examination).is_empty();
-        return has_steps.then(|| not_probed(format!("{} steps", subject_of_agent(scene)))).into_iter().collect();
+    if !request.probe {
+        let has_steps = !local_steps(context, request).is_empty();
+        return has_steps.then(|| not_probed(format!("{} steps", subject_of_agent(context)))).into_iter().collect();
     }
     let started_at = Instant::now();
     let mut findings = Vec::new();
-    for step in local_steps(scene, examination).into_iter().take(STEPS_MAX) {
-        let subject = subject_of(&subject_of_agent(scene), &step);
+    for step in local_steps(context, request).into_iter().take(STEPS_MAX) {
+        let subject = subject_of(&subject_of_agent(context), &step);
         let runs_check = started_at.elapsed() < CHECKS_TIMEOUT;
-        let finding = with_timeout(&subject.clone(), check_step(scene, examination, subject, step, runs_check)).await;
+        let finding = with_timeout(&subject.clone(), check_step(context, request, subject, step, runs_check)).await;
         findings.push(finding.unwrap_or_else(|finding| finding));
     }
     findings
@@ -74,13 +74,13 @@ async fn check_step(
     step: Step,
     runs_check: bool,
 ) -> Diagnostic {
-    if let Some(missing) = missing(subject.clone(), &scene.config.programs, &step) {
+    if let Some(missing) = missing(subject.clone(), &context.config.programs, &step) {
         return missing;
     }
-    let Some(job) = preflight::job(scene, examination, step.action).filter(|_| asks) else {
+    let Some(job) = preflight::job(context, request, step.action).filter(|_| runs_check) else {
         return Diagnostic::ok(subject, "is allowed by this agent");
     };
-    let finding = preflight::evaluate(subject.clone(), scene.providers.observe(&job, None).await).0;
+    let finding = preflight::evaluate(subject.clone(), context.providers.observe(&job, None).await).0;
     // The condition that a step waits for need not hold today.
     if finding.level == DiagnosticLevel::Warning { Diagnostic::ok(subject, finding.text) } else { finding }
 }

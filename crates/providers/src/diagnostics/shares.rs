@@ -20,7 +20,7 @@ const WINDOW: Duration = Duration::from_secs(300);
 pub(super) async fn diagnose(context: &DiagnosticContext<'_>, measure: &MeasureParams) -> Vec<Diagnostic> {
     let names = measure.manifest.shared_names().map(|record| async move {
         let subject = format!("traffic {}", record.record);
-        with_timeout(&subject, measure_record(scene, measure, record)).await.unwrap_or_else(|finding| finding)
+        with_timeout(&subject, measure_record(context, measure, record)).await.unwrap_or_else(|finding| finding)
     });
     join_all(names).await
 }
@@ -36,7 +36,7 @@ async fn measure_record(
         Err(reason) => return Diagnostic::ok(subject, format!("how its requests are spread is not known: {reason}")),
     };
     let until = floor_to_minute(agent::now()).minus(PUBLISH_DELAY);
-    let (aws, config) = (&scene.aws, &scene.config.aws);
+    let (aws, config) = (&context.aws, &context.config.aws);
     let queries = destinations.iter().map(|(name, balancers)| async move {
         let per_balancer = balancers.iter().map(|(balancer, region)| async move {
             let cloudwatch = CloudWatch::cross_region(aws, region, config.cloudwatch_period_s, config.call_timeout);

@@ -8,13 +8,13 @@ use crate::aws::lists;
 
 pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
     let mut findings = Vec::new();
-    for notification in &examination.manifest.notifications {
-        let Some(arn) = notification.topics().and_then(|topics| topics.get(scene.region)) else { continue };
-        let subject = format!("{} sns {}", scene.region, arn.rsplit(':').next().unwrap_or(arn));
-        match with_timeout(&subject, lists::sns::subscribers(&scene.aws, arn)).await {
+    for notification in &request.manifest.notifications {
+        let Some(arn) = notification.topics().and_then(|topics| topics.get(context.region)) else { continue };
+        let subject = format!("{} sns {}", context.region, arn.rsplit(':').next().unwrap_or(arn));
+        match with_timeout(&subject, lists::sns::subscribers(&context.aws, arn)).await {
             Ok(Ok(subscribers)) => {
                 findings.push(check_topic_type(&subject, arn));
-                findings.extend(check_fifo_only(&subject, &examination.manifest.notifications));
+                findings.extend(check_fifo_only(&subject, &request.manifest.notifications));
                 findings.extend(check_subscribers(&subject, arn, subscribers));
             }
             Ok(Err(error)) => findings.push(read_failure(&subject, error)),

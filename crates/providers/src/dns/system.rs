@@ -19,7 +19,7 @@ const NO_ADDRESS: [&str; 4] =
 /// gave up.
 pub(super) async fn addresses(permits: &Arc<Semaphore>, host: &str) -> Result<Vec<IpAddr>, ProbeError> {
     let prober_error = |error: &dyn std::fmt::Display| ProbeError::prober(error.to_string());
-    let permit = Arc::clone(at_once).acquire_owned().await.map_err(|error| prober_error(&error))?;
+    let permit = Arc::clone(permits).acquire_owned().await.map_err(|error| prober_error(&error))?;
     let name = host.to_owned();
     let lookup = tokio::task::spawn_blocking(move || {
         let addresses = (name.as_str(), 0).to_socket_addrs();

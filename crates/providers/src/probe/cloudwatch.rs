@@ -26,12 +26,12 @@ impl RegionalClients {
         now: Timestamp,
     ) -> Result<Duration, ProbeError> {
         let deadline = Deadline::after(timeout);
-        let metric_region = question.metric.published_in.as_ref().unwrap_or(about);
+        let metric_region = request.metric.published_in.as_ref().unwrap_or(region);
         let cloudwatch = self.cloudwatch(metric_region);
-        let (series, (from, until)) = (queries(question), range(question, now));
+        let (series, (from, until)) = (queries(request), range(request, now));
         let call = async { cloudwatch.points(&series, from, until).await.map_err(read_failure) };
         let result = deadline.run_on_dependency(&format!("CloudWatch in {metric_region} gave no answer"), call).await?;
-        evaluate(question, &result)?;
+        evaluate(request, &result)?;
         Ok(deadline.elapsed())
     }
 
@@ -42,7 +42,7 @@ impl RegionalClients {
         timeout: Duration,
     ) -> Result<Duration, ProbeError> {
         let deadline = Deadline::after(timeout);
-        let cloudwatch = self.cloudwatch(place);
+        let cloudwatch = self.cloudwatch(metric_region);
         let call = async { cloudwatch.alarm(alarm).await.map_err(read_failure) };
         let result = deadline.run_on_dependency(&format!("CloudWatch in {metric_region} gave no answer"), call).await?;
         match result.state.as_str() {

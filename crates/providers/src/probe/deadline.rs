@@ -36,7 +36,9 @@ impl Deadline {
         timeout_error: impl FnOnce(u128) -> E,
         step: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        tokio::time::timeout_at(self.started + self.timeout, step).await.unwrap_or_else(|_| Err(late(self.millis())))
+        tokio::time::timeout_at(self.started + self.timeout, step)
+            .await
+            .unwrap_or_else(|_| Err(timeout_error(self.millis())))
     }
 
     /// Runs `step` within the deadline. A timeout counts against the target.

@@ -100,7 +100,7 @@ impl Dialer {
     ) -> Result<DialedStream, ProbeError> {
         let (address, tcp) = self.connect(host, port, deadline).await?;
         let tls_error = TlsErrorSlot::default();
-        let stream = match wrap {
+        let stream = match transport {
             Transport::Plain => Stream::Plain(tcp),
             Transport::Tls { ca_file, alpn, server_name } => {
                 let settings = self.trust.settings(ca_file, alpn);

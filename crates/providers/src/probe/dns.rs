@@ -15,7 +15,7 @@ use crate::probe_error::ProbeError;
 
 impl Dialer {
     pub(crate) async fn dns(&self, request: &DnsProbe, timeout: Duration) -> Result<Duration, ProbeError> {
-        let DnsProbe { name, server, record, answer } = question;
+        let DnsProbe { name, server, record, answer } = request;
         let deadline = Deadline::after(timeout);
         let kind = match record {
             DnsRecord::A => RecordType::A,

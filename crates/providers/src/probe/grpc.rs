@@ -24,7 +24,7 @@ const EXCERPT_MAX: usize = 200;
 
 impl Dialer {
     pub(crate) async fn grpc(&self, request: &GrpcProbe, timeout: Duration) -> Result<Duration, ProbeError> {
-        let GrpcProbe { target, service, latency_max, ca_file, server_name } = question;
+        let GrpcProbe { target, service, latency_max, ca_file, server_name } = request;
         let deadline = Deadline::after(timeout);
         let parsed_url = ParsedUrl::from_url(target)?;
         let transport = match parsed_url.is_https {
@@ -58,8 +58,8 @@ async fn check_health(
     parsed_url: &ParsedUrl,
     service: &str,
 ) -> Result<ServingStatus, ProbeError> {
-    let (address, tls_error) = (dialed.address, dialed.tls_error.clone());
-    let channel = channel(dialed, place).await?;
+    let (address, tls_error) = (connection.address, connection.tls_error.clone());
+    let channel = channel(connection, parsed_url).await?;
     let mut client = HealthClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let request = Request::new(HealthCheckRequest { service: service.to_owned() });
     let response = client.check(request).await;
@@ -71,12 +71,12 @@ async fn check_health(
 
 /// A channel that uses only the already open connection.
 async fn channel(connection: DialedStream, parsed_url: &ParsedUrl) -> Result<Channel, ProbeError> {
-    let DialedStream { address, stream, tls_error } = dialed;
-    let authority = place.uri.authority().map_or_else(|| address.to_string(), ToString::to_string);
+    let DialedStream { address, stream, tls_error } = connection;
+    let authority = parsed_url.uri.authority().map_or_else(|| address.to_string(), ToString::to_string);
     // The connector has already done TLS; with `https` tonic would do it again.
     let endpoint = Endpoint::from_shared(format!("http://{authority}"))
         .map_err(|error| ProbeError::prober(format!("{authority} cannot be asked: {}", chain(&error))))?
-        .origin(place.uri.clone());
+        .origin(parsed_url.uri.clone());
     let once = Mutex::new(Some(TokioIo::new(stream)));
     let connector = tower::service_fn(move |_| {
         let taken = once.lock().unwrap_or_else(PoisonError::into_inner).take();

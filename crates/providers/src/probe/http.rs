@@ -61,7 +61,7 @@ pub(crate) struct Response {
 
 impl Dialer {
     pub(crate) async fn http(&self, request: &HttpProbe, timeout: Duration) -> Result<HttpProbeResult, ProbeError> {
-        let HttpProbe { url, expect_status, body_contains, latency_max, ca_file, host, server_name } = question;
+        let HttpProbe { url, expect_status, body_contains, latency_max, ca_file, host, server_name } = request;
         let deadline = Deadline::after(timeout);
         let options = RequestOptions {
             ca_file: ca_file.as_deref(),
@@ -102,7 +102,7 @@ impl Dialer {
         deadline: Deadline,
     ) -> Result<Response, ProbeError> {
         let parsed_url = ParsedUrl::from_url(url)?;
-        let RequestOptions { ca_file, server_name, .. } = manner;
+        let RequestOptions { ca_file, server_name, .. } = options;
         let transport = if parsed_url.is_https {
             Transport::Tls { ca_file, alpn: Alpn::Http1, server_name }
         } else {
@@ -110,7 +110,7 @@ impl Dialer {
         };
         let dialed = self.dial(&parsed_url.host, parsed_url.port, transport, deadline).await?;
         let timeout_message = format!("{} accepted a connection, but gave no answer", dialed.address);
-        deadline.run_on_target(&timeout_message, send_request(dialed, &parsed_url, manner)).await
+        deadline.run_on_target(&timeout_message, send_request(dialed, &parsed_url, options)).await
     }
 }
 
@@ -143,15 +143,15 @@ async fn send_request(
         // An error that ends the connection also fails the request, and is reported there.
         let _ = connection.await;
     });
-    let path = place.uri.path_and_query().map_or("/", |path| path.as_str());
-    let url_host = place.uri.authority().map_or(place.host.as_str(), |authority| authority.as_str());
-    let host = manner.host.unwrap_or(url_host);
+    let path = parsed_url.uri.path_and_query().map_or("/", |path| path.as_str());
+    let url_host = parsed_url.uri.authority().map_or(parsed_url.host.as_str(), |authority| authority.as_str());
+    let host = options.host.unwrap_or(url_host);
     let mut request = Request::get(path)
         .header("host", host)
         .header("user-agent", concat!("mesh-agent/", env!("CARGO_PKG_VERSION")))
         .header("accept", "*/*")
         .header("connection", "close");
-    if let Some(token) = manner.token {
+    if let Some(token) = options.token {
         request = request.header("authorization", format!("Bearer {token}"));
     }
     let request = request

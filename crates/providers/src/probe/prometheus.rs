@@ -25,8 +25,8 @@ impl Dialer {
         timeout: Duration,
     ) -> Result<Duration, ProbeError> {
         let deadline = Deadline::after(timeout);
-        let body = self.query(question, about, deadline).await.map_err(ProbeError::into_prober_error)?;
-        evaluate(question, &body)?;
+        let body = self.query(request, region, deadline).await.map_err(ProbeError::into_prober_error)?;
+        evaluate(request, &body)?;
         Ok(deadline.elapsed())
     }
 
@@ -36,7 +36,7 @@ impl Dialer {
         region: &RegionId,
         deadline: Deadline,
     ) -> Result<Vec<u8>, ProbeError> {
-        let token = match &question.token_file {
+        let token = match &request.token_file {
             Some(file) => {
                 let bytes =
                     deadline.run_on_dependency("the token could not be read", self.trust.files.read(file)).await?;
@@ -44,10 +44,10 @@ impl Dialer {
             }
             None => None,
         };
-        let query = question.query.replace("{region}", about.as_str());
-        let url = format!("{}/api/v1/query?query={}", question.url.trim_end_matches('/'), percent_encode(&query));
+        let query = request.query.replace("{region}", region.as_str());
+        let url = format!("{}/api/v1/query?query={}", request.url.trim_end_matches('/'), percent_encode(&query));
         let options = RequestOptions {
-            ca_file: question.ca_file.as_deref(),
+            ca_file: request.ca_file.as_deref(),
             token: token.as_deref(),
             ..RequestOptions::default()
         };

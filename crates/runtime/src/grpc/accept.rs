@@ -59,7 +59,7 @@ pub(super) async fn accept(
             tracing::warn!(%address, max = CONNECTIONS_MAX, "connection refused: too many");
             continue;
         };
-        let (identities, accepted, abort) = (Arc::clone(&identities), accepted.clone(), cut.clone());
+        let (identities, accepted, abort) = (Arc::clone(&identities), accepted.clone(), abort.clone());
         tokio::spawn(async move {
             let verified = tokio::time::timeout(HANDSHAKE_TIMEOUT, verify(tcp, address, &identities)).await;
             drop(handshake);

@@ -22,15 +22,15 @@ pub type Denials = BTreeMap<String, Micros>;
 
 /// What each role may ask for, by the end of the RPC's name.
 const ALLOWED: [(AccessRole, &[&str]); 3] = [
-    (AccessRole::Viewer, &["Operator/GetStatus", "Operator/Survey"]),
-    (AccessRole::Approver, &["Operator/GetStatus", "Operator/Survey", "Operator/Approve"]),
+    (AccessRole::Viewer, &["Operator/GetStatus", "Operator/Diagnose"]),
+    (AccessRole::Approver, &["Operator/GetStatus", "Operator/Diagnose", "Operator/Approve"]),
     (
         AccessRole::Admin,
         &[
             "Operator/GetStatus",
-            "Operator/Survey",
+            "Operator/Diagnose",
             "Operator/ApplyManifest",
-            "Operator/SetArmed",
+            "Operator/SetEnabled",
             "Operator/RetireAgent",
             "Operator/DenyIdentity",
             "Operator/StartRun",

@@ -21,7 +21,7 @@ const RECOVERY_WINDOW: Micros = 800 * SECOND;
 /// For people to find out which region's database accepts writes.
 const INVESTIGATION_TIME: Micros = 45 * SECOND;
 const RETRY_INTERVAL: Micros = 15 * SECOND;
-const ENABLE: &str = "/mesh.v1.Operator/SetArmed";
+const ENABLE: &str = "/mesh.v1.Operator/SetEnabled";
 
 impl World {
     /// The first region is lost after the backup, so that the service moves. Then all coordinators are, and the region comes

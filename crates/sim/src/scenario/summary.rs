@@ -170,7 +170,7 @@ impl Summary {
         json!({
             "runs": self.runs,
             "ends": {
-                "done": self.done, "held": self.blocked, "blocked": self.prevented, "nothing": self.no_action,
+                "done": self.done, "blocked": self.blocked, "prevented": self.prevented, "nothing": self.no_action,
                 "no_leader": self.no_leader, "unfinished": self.unfinished,
             },
             "ms": {
@@ -187,7 +187,7 @@ impl Summary {
             }).collect::<Vec<_>>(),
             "to": self.to,
             "rules": named(&self.rules),
-            "held_for": named(&self.blocked_on),
+            "blocked_for": named(&self.blocked_on),
             "violations": named(&self.violations),
         })
     }

@@ -297,7 +297,7 @@ fn explain_inaction(world: &mut World, result: &mut TrialResult) {
     let stops = |state: RuleState| matches!(state, RuleState::Blocking | RuleState::Missing);
     let stopping = evaluation.rules.iter().filter(|rule| stops(rule.state));
     result.rules = stopping.map(|rule| (rule.rule.to_owned(), rule.text.clone())).collect();
-    let is_detection_rule = |rule: &str| ["verdict", "quorum", "most-regions"].contains(&rule);
+    let is_detection_rule = |rule: &str| ["health", "quorum", "most-regions"].contains(&rule);
     let by_policy = result.rules.iter().any(|(rule, _)| !is_detection_rule(rule));
     result.outcome =
         if result.detected.is_some() && by_policy { TrialOutcome::Prevented } else { TrialOutcome::NoAction };
@@ -305,7 +305,7 @@ fn explain_inaction(world: &mut World, result: &mut TrialResult) {
 
 fn is_down(evaluation: &FailoverEvaluation) -> bool {
     // The rule holds for a region that is down, and blocks for any other.
-    evaluation.rules.iter().any(|rule| rule.rule == "verdict" && rule.state == RuleState::Passed)
+    evaluation.rules.iter().any(|rule| rule.rule == "health" && rule.state == RuleState::Passed)
 }
 
 fn evaluate(world: &mut World) -> Option<FailoverEvaluation> {

@@ -38,7 +38,7 @@ fn every_lifecycle_event_occurs_and_violates_no_invariant() {
             let mut world = swarm::biased(seed, MINUTES, bug, false);
             world.run(world.config.duration);
             world.check_end();
-            let repro_command = format!("mesh-sim control {bug:?} --from {seed} --seeds 1 --told");
+            let repro_command = format!("mesh-sim control {bug:?} --from {seed} --seeds 1 --verbose");
             assert!(world.checker.violations.is_empty(), "{repro_command}: {:#?}", world.checker.violations);
             times += world
                 .counts

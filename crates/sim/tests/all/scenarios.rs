@@ -61,7 +61,7 @@ fn a_policy_that_waits_27_s_longer_is_27_s_later() {
 #[test]
 fn the_fastest_preset_is_quicker_and_keeps_a_single_writer() {
     let lines = ["    interval: 1s\n    timeout: 500ms\n", "lease: { length: 5s, margin: 1s }\n", "  sustained: 3s\n"];
-    let quick = lines.iter().fold(POSTGRES.replace("checks:\n", "profile: fastest\nchecks:\n"), |text, line| {
+    let quick = lines.iter().fold(POSTGRES.replace("checks:\n", "preset: fastest\nchecks:\n"), |text, line| {
         assert!(text.contains(line), "{line}");
         text.replace(line, "")
     });

@@ -45,8 +45,8 @@ pub(super) fn runs_table(runs: &[RunSummary], now: Timestamp) -> Markup {
 fn state(run: &RunSummary) -> (Indicator, &str) {
     match run.state.as_str() {
         "done" => (Indicator::Ok, "done"),
-        "held" => (Indicator::Critical, "HELD"),
-        "running" | "unwinding" => (Indicator::InProgress, &run.state),
+        "blocked" => (Indicator::Critical, "BLOCKED"),
+        "running" | "rolling-back" => (Indicator::InProgress, &run.state),
         other => (Indicator::Warning, other),
     }
 }

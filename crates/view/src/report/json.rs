@@ -42,7 +42,7 @@ pub fn json(report: &RunReport) -> Value {
         "decisions": report.decisions(),
         "open": report.open_alerts,
         "warnings": report.warnings(),
-        "left_behind": report.lost_writes,
+        "lost_writes": report.lost_writes,
         "left_out": report.omitted,
         "audit_head": report.audit_head,
     });

@@ -37,17 +37,17 @@ impl DnsHarness {
         env: &BenchEnv,
         extra_config: impl Fn(&Path, usize) -> (String, String),
     ) -> anyhow::Result<Self> {
-        let dir = site.dir()?;
+        let dir = env.dir()?;
         std::fs::create_dir(dir.path().join("credentials"))?;
         let output = Output::new(true);
         let progress = ProgressLog { output: &output, started_at: Instant::now() };
-        let programs = site.programs.clone();
-        let tied = || Processes::attached(&site.programs);
+        let programs = env.programs.clone();
+        let tied = || Processes::attached(&env.programs);
         let mut deployment = Deployment::start_empty(WORLD, dir.path(), programs, tied, &progress).await?;
         for (nth, agent) in AGENTS.iter().enumerate() {
             let path = dir.path().join(agent).join("agent.toml");
             let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-            let (keys, tables) = added(dir.path(), nth);
+            let (keys, tables) = extra_config(dir.path(), nth);
             std::fs::write(&path, format!("{keys}\n{text}\n{tables}"))?;
             deployment.mesh.kill(agent)?;
             deployment.mesh.restart(agent)?;

@@ -55,7 +55,7 @@ async fn connect(server: SocketAddr, nth: u32) -> std::io::Result<UdpSocket> {
 /// `None`: no whole answer with an address came in time.
 async fn resolve(socket: &UdpSocket, query: &[u8]) -> Option<Ipv4Addr> {
     let mut buffer = [0u8; DATAGRAM_MAX];
-    socket.send(question).await.ok()?;
+    socket.send(query).await.ok()?;
     let length = timeout(QUERY_TIMEOUT, socket.recv(&mut buffer)).await.ok()?.ok()?;
     let response = Message::from_vec(buffer.get(..length)?).ok()?;
     response.answers.iter().find_map(|record| match &record.data {
@@ -69,7 +69,7 @@ pub async fn wait_for_answer(server: SocketAddr, name: String, expected: Ipv4Add
     let (query, started_at) = (encode_query(&name)?, Instant::now());
     for nth in 0.. {
         let socket = connect(server, nth).await?;
-        if resolve(&socket, &query).await == Some(wanted) {
+        if resolve(&socket, &query).await == Some(expected) {
             return Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64() * 1e3);
         }
         if started_at.elapsed() > CHANGE_TIMEOUT {

@@ -28,12 +28,12 @@ impl HealthLog {
 
     /// When the region got this verdict, since the Unix epoch.
     pub async fn wait_for(&mut self, region: &str, health: &str, timeout: Duration) -> anyhow::Result<Duration> {
-        let deadline = Instant::now() + within;
+        let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
             while let Some(line) = self.line()? {
                 let Ok(line) = serde_json::from_str::<Value>(&line) else { continue };
                 let is = |field: &str, value: &str| line.get(field).and_then(Value::as_str) == Some(value);
-                if is("message", "verdict") && is("region", region) && is("verdict", verdict) {
+                if is("message", "health") && is("region", region) && is("health", health) {
                     let at = line.get("timestamp").and_then(Value::as_str).context("a line without a time")?;
                     let at = OffsetDateTime::parse(at, &Rfc3339)?.unix_timestamp_nanos();
                     return Ok(Duration::from_nanos(u64::try_from(at)?));

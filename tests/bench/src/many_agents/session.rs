@@ -141,7 +141,7 @@ impl<'a> Session<'a> {
                 received = self.inbound.message() => match received?.context("the coordinator ended it")?.message {
                     Some(Hear::Pong(pong)) => if let Some(at) = pinged.remove(&pong.nonce) {
                         pinged.retain(|nonce, _| *nonce > pong.nonce);
-                        lock(&scene.pongs).push(Instant::now().saturating_duration_since(at));
+                        lock(&scenario.pongs).push(Instant::now().saturating_duration_since(at));
                     },
                     Some(Hear::NotLeader(redirect)) => return Ok(SessionEnd::NotLeader(redirect.leader)),
                     _ => {}
@@ -152,9 +152,9 @@ impl<'a> Session<'a> {
                     pinged.insert(nonce, now);
                     let self_report = Some(v1::SelfReport { timer_delay_ms: 0, peers: 2, peers_dead: 0 });
                     self.send(Say::Ping(v1::Ping { nonce, self_report, ..Default::default() })).await?;
-                    failing_since = lock(&scene.failing).map(|_| failing_since.unwrap_or(now));
+                    failing_since = lock(&scenario.failing).map(|_| failing_since.unwrap_or(now));
                     self.send(Say::Signals(self.signals(failing_since.map(|since| now.saturating_duration_since(since))))).await?;
-                    scene.record(self.agent, failing_since, now);
+                    scenario.record(self.agent, failing_since, now);
                 }
             }
         }

@@ -51,16 +51,16 @@ impl Swarm {
     /// Returns once every agent was welcomed.
     pub async fn connect(agents: Vec<Agent>, leader: &str, scenario: &Arc<Scenario>) -> anyhow::Result<Self> {
         let leader = Arc::new(Mutex::new(leader.to_owned()));
-        let outside = made.iter().filter(|agent| agent.region != FAILING_REGION).count();
-        scene.outside.store(u64::try_from(outside)?, Ordering::Relaxed);
+        let outside = agents.iter().filter(|agent| agent.region != FAILING_REGION).count();
+        scenario.outside.store(u64::try_from(outside)?, Ordering::Relaxed);
         let (joining, counts) = (Arc::new(Semaphore::new(CONCURRENT_JOINS)), Arc::new(Counts::default()));
         let (mut sessions, mut welcomed) = (JoinSet::new(), JoinSet::new());
-        for agent in made {
+        for agent in agents {
             let (joined_tx, joined_rx) = tokio::sync::oneshot::channel();
             let task = run_agent(
                 agent,
                 Arc::clone(&leader),
-                Arc::clone(scene),
+                Arc::clone(scenario),
                 Arc::clone(&joining),
                 Arc::clone(&counts),
                 joined_tx,
@@ -101,7 +101,7 @@ async fn run_agent(
         }
         let Some(session) = session else { return };
         // Why it ended: the coordinator's log says.
-        if let Ok(SessionEnd::NotLeader(Some(new_leader))) = session.run(&scene).await {
+        if let Ok(SessionEnd::NotLeader(Some(new_leader))) = session.run(&scenario).await {
             *lock(&leader) = new_leader;
         }
         counts.lost.fetch_add(1, Ordering::Relaxed);

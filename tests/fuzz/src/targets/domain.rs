@@ -162,7 +162,7 @@ fn seeds() -> Vec<Vec<u8>> {
     seeds.extend(all::<_, v1::KeyEntity>(9, &[values::key()]));
     seeds.extend(all::<_, v1::Approval>(10, &[values::approval()]));
     seeds.extend(all::<_, v1::CommandReply>(11, &values::replies()));
-    seeds.extend(all::<_, v1::FailoverEvaluation>(12, &[values::judgement()]));
+    seeds.extend(all::<_, v1::FailoverEvaluation>(12, &[values::evaluation()]));
     seeds.extend(all::<_, v1::Freeze>(13, &[values::freeze()]));
     seeds.extend(all::<_, v1::AlertCondition>(14, &values::items()));
     seeds.extend(all::<_, v1::DiagnosticsQuery>(15, &values::diagnostics_requests()));

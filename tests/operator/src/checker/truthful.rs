@@ -103,8 +103,8 @@ impl Truthful {
             self.moved_at[index] = world.applications[index].name.changed_at;
         }
         if plan.procedure.as_deref() == Some("migration") {
-            // If the service has returned since, two people can end the migration without its clean-up.
-            let mut cleanup = run.steps.iter().filter(|(id, _)| id.as_str().starts_with("clean-up."));
+            // If the service has returned since, two people can end the migration without its cleanup.
+            let mut cleanup = run.steps.iter().filter(|(id, _)| id.as_str().starts_with("cleanup."));
             let has_cleaned_up = cleanup.any(|(_, step)| step.forward.state == ExecutionState::Done);
             let is_untrue = run.state == RunState::Done && has_cleaned_up && service.active != plan.to;
             return is_untrue.then_some("a migration is done, and the service has not moved");

@@ -85,7 +85,7 @@ impl Simulation {
             report(&format!("{RECORDS_PREFIX}www"), self.read_name(service), world.now);
         }
         for fence in self.fences.iter().filter(|_| agent.region == region && index == ORDERS) {
-            let reading = if fence.ends_with("api-gateway-close-stage") {
+            let reading = if fence.ends_with("api-gateway-fence-stage") {
                 self.read_resource(Resource::Stage, region)
             } else if fence.ends_with("lambda-disable-events") {
                 self.read_resource(Resource::EventSource, region)

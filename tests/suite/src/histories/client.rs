@@ -88,7 +88,7 @@ impl HistoryClient {
 
     pub async fn run_until(mut self, stop: Arc<AtomicBool>) {
         for _ in 0..OPERATIONS_MAX {
-            if over.load(Ordering::Relaxed) {
+            if stop.load(Ordering::Relaxed) {
                 return;
             }
             let succeeded = self.random_operation().await;
@@ -110,10 +110,10 @@ impl HistoryClient {
     }
 
     async fn think(&mut self, succeeded: bool) {
-        let pause = self.rng.random_range(if well { THINK_MS } else { THINK_AFTER_FAILURE_MS });
+        let pause = self.rng.random_range(if succeeded { THINK_MS } else { THINK_AFTER_FAILURE_MS });
         tokio::time::sleep(Duration::from_millis(pause)).await;
         // Most stay where they were answered; some stay where they were not.
-        if self.rng.random_bool(if well { 0.1 } else { 0.7 }) {
+        if self.rng.random_bool(if succeeded { 0.1 } else { 0.7 }) {
             self.coordinator = self.rng.random_range(0..self.connections.len());
         }
     }

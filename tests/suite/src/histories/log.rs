@@ -25,14 +25,14 @@ impl CommittedLog {
     /// Reads on to the end. A stream that breaks is asked for again from where it broke.
     pub async fn read(&mut self, harness: &Harness) {
         let deadline = Instant::now() + LONG_TIMEOUT;
-        while let Err(reason) = self.read_once(rig).await {
+        while let Err(reason) = self.read_once(harness).await {
             assert!(Instant::now() < deadline, "the log cannot be read: {reason}");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn read_once(&mut self, harness: &Harness) -> Result<(), String> {
-        let mut records = rig.mesh().audit(self.next).await.map_err(|failure| failure.to_string())?;
+        let mut records = harness.mesh().audit(self.next).await.map_err(|failure| failure.to_string())?;
         while let Some(record) = records.next().await.map_err(|failure| failure.to_string())? {
             self.next = record.index + 1;
             self.add(&record);

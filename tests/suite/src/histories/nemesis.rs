@@ -91,30 +91,30 @@ impl Nemesis {
         recorder.note(format!("{fault:?}: {} leads in term {term}", name(leader)));
         match fault {
             CoordinatorFault::KillLeader => {
-                rig.kill(&name(leader));
+                harness.kill(&name(leader));
                 self.until_new_leader(leader).await;
                 self.sleep_random(STALE_LEADER_MS).await;
-                self.restart(rig, relays, &[leader]);
+                self.restart(harness, relays, &[leader]);
             }
             CoordinatorFault::KillFollower => {
-                rig.kill(&name(follower));
+                harness.kill(&name(follower));
                 self.sleep_random(DOWNTIME_MS).await;
-                self.restart(rig, relays, &[follower]);
+                self.restart(harness, relays, &[follower]);
             }
             CoordinatorFault::KillAll => {
-                (1..=3).for_each(|node| rig.kill(&name(node)));
-                self.restart(rig, relays, &[1, 2, 3]);
+                (1..=3).for_each(|node| harness.kill(&name(node)));
+                self.restart(harness, relays, &[1, 2, 3]);
             }
             CoordinatorFault::StopLeader => {
-                self.stop(rig, leader).await;
+                self.stop(harness, leader).await;
                 self.until_new_leader(leader).await;
                 self.sleep_random(STALE_LEADER_MS).await;
-                rig.signal(&name(leader), Signal::CONT);
+                harness.signal(&name(leader), Signal::CONT);
             }
             CoordinatorFault::StopFollower => {
-                self.stop(rig, follower).await;
+                self.stop(harness, follower).await;
                 self.sleep_random(DOWNTIME_MS).await;
-                rig.signal(&name(follower), Signal::CONT);
+                harness.signal(&name(follower), Signal::CONT);
             }
             CoordinatorFault::Transfer => self.transfer(leader, follower).await,
             CoordinatorFault::PartitionLeader => {
@@ -150,9 +150,9 @@ impl Nemesis {
     }
 
     async fn stop(&self, harness: &Harness, node: u64) {
-        rig.signal(&name(node), Signal::STOP);
+        harness.signal(&name(node), Signal::STOP);
         let deadline = Instant::now() + LONG_TIMEOUT;
-        while !rig.is_stopped(&name(node)) {
+        while !harness.is_stopped(&name(node)) {
             assert!(Instant::now() < deadline, "{} never stood still", name(node));
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -210,7 +210,7 @@ impl Nemesis {
                     continue;
                 };
                 self.observed_leaders.insert(leadership);
-                if is_it(leadership) {
+                if predicate(leadership) {
                     return leadership;
                 }
             }

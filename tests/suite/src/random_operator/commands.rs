@@ -106,7 +106,7 @@ impl Testbed {
 
     async fn run_where(&self, predicate: fn(&Value) -> bool, or_newest: bool) -> Result<Option<String>, String> {
         let runs = self.runs().await?;
-        let run = runs.iter().find(|run| wanted(run)).or(runs.first().filter(|_| or_newest));
+        let run = runs.iter().find(|run| predicate(run)).or(runs.first().filter(|_| or_newest));
         Ok(run.and_then(|run| run["run"].as_str()).map(str::to_owned))
     }
 

@@ -23,7 +23,7 @@ pub(super) fn configure(orders: &mut OrdersHarness, name_server: &NameServer) ->
     let server = format!("\"{}\"", name_server.address);
     let zone = format!("[dns.zones.\"{ZONE}\"]\nservers = [{server}]\nkey_file = \"key\"\n");
     for [coordinator, agents @ ..] in PROCESSES {
-        let timed = |config: String| format!("{config}\n[timing]\nprotection = {READINESS_INTERVAL_MS}\n");
+        let timed = |config: String| format!("{config}\n[timing]\nreadiness_interval = {READINESS_INTERVAL_MS}\n");
         restart_with(orders, coordinator, "coordinator.toml", timed)?;
         for agent in agents {
             restart_with(orders, agent, "agent.toml", |config| {
@@ -55,7 +55,7 @@ pub(super) fn manifest(orders: &OrdersHarness) -> io::Result<String> {
     Ok(format!(
         "{start}traffic:
   - name: api
-    steer: rfc2136
+    routing: rfc2136
     zone-id: {ZONE}
     record: {RECORD}
     active:

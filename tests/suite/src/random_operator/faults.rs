@@ -127,7 +127,7 @@ impl Testbed {
 
     /// An outsider who starts a server under pg_rewind destroys it without any help from the mesh.
     async fn is_rebuilding(&self) -> Result<bool, String> {
-        let rebuilds = |run: &serde_json::Value| run["kind"] == "protect" || run["kind"] == "rejoin";
+        let rebuilds = |run: &serde_json::Value| run["kind"] == "reprotect" || run["kind"] == "rejoin";
         Ok(self.runs().await?.iter().any(|run| rebuilds(run) && run["state"] == "running"))
     }
 

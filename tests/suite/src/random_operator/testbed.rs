@@ -183,7 +183,7 @@ impl Testbed {
             let runs = self.runs().await?;
             self.record_runs(&runs).await?;
             let is_running = |run: &serde_json::Value| {
-                (run["state"] == "running" || run["state"] == "unwinding")
+                (run["state"] == "running" || run["state"] == "rolling-back")
                     && run["paused"] == false
                     && run["kind"] != "fence"
                     && !super::data::is_procedure(run)

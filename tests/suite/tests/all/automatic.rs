@@ -28,14 +28,14 @@ async fn start(mode: &str) -> Harness {
 
 /// The service moves, and says automatically why.
 async fn assert_fails_over(harness: &Harness, nth: usize, to: &str) {
-    let run = rig.until_failover(WEB, nth).await;
-    let done = rig.until_settled(&run).await;
+    let run = harness.until_failover(WEB, nth).await;
+    let done = harness.until_settled(&run).await;
     assert_eq!(done.state, RunState::Done, "{}", describe(&done));
     assert_eq!(done.plan.to.as_str(), to);
     assert!(matches!(done.cause, RunCause::Automatic { .. }), "{:?}", done.cause);
-    let reason = rig.ctl(&["--json", "why", run.as_str()]).await.expect(0).json();
-    assert_eq!(reason["evaluation"]["conclusion"], "act", "{reason}");
-    assert_eq!(reason["evaluation"]["regions"][done.plan.from.as_str()]["verdict"], "down", "{reason}");
+    let reason = harness.ctl(&["--json", "why", run.as_str()]).await.expect(0).json();
+    assert_eq!(reason["evaluation"]["conclusion"], "failover", "{reason}");
+    assert_eq!(reason["evaluation"]["regions"][done.plan.from.as_str()]["health"], "down", "{reason}");
 }
 
 #[tokio::test]
@@ -92,8 +92,8 @@ async fn a_failure_that_only_the_region_itself_sees_moves_nothing() {
     let evaluation = harness
         .until_evaluated(WEB, "local-only", |evaluation| evaluation["regions"][LOST]["pattern"] == "local-only")
         .await;
-    assert_eq!(evaluation["regions"][LOST]["verdict"], "suspect", "{evaluation}");
-    assert!(blocking_rules(&evaluation).contains(&"verdict".to_owned()), "{evaluation}");
+    assert_eq!(evaluation["regions"][LOST]["health"], "suspect", "{evaluation}");
+    assert!(blocking_rules(&evaluation).contains(&"health".to_owned()), "{evaluation}");
     tokio::time::sleep(QUIET_PERIOD).await;
     assert!(harness.failovers(WEB).await.is_empty());
     assert!(network.take_lost() > 0, "nothing was lost: the cut showed nothing");
@@ -107,7 +107,7 @@ async fn a_freeze_blocks_and_its_expiry_releases() {
     harness.kill_region(LOST).await;
     let evaluation = harness
         .until_evaluated(WEB, "down, and frozen", |evaluation| {
-            evaluation["regions"][LOST]["verdict"] == "down" && evaluation["conclusion"] == "blocked"
+            evaluation["regions"][LOST]["health"] == "down" && evaluation["conclusion"] == "blocked"
         })
         .await;
     assert_eq!(blocking_rules(&evaluation), ["freeze"], "{evaluation}");
@@ -124,7 +124,7 @@ async fn a_freeze_of_the_whole_mesh_is_ended_by_a_person() {
     harness.ctl(&["freeze", "--for", "1h", "--reason", "an exercise"]).await.expect(0);
     harness.kill_region(LOST).await;
     let evaluation =
-        harness.until_evaluated(WEB, "down", |evaluation| evaluation["regions"][LOST]["verdict"] == "down").await;
+        harness.until_evaluated(WEB, "down", |evaluation| evaluation["regions"][LOST]["health"] == "down").await;
     assert_eq!(blocking_rules(&evaluation), ["freeze"], "{evaluation}");
     tokio::time::sleep(QUIET_PERIOD).await;
     assert!(harness.failovers(WEB).await.is_empty());
@@ -148,12 +148,12 @@ async fn a_cooldown_survives_a_restart_of_all_coordinators_and_ends_with_a_manua
     harness.until_all_connected().await;
     harness
         .until_evaluated(WEB, "every region is healthy", |evaluation| {
-            evaluation["regions"].as_object().is_some_and(|all| all.values().all(|item| item["verdict"] == "healthy"))
+            evaluation["regions"].as_object().is_some_and(|all| all.values().all(|item| item["health"] == "healthy"))
         })
         .await;
     harness.region(NEW, "down").await;
     let evaluation =
-        harness.until_evaluated(WEB, "down", |evaluation| evaluation["regions"][NEW]["verdict"] == "down").await;
+        harness.until_evaluated(WEB, "down", |evaluation| evaluation["regions"][NEW]["health"] == "down").await;
     assert_eq!(blocking_rules(&evaluation), ["cooldown"], "{evaluation}");
     tokio::time::sleep(QUIET_PERIOD).await;
     assert_eq!(harness.failovers(WEB).await.len(), 1, "it moved within its cooldown");

@@ -32,7 +32,9 @@ fn findings(report: &Value, level: &str) -> Vec<(String, String)> {
     let parts = report["parts"].as_array().expect("parts").iter();
     let all = parts.flat_map(|part| part["findings"].as_array().expect("findings"));
     let text = |finding: &Value, key: &str| finding[key].as_str().expect("a text").to_owned();
-    all.filter(|entry| entry["level"] == level).map(|entry| (text(entry, "subject"), text(entry, "mend"))).collect()
+    all.filter(|entry| entry["level"] == level)
+        .map(|entry| (text(entry, "subject"), text(entry, "remediation")))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

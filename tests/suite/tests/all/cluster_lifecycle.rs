@@ -42,7 +42,7 @@ const SLACK: Duration = Duration::from_secs(5);
 async fn until_connected(harness: &Harness, agent: &str, connected: bool) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let status = rig.mesh().status(false).await.expect("the mesh answers");
+        let status = harness.mesh().status(false).await.expect("the mesh answers");
         if status.agents.iter().any(|item| item.agent == agent && item.connected == connected) {
             return;
         }
@@ -54,7 +54,7 @@ async fn until_connected(harness: &Harness, agent: &str, connected: bool) {
 /// Another host with another name and certificate, at the same address and with the same credentials.
 async fn replace(harness: &mut Harness) {
     let (old, new) = (format!("agent-{OLD_AGENT}"), format!("agent-{NEW_AGENT}"));
-    let (pki, config_dir) = (rig.path("pki").display().to_string(), rig.path(&new).display().to_string());
+    let (pki, config_dir) = (harness.path("pki").display().to_string(), harness.path(&new).display().to_string());
     let issue = [
         "admin",
         "pki",
@@ -70,34 +70,34 @@ async fn replace(harness: &mut Harness) {
         "--out",
         &config_dir,
     ];
-    rig.ctl(&issue).await.expect(0);
-    let config = std::fs::read_to_string(rig.path(&old).join("agent.toml")).expect("its configuration");
+    harness.ctl(&issue).await.expect(0);
+    let config = std::fs::read_to_string(harness.path(&old).join("agent.toml")).expect("its configuration");
     let renamed = config.lines().map(|line| match line.contains("secret") {
         true => line.to_owned(),
         false => line.replace(&format!("{old}/agent."), &format!("{new}/{NEW_AGENT}.")).replace(OLD_AGENT, NEW_AGENT),
     });
-    let path = rig.path(&new).join("agent.toml");
+    let path = harness.path(&new).join("agent.toml");
     std::fs::write(&path, renamed.collect::<Vec<_>>().join("\n")).expect("writable");
-    let (program, log) = (rig.deployment.programs.agent.clone(), rig.deployment.layout.log(&new));
+    let (program, log) = (harness.deployment.programs.agent.clone(), harness.deployment.layout.log(&new));
     let args = [OsString::from("--config"), path.into_os_string()];
-    rig.deployment.mesh.start(&new, &program, &args, &log).expect("it starts");
+    harness.deployment.mesh.start(&new, &program, &args, &log).expect("it starts");
 }
 
 /// Gives every agent the hook of [`HOOKED`]. It keeps a file for each closed region.
 async fn install_the_hook(harness: &mut Harness) {
-    std::fs::write(rig.path(&format!("closed-{NEW}")), "").expect("the standby is closed");
-    let file = rig.path("closed-$MESH_REGION").display().to_string();
+    std::fs::write(harness.path(&format!("closed-{NEW}")), "").expect("the standby is closed");
+    let file = harness.path("closed-$MESH_REGION").display().to_string();
     let commands = [("fence", "touch"), ("unfence", "rm -f"), ("check", "test -e")];
     // An array of texts is written alike in JSON and TOML.
     let hook = commands.map(|(key, verb)| format!("{key} = {}\n", json!(["/bin/sh", "-c", format!("{verb} {file}")])));
     for agent in AGENTS.map(|agent| format!("agent-{agent}")) {
-        let path = rig.path(&agent).join("agent.toml");
+        let path = harness.path(&agent).join("agent.toml");
         let config = std::fs::read_to_string(&path).expect("its configuration");
         std::fs::write(&path, format!("{config}\n[hooks.gate]\n{}", hook.concat())).expect("writable");
-        rig.kill(&agent);
-        rig.restart(&agent);
+        harness.kill(&agent);
+        harness.restart(&agent);
     }
-    rig.until_all_connected().await;
+    harness.until_all_connected().await;
 }
 
 /// Until so many agents of the old region say that it may write.
@@ -105,7 +105,7 @@ async fn until_leased(harness: &Harness, agents: usize) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
         let mut leased = 0;
-        for url in &rig.deployment.leases[LOST] {
+        for url in &harness.deployment.leases[LOST] {
             if let Ok(question) = LeaseRequest::send(url).await {
                 leased += usize::from(question.response().await.is_ok_and(|(status, _)| status == 200));
             }
@@ -123,12 +123,15 @@ async fn plan_until(harness: &Harness, file: &str, predicate: impl Fn(&Predicted
     let deadline = Instant::now() + LONG_TIMEOUT;
     let to = NEW.parse().expect("a region");
     loop {
-        let result = rig.mesh().plan(PlanKind::Failover, Some(&to), None, &[]).await.expect("a plan");
-        let is_wanted = |loss: &PredictedLoss| *loss != PredictedLoss::Unknown && wanted(loss);
+        let result = harness.mesh().plan(PlanKind::Failover, Some(&to), None, &[]).await.expect("a plan");
+        let is_wanted = |loss: &PredictedLoss| *loss != PredictedLoss::Unknown && predicate(loss);
         if is_wanted(&result.planned[0].plan.loss) {
-            let path = rig.path(file);
+            let path = harness.path(file);
             let _ = std::fs::remove_file(&path);
-            rig.ctl(&["failover", SERVICE, "--to", NEW, "--save-plan", &path.display().to_string()]).await.expect(0);
+            harness
+                .ctl(&["failover", SERVICE, "--to", NEW, "--save-plan", &path.display().to_string()])
+                .await
+                .expect(0);
             let plan = plan_file::load(&path, None, &[]).expect("a plan").planned.remove(0).plan;
             if is_wanted(&plan.loss) {
                 return plan;
@@ -148,31 +151,32 @@ async fn approved_by(
 ) -> mesh_suite::CommandOutput {
     let mut files = Vec::new();
     for person in people {
-        let file = rig.path(&format!("{person}-{}.approval", subject.replace(' ', "-"))).display().to_string();
-        let key = rig.deployment.layout.key(person).display().to_string();
-        rig.ctl(&["admin", "key", "sign", "--subject", subject, "--key", &key, "--file", &file, "--yes"])
+        let file = harness.path(&format!("{person}-{}.approval", subject.replace(' ', "-"))).display().to_string();
+        let key = harness.deployment.layout.key(person).display().to_string();
+        harness
+            .ctl(&["admin", "key", "sign", "--subject", subject, "--key", &key, "--file", &file, "--yes"])
             .await
             .expect(0);
         files.push(file);
     }
-    rig.ctl(&[command, &["--approval", &files[0], "--approval", &files[1], "--yes"]].concat()).await
+    harness.ctl(&[command, &["--approval", &files[0], "--approval", &files[1], "--yes"]].concat()).await
 }
 
 async fn a_stolen_key_approves_nothing_once_it_is_revoked(harness: &Harness) {
-    let key = rig.deployment.layout.key("cat").display().to_string();
-    rig.ctl(&["admin", "key", "generate", "--name", "cat", "--owner", "cat", "--file", &key]).await.expect(0);
+    let key = harness.deployment.layout.key("cat").display().to_string();
+    harness.ctl(&["admin", "key", "generate", "--name", "cat", "--owner", "cat", "--file", &key]).await.expect(0);
     let file = format!("{key}.pub");
     let (public, _) = signing::load_public(file.as_ref()).expect("a public key");
     let subject = enroll_subject(&public.key, &public.owner, &public.public_key);
-    approved_by(rig, ["ann", "bob"], &subject, &["admin", "key", "enroll", &file]).await.expect(0);
+    approved_by(harness, ["ann", "bob"], &subject, &["admin", "key", "enroll", &file]).await.expect(0);
 
-    rig.ctl(&["admin", "pki", "revoke", "ann", "--reason", "laptop stolen", "--yes"]).await.expect(0);
-    let alone = rig.ctl(&["admin", "key", "revoke", "ann", "--yes"]).await;
+    harness.ctl(&["admin", "pki", "revoke", "ann", "--reason", "laptop stolen", "--yes"]).await.expect(0);
+    let alone = harness.ctl(&["admin", "key", "revoke", "ann", "--yes"]).await;
     assert!(alone.code != 0 && alone.stderr.contains("revoke-key ann"), "it says what to sign: {alone:?}");
-    approved_by(rig, ["bob", "cat"], "revoke-key ann", &["admin", "key", "revoke", "ann"]).await.expect(0);
-    let thief = approved_by(rig, ["ann", "cat"], "revoke-key bob", &["admin", "key", "revoke", "bob"]).await;
+    approved_by(harness, ["bob", "cat"], "revoke-key ann", &["admin", "key", "revoke", "ann"]).await.expect(0);
+    let thief = approved_by(harness, ["ann", "cat"], "revoke-key bob", &["admin", "key", "revoke", "bob"]).await;
     assert!(thief.code != 0 && thief.stderr.contains("key ann is not enrolled"), "{thief:?}");
-    let keys = rig.mesh().keys().await.expect("the mesh answers");
+    let keys = harness.mesh().keys().await.expect("the mesh answers");
     assert_eq!(keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["bob", "cat"]);
 }
 
@@ -180,7 +184,7 @@ async fn a_stolen_key_approves_nothing_once_it_is_revoked(harness: &Harness) {
 async fn retry_until_disconnected(harness: &Harness, verb: &str, agent: &str) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let output = rig.ctl(&["admin", "cluster", verb, agent, "--yes"]).await;
+        let output = harness.ctl(&["admin", "cluster", verb, agent, "--yes"]).await;
         if output.code == 0 {
             return;
         }

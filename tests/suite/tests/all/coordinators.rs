@@ -32,10 +32,10 @@ async fn leadership_moves_on_request_and_the_audit_verifies() {
 async fn approval_args(harness: &Harness, subject: &str) -> Vec<String> {
     let mut options = Vec::new();
     for person in ["ann", "bob"] {
-        let file = rig.path(&format!("{person} {subject}.approval")).display().to_string();
-        let key = rig.deployment.layout.key(person).display().to_string();
+        let file = harness.path(&format!("{person} {subject}.approval")).display().to_string();
+        let key = harness.deployment.layout.key(person).display().to_string();
         let sign = ["admin", "key", "sign", "--subject", subject, "--key", &key, "--file", &file, "--yes"];
-        rig.ctl_as(person, &sign).await.expect(0);
+        harness.ctl_as(person, &sign).await.expect(0);
         options.extend(["--approval".to_owned(), file]);
     }
     options
@@ -43,12 +43,12 @@ async fn approval_args(harness: &Harness, subject: &str) -> Vec<String> {
 
 /// Refused without two people, and done with them.
 async fn with_two_people(harness: &Harness, subject: &str, command: &[&str]) {
-    let refused = rig.ctl(command).await;
+    let refused = harness.ctl(command).await;
     assert_ne!(refused.code, 0, "{refused:?}");
     assert!(refused.stderr.contains("approv"), "{}", refused.stderr);
-    let options = approval_args(rig, subject).await;
+    let options = approval_args(harness, subject).await;
     let command: Vec<&str> = command.iter().copied().chain(options.iter().map(String::as_str)).collect();
-    rig.ctl(&command).await.expect(0);
+    harness.ctl(&command).await.expect(0);
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ fn with<'a>(command: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
 
 async fn until(description: &str, condition: impl Fn() -> bool) {
     for _ in 0..POLLS_MAX {
-        if is_so() {
+        if condition() {
             return;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -47,7 +47,7 @@ async fn until(description: &str, condition: impl Fn() -> bool) {
 async fn write_continuously(double: Arc<Double>, seed: u64, items: usize, stop: Arc<AtomicBool>) -> usize {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut written = 0;
-    while !is_over.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         // Some keys are written again and again, and some are new.
         let key_count = if rng.random_bool(0.5) { 50 } else { items + items / 10 };
         let (at, value) = (rng.random_range(0..key_count), written.to_string());

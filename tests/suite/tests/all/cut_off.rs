@@ -31,7 +31,7 @@ fn others(name: &str) -> Vec<String> {
 /// Waits for a leader other than `old`, as the others see it.
 async fn until_other_leader(harness: &Harness, relays: &Relays, old: &str) -> String {
     let addresses: Vec<String> = others(old).iter().map(|name| relays.upstream(name)).collect();
-    let path = rig.profile_with("others", &addresses);
+    let path = harness.profile_with("others", &addresses);
     let profile = meshctl::profile::load(Some(&path)).expect("just written");
     let mesh = meshctl::mesh::Mesh::open(&profile).expect("a good profile").with_limits(CALL_LIMITS);
     let deadline = Instant::now() + LONG_TIMEOUT;
@@ -49,7 +49,7 @@ async fn until_other_leader(harness: &Harness, relays: &Relays, old: &str) -> St
 
 /// Whatever needs a quorum is refused by the one that has none; what it knows it says only as stale.
 async fn assert_answers_nothing(harness: &Harness, relays: &Relays, name: &str, run: &RunId) {
-    let alone = rig.mesh_at(&relays.upstream(name)).with_limits(CALL_LIMITS);
+    let alone = harness.mesh_at(&relays.upstream(name)).with_limits(CALL_LIMITS);
     let service = ServiceId::new("shop").expect("a name");
     assert!(alone.status(false).await.is_err(), "{name} tells what the mesh is");
     assert!(alone.run(run).await.is_err(), "{name} tells of a run");

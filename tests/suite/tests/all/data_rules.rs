@@ -39,15 +39,15 @@ async fn until_rule(harness: &Harness, name: &str, state: &str, words: &str) -> 
     let passes = |evaluation: &Value| {
         rule(evaluation, name).is_some_and(|(actual, text)| actual == state && text.contains(words))
     };
-    let evaluation = rig.until_evaluated(SERVICE, &format!("{name} {state} with {words:?}"), passes).await;
+    let evaluation = harness.until_evaluated(SERVICE, &format!("{name} {state} with {words:?}"), passes).await;
     rule(&evaluation, name).expect("it was found").1
 }
 
 /// A plan as two people would look at it: its file, and its hash.
 async fn plan(harness: &Harness, name: &str) -> (String, String) {
-    let file = rig.path(name).display().to_string();
+    let file = harness.path(name).display().to_string();
     let args = ["--json", "failover", "--to", NEW, "--service", SERVICE, "--save-plan", &file];
-    let output = rig.ctl(&args).await.expect(0).json();
+    let output = harness.ctl(&args).await.expect(0).json();
     let hash = output["plans"][0]["hash"].as_str().unwrap_or_else(|| panic!("no hash: {output}")).to_owned();
     (file, hash)
 }
@@ -90,14 +90,14 @@ async fn counts_that_differ_block_a_failover_until_two_people_override_the_rule_
     let harness = Harness::start_automatic(RULES).await;
     let external = ExternalClient::new(&harness).await;
     external.put_item(LOST, TABLE, "merchant_id", "m-1").await;
-    until_rule(&harness, "same-items", "held", &format!("1 items in {LOST}, 1 in {NEW}, counted")).await;
-    until_rule(&harness, "fresh", "held", "ReplicaLag of database").await;
-    until_rule(&harness, "others-on", "held", "1 healthy").await;
+    until_rule(&harness, "same-items", "passed", &format!("1 items in {LOST}, 1 in {NEW}, counted")).await;
+    until_rule(&harness, "fresh", "passed", "ReplicaLag of database").await;
+    until_rule(&harness, "others-on", "passed", "1 healthy").await;
 
     // What is written from now on does not arrive.
     harness.post("settings", &json!({ "dynamodb_replication_lag_ms": 3_600_000 })).await;
     external.put_item(LOST, TABLE, "merchant_id", "m-2").await;
-    until_rule(&harness, "same-items", "blocks", &format!("2 items in {LOST}, 1 in {NEW}, counted")).await;
+    until_rule(&harness, "same-items", "blocking", &format!("2 items in {LOST}, 1 in {NEW}, counted")).await;
 
     let (file, hash) = plan(&harness, "looked-at.plan").await;
     let (_, other) = plan(&harness, "another.plan").await;
@@ -143,13 +143,13 @@ async fn a_lag_above_the_rule_and_a_region_too_few_block_a_failover() {
         "safety:\n  - { name: fresh, rule: lag(database) < 5s }\n  - { name: others-on, rule: regions-on >= 1 }\n",
     )
     .await;
-    until_rule(&harness, "fresh", "held", "ReplicaLag of database").await;
+    until_rule(&harness, "fresh", "passed", "ReplicaLag of database").await;
     harness.post("settings", &json!({ "replication_lag_ms": 60_000 })).await;
     // Not only late: what is measured is more than the rule allows, and grows.
     let is_behind = |evaluation: &Value| {
         rule(evaluation, "fresh").is_some_and(|(state, text)| {
             let lag = text.split("(lag ").nth(1).and_then(|rest| rest.split(" s by").next()?.parse::<f64>().ok());
-            state == "blocks" && text.contains("5.0 s is allowed") && lag.is_some_and(|lag| lag > 6.0)
+            state == "blocking" && text.contains("5.0 s is allowed") && lag.is_some_and(|lag| lag > 6.0)
         })
     };
     harness.until_evaluated(SERVICE, "fresh blocks, by the lag alone", is_behind).await;
@@ -157,5 +157,5 @@ async fn a_lag_above_the_rule_and_a_region_too_few_block_a_failover() {
     assert_ne!(output.code, 0, "{output:?}");
     assert!(output.stderr.contains("safety rule fresh"), "{output:?}");
     harness.region(NEW, "down").await;
-    until_rule(&harness, "others-on", "blocks", "0 healthy").await;
+    until_rule(&harness, "others-on", "blocking", "0 healthy").await;
 }

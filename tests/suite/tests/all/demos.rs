@@ -31,7 +31,7 @@ async fn assert_passes(scenario: Scenario) {
     let result = tokio::time::timeout(TIMEOUT, result).await.expect("the scenario ends").expect("mesh-demo runs");
     let stderr = String::from_utf8_lossy(&result.stderr);
     let report: Value = serde_json::from_slice(&result.stdout).unwrap_or_default();
-    assert!(result.status.success() && report["held"] == true, "{}\n{stderr}", report["failures"]);
+    assert!(result.status.success() && report["passed"] == true, "{}\n{stderr}", report["failures"]);
     let long_line = stderr.lines().find(|line| scenario == Scenario::Incident && line.chars().count() > 80);
     assert_eq!(long_line, None, "the story is told in 80 columns");
 }

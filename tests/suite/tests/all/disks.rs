@@ -28,9 +28,9 @@ fn followers(leader: &str) -> Vec<String> {
 }
 
 async fn fail_over(harness: &Harness) -> Run {
-    let run = rig.begin_failover().await;
-    let done = rig.until_settled(&run).await;
-    rig.assert_failover(&done).await;
+    let run = harness.begin_failover().await;
+    let done = harness.until_settled(&run).await;
+    harness.assert_failover(&done).await;
     done
 }
 

@@ -23,14 +23,14 @@ use mesh_support::name_server::{self, KEY, Kind, NameServer};
 const MAJORITY: [&str; 2] = ["coordinator-2", "coordinator-3"];
 
 async fn fail_over(harness: &Harness) {
-    let run = rig.begin_failover().await;
-    let result = rig.until_settled(&run).await;
+    let run = harness.begin_failover().await;
+    let result = harness.until_settled(&run).await;
     assert_eq!(result.state, RunState::Done, "{}", describe(&result));
 }
 
 /// Changes of Route 53 that anybody has asked for.
 async fn changes(harness: &Harness) -> usize {
-    let effects = rig.get("effects").await;
+    let effects = harness.get("effects").await;
     let is_change = |item: &&serde_json::Value| item["service"] == "route53" && item["mutating"] == true;
     effects.as_array().expect("a list").iter().filter(is_change).count()
 }
@@ -96,12 +96,12 @@ async fn people_are_alerted_if_health_checks_send_clients_back_to_the_fenced_reg
 async fn until_alert(harness: &Harness, text: &str) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let status = rig.ctl(&["--json", "status"]).await.stdout;
+        let status = harness.ctl(&["--json", "status"]).await.stdout;
         let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
-        if status["attention"].to_string().contains(text) {
+        if status["alert_conditions"].to_string().contains(text) {
             return;
         }
-        assert!(Instant::now() < deadline, "no alert contains {text:?}: {}", status["attention"]);
+        assert!(Instant::now() < deadline, "no alert contains {text:?}: {}", status["alert_conditions"]);
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
@@ -114,7 +114,7 @@ const AGENTS: [&str; 6] =
 fn web(routing: &str, zone: &str) -> String {
     format!(
         "apiVersion: mesh/v1\nservice: web\nwriter: multi\nregions: {{ us-east-1: primary, us-west-2: standby }}\n\
-         objectives: {{ rto: 2m, rpo: 0s }}\ntraffic:\n  - name: api\n    steer: {routing}\n    zone-id: {zone}\n    \
+         objectives: {{ rto: 2m, rpo: 0s }}\ntraffic:\n  - name: api\n    routing: {routing}\n    zone-id: {zone}\n    \
          record: api.{zone}\n    active:\n      us-east-1: [{{ type: A, ttl: 5s, values: [192.0.2.1] }}]\n      \
          us-west-2: [{{ type: A, ttl: 5s, values: [192.0.2.2] }}]\n"
     )
@@ -123,20 +123,20 @@ fn web(routing: &str, zone: &str) -> String {
 /// Adds keys and tables to the configuration of each agent, and starts it again.
 async fn configure(harness: &mut Harness, keys: &str, tables: impl Fn(usize) -> String) {
     for (nth, agent) in AGENTS.iter().enumerate() {
-        let path = rig.path(&format!("{agent}/agent.toml"));
+        let path = harness.path(&format!("{agent}/agent.toml"));
         let text = std::fs::read_to_string(&path).expect("its configuration");
         std::fs::write(&path, format!("{keys}\n{text}\n{}", tables(nth))).expect("written");
-        rig.kill(agent);
-        rig.restart(agent);
+        harness.kill(agent);
+        harness.restart(agent);
     }
-    rig.until_all_connected().await;
+    harness.until_all_connected().await;
 }
 
 async fn until_answered(server: SocketAddr, name: &str, expected: &str) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
         let result = lookup::resolve(&server.to_string(), name).await.map(|address| address.to_string());
-        if result.as_deref() == Ok(wanted) {
+        if result.as_deref() == Ok(expected) {
             return;
         }
         assert!(Instant::now() < deadline, "{server} answers {result:?} for {name}, not {expected}");

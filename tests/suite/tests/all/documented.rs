@@ -48,7 +48,7 @@ enum RunMode {
 /// What does not simply end with exit code 0. The first that a command begins with counts.
 const SPECIAL: &[(&str, RunMode)] = &[
     ("meshctl doctor", RunMode::AllowExitCodes(&[1], "something is missing in a new mesh, and is named")),
-    ("meshctl drill shop --rehearse", RunMode::AllowExitCodes(&[], "it changes nothing")),
+    ("meshctl drill shop --preflight", RunMode::AllowExitCodes(&[], "it changes nothing")),
     ("meshctl drill shop", RunMode::ParseOnly("drills.rs moves a service out and home")),
     ("meshctl validate", RunMode::AllowExitCodes(&[1], "a draft has blanks that only a person can fill")),
     ("meshctl tools lint-runbook", RunMode::AllowExitCodes(&[1], "the example has mistakes")),

@@ -30,18 +30,18 @@ async fn until_more_is_written(writers: &Writers, region: &str) {
 async fn a_drill_moves_a_service_out_and_back_and_no_client_loses_a_write() {
     let harness = Harness::start_with_fast_readiness_checks().await;
     let demo = std::fs::read_to_string(harness.path("shop.yaml")).expect("the demo's manifest");
-    harness.register_service("shop", &format!("{demo}drills: {{ every: 30d, stay: 1s }}\n")).await;
+    harness.register_service("shop", &format!("{demo}drills: {{ every: 30d, duration: 1s }}\n")).await;
     let address =
         |region: &str| harness.deployment.world.database(&harness.deployment.ready, region).expect("its address");
     let writers = Writers::start(&[(OLD.to_owned(), address(OLD)), (NEW.to_owned(), address(NEW))]);
     until_more_is_written(&writers, OLD).await;
 
-    let rehearsed = harness.ctl(&["--json", "drill", "shop", "--rehearse"]).await.expect(0).json();
+    let rehearsed = harness.ctl(&["--json", "drill", "shop", "--preflight"]).await.expect(0).json();
     assert_eq!((&rehearsed["result"], &rehearsed["runs"]), (&"passed".into(), &serde_json::json!([])), "{rehearsed}");
     assert_eq!(writers.accepted_in(NEW), 0, "a rehearsal changes nothing");
 
     let drill = harness.ctl(&["--json", "drill", "shop", "--yes"]).await.expect(0).json();
-    assert_eq!((&drill["result"], &drill["home"]), (&"passed".into(), &OLD.into()), "{drill}");
+    assert_eq!((&drill["result"], &drill["source"]), (&"passed".into(), &OLD.into()), "{drill}");
     let runs = drill["runs"].as_array().expect("its runs");
     assert_eq!(runs.len(), 4, "out, the old region follows, home, the other region follows: {drill}");
     until_more_is_written(&writers, OLD).await;

@@ -31,33 +31,37 @@ fn agents(harness: &Harness, region: &str) -> Vec<String> {
 
 /// Where the first agent of the region gives promises from now on.
 async fn enable_promises(harness: &mut Harness, region: &str) -> String {
-    let name = agents(rig, region).first().expect("an agent").clone();
+    let name = agents(harness, region).first().expect("an agent").clone();
     let address = ports::free(1).expect("a port")[0];
-    let path = rig.path(&format!("agent-{name}")).join("agent.toml");
+    let path = harness.path(&format!("agent-{name}")).join("agent.toml");
     let config = std::fs::read_to_string(&path).expect("its configuration");
     let table = format!("[lease]\npromise_listen = \"{address}\"\n");
     let with = config.replace("[lease]\n", &table);
     assert_ne!(with, config, "{config}");
     std::fs::write(&path, with).expect("written");
-    rig.kill(&format!("agent-{name}"));
-    rig.restart(&format!("agent-{name}"));
+    harness.kill(&format!("agent-{name}"));
+    harness.restart(&format!("agent-{name}"));
     format!("{name}={address}")
 }
 
 /// What agents know when the coordinators are gone: whose signatures count, and where other agents are.
 async fn until_peer_known(harness: &Harness, agent: &str, other: &str) {
-    let path = rig.path(&format!("agent-{agent}")).join("data/watchlist");
+    let path = harness.path(&format!("agent-{agent}")).join("data/watchlist");
     let deadline = Instant::now() + LONG_TIMEOUT;
     let reports = |bytes: &[u8], text: &str| bytes.windows(text.len()).any(|window| window == text.as_bytes());
     while !std::fs::read(&path).is_ok_and(|bytes| reports(&bytes, other) && reports(&bytes, "shop")) {
-        assert!(Instant::now() < deadline, "{agent} was never told of {other}: {}", rig.log(&format!("agent-{agent}")));
+        assert!(
+            Instant::now() < deadline,
+            "{agent} was never told of {other}: {}",
+            harness.log(&format!("agent-{agent}"))
+        );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 async fn ctl(harness: &Harness, person: &str, args: Vec<String>) -> CommandOutput {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    rig.ctl_as(person, &args).await
+    harness.ctl_as(person, &args).await
 }
 
 fn plan(agent: &str, file: &str) -> Vec<String> {
@@ -76,7 +80,7 @@ fn run(agent: &str, file: &str) -> Vec<String> {
 async fn execute_order(harness: &Harness, agent: &str, file: &str) -> Value {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let output = ctl(rig, "operator", run(agent, file)).await;
+        let output = ctl(harness, "operator", run(agent, file)).await;
         if output.code != REFUSED || Instant::now() > deadline {
             return output.expect(0).json();
         }
@@ -87,18 +91,18 @@ async fn execute_order(harness: &Harness, agent: &str, file: &str) -> Value {
 /// The old region's database is still open, so that takes two people.
 async fn confirm_writer(harness: &Harness) {
     let alone = ["service", "enable", "shop", "--writer", TARGET, "--force", "--yes"].map(str::to_owned).to_vec();
-    ctl(rig, "operator", alone.clone()).await.expect(REFUSED);
-    let approvals = rig.approvals(&format!("name-writer shop {TARGET}")).await;
-    ctl(rig, "operator", [alone, approvals].concat()).await.expect(0);
+    ctl(harness, "operator", alone.clone()).await.expect(REFUSED);
+    let approvals = harness.approvals(&format!("name-writer shop {TARGET}")).await;
+    ctl(harness, "operator", [alone, approvals].concat()).await.expect(0);
 }
 
 /// Until people are asked which region writes, for this reason.
 async fn until_writer_unconfirmed(harness: &Harness, reason: &str) {
-    let is_unconfirmed = |item: &Value| item["kind"] == "unconfirmed" && item.to_string().contains(reason);
+    let is_unconfirmed = |item: &Value| item["kind"] == "writer-unconfirmed" && item.to_string().contains(reason);
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let status = rig.ctl(&["--json", "status"]).await.expect(0).json();
-        if status["attention"].as_array().is_some_and(|items| items.iter().any(is_unconfirmed)) {
+        let status = harness.ctl(&["--json", "status"]).await.expect(0).json();
+        if status["alert_conditions"].as_array().is_some_and(|items| items.iter().any(is_unconfirmed)) {
             return;
         }
         assert!(Instant::now() < deadline, "nobody is asked where the service is: {status}");

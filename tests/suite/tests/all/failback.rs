@@ -20,26 +20,26 @@ const REPLICA: &str = "shop-prod-postgres-replica";
 
 /// What the double shows of an instance.
 async fn instance(harness: &Harness, region: &str, id: &str) -> Value {
-    let state = rig.get("state").await;
+    let state = harness.get("state").await;
     let all = state["instances"].as_array().cloned().unwrap_or_default();
     all.into_iter().find(|item| item["region"] == region && item["id"] == id).unwrap_or(Value::Null)
 }
 
 async fn fail_over(harness: &Harness) {
-    let run = rig.begin_failover().await;
-    let run = rig.until_settled(&run).await;
+    let run = harness.begin_failover().await;
+    let run = harness.until_settled(&run).await;
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
 }
 
 /// The command waits for its run, and that is done.
 async fn run_to_completion(harness: &Harness, args: &[&str]) {
-    let output = rig.ctl(&[&["--json"], args].concat()).await.expect(0).json();
+    let output = harness.ctl(&[&["--json"], args].concat()).await.expect(0).json();
     assert_eq!(output["runs"][0]["state"], "done", "{output}");
 }
 
 async fn assert_one_writer(harness: &Harness, writes: &str, reads: &str) {
-    assert!(rig.accepts_writes(writes).await, "{writes} takes no writes");
-    assert!(!rig.accepts_writes(reads).await, "{reads} accepts writes, too");
+    assert!(harness.accepts_writes(writes).await, "{writes} takes no writes");
+    assert!(!harness.accepts_writes(reads).await, "{reads} accepts writes, too");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -97,7 +97,7 @@ async fn dry_runs_of_switchover_and_failback_start_no_run() {
     let unchecked = result["services"][0]["not_checked"].as_array().expect("a list");
     assert!(unchecked.contains(&json!("switchover")), "{result}");
     let runs = rig.mesh().runs(None, 10).await.expect("the history");
-    assert!(!runs.iter().any(|run| matches!(run.kind.as_str(), "switchover" | "protect" | "procedure failback")));
+    assert!(!runs.iter().any(|run| matches!(run.kind.as_str(), "switchover" | "reprotect" | "procedure failback")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -172,7 +172,7 @@ async fn a_planned_move_that_hangs_is_turned_into_a_forced_one() {
 /// The run that the service has now.
 async fn current_run(harness: &Harness) -> RunId {
     for _ in 0..600 {
-        let service = rig.ctl(&["--json", "status", "shop"]).await.expect(0).json();
+        let service = harness.ctl(&["--json", "status", "shop"]).await.expect(0).json();
         if let Some(run) = service["current_run"].as_str() {
             return RunId::new(run).expect("a run's name");
         }
@@ -252,20 +252,20 @@ fn manifest_of_three_regions() -> String {
     format!(
         "apiVersion: mesh/v1\nservice: wiki\nwriter: single\nregions: {{ {EAST}: primary, {WEST}: standby, {EU}: standby }}\n\
          objectives: {{ rto: 15m, rpo: 5m }}\nresources:\n  - name: database\n    rds:\n      instances:\n{}\
-         policy: {{ protect: automatic }}\n",
+         policy: {{ reprotect: automatic }}\n",
         instances.map(instance).concat()
     )
 }
 
 /// The first `protect` of the service, started by a person or by the mesh.
 async fn first_reprotect(harness: &Harness, service: &ServiceId) -> RunId {
-    let (mesh, deadline) = (rig.mesh(), Instant::now() + LONG_TIMEOUT);
+    let (mesh, deadline) = (harness.mesh(), Instant::now() + LONG_TIMEOUT);
     loop {
         let runs = mesh.runs(Some(service), 10).await.unwrap_or_default();
-        if let Some(line) = runs.iter().find(|line| line.kind == "protect") {
+        if let Some(line) = runs.iter().find(|line| line.kind == "reprotect") {
             return RunId::new(&*line.run).expect("a run's name");
         }
-        assert!(Instant::now() < deadline, "no protect has begun: {}", rig.ctl(&["status"]).await.stdout);
+        assert!(Instant::now() < deadline, "no protect has begun: {}", harness.ctl(&["status"]).await.stdout);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }

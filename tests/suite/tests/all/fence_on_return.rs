@@ -94,16 +94,16 @@ async fn a_security_group_that_somebody_restores_is_fenced_again_and_needs_a_per
 
 /// The other region's database is promoted by consent, while the old region and its agents are dead.
 async fn fail_over_with_loss_approval(harness: &mut Harness) -> RunId {
-    rig.region(EAST, "down").await;
-    AGENTS.iter().for_each(|agent| rig.kill(agent));
-    let run = rig.begin_failover().await;
+    harness.region(EAST, "down").await;
+    AGENTS.iter().for_each(|agent| harness.kill(agent));
+    let run = harness.begin_failover().await;
     let until = Instant::now() + TIMEOUT;
-    while !is_promoted(&rig.until(&run, "a promotion or a wait for people", waits_or_is_promoted).await) {
+    while !is_promoted(&harness.until(&run, "a promotion or a wait for people", waits_or_is_promoted).await) {
         assert!(Instant::now() < until, "two people's consent did not move the service");
         for person in ["ann", "bob"] {
             // Refused, if more is expected to be lost by now: the next round signs that.
-            let key = rig.deployment.layout.key(person).display().to_string();
-            let _ = rig.ctl_as(person, &["run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
+            let key = harness.deployment.layout.key(person).display().to_string();
+            let _ = harness.ctl_as(person, &["run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
         }
     }
     run
@@ -119,6 +119,6 @@ fn is_promoted(run: &Run) -> bool {
 }
 
 async fn is_unfenced(harness: &Harness) -> bool {
-    let status = rig.ctl(&["--json", "status"]).await.expect(0).json();
+    let status = harness.ctl(&["--json", "status"]).await.expect(0).json();
     status["services"][0]["unfenced"].get(EAST).is_some()
 }

@@ -30,8 +30,8 @@ fn words(output: &CommandOutput) -> String {
 async fn until_output_contains(harness: &Harness, command: &[&str], expected: &str) -> CommandOutput {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let output = rig.ctl(command).await;
-        if words(&output).contains(wanted) {
+        let output = harness.ctl(command).await;
+        if words(&output).contains(expected) {
             return output;
         }
         assert!(Instant::now() < deadline, "{expected:?} has to be there: {output:?}");
@@ -43,11 +43,11 @@ async fn until_output_contains(harness: &Harness, command: &[&str], expected: &s
 async fn until_status(harness: &Harness, words: &str, is_expected: bool) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let status = rig.ctl(&["status", "shop"]).await.stdout;
+        let status = harness.ctl(&["status", "shop"]).await.stdout;
         // However it is wrapped, and without the notifications of the past.
         let lines = status.lines().filter(|line| !line.trim_start().starts_with("notified:"));
         let text = lines.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
-        if text.contains(words) == says {
+        if text.contains(words) == is_expected {
             return;
         }
         assert!(Instant::now() < deadline, "{words:?} has to be there: {is_expected}\n{status}");

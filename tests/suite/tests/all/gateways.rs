@@ -100,15 +100,15 @@ fn policy(agent: &str) -> Value {
 
 async fn move_to(harness: &Harness, region: &str) -> Run {
     let begin = ["--json", "failover", "--to", region, "--yes", "--no-wait"];
-    let output = rig.ctl(&begin).await.expect(0);
+    let output = harness.ctl(&begin).await.expect(0);
     let run = RunId::new(output.json()["runs"][0].as_str().expect("a run was started")).expect("a name");
-    let run = rig.until_settled(&run).await;
+    let run = harness.until_settled(&run).await;
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
     run
 }
 
 async fn stage(harness: &Harness, api: &str) -> Value {
-    let state = rig.get("state").await;
+    let state = harness.get("state").await;
     let all = state["apis"].as_array().expect("stages").clone();
     all.into_iter().find(|item| item["api"] == api && item["stage"] == "prod").expect("it is there")
 }
@@ -120,7 +120,7 @@ fn is_fenced(stage: &Value) -> bool {
 
 /// When each change of a stage was applied: region and milliseconds.
 async fn changes(harness: &Harness) -> Vec<(String, u64)> {
-    let effects = rig.get("effects").await;
+    let effects = harness.get("effects").await;
     let applied = effects.as_array().expect("effects").iter().filter(|item| item["outcome"] == "applied");
     let changes = applied.filter(|item| item["operation"] == "UpdateStage");
     changes

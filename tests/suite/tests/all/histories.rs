@@ -99,18 +99,18 @@ async fn run_history(
     log: &mut CommittedLog,
     total: &mut Total,
 ) {
-    let recorded = rig.history(relays, course).await;
-    log.read(rig).await;
+    let recorded = harness.history(relays, config).await;
+    log.read(harness).await;
     let (tally, wrong) = check_history(&recorded, log);
-    println!("{}: {tally}; the leader changed {} times", course.services[0], recorded.leader_changes);
+    println!("{}: {tally}; the leader changed {} times", config.services[0], recorded.leader_changes);
     if !wrong.is_empty() {
-        let path = save(env!("CARGO_TARGET_TMPDIR"), &format!("history-{}", course.seed), &recorded.lines);
+        let path = save(env!("CARGO_TARGET_TMPDIR"), &format!("history-{}", config.seed), &recorded.lines);
         panic!("{}\nthe history is kept: {}", wrong.join("\n"), path.display());
     }
     total.histories += 1;
     total.tally += tally;
     total.leader_changes += recorded.leader_changes;
-    for fault in &course.faults {
+    for fault in &config.faults {
         *total.faults.entry(*fault).or_default() += 1;
     }
 }
@@ -190,7 +190,7 @@ async fn apply(connections: &Connections, recorder: &mesh_history::Recorder, at:
             expected_version: expected,
         };
         recorder.invoke(process, &object, Op::Apply { expected, value });
-        if let CallResult::Ok(response) = call_once(doors.at(at).apply_manifest(request)).await {
+        if let CallResult::Ok(response) = call_once(connections.at(at).apply_manifest(request)).await {
             return recorder.complete(process, &object, Outcome::Applied { version: response.version });
         }
         assert!(Instant::now() < deadline, "{value} was never stored");

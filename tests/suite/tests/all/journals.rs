@@ -16,7 +16,7 @@ const REFUSED: &str = "is registered with another journal";
 async fn until_connected(harness: &Harness, connected: bool) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let status = rig.mesh().status(false).await.expect("the mesh answers");
+        let status = harness.mesh().status(false).await.expect("the mesh answers");
         if status.agents.iter().any(|agent| agent.agent == NAME && agent.connected == connected) {
             return;
         }

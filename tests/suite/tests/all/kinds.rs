@@ -50,20 +50,20 @@ fn manifest() -> String {
 }
 
 async fn begin(harness: &Harness, region: &str) -> RunId {
-    let output = rig.ctl(&["--json", "failover", STORE, "--to", region, "--yes", "--no-wait"]).await.expect(0);
+    let output = harness.ctl(&["--json", "failover", STORE, "--to", region, "--yes", "--no-wait"]).await.expect(0);
     RunId::new(output.json()["runs"][0].as_str().expect("a run was started")).expect("a name")
 }
 
 async fn move_to(harness: &Harness, region: &str) {
-    let run = begin(rig, region).await;
-    let run = rig.until_settled(&run).await;
+    let run = begin(harness, region).await;
+    let run = harness.until_settled(&run).await;
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
 }
 
 /// What the outside shows, whatever the mesh believes: which regions' databases take writes, which cache does, and where
 /// functions get events.
 async fn assert_served_from(harness: &Harness, region: &str) {
-    let state = rig.get("state").await;
+    let state = harness.get("state").await;
     let regions = |list: &str, flag: &str| -> Vec<String> {
         let all = state[list].as_array().expect("a list").iter().filter(|item| item[flag] == true);
         all.map(|item| item["region"].as_str().expect("a region").to_owned()).collect()
@@ -78,7 +78,7 @@ async fn assert_served_from(harness: &Harness, region: &str) {
 
 /// Operation and region of every change that AWS accepted, in their order.
 async fn changes(harness: &Harness) -> Vec<(String, String)> {
-    let effects = rig.get("effects").await;
+    let effects = harness.get("effects").await;
     let applied = effects.as_array().expect("effects").iter().filter(|item| item["outcome"] == "applied");
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let names = ["SwitchoverGlobalCluster", "FailoverGlobalCluster", "UpdateEventSourceMapping"];
@@ -101,11 +101,11 @@ async fn approve_loss(harness: &Harness, run: &RunId) {
         is_promoted(run) || matches!(run.state, RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. })
     };
     let until = Instant::now() + TIMEOUT;
-    while !is_promoted(&rig.until(run, "a promotion or a wait for people", is_stopped).await) {
+    while !is_promoted(&harness.until(run, "a promotion or a wait for people", is_stopped).await) {
         assert!(Instant::now() < until, "two people's consent did not move the service");
         for person in ["ann", "bob"] {
-            let key = rig.deployment.layout.key(person).display().to_string();
-            let _ = rig.ctl_as(person, &["run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
+            let key = harness.deployment.layout.key(person).display().to_string();
+            let _ = harness.ctl_as(person, &["run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
         }
     }
 }

@@ -48,7 +48,7 @@ async fn late_call_outcome(harness: &Harness, fault: &str) -> Value {
     let fault: u64 = fault.parse().expect("the double numbers its faults");
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let effects = rig.get("effects").await;
+        let effects = harness.get("effects").await;
         let all = effects.as_array().cloned().unwrap_or_default();
         if let Some(own) = all.into_iter().find(|effect| effect["fault"].as_u64() == Some(fault)) {
             return own;

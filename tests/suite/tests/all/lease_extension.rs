@@ -37,7 +37,7 @@ async fn query_lease(http: &reqwest::Client, url: &str) -> (u16, String) {
 /// Until every agent of the region says so.
 async fn until(http: &reqwest::Client, wan_harness: &WanHarness, region: &str, status: u16, state: &str) {
     let deadline = Instant::now() + LONG_TIMEOUT;
-    for url in &wide.harness.deployment.leases[region] {
+    for url in &wan_harness.harness.deployment.leases[region] {
         loop {
             let output = query_lease(http, url).await;
             if output == (status, state.to_owned()) {
@@ -79,7 +79,7 @@ async fn without_coordinators_a_region_keeps_writing_while_every_other_region_pr
         wan_harness.harness.kill(&format!("coordinator-{node}"));
     }
     tokio::time::sleep(AFTER_LEASE_EXPIRY).await;
-    until(&http, &wan_harness, PRIMARY, 200, "hold").await;
+    until(&http, &wan_harness, PRIMARY, 200, "extension").await;
     until_more_is_written(&writers, PRIMARY).await;
     until(&http, &wan_harness, STANDBY, 503, "none").await;
 
@@ -95,7 +95,7 @@ async fn without_coordinators_a_region_keeps_writing_while_every_other_region_pr
         assert!(late <= LATE_MAX, "{late} writes were accepted after the endpoint had said no");
         assert!(wan_harness.fired(&broken) > 0, "the cut met nothing");
         wan_harness.heal(&broken);
-        until(&http, &wan_harness, PRIMARY, 200, "hold").await;
+        until(&http, &wan_harness, PRIMARY, 200, "extension").await;
         until_more_is_written(&writers, PRIMARY).await;
     }
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 /// `service:Operation` of every call that one of the agents made, with what came of it.
 async fn calls(harness: &Harness) -> Vec<(String, String, Option<String>)> {
-    let effects = rig.get("effects").await;
+    let effects = harness.get("effects").await;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     effects
         .as_array()
@@ -98,7 +98,7 @@ async fn a_table_is_counted_with_its_own_policy_and_without_it_the_rule_reports_
     limit(&harness, &["agent-observe.json", "agent-count.json"]).await;
     harness
         .until_evaluated(shop::SERVICE, "a count", |evaluation| {
-            rule(evaluation, "held", "0 items in us-east-1, 0 in us-west-2")
+            rule(evaluation, "passed", "0 items in us-east-1, 0 in us-west-2")
         })
         .await;
 }

@@ -92,8 +92,8 @@ async fn start(round_trips: [Duration; 3], sustained: Duration) -> Option<(WanHa
 
 /// It moves automatically, and never do both regions take writes.
 async fn assert_moves(wan_harness: &WanHarness, writers: Writers) {
-    let run = wide.harness.until_failover(SERVICE, 1).await;
-    let done = wide.harness.until_settled(&run).await;
+    let run = wan_harness.harness.until_failover(SERVICE, 1).await;
+    let done = wan_harness.harness.until_settled(&run).await;
     assert_eq!(done.state, RunState::Done, "{}", describe(&done));
     assert!(matches!(done.cause, RunCause::Automatic { .. }), "{:?}", done.cause);
     until_written(&writers, STANDBY, WRITES).await;
@@ -161,9 +161,13 @@ type Effects = std::collections::BTreeMap<(String, String), usize>;
 /// Nobody has a quorum: no second region writes, nobody says what the mesh is, and nothing outside is changed.
 async fn assert_nothing_moves(wan_harness: &WanHarness, writers: Writers, alive: &[&str], before: &Effects) {
     tokio::time::sleep(QUIET_PERIOD).await;
-    assert_eq!(wide.harness.applied_mutations().await, *before, "something outside was changed without a quorum");
+    assert_eq!(
+        wan_harness.harness.applied_mutations().await,
+        *before,
+        "something outside was changed without a quorum"
+    );
     for region in alive {
-        let alone = wide.harness.mesh_at(&wide.coordinator(region)).with_limits(CALL_LIMITS);
+        let alone = wan_harness.harness.mesh_at(&wan_harness.coordinator(region)).with_limits(CALL_LIMITS);
         assert!(alone.status(false).await.is_err(), "{region}: one of three tells what the mesh is");
         assert!(alone.status(true).await.expect("it tells what it knows").stale);
     }

@@ -40,7 +40,7 @@ fn databases(harness: &Harness) -> Vec<(String, String)> {
 
 /// The target's database as the double counts what it lacks.
 async fn actual_loss(harness: &Harness) -> (usize, Option<u64>) {
-    let state = rig.get("state").await;
+    let state = harness.get("state").await;
     let instances = state["instances"].as_array().cloned().unwrap_or_default();
     let target = instances.iter().find(|item| item["region"] == NEW).expect("the target's database");
     let count = target["lost_writes"]["count"].as_u64().expect("a count");
@@ -52,7 +52,7 @@ async fn a_lost_region_s_report_states_predicted_and_measured_loss_and_the_check
     let mut harness = Harness::start_automatic(POLICY).await;
     harness
         .until_evaluated(SERVICE, "every region is healthy", |evaluation| {
-            evaluation["regions"].as_object().is_some_and(|all| all.values().all(|item| item["verdict"] == "healthy"))
+            evaluation["regions"].as_object().is_some_and(|all| all.values().all(|item| item["health"] == "healthy"))
         })
         .await;
     harness.post("settings", &json!({ "replication_lag_ms": LAG_MS, "lose_tail": true })).await;
@@ -141,9 +141,9 @@ fn waits_for_loss_approval(run: &Run) -> bool {
 /// Signs what the run shows now, again while more is expected before it arrives: how many are still missing, and what
 /// the person was shown.
 async fn approve(harness: &Harness, person: &str, run: &RunId) -> (u64, String) {
-    let key = rig.deployment.layout.key(person).display().to_string();
+    let key = harness.deployment.layout.key(person).display().to_string();
     for _ in 0..ROUNDS_MAX {
-        let output = rig.ctl_as(person, &["--json", "run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
+        let output = harness.ctl_as(person, &["--json", "run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
         if output.code == 0 {
             return (output.json()["missing"].as_u64().expect("a number"), output.stderr);
         }
@@ -153,7 +153,7 @@ async fn approve(harness: &Harness, person: &str, run: &RunId) -> (u64, String) 
 }
 
 async fn current_run(harness: &Harness, run: &RunId) -> Run {
-    rig.until(run, "anything", |_| true).await
+    harness.until(run, "anything", |_| true).await
 }
 
 #[tokio::test]
@@ -168,7 +168,7 @@ async fn an_approval_expires_when_more_is_expected_to_be_lost_from_grpc_to_the_c
     harness.kill("agent-use1-b");
     let output = harness.ctl_as("operator", &["--json", "failover", "--to", NEW, "--yes"]).await.expect(6);
     let run: RunId = output.json()["runs"][0]["run"].as_str().expect("a run").parse().expect("its name");
-    let blocked = harness.until(&run, "consent", waits_for_loss_approval).await;
+    let blocked = harness.until(&run, "loss-approval", waits_for_loss_approval).await;
     let signer = Signer::load(&harness.deployment.layout.key("ann")).expect("her key");
     let accepted = blocked.loss.after(Duration::from_secs(5));
     let subject = loss_subject(&blocked.id, &blocked.plan_hash, &accepted);

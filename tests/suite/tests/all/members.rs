@@ -39,14 +39,14 @@ fn followers(leader: &str) -> Vec<u64> {
 
 /// A change of membership with the approvals of two people; refused ones are given again while a node catches up.
 async fn change(harness: &Harness, words: &[&str], decision: &str) {
-    let approvals = rig.approvals(&format!("membership {decision}")).await;
+    let approvals = harness.approvals(&format!("membership {decision}")).await;
     let mut args = vec!["admin", "cluster"];
     args.extend(words);
     args.extend(approvals.iter().map(String::as_str));
     args.push("--yes");
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let output = rig.ctl(&args).await;
+        let output = harness.ctl(&args).await;
         if output.code == 0 {
             return;
         }
@@ -265,7 +265,7 @@ async fn a_removed_coordinators_certificate_neither_renews_nor_votes_nor_imperso
 
 /// Opens so many sessions at once as an agent; returns how many were refused for lack of a quorum.
 async fn refused_sessions(harness: &Harness, address: &str, attempts: usize) -> usize {
-    let identities = Identities::load(&tls_of(rig, "agent-use1-a/agent"), "demo").expect("an agent's certificate");
+    let identities = Identities::load(&tls_of(harness, "agent-use1-a/agent"), "demo").expect("an agent's certificate");
     let channel = mesh_runtime::grpc::connect(address, &identities).expect("an address");
     let mut sessions = JoinSet::new();
     for _ in 0..attempts {
@@ -310,30 +310,30 @@ fn programs(harness: &Harness) -> Vec<String> {
 
 /// Restarts a program as systemd does, and waits until it does its part again.
 async fn restart_gracefully(harness: &mut Harness, name: &str) {
-    let addresses = rig.addresses().await;
-    rig.signal(name, Signal::TERM);
-    rig.until_exited(name).await;
+    let addresses = harness.addresses().await;
+    harness.signal(name, Signal::TERM);
+    harness.until_exited(name).await;
     let deadline = Instant::now() + LONG_TIMEOUT;
     if let Some(agent) = name.strip_prefix("agent-") {
         let is_gone =
             |status: v1::GetStatusResponse| !status.agents.iter().any(|item| item.agent == agent && item.connected);
-        while !rig.mesh().status(false).await.is_ok_and(is_gone) {
+        while !harness.mesh().status(false).await.is_ok_and(is_gone) {
             assert!(Instant::now() < deadline, "the session of {name} never ended");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-    rig.restart(name);
+    harness.restart(name);
     for address in restarted(&addresses, name) {
-        while !follows_a_leader(rig, &address).await {
+        while !follows_a_leader(harness, &address).await {
             assert!(Instant::now() < deadline, "{name} never found a leader");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-    rig.until_all_connected().await;
+    harness.until_all_connected().await;
 }
 
 async fn follows_a_leader(harness: &Harness, address: &str) -> bool {
-    let status = rig.mesh_at(address).status(true).await;
+    let status = harness.mesh_at(address).status(true).await;
     status.is_ok_and(|status| status.membership.is_some_and(|membership| membership.leader != 0))
 }
 
@@ -391,7 +391,7 @@ async fn reissue(harness: &Harness, pki: &Path, tls: &TlsFiles) {
     let mut issue = vec!["admin", "pki", "issue", "--dir", &dir, "--role", &role, "--region", &region];
     issue.extend(["--name", &identity.name, "--hours", "12"]);
     issue.extend(subject.names.iter().flat_map(|name| ["--san", name.as_str()]));
-    rig.ctl(&issue).await.expect(0);
+    harness.ctl(&issue).await.expect(0);
     for (extension, to) in [("key", &tls.key), ("pem", &tls.certificate)] {
         put(to, &std::fs::read(pki.join(format!("{}.{extension}", identity.name))).expect("it was issued"));
     }

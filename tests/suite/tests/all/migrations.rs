@@ -181,14 +181,14 @@ async fn start(services: &[&str], watch: &str) -> Option<Harness> {
 }
 
 async fn status(harness: &Harness, service: &str) -> Value {
-    rig.ctl(&["--json", "status", service, "--migration"]).await.json()
+    harness.ctl(&["--json", "status", service, "--migration"]).await.json()
 }
 
 async fn until(harness: &Harness, service: &str, description: &str, condition: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + LONG_TIMEOUT * u32::try_from(1 + items() / 100_000).expect("a size that fits");
     loop {
-        let observed = status(rig, service).await;
-        if reached(&observed) {
+        let observed = status(harness, service).await;
+        if condition(&observed) {
             return observed;
         }
         let has_failed = observed["failed"].as_array().is_some_and(|failed| !failed.is_empty());
@@ -199,7 +199,9 @@ async fn until(harness: &Harness, service: &str, description: &str, condition: i
 
 fn awaits_approval(step: &str) -> impl Fn(&Value) -> bool {
     move |status| {
-        status["asks"].as_array().is_some_and(|awaits_approval| awaits_approval.iter().any(|item| item["step"] == step))
+        status["pending_approvals"]
+            .as_array()
+            .is_some_and(|awaits_approval| awaits_approval.iter().any(|item| item["step"] == step))
     }
 }
 
@@ -213,24 +215,24 @@ async fn until_exists(path: &Path) {
 
 /// A person answers a question of the migration, as soon as it is asked.
 async fn approve(harness: &Harness, person: &str, service: &str, step: &str) {
-    let pending = until(rig, service, step, awaits_approval(step)).await;
+    let pending = until(harness, service, step, awaits_approval(step)).await;
     let run = pending["run"].as_str().expect("a run");
-    rig.ctl_as(person, &["run", "approve", run, "--step", step, "--yes"]).await.expect(0);
+    harness.ctl_as(person, &["run", "approve", run, "--step", step, "--yes"]).await.expect(0);
 }
 
 async fn active(harness: &Harness, service: &str) -> String {
     let id = ServiceId::new(service).expect("a name");
-    let result = rig.mesh().find_service(&id).await.expect("the mesh answers");
+    let result = harness.mesh().find_service(&id).await.expect("the mesh answers");
     result.expect("it is known").active.to_string()
 }
 
 /// The leader and the agents of both regions die at once, and the commands that they run with them.
 async fn kill_all(harness: &mut Harness) {
-    let leader = rig.leader().await;
+    let leader = harness.leader().await;
     let names = [leader.as_str(), "agent-use1-a", "agent-use1-b", "agent-usw2-a", "agent-usw2-b"];
-    assert!(rig.deployment.mesh.first_exited().is_none(), "a process has ended before it was killed");
-    names.iter().for_each(|name| rig.kill(name));
-    names.iter().for_each(|name| rig.restart(name));
+    assert!(harness.deployment.mesh.first_exited().is_none(), "a process has ended before it was killed");
+    names.iter().for_each(|name| harness.kill(name));
+    names.iter().for_each(|name| harness.restart(name));
 }
 
 /// Kills the `meshctl tools copy` that an agent of this mesh runs.
@@ -254,27 +256,27 @@ struct Killer {
 impl Killer {
     /// The next such call waits in the double, so that a kill meets it.
     async fn hold(&self, harness: &Harness, service: &str, region: &str, operation: &str) -> Option<String> {
-        if self.is_enabled { Some(rig.fault(service, region, operation, "hold-after").await) } else { None }
+        if self.is_enabled { Some(harness.fault(service, region, operation, "hold-after").await) } else { None }
     }
 
     async fn all(&mut self, harness: &mut Harness, phase: &str, fault_id: Option<String>) {
-        if let Some(fault) = &held {
-            rig.until_fired(fault).await;
+        if let Some(fault) = &fault_id {
+            harness.until_fired(fault).await;
         }
         if self.is_enabled {
-            kill_all(rig).await;
+            kill_all(harness).await;
             self.fired.push(phase.to_owned());
         }
-        if let Some(fault) = &held {
-            rig.release(fault).await;
+        if let Some(fault) = &fault_id {
+            harness.release(fault).await;
         }
     }
 
     async fn copy(&mut self, harness: &Harness, kind: &str, fault_id: Option<String>) {
-        let Some(fault) = held else { return };
-        rig.until_fired(&fault).await;
-        kill_copy(rig, kind);
-        rig.release(&fault).await;
+        let Some(fault) = fault_id else { return };
+        harness.until_fired(&fault).await;
+        kill_copy(harness, kind);
+        harness.release(&fault).await;
         self.fired.push(kind.to_owned());
     }
 }
@@ -432,9 +434,9 @@ async fn a_migration_continues_through_kills_and_can_be_rolled_back_until_two_pe
         .assert_contains("Signatures still needed: 1");
     kill_all(&mut harness).await;
     harness.ctl_as("bob", &["migrate", "finish", STORE, "--yes"]).await.expect(0);
-    until(&harness, STORE, "the old region is removed", awaits_approval("clean-up.documents")).await;
+    until(&harness, STORE, "the old region is removed", awaits_approval("cleanup.documents")).await;
     kill_all(&mut harness).await;
-    approve(&harness, "bob", STORE, "clean-up.documents").await;
+    approve(&harness, "bob", STORE, "cleanup.documents").await;
     until(&harness, STORE, "it is done", |status| status["state"] == "done").await;
     assert_eq!(active(&harness, STORE).await, WEST);
     let state = |region: &str| {

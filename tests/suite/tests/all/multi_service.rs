@@ -69,12 +69,12 @@ fn expected(name: &str, region: &str) -> Vec<Value> {
 }
 
 async fn create_records(external: &ExternalClient) {
-    foreign.upsert(set(ALIAS, RrType::A).alias(OLD_ALB, true).build()).await;
-    foreign.upsert(set(CNAME, RrType::Cname).values(45, &[OLD_ALB.1]).build()).await;
-    foreign.upsert(set(WEIGHTED, RrType::Cname).values(30, &[OLD_ALB.1]).weight(OLD, 100).build()).await;
-    foreign.upsert(set(WEIGHTED, RrType::Cname).values(30, &[NEW_ALB.1]).weight(NEW, 0).build()).await;
-    foreign.upsert(set(PAIR, RrType::A).alias(OLD_ALB, false).failover("first", Role::Primary).build()).await;
-    foreign.upsert(set(PAIR, RrType::A).alias(NEW_ALB, false).failover("second", Role::Secondary).build()).await;
+    external.upsert(set(ALIAS, RrType::A).alias(OLD_ALB, true).build()).await;
+    external.upsert(set(CNAME, RrType::Cname).values(45, &[OLD_ALB.1]).build()).await;
+    external.upsert(set(WEIGHTED, RrType::Cname).values(30, &[OLD_ALB.1]).weight(OLD, 100).build()).await;
+    external.upsert(set(WEIGHTED, RrType::Cname).values(30, &[NEW_ALB.1]).weight(NEW, 0).build()).await;
+    external.upsert(set(PAIR, RrType::A).alias(OLD_ALB, false).failover("first", Role::Primary).build()).await;
+    external.upsert(set(PAIR, RrType::A).alias(NEW_ALB, false).failover("second", Role::Secondary).build()).await;
 }
 
 /// One set of a name while a region is active, as a line of the manifest.

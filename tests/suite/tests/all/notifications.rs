@@ -29,7 +29,7 @@ async fn start(mode: &str) -> Harness {
 }
 
 async fn register_service(harness: &Harness, addresses: &BTreeMap<String, String>, mode: &str) {
-    let demo = std::fs::read_to_string(rig.path("shop.yaml")).expect("the demo's manifest");
+    let demo = std::fs::read_to_string(harness.path("shop.yaml")).expect("the demo's manifest");
     let topics: String = demo
         .lines()
         .skip_while(|line| *line != "    sns:")
@@ -39,13 +39,13 @@ async fn register_service(harness: &Harness, addresses: &BTreeMap<String, String
         .collect();
     assert!(topics.contains("arn:aws:sns:"), "{demo}");
     let policy = format!("{}notifications:\n  - name: oncall\n    sns:\n{topics}", policy(mode));
-    rig.register_web_service(addresses, &policy).await;
+    harness.register_web_service(addresses, &policy).await;
 }
 
 /// What has arrived in the on-call queue, about the service.
 async fn received_notifications(harness: &Harness) -> Vec<String> {
-    let queue = rig.deployment.world.queue().expect("the world has a queue");
-    let queue = rig.get(&format!("queues/{queue}")).await;
+    let queue = harness.deployment.world.queue().expect("the world has a queue");
+    let queue = harness.get(&format!("queues/{queue}")).await;
     let messages = queue.as_array().or_else(|| queue["messages"].as_array()).cloned().unwrap_or_default();
     messages.iter().map(Value::to_string).filter(|message| message.contains(WEB)).collect()
 }
@@ -54,9 +54,9 @@ async fn received_notifications(harness: &Harness) -> Vec<String> {
 async fn until_notified(harness: &Harness, kind: &str) -> Value {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let evaluation = rig.ctl(&["--json", "why", WEB]).await;
+        let evaluation = harness.ctl(&["--json", "why", WEB]).await;
         let alert = if evaluation.code == 0 { evaluation.json()["alerts"][kind].clone() } else { Value::Null };
-        if alert["told"]["sns-notify-oncall"]["state"] == "published" {
+        if alert["deliveries"]["sns-notify-oncall"]["state"] == "published" {
             return alert;
         }
         assert!(Instant::now() < deadline, "{kind}: nobody was notified: {alert}");
@@ -68,7 +68,7 @@ async fn until_notified(harness: &Harness, kind: &str) -> Value {
 async fn mode_notify_publishes_once_and_moves_nothing() {
     let mut harness = start("notify").await;
     harness.kill_region(LOST).await;
-    let alert = until_notified(&harness, "should-move").await;
+    let alert = until_notified(&harness, "failover-recommended").await;
     assert_eq!(alert["to"], NEW, "{alert}");
     tokio::time::sleep(QUIET_PERIOD).await;
     // If the verdict is late, the outage has paged before it.
@@ -92,7 +92,7 @@ async fn a_failover_blocked_by_a_freeze_is_reported_and_so_is_the_move_that_foll
     let mut harness = start("full").await;
     harness.ctl(&["freeze", WEB, "--for", "1h", "--reason", "a release"]).await.expect(0);
     harness.kill_region(LOST).await;
-    let alert = until_notified(&harness, "blocked").await;
+    let alert = until_notified(&harness, "failover-blocked").await;
     assert!(alert["text"].as_str().is_some_and(|text| text.contains("a release")), "{alert}");
     // A person who knows of the freeze moves it all the same.
     let refused = harness.ctl(&["failover", "--to", NEW, "--service", WEB, "--yes"]).await;
@@ -110,7 +110,7 @@ async fn an_automatic_move_is_reported_when_it_begins_and_when_it_is_done() {
     harness.kill_region(LOST).await;
     let run = harness.until_failover(WEB, 1).await;
     harness.until_settled(&run).await;
-    until_notified(&harness, "began").await;
+    until_notified(&harness, "started").await;
     let deadline = Instant::now() + LONG_TIMEOUT;
     while received_notifications(&harness).await.len() < 2 {
         assert!(Instant::now() < deadline, "{:?}", received_notifications(&harness).await);
@@ -153,7 +153,7 @@ async fn an_outage_without_down_status_pages_and_a_dead_region_s_share_goes_back
     };
     let needs_a_person = async || {
         let status = harness.ctl(&["--json", "status"]).await.expect(0).json();
-        status["attention"].as_array().is_some_and(|items| items.iter().any(|item| item["service"] == WEB))
+        status["alert_conditions"].as_array().is_some_and(|items| items.iter().any(|item| item["service"] == WEB))
     };
     kill_region(&[LOST, NEW]);
     let alert = until_notified(&harness, "outage").await;
@@ -163,11 +163,13 @@ async fn an_outage_without_down_status_pages_and_a_dead_region_s_share_goes_back
 
     kill_region(&[NEW]);
     harness
-        .until_evaluated(WEB, "the alert is resolved", |evaluation| evaluation["alerts"]["outage"]["ended"].is_u64())
+        .until_evaluated(WEB, "the alert is resolved", |evaluation| {
+            evaluation["alerts"]["outage"]["resolved_at"].is_u64()
+        })
         .await;
     kill_region(&[]);
     harness
-        .until_evaluated(WEB, "the standby is healthy", |evaluation| evaluation["regions"][NEW]["verdict"] == "healthy")
+        .until_evaluated(WEB, "the standby is healthy", |evaluation| evaluation["regions"][NEW]["health"] == "healthy")
         .await;
     assert!(!needs_a_person().await);
 

@@ -22,7 +22,9 @@ fn findings_of_level(report: &Value, level: &str) -> Vec<String> {
     let text = |finding: &Value, key: &str| finding[key].as_str().unwrap_or_default().to_owned();
     findings
         .filter(|finding| finding["level"] == level)
-        .map(|finding| format!("{}: {} -> {}", text(finding, "subject"), text(finding, "text"), text(finding, "mend")))
+        .map(|finding| {
+            format!("{}: {} -> {}", text(finding, "subject"), text(finding, "text"), text(finding, "remediation"))
+        })
         .collect()
 }
 
@@ -34,11 +36,11 @@ fn assert_finding(findings: &[String], words: &[&str]) {
 
 /// Waits until the leader has sessions with so many agents.
 async fn until_connected(harness: &Harness, expected: usize) {
-    let mesh = rig.mesh();
+    let mesh = harness.mesh();
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
         let connected = mesh.status(false).await.map(|status| status.agents.iter().filter(|a| a.connected).count());
-        if connected.as_ref().is_ok_and(|connected| *connected == wanted) {
+        if connected.as_ref().is_ok_and(|connected| *connected == expected) {
             return;
         }
         assert!(Instant::now() < deadline, "{expected} agents are never connected: {connected:?}");
@@ -50,7 +52,7 @@ async fn until_connected(harness: &Harness, expected: usize) {
 async fn run_doctor(harness: &Harness, service: &str) -> CommandOutput {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let output = rig.ctl(&["--json", "doctor", service]).await;
+        let output = harness.ctl(&["--json", "doctor", service]).await;
         if findings_of_level(&output.json(), "unknown").is_empty() || Instant::now() > deadline {
             return output;
         }
@@ -61,7 +63,7 @@ async fn run_doctor(harness: &Harness, service: &str) -> CommandOutput {
 async fn run_import(harness: &Harness, file: &str) -> CommandOutput {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let output = rig.ctl(&["import", "--service", "shop", "--file", file]).await;
+        let output = harness.ctl(&["import", "--service", "shop", "--file", file]).await;
         if output.code == 0 && !output.stderr.contains("not seen") || Instant::now() > deadline {
             return output;
         }
@@ -203,7 +205,7 @@ async fn from_import_to_a_failover_that_nothing_would_stop() {
     assert_eq!(of_service, Vec::<String>::new(), "{filled}");
     harness.ctl(&["service", "enable", "shop"]).await.expect(2);
     let enabled = harness.ctl(&["--json", "service", "enable", "shop", "--yes"]).await.expect(0).json();
-    assert_eq!((&enabled["armed"], &enabled["changed"]), (&Value::Bool(true), &Value::Bool(true)));
+    assert_eq!((&enabled["enabled"], &enabled["changed"]), (&Value::Bool(true), &Value::Bool(true)));
     harness.ctl(&["traffic", "init", "--service", "shop", "--yes"]).await.expect(0);
     assert_eq!(harness.records(RECORD).await, records, "adoption changes no record");
     let dry = harness.ctl(&["--json", "failover", "--to", "us-west-2", "--dry-run"]).await;

@@ -212,25 +212,25 @@ fn selected_rows(rows: &'static [Row]) -> (Vec<Vec<&'static Row>>, [Duration; 2]
 
 /// What is made of it, and that a rule says so.
 async fn assert_health(wan_harness: &WanHarness, row: &Row) -> Value {
-    let of = |evaluation: &Value| evaluation["regions"][PRIMARY]["verdict"].as_str().unwrap_or_default().to_owned();
+    let of = |evaluation: &Value| evaluation["regions"][PRIMARY]["health"].as_str().unwrap_or_default().to_owned();
     let description = format!("{}: {:?} of {PRIMARY}", row.name, row.allowed_health);
-    let observed = wide
+    let observed = wan_harness
         .harness
         .until_evaluated(SERVICE, &description, |evaluation| row.allowed_health.contains(&of(evaluation).as_str()))
         .await;
-    assert!(blocking_rules(&observed).contains(&"verdict".to_owned()), "{}: {observed}", row.name);
+    assert!(blocking_rules(&observed).contains(&"health".to_owned()), "{}: {observed}", row.name);
     observed
 }
 
 /// Whoever has a quorum answers; whoever has none says nothing but what it calls stale.
 async fn assert_answers(wan_harness: &WanHarness, row: &Row) {
     let deadline = Instant::now() + LONG_TIMEOUT;
-    while let Err(failure) = wide.harness.mesh().with_limits(CALL_LIMITS).status(false).await {
+    while let Err(failure) = wan_harness.harness.mesh().with_limits(CALL_LIMITS).status(false).await {
         assert!(Instant::now() < deadline, "{}: nobody answers: {failure}", row.name);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let Some(region) = row.without_quorum else { return };
-    let without_quorum = wide.harness.mesh_at(&wide.coordinator(region)).with_limits(CALL_LIMITS);
+    let without_quorum = wan_harness.harness.mesh_at(&wan_harness.coordinator(region)).with_limits(CALL_LIMITS);
     assert!(without_quorum.status(false).await.is_err(), "{}: one without a quorum tells what the mesh is", row.name);
     let stale = without_quorum.status(true).await;
     let stale = stale.unwrap_or_else(|failure| panic!("{}: it says nothing at all: {failure}", row.name));
@@ -250,21 +250,21 @@ async fn assert_writes(writers: &Writers, row: &Row) {
 /// to what was asked while they stood still, and whatever word of the leader waited for them.
 async fn assert_resumes_without_lease(wan_harness: &WanHarness, row: &Row, active_fault: &ActiveFault) {
     let mut requests = Vec::new();
-    for url in &wide.harness.deployment.leases[PRIMARY] {
+    for url in &wan_harness.harness.deployment.leases[PRIMARY] {
         requests.push(LeaseRequest::send(url).await.expect("the kernel of one that stands still takes questions"));
     }
-    let disconnected = wide.inject(WanFault::Cut(|| component_links(PRIMARY, Component::Agents))).await;
-    wide.heal(broken);
+    let disconnected = wan_harness.inject(WanFault::Cut(|| component_links(PRIMARY, Component::Agents))).await;
+    wan_harness.heal(active_fault);
     for request in requests {
         let (status, text) = request.response().await.expect("an answer");
         assert_eq!(status, 503, "{}: {text}", row.name);
     }
-    for url in wide.harness.deployment.leases[PRIMARY].iter().cycle().take(LEASE_REQUESTS) {
+    for url in wan_harness.harness.deployment.leases[PRIMARY].iter().cycle().take(LEASE_REQUESTS) {
         let (status, text) = LeaseRequest::send(url).await.expect("asked").response().await.expect("an answer");
         assert_eq!(status, 503, "{}: {text}", row.name);
     }
-    assert!(wide.fired(&disconnected) > 0, "{}: they asked nobody", row.name);
-    wide.heal(&disconnected);
+    assert!(wan_harness.fired(&disconnected) > 0, "{}: they asked nobody", row.name);
+    wan_harness.heal(&disconnected);
 }
 
 /// Its lease endpoints are asked all the time where they must never say no: one at least says yes to each round. On a machine
@@ -272,25 +272,25 @@ async fn assert_resumes_without_lease(wan_harness: &WanHarness, row: &Row, activ
 /// write again while the link is still cut ([`assert_writes`]).
 async fn sustain_fault(wan_harness: &WanHarness, row: &Row, active_fault: &ActiveFault, duration: Duration) {
     if row.writes != Writes::Uninterrupted {
-        return wide.sustain(broken, hold).await;
+        return wan_harness.sustain(active_fault, duration).await;
     }
     let (mut requests, mut refused) = (0u32, 0u32);
     let request = async {
         loop {
             requests += 1;
-            refused += u32::from(!has_lease(wide).await);
+            refused += u32::from(!has_lease(wan_harness).await);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
         () = request => {}
-        () = wide.sustain(broken, hold) => {}
+        () = wan_harness.sustain(active_fault, duration) => {}
     }
     let is_alone = std::env::var_os("MESH_SOAK_ROWS").is_some();
     let text = format!("{}: no agent of {PRIMARY} has a lease at {refused} of {requests} times", row.name);
     eprintln!("{text}");
     assert!(requests > 0 && (refused == 0 || !is_alone), "{text}");
-    let status = wide.harness.mesh().status(false).await.expect("there is a quorum");
+    let status = wan_harness.harness.mesh().status(false).await.expect("there is a quorum");
     let forwarded = status.agents.iter().filter(|agent| agent.region == PRIMARY && agent.via.is_some()).count();
     // Another may lead by now, where processors are scarce, and then nobody has to.
     assert!(forwarded > 0 || !is_alone, "{}: nobody passes anything on: {:?}", row.name, status.agents);
@@ -298,7 +298,7 @@ async fn sustain_fault(wan_harness: &WanHarness, row: &Row, active_fault: &Activ
 
 /// Does one of the primary's agents let its region write?
 async fn has_lease(wan_harness: &WanHarness) -> bool {
-    for url in &wide.harness.deployment.leases[PRIMARY] {
+    for url in &wan_harness.harness.deployment.leases[PRIMARY] {
         let (status, _) = LeaseRequest::send(url).await.expect("asked").response().await.expect("an answer");
         if status == 200 {
             return true;
@@ -308,32 +308,37 @@ async fn has_lease(wan_harness: &WanHarness) -> bool {
 }
 
 async fn run_rows(wan_harness: &WanHarness, rows: &[&Row], duration: Duration) {
-    wide.until_every_region_is_healthy().await;
-    let writers = wide.writers().await;
-    let before = wide.harness.applied_mutations().await;
+    wan_harness.until_every_region_is_healthy().await;
+    let writers = wan_harness.writers().await;
+    let before = wan_harness.harness.applied_mutations().await;
     for row in rows {
-        wide.harness.move_leader_to(row.leader_region).await;
+        wan_harness.harness.move_leader_to(row.leader_region).await;
         let started_at = Instant::now();
-        let active_fault = wide.inject(row.fault).await;
-        sustain_fault(wide, row, &active_fault, hold).await;
-        assert_answers(wide, row).await;
-        let observed = assert_health(wide, row).await;
+        let active_fault = wan_harness.inject(row.fault).await;
+        sustain_fault(wan_harness, row, &active_fault, duration).await;
+        assert_answers(wan_harness, row).await;
+        let observed = assert_health(wan_harness, row).await;
         assert_writes(&writers, row).await;
-        let fired = wide.fired(&active_fault);
+        let fired = wan_harness.fired(&active_fault);
         assert!(fired > 0, "{}: the fault met nothing", row.name);
         match row.fault {
             WanFault::Stopped(_) if row.writes == Writes::Stop => {
-                assert_resumes_without_lease(wide, row, &active_fault).await
+                assert_resumes_without_lease(wan_harness, row, &active_fault).await
             }
-            _ => wide.heal(&active_fault),
+            _ => wan_harness.heal(&active_fault),
         }
-        wide.harness.until_all_connected().await;
-        wide.harness.until_replicas_agree().await;
+        wan_harness.harness.until_all_connected().await;
+        wan_harness.harness.until_replicas_agree().await;
         until_written(&writers, PRIMARY, WRITES).await;
-        assert_eq!(wide.harness.failovers(SERVICE).await, [], "{}: the service was moved", row.name);
-        assert_eq!(wide.harness.applied_mutations().await, before, "{}: something outside was changed", row.name);
+        assert_eq!(wan_harness.harness.failovers(SERVICE).await, [], "{}: the service was moved", row.name);
+        assert_eq!(
+            wan_harness.harness.applied_mutations().await,
+            before,
+            "{}: something outside was changed",
+            row.name
+        );
         assert!(
-            wide.harness.accepts_writes(PRIMARY).await && !wide.harness.accepts_writes(STANDBY).await,
+            wan_harness.harness.accepts_writes(PRIMARY).await && !wan_harness.harness.accepts_writes(STANDBY).await,
             "{}: who writes",
             row.name
         );
@@ -341,7 +346,7 @@ async fn run_rows(wan_harness: &WanHarness, rows: &[&Row], duration: Duration) {
     }
     let accepted = writers.stop().await;
     assert!(accepted.iter().all(|write| write.region == PRIMARY), "OneWriter");
-    wide.harness.ctl(&["admin", "audit", "verify"]).await.expect(0);
+    wan_harness.harness.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 async fn run_all_rows(rows: &'static [Row], clocks: Clocks) {

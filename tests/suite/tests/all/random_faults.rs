@@ -100,7 +100,7 @@ async fn chaos_round(seed: u64, faults: usize, tally: &mut Tally) -> bool {
     else {
         return false;
     };
-    let chaos_round = ChaosSchedule::generate(seed, strikes, &wan_harness);
+    let chaos_round = ChaosSchedule::generate(seed, faults, &wan_harness);
     println!("seed {seed}, led from {}, asked {:?}", chaos_round.leader, chaos_round.failover_at);
     for planned in &chaos_round.scheduled {
         println!("  {:?} to {:?}: {} {}", planned.from, planned.until, planned.fault.kind(), planned.description);
@@ -146,8 +146,8 @@ async fn chaos_round(seed: u64, faults: usize, tally: &mut Tally) -> bool {
 
 async fn finished_runs(wan_harness: &WanHarness) -> Vec<Run> {
     let mut result = Vec::new();
-    for run in wide.harness.failovers(SERVICE).await {
-        result.push(wide.harness.until_settled(&run).await);
+    for run in wan_harness.harness.failovers(SERVICE).await {
+        result.push(wan_harness.harness.until_settled(&run).await);
     }
     result
 }
@@ -159,7 +159,7 @@ fn active_after(result: &[Run]) -> &'static str {
 
 /// By what the double applied since: nothing twice, and all of it if a run is done.
 async fn check_effects(wan_harness: &WanHarness, before: usize, result: &[Run]) {
-    let after = effects(wide).await;
+    let after = effects(wan_harness).await;
     let mut counts: BTreeMap<(&str, &str, &str), usize> = BTreeMap::new();
     for effect in after.get(before..).unwrap_or_default() {
         *counts.entry((&effect.operation, &effect.region, &effect.resource)).or_default() += 1;
@@ -170,10 +170,10 @@ async fn check_effects(wan_harness: &WanHarness, before: usize, result: &[Run]) 
             assert!(*count <= 1, "{operation} of {resource} in {region} was applied {count} times: {counts:?}");
         }
     }
-    let notifications = notifications(wide).await;
+    let notifications = notifications(wan_harness).await;
     let keys: BTreeSet<&String> = notifications.iter().collect();
     assert_eq!(keys.len(), notifications.len(), "a notification was delivered twice: {notifications:?}");
-    let done = ended.iter().filter(|run| run.state == RunState::Done).count();
+    let done = result.iter().filter(|run| run.state == RunState::Done).count();
     assert!(done <= 1, "the service moved {done} times to where it was");
     let promoted = counts.keys().any(|(operation, region, _)| *operation == PROMOTE && *region == STANDBY);
     assert!(promoted || done == 0, "a run is done that promoted nothing: {counts:?}");
@@ -182,7 +182,7 @@ async fn check_effects(wan_harness: &WanHarness, before: usize, result: &[Run]) 
 
 /// The keys of the notifications that arrived.
 async fn notifications(wan_harness: &WanHarness) -> Vec<String> {
-    let queue = wide.harness.get("queues/shop-prod-oncall.fifo").await;
+    let queue = wan_harness.harness.get("queues/shop-prod-oncall.fifo").await;
     let all = queue.as_array().or_else(|| queue["messages"].as_array()).expect("a queue has messages");
     let key = |body: &str| {
         let inner: Value = serde_json::from_str(body).expect("what SNS hands on is JSON");
@@ -194,7 +194,8 @@ async fn notifications(wan_harness: &WanHarness) -> Vec<String> {
 
 /// Applied mutations, in their order.
 async fn effects(wan_harness: &WanHarness) -> Vec<Effect> {
-    let double = DoubleClient::new(&wide.harness.deployment.ready.aws).unwrap_or_else(|reason| panic!("{reason}"));
+    let double =
+        DoubleClient::new(&wan_harness.harness.deployment.ready.aws).unwrap_or_else(|reason| panic!("{reason}"));
     let all = double.effects().await.unwrap_or_else(|reason| panic!("{reason}"));
     all.into_iter().filter(|effect| effect.mutating && effect.outcome == "applied").collect()
 }

@@ -170,7 +170,7 @@ fn restart_due(harness: &mut Harness, killed: &mut BTreeMap<String, Instant>, no
 
 /// What can be read of the runs just now.
 async fn read_runs(harness: &Harness, runs: &BTreeMap<String, RunId>) -> BTreeMap<String, Run> {
-    let mesh = rig.mesh();
+    let mesh = harness.mesh();
     let mut observed = BTreeMap::new();
     for (service, run) in runs {
         if let Ok(run) = mesh.run(run).await {

@@ -22,8 +22,8 @@ const QUIET_PERIOD: Duration = Duration::from_secs(15);
 async fn until(harness: &Harness, state: &str) -> Value {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let output = rig.ctl(&["--json", "status"]).await;
-        let readiness = if output.code == 0 { output.json()["services"][0]["protection"].clone() } else { Value::Null };
+        let output = harness.ctl(&["--json", "status"]).await;
+        let readiness = if output.code == 0 { output.json()["services"][0]["readiness"].clone() } else { Value::Null };
         if readiness["state"] == state {
             return readiness;
         }
@@ -34,14 +34,14 @@ async fn until(harness: &Harness, state: &str) -> Value {
 
 /// Subjects and texts of what has arrived in the on-call queue, about this.
 async fn notification_count(harness: &Harness, about: &str) -> usize {
-    let queue = rig.deployment.world.queue().expect("the world has a queue");
-    let messages = rig.get(&format!("queues/{queue}")).await;
+    let queue = harness.deployment.world.queue().expect("the world has a queue");
+    let messages = harness.get(&format!("queues/{queue}")).await;
     messages.as_array().into_iter().flatten().filter(|message| message.to_string().contains(about)).count()
 }
 
 async fn until_notified(harness: &Harness, about: &str) {
     let deadline = Instant::now() + LONG_TIMEOUT;
-    while notification_count(rig, about).await == 0 {
+    while notification_count(harness, about).await == 0 {
         assert!(Instant::now() < deadline, "nobody was notified: {about}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -50,9 +50,9 @@ async fn until_notified(harness: &Harness, about: &str) {
 #[tokio::test]
 async fn people_are_notified_once_of_a_replica_that_broke_and_once_of_its_repair() {
     let mut harness = Harness::start_with_fast_readiness_checks().await;
-    assert_eq!(until(&harness, "protected").await["by"], NEW);
+    assert_eq!(until(&harness, "ready").await["standby"], NEW);
     harness.post("links", &json!({ "cut": [[OLD, NEW]] })).await;
-    let noted = until(&harness, "unprotected").await;
+    let noted = until(&harness, "not-ready").await;
     let output = harness.ctl(&["status"]).await.expect(0).stdout;
     let normalized = output.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(normalized.contains("NOT PROTECTED since") && normalized.contains("replication"), "{output}");
@@ -62,11 +62,11 @@ async fn people_are_notified_once_of_a_replica_that_broke_and_once_of_its_repair
     let leader = harness.leader().await;
     harness.kill(&leader);
     tokio::time::sleep(QUIET_PERIOD).await;
-    assert_eq!(until(&harness, "unprotected").await["since"], noted["since"]);
+    assert_eq!(until(&harness, "not-ready").await["since"], noted["since"]);
     harness.restart(&leader);
     harness.until_all_connected().await;
     harness.post("links", &json!({ "cut": [] })).await;
-    until(&harness, "protected").await;
+    until(&harness, "ready").await;
     until_notified(&harness, "is protected again").await;
     assert!(!harness.ctl(&["status"]).await.expect(0).stdout.contains("NOT PROTECTED"));
     assert_eq!(

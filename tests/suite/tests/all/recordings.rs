@@ -42,7 +42,7 @@ async fn until_lines(path: &Path, lines: usize) {
 
 async fn replayed(harness: &Harness, recording: &str, changed: Option<&str>) -> Value {
     let file = changed.map(|yaml| {
-        let path = rig.path("changed.yaml");
+        let path = harness.path("changed.yaml");
         std::fs::write(&path, yaml).expect("a manifest");
         path.display().to_string()
     });
@@ -50,7 +50,7 @@ async fn replayed(harness: &Harness, recording: &str, changed: Option<&str>) -> 
     if let Some(file) = &file {
         args.extend(["-f", file]);
     }
-    rig.ctl(&args).await.expect(0).json()
+    harness.ctl(&args).await.expect(0).json()
 }
 
 #[tokio::test]
@@ -81,9 +81,9 @@ async fn what_another_policy_would_have_done_is_replayed_from_a_recording() {
     let differences = sooner["differences"].as_array().expect("a list");
     let last = differences.last().unwrap_or_else(|| panic!("nothing differs: {sooner}"));
     assert_eq!(last["recorded"]["conclusion"], "notify", "{last}");
-    assert_eq!(last["changed"]["conclusion"], "act", "{last}");
+    assert_eq!(last["changed"]["conclusion"], "failover", "{last}");
     assert_eq!(last["changed"]["to"], NEW, "{last}");
-    assert_eq!(last["changed"]["regions"][LOST]["verdict"], "down", "{last}");
+    assert_eq!(last["changed"]["regions"][LOST]["health"], "down", "{last}");
     let later =
         replayed(&harness, &recording, Some(&full.replace("sustained: 3s", &format!("sustained: {LATER_S}s")))).await;
     let at =
@@ -96,8 +96,8 @@ async fn what_another_policy_would_have_done_is_replayed_from_a_recording() {
 
 /// The demo's own service is another one.
 async fn replayed_refused(harness: &Harness, recording: &str) -> String {
-    let demo = rig.deployment.layout.dir.join("shop.yaml");
-    let output = rig.ctl(&["simulate", "replay", recording, "-f", &demo.display().to_string()]).await;
+    let demo = harness.deployment.layout.dir.join("shop.yaml");
+    let output = harness.ctl(&["simulate", "replay", recording, "-f", &demo.display().to_string()]).await;
     assert_ne!(output.code, 0, "{output:?}");
     output.stderr
 }

@@ -57,13 +57,13 @@ fn restore(harness: &Harness, file: &std::path::Path, more: &[&str]) -> (bool, S
 async fn until_three_vote(harness: &Harness) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        if let Ok(membership) = rig.mesh().membership().await {
+        if let Ok(membership) = harness.mesh().membership().await {
             let voters: Vec<u64> = membership.members.iter().filter(|m| m.voter).map(|m| m.id).collect();
             if voters == [11, 12, 13] {
                 return;
             }
         }
-        assert!(Instant::now() < deadline, "three never voted: {}", rig.log("coordinator-1"));
+        assert!(Instant::now() < deadline, "three never voted: {}", harness.log("coordinator-1"));
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
 }

@@ -27,7 +27,8 @@ async fn weights(harness: &Harness, record: &str) -> Vec<(String, Option<u64>)> 
         let value = set["values"][0].as_str().or_else(|| set["alias"]["name"].as_str());
         value.unwrap_or_else(|| panic!("{set} answers nothing")).trim_end_matches('.').to_owned()
     };
-    let mut all: Vec<_> = rig.records(record).await.iter().map(|set| (target(set), set["weight"].as_u64())).collect();
+    let mut all: Vec<_> =
+        harness.records(record).await.iter().map(|set| (target(set), set["weight"].as_u64())).collect();
     all.sort();
     all
 }
@@ -35,7 +36,7 @@ async fn weights(harness: &Harness, record: &str) -> Vec<(String, Option<u64>)> 
 async fn until_ttl(harness: &Harness, record: &str, ttl: u64) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let sets = rig.records(record).await;
+        let sets = harness.records(record).await;
         if !sets.is_empty() && sets.iter().all(|set| set["ttl"] == ttl) {
             return;
         }
@@ -49,9 +50,9 @@ async fn register_service(harness: &Harness, service: &str, record: &str, east: 
         true => set(record, RrType::A).alias(OLD_ALB, false),
         false => set(record, RrType::A).values(30, &[east]),
     };
-    ExternalClient::new(rig).await.upsert(existing.build()).await;
-    rig.register_service(service, yaml).await;
-    rig.ctl(&["traffic", "init", "--service", service, "--yes"]).await.expect(0);
+    ExternalClient::new(harness).await.upsert(existing.build()).await;
+    harness.register_service(service, yaml).await;
+    harness.ctl(&["traffic", "init", "--service", service, "--yes"]).await.expect(0);
 }
 
 #[tokio::test]
@@ -115,14 +116,14 @@ async fn publish(harness: &Harness, metric: &str, value: f64) {
         "region": "us-east-1", "namespace": "AWS/ApiGateway", "metric": metric,
         "dimensions": { "ApiId": "a1b2c3d4e5" }, "value": value, "minutes": 12,
     });
-    rig.post("metrics", &body).await;
+    harness.post("metrics", &body).await;
 }
 
 /// Polls `meshctl status SERVICE --rollout` until it is in this phase.
 async fn until_phase(harness: &Harness, service: &str, phase: &str) -> Value {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let status = rig.ctl(&["--json", "status", service, "--rollout"]).await.expect(0).json();
+        let status = harness.ctl(&["--json", "status", service, "--rollout"]).await.expect(0).json();
         if status["rollout"]["phase"] == phase {
             return status;
         }

@@ -20,8 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What has arrived in the on-call queue.
 async fn pages(harness: &Harness) -> Vec<String> {
-    let queue = rig.deployment.world.queue().expect("the world has a queue");
-    let queue = rig.get(&format!("queues/{queue}")).await;
+    let queue = harness.deployment.world.queue().expect("the world has a queue");
+    let queue = harness.get(&format!("queues/{queue}")).await;
     let messages = queue.as_array().or_else(|| queue["messages"].as_array()).cloned().unwrap_or_default();
     messages.iter().map(Value::to_string).collect()
 }
@@ -43,13 +43,13 @@ async fn a_silent_region_pages_once_within_seconds_and_early_approvals_let_the_r
     let deadline = Instant::now() + LONG_TIMEOUT;
     let item = loop {
         let status = harness.ctl(&["--json", "status"]).await.expect(0).json();
-        if let Some(item) = status["attention"].as_array().and_then(|items| items.first()) {
+        if let Some(item) = status["alert_conditions"].as_array().and_then(|items| items.first()) {
             break item.clone();
         }
         assert!(Instant::now() < deadline, "nobody was asked: {status}");
         tokio::time::sleep(POLL_INTERVAL).await;
     };
-    assert_eq!(item["kind"], "consent", "{item}");
+    assert_eq!(item["kind"], "loss-approval", "{item}");
     let text = item["text"].as_str().expect("a sentence");
     assert!(text.starts_with("us-east-1 does not answer") && text.contains("two approvals"), "{text}");
     let now = harness.mesh().run(&run).await.expect("the run");

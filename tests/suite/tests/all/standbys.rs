@@ -65,10 +65,10 @@ fn manifest(harness: &Harness) -> String {
 /// `failover` without a region, as soon as the mesh has seen that a standby is ready.
 async fn begin(harness: &Harness) -> RunId {
     let deadline = Instant::now() + LONG_TIMEOUT;
-    while rig.ctl(&["failover", "wiki", "--show-plan"]).await.code != 0 {
+    while harness.ctl(&["failover", "wiki", "--show-plan"]).await.code != 0 {
         assert!(Instant::now() < deadline, "no standby was ready");
     }
-    let output = rig.ctl(&["--json", "failover", "wiki", "--yes", "--no-wait"]).await.expect(0);
+    let output = harness.ctl(&["--json", "failover", "wiki", "--yes", "--no-wait"]).await.expect(0);
     output.json()["runs"][0].as_str().and_then(|run| run.parse().ok()).expect("a run was started")
 }
 

@@ -93,25 +93,25 @@ async fn a_failover_is_one_trace_from_the_command_through_its_commit_to_each_cal
 
 /// Restarts all coordinators and agents with this `otlp_endpoint`.
 async fn export_to(harness: &mut Harness, endpoint: &str) {
-    let names = rig.deployment.mesh.all.iter().map(|process| process.name.clone());
+    let names = harness.deployment.mesh.all.iter().map(|process| process.name.clone());
     let names: Vec<String> =
         names.filter(|name| name.starts_with("coordinator-") || name.starts_with("agent-")).collect();
     for name in &names {
         let (program, _) = name.split_once('-').expect("a kind and a name");
-        let path = rig.path(name).join(format!("{program}.toml"));
+        let path = harness.path(name).join(format!("{program}.toml"));
         let config = std::fs::read_to_string(&path).expect("its configuration");
         std::fs::write(&path, config.replace("[log]\n", &format!("[log]\notlp_endpoint = {endpoint:?}\n")))
             .expect("written");
-        rig.kill(name);
+        harness.kill(name);
     }
     for name in &names {
-        rig.restart(name);
+        harness.restart(name);
     }
-    rig.until_all_connected().await;
+    harness.until_all_connected().await;
 }
 
 async fn effects(harness: &Harness) -> Vec<Value> {
-    rig.get("effects").await.as_array().expect("a list").clone()
+    harness.get("effects").await.as_array().expect("a list").clone()
 }
 
 /// Each span behind its ancestors in the same trace: `mesh-coordinator: failover shop-g2 > meshctl: start`.

@@ -31,7 +31,7 @@ fn blocked_at(run: &Run, action: &str) -> bool {
 
 /// The one record set of the demo's name must point at this load balancer.
 async fn assert_points_at(harness: &Harness, (zone, name): (&str, &str)) {
-    let records = rig.records(RECORD).await;
+    let records = harness.records(RECORD).await;
     assert_eq!(records.len(), 1, "{records:?}");
     assert_eq!(records[0]["type"].as_str().or(records[0]["kind"].as_str()), Some("A"), "{records:?}");
     assert_eq!(records[0]["alias"]["zone"], zone, "{records:?}");
@@ -143,7 +143,7 @@ async fn a_blocked_step_is_fixed_and_retried_and_a_promotion_is_not_aborted() {
     let blocked = harness.until_settled(&run).await;
     assert!(blocked_at(&blocked, "http-verify"), "{}", describe(&blocked));
     let output = failover.wait().await.expect(6);
-    assert_eq!(output.json()["runs"][0]["state"], "held", "{}", output.stdout);
+    assert_eq!(output.json()["runs"][0]["state"], "blocked", "{}", output.stdout);
     let watched = harness.ctl(&["run", "watch", run.as_str()]).await.expect(6);
     assert!(watched.stderr.contains(&format!("meshctl run retry {run}")), "{}", watched.stderr);
 
@@ -235,7 +235,7 @@ async fn until_both_agents_saw_the_replica(harness: &Harness) {
             .collect::<std::collections::BTreeSet<_>>()
             .len()
     };
-    while rig.get("effects").await.as_array().is_none_or(|all| agents(all) < 2) {
+    while harness.get("effects").await.as_array().is_none_or(|all| agents(all) < 2) {
         assert!(Instant::now() < deadline, "the agents of us-west-2 never looked at the replica");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

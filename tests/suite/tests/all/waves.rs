@@ -58,7 +58,7 @@ async fn start() -> Harness {
             .until_evaluated(service, "every region is healthy", |evaluation| {
                 evaluation["regions"]
                     .as_object()
-                    .is_some_and(|all| all.values().all(|item| item["verdict"] == "healthy"))
+                    .is_some_and(|all| all.values().all(|item| item["health"] == "healthy"))
             })
             .await;
     }
@@ -66,8 +66,8 @@ async fn start() -> Harness {
 }
 
 async fn moved(harness: &Harness, service: &str) -> Run {
-    let run = rig.until_failover(service, 1).await;
-    let done = rig.until_settled(&run).await;
+    let run = harness.until_failover(service, 1).await;
+    let done = harness.until_settled(&run).await;
     assert_eq!(done.state, RunState::Done, "{}", describe(&done));
     assert!(matches!(done.cause, RunCause::Automatic { .. }), "{:?}", done.cause);
     done
@@ -88,7 +88,7 @@ async fn what_others_depend_on_leaves_a_lost_region_first_and_a_blocked_first_wa
     let orders = moved(&harness, "orders").await;
     let evaluation = harness
         .until_evaluated("front", "down, and waiting for accounts", |evaluation| {
-            evaluation["regions"][LOST]["verdict"] == "down" && blocking_rules(evaluation) == ["order"]
+            evaluation["regions"][LOST]["health"] == "down" && blocking_rules(evaluation) == ["order"]
         })
         .await;
     assert_eq!(evaluation["conclusion"], "blocked", "{evaluation}");

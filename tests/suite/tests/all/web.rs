@@ -33,7 +33,7 @@ fn with_certificate(harness: &Harness, certificate: &std::path::Path, key: &std:
 }
 
 async fn json(response: Response) -> Value {
-    answer.json().await.expect("JSON")
+    response.json().await.expect("JSON")
 }
 
 /// A signed-in browser.
@@ -67,9 +67,11 @@ impl BrowserSession {
 
 /// Follows a link of `meshctl ui`, which works once.
 async fn sign_in(harness: &Harness) -> BrowserSession {
-    let client = browser(rig).build().expect("a browser");
-    let link =
-        rig.ctl_as("operator", &["--json", "ui"]).await.expect(0).json()["url"].as_str().expect("a link").to_owned();
+    let client = browser(harness).build().expect("a browser");
+    let link = harness.ctl_as("operator", &["--json", "ui"]).await.expect(0).json()["url"]
+        .as_str()
+        .expect("a link")
+        .to_owned();
     let (base, token) = link.split_once("/enter/").expect("a token");
     let request = client.get(&link).send().await.expect("an answer");
     assert!(request.text().await.expect("text").contains("operator"), "it says who is signed in");
@@ -90,7 +92,7 @@ async fn sign_in(harness: &Harness) -> BrowserSession {
 
 /// Who is not signed in learns how, and nothing else.
 async fn assert_sign_in_required(harness: &Harness, base: &str) {
-    let stranger = browser(rig).build().expect("a browser");
+    let stranger = browser(harness).build().expect("a browser");
     let page = stranger.get(format!("{base}/")).send().await.expect("an answer");
     assert_eq!(page.status(), StatusCode::UNAUTHORIZED);
     let text = page.text().await.expect("text");
@@ -102,12 +104,15 @@ async fn assert_sign_in_required(harness: &Harness, base: &str) {
 }
 
 async fn assert_same_as_meshctl(harness: &Harness, session: &BrowserSession) {
-    let history = rig.ctl(&["--json", "run", "list"]).await.expect(0).json();
-    assert_eq!(visit.value("/api/runs").await, history);
+    let history = harness.ctl(&["--json", "run", "list"]).await.expect(0).json();
+    assert_eq!(session.value("/api/runs").await, history);
     let run = history[0]["run"].as_str().expect("the traffic record was set up by a run").to_owned();
-    let reason = rig.ctl(&["--json", "why", &run]).await.expect(0).json();
-    assert_eq!(visit.value(&format!("/api/runs/{run}")).await, reason);
-    assert_eq!(visit.value("/api/notifications").await, rig.ctl(&["--json", "alert", "list"]).await.expect(0).json());
+    let reason = harness.ctl(&["--json", "why", &run]).await.expect(0).json();
+    assert_eq!(session.value(&format!("/api/runs/{run}")).await, reason);
+    assert_eq!(
+        session.value("/api/notifications").await,
+        harness.ctl(&["--json", "alert", "list"]).await.expect(0).json()
+    );
     // These change from one moment to the next: they have the same members.
     for (path, command) in [
         ("/api/status", vec!["status"]),
@@ -115,12 +120,12 @@ async fn assert_same_as_meshctl(harness: &Harness, session: &BrowserSession) {
         ("/api/services/shop/why-not", vec!["why", "shop"]),
     ] {
         let members = |value: &Value| value.as_object().expect("an object").keys().cloned().collect::<Vec<_>>();
-        let output = rig.ctl(&[&["--json"], command.as_slice()].concat()).await.expect(0).json();
-        assert_eq!(members(&visit.value(path).await), members(&output), "{path}");
+        let output = harness.ctl(&[&["--json"], command.as_slice()].concat()).await.expect(0).json();
+        assert_eq!(members(&session.value(path).await), members(&output), "{path}");
     }
-    let audit = visit.value("/api/audit?limit=5").await;
+    let audit = session.value("/api/audit?limit=5").await;
     assert_eq!(audit.as_array().map(Vec::len), Some(5), "{audit}");
-    assert_eq!(visit.get("/api/services/nothing").await.status(), StatusCode::NOT_FOUND);
+    assert_eq!(session.get("/api/services/nothing").await.status(), StatusCode::NOT_FOUND);
 }
 
 #[tokio::test]

@@ -55,7 +55,7 @@ impl Pair {
 
     /// Primary and replica where they are told to be.
     pub async fn start_at(bin_dir: &Path, settings: &Settings, locations: &[ServerLocation; 2]) -> io::Result<Self> {
-        make(bin_dir, settings, places).await
+        make(bin_dir, settings, locations).await
     }
 
     /// A writer that is pointed at the primary.
@@ -72,7 +72,7 @@ impl Pair {
 }
 
 async fn make(bin_dir: &Path, settings: &Settings, locations: &[ServerLocation; 2]) -> io::Result<Pair> {
-    let [first, second] = places;
+    let [first, second] = locations;
     let directory = tempfile::Builder::new().prefix("mesh-postgres-").tempdir()?;
     fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755))?;
     chown_to_postgres(directory.path())?;

@@ -162,7 +162,7 @@ mod tests {
 
     async fn until(proxy: &Proxy, expected: bool) {
         let mut open = proxy.open.clone();
-        timeout(Duration::from_secs(20), open.wait_for(|open| *open == wanted))
+        timeout(Duration::from_secs(20), open.wait_for(|open| *open == expected))
             .await
             .expect("in time")
             .expect("it runs");

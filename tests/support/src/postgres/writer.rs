@@ -61,12 +61,12 @@ impl Writer {
     /// Waits until the acknowledged writes are as wanted; a minute at most.
     pub async fn until(&self, predicate: impl Fn(&[(u64, Instant, SocketAddr)]) -> bool) {
         for _ in 0..30_000 {
-            if wanted(&self.lock().acknowledged) {
+            if predicate(&self.lock().acknowledged) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        assert!(wanted(&self.lock().acknowledged), "the writer does not come to that within a minute");
+        assert!(predicate(&self.lock().acknowledged), "the writer does not come to that within a minute");
     }
 
     /// Writes that were acknowledged by `server`.
@@ -122,7 +122,7 @@ impl Drop for Writer {
 
 async fn write(servers: Vec<SocketAddr>, log: Arc<Mutex<WriteLog>>, options: WriterOptions) {
     let mut client: Option<(Client, SocketAddr)> = None;
-    let mut id = pace.first_id;
+    let mut id = options.first_id;
     let mut turn = 0usize;
     loop {
         let Some((open, at)) = client.take() else {
@@ -131,17 +131,17 @@ async fn write(servers: Vec<SocketAddr>, log: Arc<Mutex<WriteLog>>, options: Wri
             let Some(at) = at else { return };
             match tokio::time::timeout(ATTEMPT_MAX, connect(at, APP)).await {
                 Ok(Ok(open)) => client = Some((open, at)),
-                Ok(Err(_)) | Err(_) => tokio::time::sleep(pace.retry_delay).await,
+                Ok(Err(_)) | Err(_) => tokio::time::sleep(options.retry_delay).await,
             }
             continue;
         };
         let insert = format!("INSERT INTO ledger VALUES ({id})");
         let done = tokio::time::timeout(ATTEMPT_MAX, open.simple_query(&insert)).await;
         let acknowledged = matches!(done, Ok(Ok(_)));
-        record(&seen, id, at, acknowledged);
+        record(&log, id, at, acknowledged);
         // A number is never tried twice: an attempt without an answer may have been committed.
         id += 1;
-        let pause = if acknowledged { pace.interval } else { pace.retry_delay };
+        let pause = if acknowledged { options.interval } else { options.retry_delay };
         client = Some((open, at)).filter(|_| acknowledged);
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;

@@ -81,7 +81,7 @@ impl Coordinator {
         let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let state = FakeState {
-            role: stance,
+            role,
             answers_pings: true,
             acknowledges: true,
             paused: Vec::new(),

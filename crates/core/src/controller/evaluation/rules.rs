@@ -37,13 +37,13 @@ pub(crate) fn replicated(cluster: &ClusterState, service: &Service, now: Timesta
 fn enabled(service: &Service) -> RuleResult {
     let id = &service.manifest.service;
     if service.enabled {
-        return result("armed", RuleState::Passed, format!("{id} is armed"));
+        return result("enabled", RuleState::Passed, format!("{id} is armed"));
     }
     let text = format!(
         "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run \
          `meshctl service enable {id}`"
     );
-    result("armed", RuleState::Blocking, text)
+    result("enabled", RuleState::Blocking, text)
 }
 
 fn automatic(service: &Service, now: Timestamp) -> RuleResult {
@@ -174,7 +174,7 @@ pub(super) fn active_health(service: &Service, active: Option<&RegionHealth>, no
     let region = &service.active;
     let Some(status) = active else {
         let text = format!("no data about {region}: it needs a critical check, and agents that run it");
-        return result("verdict", RuleState::Missing, text);
+        return result("health", RuleState::Missing, text);
     };
     let since = status.since.map(|since| format!(" for {}", format_duration(now.since(since)))).unwrap_or_default();
     let required = format_duration(service.manifest.policy.sustained);
@@ -185,16 +185,16 @@ pub(super) fn active_health(service: &Service, active: Option<&RegionHealth>, no
     let pattern = status.pattern.name();
     match status.health {
         HealthStatus::Down => {
-            result("verdict", RuleState::Passed, format!("{region} is down{since}; {required} are needed"))
+            result("health", RuleState::Passed, format!("{region} is down{since}; {required} are needed"))
         }
-        HealthStatus::Healthy => result("verdict", RuleState::Blocking, format!("{region} is healthy ({pattern})")),
+        HealthStatus::Healthy => result("health", RuleState::Blocking, format!("{region} is healthy ({pattern})")),
         HealthStatus::Suspect => {
             let text = format!("{region} is suspect{since} ({pattern}), which is not down{missing}");
-            result("verdict", RuleState::Blocking, text)
+            result("health", RuleState::Blocking, text)
         }
         HealthStatus::Unknown => {
             let text = format!("{region} is unknown ({pattern}), and unknown is never down{missing}");
-            result("verdict", RuleState::Missing, text)
+            result("health", RuleState::Missing, text)
         }
     }
 }

@@ -32,7 +32,7 @@ type Mutation = fn(&mut Harness);
 
 /// Rule, what breaks it, its state then, and a word that its text must hold.
 const VIOLATIONS: &[(&str, Mutation, RuleState, &str)] = &[
-    ("armed", |harness| harness.shop().enabled = false, RuleState::Blocking, "meshctl service enable shop"),
+    ("enabled", |harness| harness.shop().enabled = false, RuleState::Blocking, "meshctl service enable shop"),
     (
         "automatic",
         |harness| harness.shop().manifest.policy.automatic = AutomaticMode::Off,
@@ -40,13 +40,13 @@ const VIOLATIONS: &[(&str, Mutation, RuleState, &str)] = &[
         "a person starts every failover",
     ),
     (
-        "verdict",
+        "health",
         |harness| drop(harness.region_health.insert(region(EAST), healthy())),
         RuleState::Blocking,
         "is healthy",
     ),
     (
-        "verdict",
+        "health",
         |harness| {
             harness
                 .region_health
@@ -56,7 +56,7 @@ const VIOLATIONS: &[(&str, Mutation, RuleState, &str)] = &[
         "asymmetric",
     ),
     (
-        "verdict",
+        "health",
         |harness| {
             drop(
                 harness.region_health.insert(region(EAST), health(HealthStatus::Unknown, FailurePattern::NoData, None)),
@@ -65,7 +65,7 @@ const VIOLATIONS: &[(&str, Mutation, RuleState, &str)] = &[
         RuleState::Missing,
         "unknown is never down",
     ),
-    ("verdict", |harness| drop(harness.region_health.remove(&region(EAST))), RuleState::Missing, "no data about"),
+    ("health", |harness| drop(harness.region_health.remove(&region(EAST))), RuleState::Missing, "no data about"),
     (
         "quorum",
         |harness| {
@@ -234,7 +234,7 @@ fn mode_notify_reports_the_failover_and_its_blockers_once_per_alert() {
     let [command] = due.as_slice() else { panic!("{due:?}") };
     let applied = harness.cluster.apply(at(NOW), command);
     assert_eq!(applied.reply, crate::state::Reply::Ok);
-    assert_eq!(applied.summary.kind, "note-automatic");
+    assert_eq!(applied.summary.kind, "record-failover-needed");
     assert!(matches!(harness.evaluate().conclusion, Conclusion::NoAction { .. }), "told once");
     assert!(harness.due().is_empty());
     let ack = crate::state::Command::Acknowledge { service: service("shop"), by: "ann".to_owned() };

@@ -1,4 +1,4 @@
-//! `policy.protect: automatic`: the region that a service has left becomes its standby again without a person, as soon as it is
+//! `policy.reprotect: automatic`: the region that a service has left becomes its standby again without a person, as soon as it is
 //! back and closed.
 //!
 //! It is the run of `meshctl service reprotect`, once after each move: if it fails or is aborted, people take over. An RDS
@@ -25,7 +25,7 @@ pub enum ReprotectDecision {
 }
 
 impl ServiceReadiness {
-    /// Adds to an "unprotected" report why the mesh leaves the repair to people.
+    /// Adds to an "not-ready" report why the mesh leaves the repair to people.
     #[must_use]
     pub fn with_reprotect(self, decision: Option<&ReprotectDecision>) -> Self {
         match (self, decision) {

@@ -200,7 +200,7 @@ fn the_routing_update_changes_with_the_traffic_intent_and_not_before_the_promoti
     cluster.apply(at(1), &begin);
     let started =
         run_until(&mut cluster, |cluster| current_update(cluster).is_some_and(|update| update.to == region(WEST)));
-    assert_eq!(started.last().map(String::as_str), Some("steer-move-api"));
+    assert_eq!(started.last().map(String::as_str), Some("health-routing-switch-api"));
     assert!(started.iter().any(|step| step.starts_with("rds-promote")), "{started:?}");
     assert!(!started.iter().any(|step| step.starts_with("route53")), "no call to a control plane: {started:?}");
     run_until(&mut cluster, |_| false);
@@ -227,7 +227,7 @@ fn a_rollback_restores_routing_with_the_undo_intent() {
     let reply = cluster.apply(at(2), &abort).reply;
     assert_eq!(reply, Reply::Ok, "{reply:?}");
     let undo_started = |cluster: &ClusterState| {
-        let undo = cluster.runs[&run].steps.iter().find(|(id, _)| id.as_str() == "steer-move-api");
+        let undo = cluster.runs[&run].steps.iter().find(|(id, _)| id.as_str() == "health-routing-switch-api");
         undo.is_some_and(|(_, step)| step.undo.as_ref().is_some_and(|work| !work.intents.is_empty()))
     };
     assert_eq!(current_update(&cluster).map(|update| update.to), Some(region(WEST)), "nothing is undone yet");
@@ -235,7 +235,7 @@ fn a_rollback_restores_routing_with_the_undo_intent() {
     assert_eq!(current_update(&cluster).map(|update| update.to), Some(region(EAST)));
     assert!(
         cluster.runs[&run]
-            .work(&crate::model::ids::StepId::new("steer-move-api").expect("a step"), Direction::Undo)
+            .work(&crate::model::ids::StepId::new("health-routing-switch-api").expect("a step"), Direction::Undo)
             .is_some()
     );
 }

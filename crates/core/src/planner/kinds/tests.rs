@@ -205,7 +205,7 @@ fn nodes_and_pods_are_each_restored_from_their_own_preflight_check() {
         let step = plan.step(&StepId::new(id).expect("a name")).expect("it is there");
         let Some(Action::Resource(resource_step)) = &step.undo else { panic!("{id} has no undo") };
         assert_eq!(
-            (resource_step.resource(&step.region).as_str(), resource_step.write()["as_of"].as_str()),
+            (resource_step.resource(&step.region).as_str(), resource_step.write()["baseline_step"].as_str()),
             (resource, Some(preflight))
         );
     }

@@ -86,7 +86,7 @@ fn each_phase_waits_for_the_one_before_it() {
     assert_eq!(after(&plan, "test.load"), names(&["copy.files"]));
     assert_eq!(after(&plan, CUTOVER), names(&["test.load", "ttl.wait"]));
     assert_eq!(after(&plan, FINISH), names(&["watch.way-back", "watch.checks", "finish.retain-source"]));
-    assert_eq!(after(&plan, "clean-up.backup"), names(&[FINISH, "watch.back-files"]));
+    assert_eq!(after(&plan, "cleanup.backup"), names(&[FINISH, "watch.back-files"]));
 }
 
 #[test]

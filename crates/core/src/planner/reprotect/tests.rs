@@ -36,9 +36,9 @@ fn the_old_instance_is_checked_renamed_and_replaced_by_a_replica() {
     assert_eq!((plan.from.as_str(), plan.to.as_str()), (WEST, EAST));
     assert_eq!(after(&plan, "rds-check-former-database"), BTreeSet::new());
     assert_eq!(after(&plan, "rds-backup-retention-database"), only("rds-check-former-database"));
-    assert_eq!(after(&plan, "rds-set-aside-database"), only("rds-backup-retention-database"));
-    assert_eq!(after(&plan, "rds-snapshot-database"), only("rds-set-aside-database"));
-    assert_eq!(after(&plan, "rds-create-replica-database"), only("rds-set-aside-database"));
+    assert_eq!(after(&plan, "rds-rename-database"), only("rds-backup-retention-database"));
+    assert_eq!(after(&plan, "rds-snapshot-database"), only("rds-rename-database"));
+    assert_eq!(after(&plan, "rds-create-replica-database"), only("rds-rename-database"));
     assert_eq!(after(&plan, "rds-await-lag-database"), only("rds-create-replica-database"));
     assert_eq!(after(&plan, "rds-parameter-group-database"), only("rds-await-lag-database"));
     let replica = plan.steps.iter().find_map(|step| match &step.action {

@@ -23,8 +23,8 @@ fn a_health_routed_failover_neither_calls_route_53_nor_warns_of_it() {
     assert!(!calls_route53(&plan));
     assert!(!plan.warnings.iter().any(|warning| warning.contains("control plane")), "{:?}", plan.warnings);
     let step = |name: &str| plan.steps.iter().find(|step| step.id.as_str() == name).expect("the step");
-    assert!(step("steer-check-api").after.is_empty());
-    let after = &step("steer-move-api").after;
+    assert!(step("health-routing-check-api").after.is_empty());
+    let after = &step("health-routing-switch-api").after;
     assert!(after.iter().any(|id| id.as_str().starts_with("rds-promote")), "{after:?}");
     assert_eq!(is_reproducible(&service, &plan), Ok(true));
 }
@@ -91,7 +91,7 @@ fn an_rfc2136_name_is_checked_first_and_changed_after_the_promotion() {
     let shares = crate::plan::shift::Shares::split(WEST, 10, EAST);
     let refused = crate::planner::plan_shift(&service, &shares).expect_err("it knows no weights");
     assert!(refused.to_string().contains("does not support weights"), "{refused}");
-    assert!(refused.to_string().contains("steer: mesh-dns"), "it names a way that can shift: {refused}");
+    assert!(refused.to_string().contains("routing: mesh-dns"), "it names a way that can shift: {refused}");
 }
 
 #[test]

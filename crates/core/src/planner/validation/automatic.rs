@@ -39,7 +39,12 @@ pub(super) fn check_drills(manifest: &Manifest, problems: &mut Problems) {
     let Some(drills) = &manifest.drills else { return };
     let day = Duration::from_secs(24 * 3600);
     problems.require(drills.every >= day && drills.every <= 366 * day, "drills.every", "out of range", "1d to 366d");
-    problems.require(drills.duration.is_none_or(|stay| stay <= 7 * day), "drills.stay", "out of range", "at most 7d");
+    problems.require(
+        drills.duration.is_none_or(|stay| stay <= 7 * day),
+        "drills.duration",
+        "out of range",
+        "at most 7d",
+    );
     problems.require(
         drills.required_within.is_none_or(|within| within >= drills.every),
         "drills.required-within",
@@ -92,7 +97,7 @@ fn check_predicate(manifest: &Manifest, rule: &Predicate, path: &str, problems: 
                 .find(|candidate| candidate.name == *resource)
                 .map(|candidate| &candidate.kind);
             let countable = kind.is_some_and(|kind| match table {
-                None => kind.counting().is_some(),
+                None => kind.count_permission().is_some(),
                 Some(_) => kind.database().is_some_and(|database| database.counts_rows),
             });
             problems.require(

@@ -54,7 +54,7 @@ pub(super) fn check_fence(manifest: &Manifest, problems: &mut Problems) {
             }
             Fence::PostgresqlReadOnly => problems.require(
                 manifest.databases().any(|database| database.database_fence),
-                &format!("{path}.active"),
+                &format!("{path}.database"),
                 "no `postgresql` resource could be made read-only",
                 "name the server under resources",
             ),

@@ -29,7 +29,7 @@ pub(super) fn check_migration(manifest: &Manifest, problems: &mut Problems) {
     );
     let mut saved = BTreeSet::new();
     let lists: [(&str, &[ProcedureStep]); 4] =
-        [("prepare", prepare), ("build", build), ("test", test), ("clean-up", cleanup)];
+        [("prepare", prepare), ("build", build), ("test", test), ("cleanup", cleanup)];
     for (phase, steps) in lists {
         check_steps(manifest, steps, &format!("migration.{phase}"), &mut saved, problems);
     }
@@ -64,7 +64,7 @@ fn check_data(manifest: &Manifest, data: &[DataCopy], problems: &mut Problems) {
             format!("{:?} is not a valid name, or is listed twice", copy.name),
             "1 to 32 of a-z, 0-9, '-', '.', '_', each once",
         );
-        let others = [("verify", &copy.verify), ("back", &copy.reverse_copy)];
+        let others = [("verify", &copy.verify), ("reverse-copy", &copy.reverse_copy)];
         let others = others.into_iter().filter_map(|(key, line)| Some((key, line.as_ref()?)));
         for (key, line) in std::iter::once(("copy", &copy.copy)).chain(others) {
             // The problems of a command are reported under `run`.

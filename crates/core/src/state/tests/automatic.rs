@@ -322,7 +322,7 @@ fn a_start_is_refused_if_an_input_of_its_evaluation_has_changed() {
     type Change = fn(&mut Harness);
     let changes: [(&str, Change); 4] = [
         ("policy.automatic", |harness| harness.shop().manifest.policy.automatic = AutomaticMode::Fence),
-        ("armed", |harness| harness.shop().enabled = false),
+        ("enabled", |harness| harness.shop().enabled = false),
         ("window", |harness| {
             harness.shop().manifest.policy.windows = vec!["mon 08:00-09:00".parse().expect("a window")];
         }),
@@ -333,7 +333,7 @@ fn a_start_is_refused_if_an_input_of_its_evaluation_has_changed() {
         let start_command = single(harness.starts());
         change(&mut harness);
         let message = refusal(&mut harness.cluster, NOW, &start_command);
-        let expected = if expected == "armed" { "meshctl service enable" } else { expected };
+        let expected = if expected == "enabled" { "meshctl service enable" } else { expected };
         assert!(message.contains(expected), "{message:?} must say {expected:?}");
     }
     let mut harness = Harness::outage();

@@ -284,7 +284,7 @@ fn with_postgres(fence: &str) -> ClusterState {
     let mut respond = |_: &ClusterState, _: &engine::LeaderView, job: &Job| {
         let read_back = match job.action {
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => {
-                "{\"timeline\":2,\"from_timeline\":1,\"left_at\":\"1/3000060\"}"
+                "{\"timeline\":2,\"from_timeline\":1,\"switchpoint\":\"1/3000060\"}"
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) => fence,
             _ => "{}",

@@ -426,7 +426,7 @@ fn people_are_notified_once_that_a_drill_is_overdue_and_it_is_over_when_one_has_
     assert_eq!(unrecorded(&cluster, at(late + DAY)), [], "once is enough");
     let conditions = alerts::conditions(&cluster, at(late + DAY));
     assert!(conditions[0].text.contains("requires one every 30 days"), "{}", conditions[0].text);
-    assert_eq!(conditions[0].remediations[0].command, "meshctl drill shop --rehearse");
+    assert_eq!(conditions[0].remediations[0].command, "meshctl drill shop --preflight");
     pass_drill(&mut cluster, late + 2 * DAY);
     assert_eq!(alerts::conditions(&cluster, at(late + 3 * DAY)), []);
     assert!(shop(&cluster).alerts[&Attention::Drill].resolved_at.is_some());

@@ -76,7 +76,7 @@ fn rebuild(cluster: &mut ClusterState, plan: Plan, second: u64) -> u64 {
         parent: None,
     };
     assert_accepted(cluster, at(second + 1), &start_command);
-    run_with_read_back(cluster, second + 2, &format!(r#"{{"how":"pg_rewind","kept_directories":["{COPY}"]}}"#))
+    run_with_read_back(cluster, second + 2, &format!(r#"{{"how":"pg_rewind","retained_directories":["{COPY}"]}}"#))
 }
 
 #[test]

@@ -371,7 +371,7 @@ fn the_source_is_removed_irreversibly_after_its_retention_and_two_approvals() {
     assert!(harness.second >= moved + RETAIN_SOURCE);
     assert_eq!((harness.approve("k1", FINISH), harness.approve("k3", FINISH)), (Reply::Ok, Reply::Ok));
     harness.advance(5);
-    assert_eq!(harness.state("clean-up.backup"), ExecutionState::Waiting, "both keys are ann's");
+    assert_eq!(harness.state("cleanup.backup"), ExecutionState::Waiting, "both keys are ann's");
     assert_eq!(harness.approve("k2", FINISH), Reply::Ok);
     harness.hanging_action = Some("run-program");
     harness.advance(5);

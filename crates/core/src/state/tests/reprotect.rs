@@ -1,4 +1,4 @@
-//! `policy.protect: automatic`: the region that a service has left becomes its standby again without a person, and no write is given
+//! `policy.reprotect: automatic`: the region that a service has left becomes its standby again without a person, and no write is given
 //! up for it.
 
 use super::{all_done, assert_accepted, run_until_idle};

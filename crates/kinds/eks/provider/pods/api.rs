@@ -86,7 +86,7 @@ impl KubernetesClient {
     ) -> Result<ObjectList<K>, ReadError> {
         let request = Request::new(K::url_path(&(), namespace)).list(params);
         let request = request.map_err(|error| ReadError::Unreadable(format!("{operation}: {error}")))?;
-        let response = self.send(cluster, request).await?.map_err(|failure| failure.read_error(what))?;
+        let response = self.send(cluster, request).await?.map_err(|failure| failure.read_error(operation))?;
         serde_json::from_slice(&response).map_err(|error| ReadError::Unreadable(format!("{operation}: {error}")))
     }
 
@@ -103,7 +103,7 @@ impl KubernetesClient {
         let request = Request::new(K::url_path(&(), Some(namespace))).patch(name, &params, &Patch::Merge(patch));
         let request = request.map_err(|error| CallResult::Rejected { reason: format!("{operation}: {error}") })?;
         match self.send(cluster, request).await {
-            Ok(response) => response.map(drop).map_err(|failure| failure.call_result(what)),
+            Ok(response) => response.map(drop).map_err(|failure| failure.call_result(operation)),
             Err(error) => Err(CallResult::NotApplied { reason: format!("{operation}: {}", error.reason()) }),
         }
     }

@@ -129,16 +129,16 @@ impl KubernetesClient {
     }
 
     pub(super) async fn set_replicas(&self, cluster: &str, namespace: &str, desired: &ScalePatch<'_>) -> CallResult {
-        let operation = format!("kubernetes: patch deployment {}", wanted.deployment);
+        let operation = format!("kubernetes: patch deployment {}", desired.deployment);
         let patch = json!({
             "metadata": {
-                "resourceVersion": wanted.resource_version,
-                "annotations": { TOKEN_ANNOTATION: wanted.token, RUN_ANNOTATION: wanted.run, REPLICAS_ANNOTATION: wanted.replicas.to_string() },
+                "resourceVersion": desired.resource_version,
+                "annotations": { TOKEN_ANNOTATION: desired.token, RUN_ANNOTATION: desired.run, REPLICAS_ANNOTATION: desired.replicas.to_string() },
             },
-            "spec": { "replicas": wanted.replicas },
+            "spec": { "replicas": desired.replicas },
         });
-        match self.patch::<apps::Deployment>(cluster, namespace, wanted.deployment, &patch, &operation).await {
-            Ok(()) => CallResult::Accepted { reference: format!("{}={}", wanted.deployment, wanted.replicas) },
+        match self.patch::<apps::Deployment>(cluster, namespace, desired.deployment, &patch, &operation).await {
+            Ok(()) => CallResult::Accepted { reference: format!("{}={}", desired.deployment, desired.replicas) },
             Err(result) => result,
         }
     }

@@ -121,7 +121,7 @@ impl Rebuild {
         let control = copies.control_file();
         let (into, conninfo) = (partial.display().to_string(), self.conninfo());
         self.run_program("pg_basebackup", &["-D", &into, "-d", &conninfo, "-R", "-X", "stream", "-c", "fast"]).await?;
-        restore(&partial, own).await?;
+        restore(&partial, config_files).await?;
         self.check_primary(Some(source)).await?;
         self.check_stopped().await?;
         blocking(move || copies.replace(is_copied && copies.control_file() == control)).await
@@ -265,7 +265,7 @@ async fn read_config_files(directory: &Path) -> Result<ConfigFiles, String> {
 
 /// Restores the server's own files by writing them in place, so that they keep their owner.
 async fn restore(directory: &Path, config_files: ConfigFiles) -> Result<(), String> {
-    for (name, content) in own {
+    for (name, content) in config_files {
         let path = directory.join(name);
         tokio::fs::write(&path, content).await.map_err(|error| format!("{}: {error}", path.display()))?;
     }

@@ -65,7 +65,7 @@ impl Route53Client {
         for _ in 0..PAGES_MAX {
             let request = self.client.list_health_checks().set_marker(marker);
             let output = self.read("route53:ListHealthChecks", || request.clone().send()).await?;
-            if let Some(check) = output.health_checks().iter().find(|check| asked.matches(check)) {
+            if let Some(check) = output.health_checks().iter().find(|check| target.matches(check)) {
                 return Ok(Some(check.id().to_owned()));
             }
             marker = output.next_marker().filter(|_| output.is_truncated()).map(str::to_owned);
@@ -80,7 +80,7 @@ impl Route53Client {
     pub(crate) async fn health_check_matches(&self, id: &str, target: &HealthCheckTarget) -> Result<bool, ReadError> {
         let send = || self.client.get_health_check().health_check_id(id).send();
         let output = self.read("route53:GetHealthCheck", send).await?;
-        Ok(output.health_check().is_some_and(|check| asked.matches(check)))
+        Ok(output.health_check().is_some_and(|check| target.matches(check)))
     }
 
     /// What each health checker found last, in Route 53's words.
@@ -95,7 +95,7 @@ impl Route53Client {
     /// Creates a health check; repeating the request with the same `reference` does not create a second one. The
     /// result's reference is the health check's id.
     pub(crate) async fn create_health_check(&self, reference: &str, target: &HealthCheckTarget) -> CallResult {
-        let config = match asked.config() {
+        let config = match target.config() {
             Ok(config) => config,
             Err(error) => {
                 return CallResult::Rejected { reason: format!("the health check cannot be written: {error}") };

@@ -41,8 +41,8 @@ fn evaluate_owners(subject: &str, record: &str, neighbours: &Listing<NearbyRecor
 const REGISTRY: &str = "external-dns";
 
 pub(super) async fn check_registry(context: &DiagnosticContext<'_>) -> Option<Diagnostic> {
-    let subject = format!("{} dynamodb {REGISTRY}", scene.region);
-    match with_timeout(&subject, DynamodbClient::new(&scene.aws).table(REGISTRY)).await {
+    let subject = format!("{} dynamodb {REGISTRY}", context.region);
+    match with_timeout(&subject, DynamodbClient::new(&context.aws).table(REGISTRY)).await {
         Ok(read) => evaluate_registry(&subject, read.map(drop)),
         Err(diagnostic) => Some(diagnostic),
     }

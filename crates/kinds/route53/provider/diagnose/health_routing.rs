@@ -40,7 +40,7 @@ pub(super) async fn name_servers(
     context: &DiagnosticContext<'_>,
     record: &str,
 ) -> Option<Diagnostic> {
-    let subject = format!("{} route53 {record} name servers", scene.region);
+    let subject = format!("{} route53 {record} name servers", context.region);
     match with_timeout(&subject, records.reachable_authorities(record)).await {
         Ok(Ok(_)) => None,
         Ok(Err(reason)) => {
@@ -82,7 +82,7 @@ pub(super) async fn check_health_checks(
         let subject = format!("{subject} health check of {region}");
         let read = async {
             let endpoint = traffic.health_endpoints.iter().find(|(id, _)| id.as_str() == region);
-            let expected = endpoint.map(|(region, address)| url(address, &examination.manifest.service, region));
+            let expected = endpoint.map(|(region, address)| url(address, &request.manifest.service, region));
             let is_match = match expected.as_deref().and_then(HealthCheckTarget::parse) {
                 Some(target) => route53.health_check_matches(check, &target).await?,
                 None => true,
@@ -93,9 +93,9 @@ pub(super) async fn check_health_checks(
             Ok(Ok((Some(expected), false, _))) => Diagnostic::problem(
                 subject,
                 format!("{check} does not ask {expected}"),
-                format!("meshctl traffic init --service {}", examination.manifest.service),
+                format!("meshctl traffic init --service {}", request.manifest.service),
             ),
-            Ok(Ok((_, _, reports))) => evaluate(&subject, check, examination.active.as_str() == region, &reports),
+            Ok(Ok((_, _, reports))) => evaluate(&subject, check, request.active.as_str() == region, &reports),
             Ok(Err(error)) => read_failure(&subject, error),
             Err(diagnostic) => diagnostic,
         });

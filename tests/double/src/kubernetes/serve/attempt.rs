@@ -79,31 +79,33 @@ impl Attempt {
     }
 
     async fn inject_fault(&mut self, mut injection: Injection) -> Completion {
-        let delay = Duration::from_millis(strike.delay_ms.unwrap_or(0));
-        match strike.kind {
-            FaultKind::Error => self.refuse(injected_error(&strike, 500, "InternalError", "Internal error occurred")),
+        let delay = Duration::from_millis(injection.delay_ms.unwrap_or(0));
+        match injection.kind {
+            FaultKind::Error => {
+                self.refuse(injected_error(&injection, 500, "InternalError", "Internal error occurred"))
+            }
             FaultKind::Throttle => self.refuse(injected_error(
-                &strike,
+                &injection,
                 429,
                 "TooManyRequests",
                 "Too many requests, please try again later.",
             )),
             FaultKind::TimeoutNotApplied => {
                 self.log(Outcome::Dropped, None);
-                Completion::Lost(self.lost_after(&strike))
+                Completion::Lost(self.lost_after(&injection))
             }
             FaultKind::TimeoutApplied => {
                 self.loses_reply = true;
                 self.apply();
-                Completion::Lost(self.lost_after(&strike))
+                Completion::Lost(self.lost_after(&injection))
             }
             FaultKind::HoldBefore => {
-                strike.released().await;
+                injection.released().await;
                 self.apply()
             }
             FaultKind::HoldAfter => {
                 let completion = self.apply();
-                strike.released().await;
+                injection.released().await;
                 completion
             }
             FaultKind::Slow => {
@@ -111,14 +113,14 @@ impl Attempt {
                 self.apply()
             }
             FaultKind::Late => {
-                strike.delay_ms = None;
+                injection.delay_ms = None;
                 let mut later = self.clone();
                 later.loses_reply = true;
                 tokio::spawn(async move {
                     sleep(delay).await;
                     later.apply();
                 });
-                Completion::Lost(self.lost_after(&strike))
+                Completion::Lost(self.lost_after(&injection))
             }
         }
     }

@@ -21,17 +21,25 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn with_foreign_certificates_are_kept_out_and_report_why(harness: &mut Harness) {
-    let trusted = certificates::admin(rig).tls.authorities;
+    let trusted = certificates::admin(harness).tls.authorities;
     let caller = |mesh: &str, name: &str| format!("spiffe://{mesh}/region/us-east-1/agent/{name}");
     let strangers = [
-        ("elsewhere", "other", certificates::issue_untrusted(rig, "elsewhere", &caller("other", "elsewhere"), None)),
-        ("neighbour", "other", certificates::issue_for_another_mesh(rig, "neighbour", &caller("other", "neighbour"))),
+        (
+            "elsewhere",
+            "other",
+            certificates::issue_untrusted(harness, "elsewhere", &caller("other", "elsewhere"), None),
+        ),
+        (
+            "neighbour",
+            "other",
+            certificates::issue_for_another_mesh(harness, "neighbour", &caller("other", "neighbour")),
+        ),
         (
             "impostor",
             "demo",
-            certificates::issue_untrusted(rig, "impostor", &caller("demo", "impostor"), Some(&trusted)),
+            certificates::issue_untrusted(harness, "impostor", &caller("demo", "impostor"), Some(&trusted)),
         ),
-        ("latecomer", "demo", certificates::issue_expired(rig, "latecomer", &caller("demo", "latecomer")).await),
+        ("latecomer", "demo", certificates::issue_expired(harness, "latecomer", &caller("demo", "latecomer")).await),
     ];
     let explanation = [
         ("elsewhere", "an authority that we do not trust"),
@@ -40,20 +48,20 @@ pub async fn with_foreign_certificates_are_kept_out_and_report_why(harness: &mut
         ("latecomer", "our certificate expired"),
     ];
     for (name, mesh, tls) in &strangers {
-        start(rig, name, mesh, tls);
+        start(harness, name, mesh, tls);
     }
     for (name, reason) in explanation {
-        until_logged(rig, &format!("agent-{name}"), &[reason, "WARN"]).await;
+        until_logged(harness, &format!("agent-{name}"), &[reason, "WARN"]).await;
     }
-    let listed = rig.ctl(&["--json", "status"]).await.expect(0).stdout;
+    let listed = harness.ctl(&["--json", "status"]).await.expect(0).stdout;
     for (name, ..) in &strangers {
         assert!(!listed.contains(name), "{name} is listed: {listed}");
-        rig.kill(&format!("agent-{name}"));
+        harness.kill(&format!("agent-{name}"));
     }
     // The coordinators say so as well: whoever runs them need not have the agent's log.
     let mut logs = String::new();
     for nth in 1..=3 {
-        let log = rig.deployment.layout.log(&format!("coordinator-{nth}"));
+        let log = harness.deployment.layout.log(&format!("coordinator-{nth}"));
         logs += &std::fs::read_to_string(log).expect("its log");
     }
     assert!(logs.contains("connection refused"), "{logs}");
@@ -71,7 +79,7 @@ fn start(harness: &mut Harness, name: &str, mesh: &str, tls: &TlsFiles) {
 async fn until_logged(harness: &Harness, process: &str, words: &[&str]) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let log = std::fs::read_to_string(rig.deployment.layout.log(process)).unwrap_or_default();
+        let log = std::fs::read_to_string(harness.deployment.layout.log(process)).unwrap_or_default();
         if log.lines().any(|line| words.iter().all(|word| line.contains(word))) {
             return;
         }
@@ -82,23 +90,23 @@ async fn until_logged(harness: &Harness, process: &str, words: &[&str]) {
 }
 
 pub async fn that_lie_about_themselves_are_refused(harness: &Harness) {
-    let leader = rig.leader().await;
+    let leader = harness.leader().await;
     let nth: usize = leader.trim_start_matches("coordinator-").parse().expect("a node id");
-    let address = certificates::coordinators(rig).swap_remove(nth - 1);
+    let address = certificates::coordinators(harness).swap_remove(nth - 1);
     let use1_c = "spiffe://demo/region/us-east-1/agent/use1-c";
     for (agent, region) in [("use1-b", "us-east-1"), ("use1-c", "us-west-2"), ("usw2-a", "us-west-2")] {
-        let status = hello(rig, &address, use1_c, agent, region).await.expect_err("not who it says");
+        let status = hello(harness, &address, use1_c, agent, region).await.expect_err("not who it says");
         assert_eq!(status.code(), Code::PermissionDenied, "{status}");
         assert!(status.message().contains("correct `agent` and `region`"), "{status}");
     }
     let moved = "spiffe://demo/region/us-west-2/agent/use1-a";
-    let status = hello(rig, &address, moved, "use1-a", "us-west-2").await.expect_err("a name never moves");
+    let status = hello(harness, &address, moved, "use1-a", "us-west-2").await.expect_err("a name never moves");
     assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
     assert!(status.message().contains("choose a new one"), "{status}");
-    let nobody = hello(rig, &address, use1_c, "", "us-east-1").await.expect_err("no name");
+    let nobody = hello(harness, &address, use1_c, "", "us-east-1").await.expect_err("no name");
     assert_eq!(nobody.code(), Code::InvalidArgument, "{nobody}");
     let person = "spiffe://demo/region/us-east-1/admin/use1-c";
-    let status = hello(rig, &address, person, "use1-c", "us-east-1").await.expect_err("no agent");
+    let status = hello(harness, &address, person, "use1-c", "us-east-1").await.expect_err("no agent");
     assert_eq!(status.code(), Code::PermissionDenied, "{status}");
 }
 
@@ -109,7 +117,7 @@ async fn hello(
     agent: &str,
     region: &str,
 ) -> Result<Option<Heard>, Status> {
-    let tls = certificates::issue(rig, "liar", who, HOUR);
+    let tls = certificates::issue(harness, "liar", caller, HOUR);
     let identities = mesh_runtime::tls::Identities::load(&tls, "demo").expect("a certificate of the mesh");
     let hello = v1::Hello { agent: agent.to_owned(), region: region.to_owned(), ..Default::default() };
     let messages = tokio_stream::once(v1::FromAgent { message: Some(Say::Hello(hello)) });

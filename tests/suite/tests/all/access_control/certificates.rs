@@ -34,7 +34,7 @@ pub fn issue(harness: &Harness, stem: &str, caller: &str, lifetime: Duration) ->
 
 /// A certificate of the mesh's own authority whose end is past: it holds through the whole second that it names.
 pub async fn issue_expired(harness: &Harness, stem: &str, caller: &str) -> TlsFiles {
-    let tls = issue(rig, stem, who, Duration::ZERO);
+    let tls = issue(harness, stem, caller, Duration::ZERO);
     let chain = std::fs::read_to_string(&tls.certificate).expect("a certificate");
     let end = mesh_runtime::pki::inspect(&chain).expect("a certificate").not_after.plus(Duration::from_secs(1));
     while unix_now() < end {

@@ -124,7 +124,7 @@ async fn refused_at(bad: &str, wrong: &str, config: &Path, program: &str, expect
     let name = config.file_name().expect("a name").to_string_lossy();
     let locations: Vec<String> = (first..=last).map(|line| format!("{name}:{line}:")).collect();
     assert!(locations.iter().any(|location| output.contains(location)), "{wrong} is not at {locations:?}: {output}");
-    assert!(output.contains(says), "{wrong}: {output}");
+    assert!(output.contains(expected_text), "{wrong}: {output}");
     assert!(!output.contains("in use") && !output.contains("binding"), "{wrong}: {output}");
 }
 

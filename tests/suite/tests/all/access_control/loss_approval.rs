@@ -18,12 +18,12 @@ const MINUTE: Duration = Duration::from_secs(60);
 const ROUNDS_MAX: usize = 20;
 
 pub async fn of_the_wrong_kind_counts_for_nothing(harness: &mut Harness) {
-    let ann = rig.deployment.layout.profile_of("ann");
-    let ann_key = rig.deployment.layout.key("ann").display().to_string();
+    let ann = harness.deployment.layout.profile_of("ann");
+    let ann_key = harness.deployment.layout.key("ann").display().to_string();
     refused(&ann, &["run", "approve", "shop-g99", "--key", &ann_key, "--yes"], 3, &["shop-g99", "meshctl run list"])
         .await;
-    let run = blocked_run(rig).await;
-    let (id, harness) = (run.to_string(), &*rig);
+    let run = blocked_run(harness).await;
+    let (id, harness) = (run.to_string(), &*harness);
     let before = harness.mesh().run(&run).await.expect("the run");
 
     // By command: keys that are not enrolled, of someone else, or given by someone without the role.
@@ -87,11 +87,11 @@ pub async fn of_the_wrong_kind_counts_for_nothing(harness: &mut Harness) {
 
 /// A failover from a region that is gone.
 async fn blocked_run(harness: &mut Harness) -> RunId {
-    rig.region("us-east-1", "down").await;
-    rig.kill("agent-use1-a");
-    rig.kill("agent-use1-b");
-    let run = rig.begin_failover().await;
-    let blocked_run = rig.until_settled(&run).await;
+    harness.region("us-east-1", "down").await;
+    harness.kill("agent-use1-a");
+    harness.kill("agent-use1-b");
+    let run = harness.begin_failover().await;
+    let blocked_run = harness.until_settled(&run).await;
     assert!(
         matches!(blocked_run.state, RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. }),
         "{:?}",
@@ -103,17 +103,18 @@ async fn blocked_run(harness: &mut Harness) -> RunId {
             .iter()
             .any(|name| step.as_str().starts_with(name))
     };
-    rig.until(&run, "capacity in the target", |run| {
-        run.steps.iter().filter(|(id, _)| beside(id)).all(|(_, step)| step.forward.state == ExecutionState::Done)
-    })
-    .await;
+    harness
+        .until(&run, "capacity in the target", |run| {
+            run.steps.iter().filter(|(id, _)| beside(id)).all(|(_, step)| step.forward.state == ExecutionState::Done)
+        })
+        .await;
     run
 }
 
 /// Signs what the run shows, again if more is expected to be lost before it arrives.
 async fn approve_loss(harness: &Harness, mesh: &Mesh, run: &RunId, signer: &Signer) -> Approval {
     for _ in 0..ROUNDS_MAX {
-        let blocked_run = rig.mesh().run(run).await.expect("the run");
+        let blocked_run = harness.mesh().run(run).await.expect("the run");
         let subject = loss_subject(run, &blocked_run.plan_hash, &blocked_run.loss);
         let good = signer.sign("demo", &subject, unix_now(), MINUTE * 10).expect("signed");
         match mesh.approve(run, &good).await {
@@ -128,7 +129,7 @@ async fn approve_loss(harness: &Harness, mesh: &Mesh, run: &RunId, signer: &Sign
 }
 
 async fn generate(harness: &Harness, name: &str, owner: &str) -> String {
-    let path = rig.path(&format!("false-{name}.key")).display().to_string();
-    rig.ctl(&["admin", "key", "generate", "--name", name, "--owner", owner, "--file", &path]).await.expect(0);
+    let path = harness.path(&format!("false-{name}.key")).display().to_string();
+    harness.ctl(&["admin", "key", "generate", "--name", name, "--owner", owner, "--file", &path]).await.expect(0);
     path
 }

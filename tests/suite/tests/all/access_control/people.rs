@@ -14,12 +14,12 @@ const EVE: &str = "spiffe://demo/region/us-east-1/admin/eve";
 const MOVE: [&str; 4] = ["failover", "--to", "us-west-2", "--yes"];
 
 pub async fn a_certificate_that_does_not_fit_is_refused(harness: &Harness) {
-    let trusted = certificates::admin(rig).tls.authorities;
-    let expired = certificates::issue_expired(rig, "expired", EVE).await;
-    let of_another_authority = certificates::issue_untrusted(rig, "foreign", EVE, Some(&trusted));
-    let trusting_another = certificates::issue_untrusted(rig, "foreigner", EVE, None);
+    let trusted = certificates::admin(harness).tls.authorities;
+    let expired = certificates::issue_expired(harness, "expired", EVE).await;
+    let of_another_authority = certificates::issue_untrusted(harness, "foreign", EVE, Some(&trusted));
+    let trusting_another = certificates::issue_untrusted(harness, "foreigner", EVE, None);
     let of_another_mesh =
-        certificates::issue_for_another_mesh(rig, "other", "spiffe://other/region/us-east-1/admin/eve");
+        certificates::issue_for_another_mesh(harness, "other", "spiffe://other/region/us-east-1/admin/eve");
     for (mesh, tls, expected_text, hint) in [
         ("demo", &expired, "our certificate expired", "meshctl admin pki issue"),
         ("demo", &of_another_authority, "refused our certificate", "issued by this mesh's CA"),
@@ -28,7 +28,7 @@ pub async fn a_certificate_that_does_not_fit_is_refused(harness: &Harness) {
         ("other", &of_another_mesh, "mesh \"demo\", expected \"other\"", "belongs to a coordinator of this mesh"),
     ] {
         let stem = tls.certificate.file_stem().expect("a name").to_string_lossy().into_owned() + mesh;
-        let profile = certificates::profile(rig, &stem, mesh, tls);
+        let profile = certificates::profile(harness, &stem, mesh, tls);
         for command in [MOVE.as_slice(), &["status"], &["status", "--stale"]] {
             refused(&profile, command, 4, &[expected_text, hint]).await;
         }
@@ -37,7 +37,7 @@ pub async fn a_certificate_that_does_not_fit_is_refused(harness: &Harness) {
 
 pub async fn a_role_may_do_what_the_table_allows_and_no_more(harness: &Harness) {
     let profile = |stem: &str, caller: &str| {
-        certificates::profile(rig, stem, "demo", &certificates::issue(rig, stem, caller, HOUR))
+        certificates::profile(harness, stem, "demo", &certificates::issue(harness, stem, caller, HOUR))
     };
     let viewer = profile("viewer", "spiffe://demo/region/us-east-1/viewer/vic");
     let operator = profile("olga", "spiffe://demo/region/us-east-1/operator/olga");
@@ -50,7 +50,7 @@ pub async fn a_role_may_do_what_the_table_allows_and_no_more(harness: &Harness) 
     refused(&viewer, &["run", "abort", "shop-g1", "--reason", "mine", "--yes"], 4, &needs_operator).await;
     refused(&viewer, &["failover", "--to", "us-west-2", "--dry-run"], 4, &needs_operator).await;
 
-    let (key, public) = (rig.path("mallory.key"), rig.path("mallory.key.pub"));
+    let (key, public) = (harness.path("mallory.key"), harness.path("mallory.key.pub"));
     let (key, public) = (key.display().to_string(), public.display().to_string());
     meshctl(&operator, &["admin", "key", "generate", "--name", "mallory", "--owner", "olga", "--file", &key])
         .await
@@ -59,13 +59,13 @@ pub async fn a_role_may_do_what_the_table_allows_and_no_more(harness: &Harness) 
     refused(&operator, &["admin", "key", "enroll", &public, "--yes"], 4, &needs_admin).await;
     refused(&operator, &["admin", "key", "revoke", "ann", "--yes"], 4, &needs_admin).await;
     refused(&operator, &["admin", "cluster", "remove", "3", "--yes"], 4, &needs_admin).await;
-    let manifest = rig.deployment.layout.manifest();
+    let manifest = harness.deployment.layout.manifest();
     let text = std::fs::read_to_string(&manifest).expect("the manifest") + "# mine\n";
-    let mine = write(rig, "mine.yaml", &text);
+    let mine = write(harness, "mine.yaml", &text);
     refused(&operator, &["apply", "-f", &mine, "--yes"], 4, &needs_admin).await;
     let steps = "steps: [{ name: own, after: capacity, run: warm-up now, repeatable: true }]\n";
-    let draft = write(rig, "draft.yaml", &format!("{text}{steps}"));
-    for (profile, is_examined) in [(&viewer, false), (&rig.deployment.layout.profile(), true)] {
+    let draft = write(harness, "draft.yaml", &format!("{text}{steps}"));
+    for (profile, is_examined) in [(&viewer, false), (&harness.deployment.layout.profile(), true)] {
         let output = meshctl(profile, &["--json", "doctor", "-f", &draft]).await;
         let is_compared = output.stdout.contains("does not allow warm-up");
         assert_eq!(is_compared, is_examined, "agents examine only the commands of an admin's draft: {output:?}");
@@ -92,15 +92,15 @@ pub async fn a_viewer_s_draft_makes_no_agent_connect_to_its_hosts(harness: &Harn
         server(east),
         server(west)
     );
-    let draft = write(rig, "nosy.yaml", &draft);
+    let draft = write(harness, "nosy.yaml", &draft);
     let connected = || {
         listeners.each_ref().map(|listener| {
             listener.set_nonblocking(true).expect("a socket");
             listener.accept().is_ok()
         })
     };
-    let tls = certificates::issue(rig, "nosy", "spiffe://demo/region/us-east-1/viewer/vic", HOUR);
-    let viewer = certificates::profile(rig, "nosy", "demo", &tls);
+    let tls = certificates::issue(harness, "nosy", "spiffe://demo/region/us-east-1/viewer/vic", HOUR);
+    let viewer = certificates::profile(harness, "nosy", "demo", &tls);
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
         let output = meshctl(&viewer, &["doctor", "-f", &draft]).await;
@@ -112,7 +112,7 @@ pub async fn a_viewer_s_draft_makes_no_agent_connect_to_its_hosts(harness: &Harn
     }
     // The same draft of an admin reaches all three.
     loop {
-        let output = rig.ctl(&["doctor", "-f", &draft]).await;
+        let output = harness.ctl(&["doctor", "-f", &draft]).await;
         if connected() == [true; 3] {
             break;
         }
@@ -121,15 +121,15 @@ pub async fn a_viewer_s_draft_makes_no_agent_connect_to_its_hosts(harness: &Harn
 }
 
 pub async fn a_manifest_that_is_too_large_is_refused_with_its_location(harness: &Harness) {
-    let good = std::fs::read_to_string(rig.deployment.layout.manifest()).expect("the manifest");
+    let good = std::fs::read_to_string(harness.deployment.layout.manifest()).expect("the manifest");
     // Valid but for its size, at once beyond every limit and just above the smallest.
     for (name, bytes) in [("huge.yaml", 2 * 1024 * 1024), ("large.yaml", 300 * 1024)] {
-        let path = write(rig, name, &format!("{good}# {}\n", "x".repeat(bytes)));
+        let path = write(harness, name, &format!("{good}# {}\n", "x".repeat(bytes)));
         let limit = ["1:1", "bytes", "at most"];
-        let result = meshctl(&rig.deployment.layout.profile(), &["validate", "-f", &path]).await.expect(1);
+        let result = meshctl(&harness.deployment.layout.profile(), &["validate", "-f", &path]).await.expect(1);
         assert!(limit.iter().all(|word| result.stdout.contains(word)), "{result:?}");
         refused(
-            &rig.deployment.layout.profile(),
+            &harness.deployment.layout.profile(),
             &["apply", "-f", &path, "--yes"],
             3,
             &[&limit[..], &["validate"]].concat(),
@@ -147,7 +147,7 @@ fn write(harness: &Harness, name: &str, text: &str) -> String {
 pub async fn refused(profile: &Path, command: &[&str], code: i32, expected_text: &[&str]) -> CommandOutput {
     let output = meshctl(profile, command).await;
     assert_eq!(output.code, code, "{command:?} with {}: {output:?}", profile.display());
-    for word in says {
+    for word in expected_text {
         assert!(output.stderr.contains(word), "{command:?} must say {word:?}: {}", output.stderr);
     }
     output

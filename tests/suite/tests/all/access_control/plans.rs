@@ -9,7 +9,7 @@ use meshctl::exit::Exit;
 use meshctl::mesh::RunOverrides;
 
 pub async fn an_altered_plan_is_neither_run_nor_checked(harness: &Harness) {
-    let mesh = rig.mesh();
+    let mesh = harness.mesh();
     let to = "us-west-2".parse().expect("a region");
     let result = mesh.plan(PlanKind::Failover, Some(&to), None, &[]).await.expect("a plan");
     let [result] = result.planned.as_slice() else { panic!("one service, one plan") };

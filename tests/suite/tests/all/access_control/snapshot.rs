@@ -17,7 +17,7 @@ pub struct StateSnapshot {
 
 impl StateSnapshot {
     pub async fn capture(harness: &Harness) -> Self {
-        let mesh = rig.mesh();
+        let mesh = harness.mesh();
         // The leader notes them automatically, once.
         let deadline = std::time::Instant::now() + mesh_suite::harness::LONG_TIMEOUT;
         while mesh.membership().await.expect("a membership").members.iter().any(|item| item.certificates.is_empty()) {
@@ -35,10 +35,10 @@ impl StateSnapshot {
         Self {
             state_hash: status.state_hash,
             audit_head,
-            history: rig.ctl(&["--json", "run", "list"]).await.expect(0).json(),
+            history: harness.ctl(&["--json", "run", "list"]).await.expect(0).json(),
             services: status.services.iter().map(|service| (service.service.clone(), version(service))).collect(),
             agents: status.agents.into_iter().map(|agent| (agent.agent, agent.region)).collect(),
-            effects: rig.applied_mutations().await,
+            effects: harness.applied_mutations().await,
         }
     }
 
@@ -48,6 +48,6 @@ impl StateSnapshot {
     }
 
     pub async fn assert_unchanged(&self, harness: &Harness, after: &str) {
-        self.compare(&Self::capture(rig).await, after);
+        self.compare(&Self::capture(harness).await, after);
     }
 }

@@ -29,14 +29,15 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const TLS_ALERT: u8 = 0x15;
 
 pub async fn a_connection_without_a_certificate_of_the_mesh_gets_no_answer(harness: &Harness) {
-    let trusted = certificates::admin(rig).tls.authorities;
+    let trusted = certificates::admin(harness).tls.authorities;
     let eve = "spiffe://demo/region/us-east-1/admin/eve";
-    let good = certificates::issue(rig, "knock", eve, HOUR);
-    let expired = certificates::issue_expired(rig, "knock-expired", eve).await;
-    let external = certificates::issue_untrusted(rig, "knock-foreign", eve, Some(&trusted));
-    let other = certificates::issue_for_another_mesh(rig, "knock-other", "spiffe://other/region/us-east-1/admin/eve");
-    let nobody = certificates::issue_for_another_mesh(rig, "knock-nobody", "https://example.com/eve");
-    for address in certificates::coordinators(rig) {
+    let good = certificates::issue(harness, "knock", eve, HOUR);
+    let expired = certificates::issue_expired(harness, "knock-expired", eve).await;
+    let external = certificates::issue_untrusted(harness, "knock-foreign", eve, Some(&trusted));
+    let other =
+        certificates::issue_for_another_mesh(harness, "knock-other", "spiffe://other/region/us-east-1/admin/eve");
+    let nobody = certificates::issue_for_another_mesh(harness, "knock-nobody", "https://example.com/eve");
+    for address in certificates::coordinators(harness) {
         try_handshake(&address, &good, true).await.expect("a certificate of the mesh is let in");
         let refused = try_handshake(&address, &good, false).await.expect_err("no certificate");
         assert!(refused.contains("CertificateRequired"), "{refused}");
@@ -48,7 +49,7 @@ pub async fn a_connection_without_a_certificate_of_the_mesh_gets_no_answer(harne
         let output = in_plain_text(&address).await;
         assert!(output.first().is_none_or(|first| *first == TLS_ALERT), "plain text was answered: {output:?}");
     }
-    let log = std::fs::read_to_string(rig.deployment.layout.log("coordinator-1")).expect("its log");
+    let log = std::fs::read_to_string(harness.deployment.layout.log("coordinator-1")).expect("its log");
     assert!(log.contains("connection refused"), "whom it turned away is in the coordinator's log");
 }
 
@@ -62,7 +63,7 @@ async fn try_handshake(address: &str, tls: &TlsFiles, send_certificate: bool) ->
         let builder =
             rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
         let builder = builder.with_safe_default_protocol_versions().expect("protocols").with_root_certificates(roots);
-        let mut config = if show {
+        let mut config = if send_certificate {
             let chain = CertificateDer::pem_file_iter(&tls.certificate).expect("the chain");
             let chain = chain.collect::<Result<Vec<_>, _>>().expect("certificates");
             let key = PrivateKeyDer::from_pem_file(&tls.key).expect("the key");
@@ -98,10 +99,11 @@ async fn in_plain_text(address: &str) -> Vec<u8> {
 }
 
 pub async fn a_message_above_the_limit_is_refused_and_the_coordinator_lives(harness: &Harness) {
-    let admin = certificates::identities(rig, "large", "spiffe://demo/region/us-east-1/admin/large");
-    let node = certificates::identities(rig, "large-node", "spiffe://demo/region/us-east-1/coordinator/coordinator-1");
+    let admin = certificates::identities(harness, "large", "spiffe://demo/region/us-east-1/admin/large");
+    let node =
+        certificates::identities(harness, "large-node", "spiffe://demo/region/us-east-1/coordinator/coordinator-1");
     let large = || vec![0; MESSAGE_MAX + 1];
-    for address in certificates::coordinators(rig) {
+    for address in certificates::coordinators(harness) {
         let request = v1::StartRunRequest { plan: None, plan_hash: large(), ..Default::default() };
         too_large(OperatorClient::new(channel(&address, &admin)).start_run(request).await.map(drop));
         let manifest = v1::ApplyManifestRequest { source: "#".repeat(MESSAGE_MAX), ..Default::default() };
@@ -121,8 +123,8 @@ fn too_large(response: Result<(), Status>) {
 }
 
 pub async fn a_path_that_the_table_does_not_list_is_refused_to_everyone(harness: &Harness) {
-    let address = certificates::coordinators(rig).remove(0);
-    let admin = certificates::identities(rig, "path", "spiffe://demo/region/us-east-1/admin/path");
+    let address = certificates::coordinators(harness).remove(0);
+    let admin = certificates::identities(harness, "path", "spiffe://demo/region/us-east-1/admin/path");
     for (path, reason) in [
         ("/mesh.v1.Operator/Nuke", "no such call"),
         ("/mesh.v1.Nobody/Nothing", "no such call"),
@@ -146,8 +148,8 @@ async fn call(address: &str, identities: &Arc<Identities>, path: &'static str) -
 }
 
 pub async fn nobody_but_a_coordinator_impersonates_another(harness: &Harness) {
-    let viewer = certificates::identities(rig, "puppet", "spiffe://demo/region/us-east-1/viewer/vic");
-    for address in certificates::coordinators(rig) {
+    let viewer = certificates::identities(harness, "puppet", "spiffe://demo/region/us-east-1/viewer/vic");
+    for address in certificates::coordinators(harness) {
         let mut request = Request::new(v1::RevokeKeyRequest { key: "ann".to_owned(), approvals: Vec::new() });
         let admin = certificates::identity("spiffe://demo/region/us-east-1/admin/admin");
         mesh_runtime::identity::set_on_behalf_of(&mut request, &admin);
@@ -160,8 +162,8 @@ pub async fn nobody_but_a_coordinator_impersonates_another(harness: &Harness) {
 pub async fn health_and_reflection_answer_every_certificate_of_the_mesh(harness: &Harness) {
     for role in ["viewer", "operator", "approver", "admin", "agent", "coordinator"] {
         let caller = format!("spiffe://demo/region/us-east-1/{role}/asker");
-        let identities = certificates::identities(rig, &format!("asker-{role}"), &caller);
-        for address in certificates::coordinators(rig) {
+        let identities = certificates::identities(harness, &format!("asker-{role}"), &caller);
+        for address in certificates::coordinators(harness) {
             assert_eq!(health(&address, &identities).await, Ok(ServingStatus::Serving), "{role}");
             let services = reflection(&address, &identities).await.expect("reflection answers");
             assert!(services.iter().any(|name| name == "mesh.v1.Operator"), "{role}: {services:?}");

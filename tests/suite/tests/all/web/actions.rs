@@ -87,7 +87,7 @@ impl BrowserSession {
         };
         let output = text.rsplit("</style>").next().unwrap_or_default();
         assert!(
-            answered == status && output.contains(says),
+            answered == status && output.contains(expected_text),
             "{}: {answered}, not {status} {expected_text:?}: {output}",
             form.path
         );
@@ -101,11 +101,11 @@ fn between<'t>(text: &'t str, start: &str, end: &str) -> &'t str {
 
 /// Signs in at this coordinator, as with `meshctl ui` or `meshctl ui --act`.
 async fn sign_in_at(harness: &Harness, person: &str, node: usize, acts: bool) -> BrowserSession {
-    let mut profile = meshctl::profile::load(Some(&rig.deployment.layout.profile_of(person))).expect("a profile");
+    let mut profile = meshctl::profile::load(Some(&harness.deployment.layout.profile_of(person))).expect("a profile");
     profile.coordinators = vec![profile.coordinators[node - 1].clone()];
     let (link, _) = Mesh::open(&profile).expect("a certificate").web_link(acts).await.expect("a link");
     let (base, token) = link.split_once("/enter/").expect("a token");
-    let client = browser(rig).build().expect("a browser");
+    let client = browser(harness).build().expect("a browser");
     let from = |origin: &str| client.post(format!("{base}/enter")).header(ORIGIN, origin).form(&[("token", token)]);
     let external = from("https://evil.example").send().await.expect("an answer");
     assert_eq!(external.status(), StatusCode::FORBIDDEN, "another site signs nobody in");
@@ -116,7 +116,7 @@ async fn sign_in_at(harness: &Harness, person: &str, node: usize, acts: bool) ->
 
 /// Who has committed a record of this kind, oldest first.
 async fn actors(session: &BrowserSession, kind: &str) -> Vec<String> {
-    let audit: Value = serde_json::from_str(&visit.confirmed("/api/audit?limit=1000").await).expect("JSON");
+    let audit: Value = serde_json::from_str(&session.confirmed("/api/audit?limit=1000").await).expect("JSON");
     let records =
         audit.as_array().expect("a list").iter().filter(|item| item["kind"] == kind && item["refused"] == false);
     let person =
@@ -168,9 +168,9 @@ async fn only_the_pages_own_form_freezes(harness: &Harness, operator: &BrowserSe
     for forged in [form.with("token", ""), form.with("shown_at", "1"), whole_mesh] {
         operator.send(&forged, 403, "did not make this form").await;
     }
-    sign_in_at(rig, "operator", node, true).await.send(&form, 403, "did not make this form").await;
+    sign_in_at(harness, "operator", node, true).await.send(&form, 403, "did not make this form").await;
     for (person, acts, role) in [("operator", false, "role viewer"), ("ann", true, "role approver")] {
-        let session = sign_in_at(rig, person, node, acts).await;
+        let session = sign_in_at(harness, person, node, acts).await;
         assert!(!session.confirmed("/services/shop").await.contains("/act/"), "{role} has no button");
         assert_eq!(session.get(FREEZE).await.status(), StatusCode::FORBIDDEN);
         session.send(&form, 403, role).await;
@@ -181,7 +181,7 @@ async fn only_the_pages_own_form_freezes(harness: &Harness, operator: &BrowserSe
     operator.send(&form, 200, "Frozen until").await;
     operator.send(&form, 409, "no longer the one that you were shown").await;
     let ends_first = operator.form(UNFREEZE).await;
-    rig.ctl(&["freeze", "shop", "--for", "1h", "--reason", "an incident"]).await.expect(0);
+    harness.ctl(&["freeze", "shop", "--for", "1h", "--reason", "an incident"]).await.expect(0);
     operator.send(&ends_first, 409, "no longer the one that you were shown").await;
     operator.send(&operator.form(UNFREEZE).await, 200, "has ended").await;
     assert_eq!(actors(operator, "freeze").await, ["operator/operator", "admin/admin"]);
@@ -189,8 +189,8 @@ async fn only_the_pages_own_form_freezes(harness: &Harness, operator: &BrowserSe
 }
 
 async fn a_certificate_alone_proves_no_intent(harness: &Harness, base: &str) {
-    let profile = meshctl::profile::load(Some(&rig.deployment.layout.profile_of("operator"))).expect("a profile");
-    let client = with_certificate(rig, &profile.tls.certificate, &profile.tls.key);
+    let profile = meshctl::profile::load(Some(&harness.deployment.layout.profile_of("operator"))).expect("a profile");
+    let client = with_certificate(harness, &profile.tls.certificate, &profile.tls.key);
     let session = BrowserSession { client, base: base.to_owned(), cookie: String::new() };
     let link = session.client.post(format!("{base}/enter")).form(&[("token", "of another person")]).send().await;
     assert_eq!(link.expect("an answer").status(), 409, "a link must not seem to replace the certificate");
@@ -205,8 +205,8 @@ async fn a_resume_ends_only_the_pause_that_was_shown(harness: &Harness, operator
     let resume = format!("/act/resume?run={run}");
     operator.send(&operator.form(&format!("/act/pause?run={run}")).await, 200, "is paused").await;
     let ends_first = operator.form(&resume).await;
-    rig.ctl(&["run", "resume", run.as_str()]).await.expect(0);
-    rig.ctl(&["run", "pause", run.as_str()]).await.expect(0);
+    harness.ctl(&["run", "resume", run.as_str()]).await.expect(0);
+    harness.ctl(&["run", "pause", run.as_str()]).await.expect(0);
     operator.send(&ends_first, 409, "no longer the one that you were shown").await;
     operator.send(&operator.form(&resume).await, 200, "no longer paused").await;
     assert_eq!(actors(operator, "pause").await, ["operator/operator", "admin/admin"]);
@@ -219,11 +219,11 @@ async fn two_people_approve(
     (leader, follower): (usize, usize),
 ) {
     let path = format!("/act/approve?run={run}");
-    let key_of = |person| Signer::load(&rig.deployment.layout.key(person)).expect("a key");
-    let file = rig.path("browser.key");
+    let key_of = |person| Signer::load(&harness.deployment.layout.key(person)).expect("a key");
+    let file = harness.path("browser.key");
     let public = Signer::generate("browser-1".parse().expect("a name"), "ann", &file).expect("a key");
     let in_browser = Signer::load(&file).expect("a key");
-    let ann = sign_in_at(rig, "ann", follower, true).await;
+    let ann = sign_in_at(harness, "ann", follower, true).await;
     let form = ann.form(&path).await;
     operator.send(&form.signed(&key_of("ann")), 403, "role operator").await;
     ann.send(&form, 400, "").await;
@@ -233,20 +233,20 @@ async fn two_people_approve(
     let (decision, _) = form.fields["subject"].rsplit_once(' ').expect("a loss");
     let any_loss = form.with("subject", &format!("{decision} at-most-99999999ms"));
     ann.send(&any_loss, 403, "did not make this form").await;
-    assert!(rig.mesh().run(run).await.expect("the run").approvals.is_empty(), "nothing came of it");
+    assert!(harness.mesh().run(run).await.expect("the run").approvals.is_empty(), "nothing came of it");
 
     let subject = mesh_core::auth::enroll_subject(&public.key, "ann", &public.public_key);
     let now = mesh_runtime::clock::unix_now();
     let both =
         ["ann", "bob"].map(|person| key_of(person).sign("demo", &subject, now, SIGNATURE_LIFETIME).expect("signed"));
     let (_, bytes) = meshctl::signing::load_public(&meshctl::signing::public_path(&file)).expect("the public half");
-    rig.mesh().enroll(&public.key, "ann", &bytes, &both).await.expect("enrolled");
+    harness.mesh().enroll(&public.key, "ann", &bytes, &both).await.expect("enrolled");
 
-    rig.ctl_as("ann", &["run", "approve", run.as_str(), "--yes"]).await.expect(0);
+    harness.ctl_as("ann", &["run", "approve", run.as_str(), "--yes"]).await.expect(0);
     ann.send(&ann.form(&path).await.signed(&in_browser), 200, "still needed: 1").await;
-    let still = rig.mesh().run(run).await.expect("the run");
+    let still = harness.mesh().run(run).await.expect("the run");
     assert!(matches!(still.state, RunState::Blocked { .. }), "two keys of one person are one: {:?}", still.state);
-    let bob = sign_in_at(rig, "bob", leader, true).await;
+    let bob = sign_in_at(harness, "bob", leader, true).await;
     bob.send(&bob.form(&path).await.signed(&key_of("bob")), 200, "has all signatures").await;
     assert_eq!(actors(&bob, "approve").await, ["approver/ann", "approver/ann", "approver/bob"]);
 }

@@ -40,12 +40,12 @@ fn names(steps: &BTreeSet<StepId>) -> Vec<&str> {
 #[test]
 fn requests_stop_beside_the_fence_and_are_admitted_after_the_promotion() {
     let plan = plan(manifest(vec![throttle("web")]));
-    let (block, admit) = (step(&plan, "api-gateway-close-web"), step(&plan, "api-gateway-open-web"));
+    let (block, admit) = (step(&plan, "api-gateway-fence-web"), step(&plan, "api-gateway-unfence-web"));
     assert_eq!((&block.region, &admit.region), (&region(EAST), &region(WEST)));
     assert_eq!(block.after, step(&plan, "rds-fence-database").after, "beside the fence, not before or behind it");
     assert_eq!(
         names(&step(&plan, "grant").after),
-        ["api-gateway-close-web", "rds-await-caught-up-database"],
+        ["api-gateway-fence-web", "rds-await-caught-up-database"],
         "the grant waits for both"
     );
     assert_eq!(names(&admit.after), ["grant", "rds-promote-database"]);
@@ -121,7 +121,7 @@ fn the_stage_of_the_target_is_checked_before_the_fence() {
     let plan = plan(manifest(vec![throttle("web")]));
     let preflight = step(&plan, "api-gateway-check-web");
     assert_eq!(preflight.region, region(WEST));
-    assert!(step(&plan, "api-gateway-close-web").after.contains(&preflight.id));
+    assert!(step(&plan, "api-gateway-fence-web").after.contains(&preflight.id));
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn traffic_is_not_shifted_to_a_standby_with_a_throttle() {
     let mut manifest = Manifest { standby_serves: StandbyServes::Everything, ..manifest(vec![throttle("web")]) };
     let answers = manifest.traffic[0].active[&region(EAST)].clone();
     manifest.traffic[0].variants.insert("green".to_owned(), Variant { region: region(EAST), answers });
-    let shift_to = |to: &str, active: &str| shift::check(&manifest, &region(active), &Shares::whole(to));
+    let shift_to = |to: &str, active: &str| shift::check(&manifest, &region(active), &Shares::all_to(to));
     for (to, active, standby) in [(EAST, EAST, WEST), ("green", EAST, WEST), (WEST, WEST, EAST)] {
         assert_eq!(shift_to(to, active), Ok(()));
         let reason = shift_to(to, standby).expect_err("its stage may be closed");

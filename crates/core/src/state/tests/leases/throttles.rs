@@ -5,7 +5,7 @@ use crate::kinds::api_gateway::{ApiStage, StageStep, Throttle};
 use crate::model::ids::{RunId, StepId};
 use crate::plan::ResourceStep;
 
-const THROTTLE_STEP: &str = "api-gateway-close-web";
+const THROTTLE_STEP: &str = "api-gateway-fence-web";
 
 fn throttle() -> Fence {
     let stage = |api: &str| ApiStage {
@@ -43,7 +43,7 @@ fn a_region_whose_requests_are_stopped_is_not_fenced_by_that() {
     assert!(matches!(state_of(&mesh, "grant"), ExecutionState::Waiting), "and nobody else is granted");
     assert!(mesh.run_until(200, has_ended), "{:?}", run(&mesh.cluster).state);
     assert!(matches!(mesh.state(EAST), AuthorityState::Proven { proof: FenceProof::Fenced { .. }, .. }));
-    assert_eq!(state_of(&mesh, "api-gateway-open-web"), ExecutionState::Done);
+    assert_eq!(state_of(&mesh, "api-gateway-unfence-web"), ExecutionState::Done);
 }
 
 #[test]

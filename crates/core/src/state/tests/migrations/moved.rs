@@ -220,5 +220,5 @@ fn the_old_region_is_not_removed_while_a_name_may_lead_clients_there() {
     harness.executed.clear();
     assert_eq!((harness.approve("k1", FINISH), harness.approve("k2", FINISH)), (Reply::Ok, Reply::Ok));
     harness.advance(10);
-    assert!(harness.executed.is_empty() && matches!(harness.state("clean-up.backup"), ExecutionState::Failed { .. }));
+    assert!(harness.executed.is_empty() && matches!(harness.state("cleanup.backup"), ExecutionState::Failed { .. }));
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::diagnostics::alike::{self, NameMatch, Ownership, name_match, ownership};
+use mesh_core::diagnostics::matching::{self, NameMatch, Ownership, name_match, ownership};
 use mesh_core::diagnostics::{DiscoveredResource, ResourceListing};
 use mesh_core::kinds::{FieldMap, KEYS, ResourceSpec};
 use mesh_manifest::reference::keys_of;
@@ -81,7 +81,7 @@ impl<'a> MatchedResources<'a> {
             owned.iter().map(|(discovered, _)| &discovered.name).chain(scope.explicit).cloned().collect();
         let in_primary: Vec<&str> = owned.iter().map(|(discovered, _)| discovered.name.as_str()).collect();
         let counterparts: Vec<&str> = in_standby.iter().map(|discovered| discovered.name.as_str()).collect();
-        let matches = alike::pair_resources(scope.service, &names, &in_primary, &counterparts);
+        let matches = matching::pair_resources(scope.service, &names, &in_primary, &counterparts);
         let counterpart = |name: &str| {
             let (_, counterpart) = matches.pairs.iter().find(|(primary_name, _)| *primary_name == name)?;
             in_standby.iter().find(|discovered| discovered.name == *counterpart)
