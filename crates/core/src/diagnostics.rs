@@ -167,7 +167,7 @@ impl Diagnostic {
 
     /// The problem that a name leads clients to `other`, which is not the active region.
     pub fn dns_drift(subject: impl Into<String>, service: &str, other: &RegionId, active: &RegionId) -> Self {
-        let text = format!("points at what the manifest says for {other}, and {active} is the active region");
+        let text = format!("points at the manifest's records for {other}, and {active} is the active region");
         let remediation = format!("point it at {active} again: meshctl traffic repair {service}");
         Self { is_dns_drift: true, ..Self::problem(subject, text, remediation) }
     }

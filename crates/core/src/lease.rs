@@ -205,13 +205,13 @@ impl std::fmt::Display for FenceProof {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let names = |agents: &BTreeSet<AgentId>| agents.iter().map(AgentId::as_str).collect::<Vec<_>>().join(", ");
         match self {
-            Self::Fenced { agents } if agents.is_empty() => f.write_str("its fence was seen"),
-            Self::Fenced { agents } => write!(f, "{} gave up its lease and its fence was seen", names(agents)),
+            Self::Fenced { agents } if agents.is_empty() => f.write_str("its fence was confirmed"),
+            Self::Fenced { agents } => write!(f, "{} released its lease and its fence was confirmed", names(agents)),
             Self::LeaseExpired { waited, promises } => {
                 write!(f, "its lease ended {:.1} s after the last renewal", waited.as_secs_f64())?;
                 if promises.is_empty() { Ok(()) } else { write!(f, ", and {} no longer extend it", names(promises)) }
             }
-            Self::Accepted => f.write_str("not proven: the manifest says `unfenced: accepted`"),
+            Self::Accepted => f.write_str("not confirmed: the manifest sets `unfenced: accepted`"),
         }
     }
 }

@@ -130,19 +130,20 @@ pub struct Resource {
     pub kind: ResourceSpec,
 }
 
-/// A question asked after traffic has moved. `{region}` in `url` and `body_contains` stands for the target region.
+/// An HTTP check that runs after traffic has moved. `{region}` in `url` and `body_contains` is replaced by the target
+/// region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub struct Verification {
     /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
     #[schemars(with = "Name")]
     pub name: String,
-    /// URL to GET through the public name. {region} stands for the target region.
+    /// URL to GET through the public name. {region} is replaced by the target region.
     pub url: String,
     /// The status that passes.
     #[schemars(range(min = 100, max = 599), extend("default" = 200))]
     pub expect_status: u16,
-    /// A text that the body must hold. {region} stands for the target region.
+    /// Text that the body must contain. {region} is replaced by the target region.
     pub body_contains: Option<String>,
     /// Passes in a row that are needed.
     #[schemars(range(min = 1, max = 20), extend("default" = 3))]
@@ -167,9 +168,9 @@ pub struct Policy {
     /// Number of observers in other regions that must agree. Default: the majority of those that reported recently.
     #[schemars(range(min = 1, max = 100))]
     pub quorum: Option<u32>,
-    /// A fence that takes longer holds the run until two people consent.
+    /// A fence that takes longer blocks the run until two people approve the data loss.
     pub fence_timeout: Duration,
-    /// A replica that takes longer to catch up holds the run until two people accept the loss.
+    /// A replica that takes longer to catch up blocks the run until two people approve the data loss.
     pub catch_up_timeout: Duration,
     /// Time limit for a promotion.
     pub promote_timeout: Duration,
@@ -183,10 +184,11 @@ pub struct Policy {
     pub verify_timeout: Duration,
     /// Time limit for a notification.
     pub notification_timeout: Duration,
-    /// Who makes the region that the service has left its standby again. manual: a person, with `meshctl service reprotect`.
-    /// automatic: the mesh, once that region is back and closed.
+    /// Who makes the region that the service has left its standby again. manual: a person, with `meshctl service
+    /// reprotect`. automatic: the mesh, once that region is back and fenced.
     pub reprotect: ReprotectPolicy,
-    /// Highest TTL of the service's names from a day before a scheduled switchover until an hour after it, 1s to 5m.
+    /// Highest TTL of the service's DNS records from a day before a scheduled switchover until an hour after it, 1s to
+    /// 5m.
     #[schemars(extend("x-type" = "seconds"))]
     pub ttl_before_move: Option<Duration>,
 }
@@ -198,7 +200,7 @@ pub enum ReprotectPolicy {
     /// A person, with `meshctl service reprotect`.
     #[default]
     Manual,
-    /// The mesh, as soon as the region is back and closed, unless writes could be lost by it.
+    /// The mesh, as soon as the region is back and fenced, unless that could lose writes.
     Automatic,
 }
 

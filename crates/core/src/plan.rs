@@ -348,7 +348,10 @@ impl Action {
     /// What must be true before the call, in words.
     pub fn precondition(&self) -> &'static str {
         match self {
-            Self::Grant => "every region with older write authority is closed, by proof or by two-person consent",
+            Self::Grant => {
+                "every region with older write authority is confirmed fenced, or two people have approved the data \
+             loss"
+            }
             Self::HookFence { .. } | Self::HookUnfence { .. } => "the agent's configuration has a hook of this name",
             Self::HttpVerify { .. } => "none",
             Self::SnsNotify { .. } => "the topic exists",
@@ -357,7 +360,7 @@ impl Action {
             Self::Wait { .. } | Self::Approve { .. } | Self::Preflight => "none",
             Self::ChildRun { .. } => "no other run changes the service",
             Self::Resource(step) => step.precondition(),
-            Self::Notify { .. } => "the agent has the channel's secret",
+            Self::Notify { .. } => "the agent has the receiver's secret",
         }
     }
 
@@ -365,11 +368,11 @@ impl Action {
     pub fn read_back(&self) -> &'static str {
         match self {
             Self::Grant => "the commit itself",
-            Self::HookFence { .. } => "the hook's check ends with exit code 0: closed",
-            Self::HookUnfence { .. } => "the hook's check ends with exit code 1: open",
-            Self::HttpVerify { .. } => "the answers themselves",
+            Self::HookFence { .. } => "the hook's check ends with exit code 0: fenced",
+            Self::HookUnfence { .. } => "the hook's check ends with exit code 1: unfenced",
+            Self::HttpVerify { .. } => "the HTTP responses",
             Self::SnsNotify { .. } => "the message id (SNS has no read-back)",
-            Self::AwaitClientDrain { .. } => "the requests that CloudWatch has of the old load balancers",
+            Self::AwaitClientDrain { .. } => "the old load balancers' request counts in CloudWatch",
             Self::AwaitDnsPropagation { .. } => "the answers of the region's resolvers",
             Self::RunProgram { program } if program.check.is_empty() => "the command ends with exit code 0",
             Self::RunProgram { program: Program { is_undo: true, .. } } => "the check no longer passes",
@@ -380,7 +383,7 @@ impl Action {
             Self::ChildRun { .. } => "that run is done",
             Self::Preflight => "the results of the preflight checks",
             Self::Resource(step) => step.read_back(),
-            Self::Notify { .. } => "the receiver's answer",
+            Self::Notify { .. } => "the receiver's response",
         }
     }
 }
@@ -447,13 +450,16 @@ impl Plan {
         let mut earlier: BTreeMap<&StepId, &Step> = BTreeMap::new();
         for step in &self.steps {
             if let Some(missing) = step.after.iter().find(|id| !earlier.contains_key(id)) {
-                return Err(format!("step {} waits for {missing}, which does not stand before it", step.id));
+                return Err(format!("step {} waits for {missing}, which does not precede it", step.id));
             }
             if earlier.insert(&step.id, step).is_some() {
                 return Err(format!("step {} is in the plan twice", step.id));
             }
             if (step.reversibility == Reversibility::Reversible) != step.undo.is_some() {
-                return Err(format!("step {}: a reversible step, and no other, names what undoes it", step.id));
+                return Err(format!(
+                    "step {}: a step must have an undo action if and only if it is reversible",
+                    step.id
+                ));
             }
         }
         Ok(())

@@ -67,7 +67,7 @@ pub enum PlanError {
     AlreadyActive { service: ServiceId, region: RegionId },
     #[error("{service} has no traffic record and no database: there is nothing to move")]
     NothingToMove { service: ServiceId },
-    #[error("{service} has no database that needs a replica: there is nothing to protect")]
+    #[error("{service} has no database that needs a replica: there is nothing to reprotect")]
     NothingToReprotect { service: ServiceId },
     #[error("{service} has no procedure {name}: its procedures: {known}")]
     NoProcedure { service: ServiceId, name: String, known: String },
@@ -75,7 +75,7 @@ pub enum PlanError {
     NoMigration { service: ServiceId },
     #[error("{service} has no traffic record: there is nothing to set up")]
     NoTraffic { service: ServiceId },
-    #[error("the services {services} depend on each other in a circle: remove one `depends-on`")]
+    #[error("the services {services} depend on each other in a cycle: remove one `depends-on`")]
     DependencyCycle { services: String },
     #[error("the plan cannot be made: {reason}")]
     Invalid { reason: String },
@@ -354,7 +354,8 @@ impl Builder<'_> {
                 body_contains: verification.body_contains.as_deref().map(fill),
                 consecutive: verification.consecutive,
             };
-            let draft = StepDraft::new(format!("see {} answer from {}", fill(&verification.url), self.to), action);
+            let draft =
+                StepDraft::new(format!("verify that {} responds from {}", fill(&verification.url), self.to), action);
             let timeout = self.manifest.policy.verify_timeout;
             verified.insert(self.add_step(&verification.name, draft, self.to, after.clone(), timeout)?);
         }
@@ -379,7 +380,7 @@ impl Builder<'_> {
             };
             self.push(
                 step_id(action.name(), &notification.name)?,
-                format!("tell {}", notification.name),
+                format!("notify {}", notification.name),
                 self.to.clone(),
                 action,
                 after.clone(),

@@ -31,9 +31,9 @@ pub(crate) struct Document {
     #[serde(rename = "apiVersion")]
     #[schemars(extend("enum" = ["mesh/v1"]))]
     _api_version: String,
-    /// What fails over as one. A later apply with the same name is its next version.
+    /// Name of the service, the unit of failover. A later apply with the same name is its next version.
     service: ServiceId,
-    /// For people.
+    /// Free-form description.
     #[serde(default)]
     description: String,
     /// single: one region may write; a failover fences it, promotes the database of another one, then moves traffic.
@@ -49,7 +49,7 @@ pub(crate) struct Document {
     standbys: Option<BTreeMap<RegionId, Standby>>,
     /// Services that must have moved before this one, unless their checks show that they still work.
     depends_on: Option<BTreeSet<ServiceId>>,
-    /// What an outage may cost.
+    /// Recovery objectives: acceptable downtime and data loss.
     objectives: Objectives,
     /// Default times of automatic failovers. fastest: critical checks twice a second, sustained 2s, leases of 2s with a
     /// margin of 500ms (docs/detection.md).
@@ -57,9 +57,9 @@ pub(crate) struct Document {
     pub preset: Preset,
     /// Health checks that agents run.
     checks: Option<Vec<Check>>,
-    /// What the service is made of.
+    /// The databases, clusters and other resources of the service.
     resources: Option<Vec<Resource>>,
-    /// DNS names, and what they answer.
+    /// DNS names and their record sets.
     traffic: Option<Vec<traffic::TrafficKeys>>,
     /// How traffic goes to a region or a variant in steps.
     rollouts: Option<Vec<RolloutSpec>>,
@@ -67,20 +67,20 @@ pub(crate) struct Document {
     verify: Option<Vec<Verification>>,
     /// Who is notified.
     notifications: Option<Vec<notification::NotificationKeys>>,
-    /// How it may be moved.
+    /// Failover policy and timeouts.
     policy: Option<PolicyKeys>,
-    /// Rules that must hold when the service is moved.
+    /// Rules that must pass when the service is moved.
     safety: Option<Vec<SafetyRule>>,
-    /// What keeps a region from writing when it may not. With a fence, the right to write is a lease.
+    /// Fences that stop a region without write authority from writing. With a fence, a region needs a write lease.
     fence: Option<Vec<fence::FenceKeys>>,
     /// Length and margin of the leases. Needs a fence.
     lease: Option<fence::LeaseKeys>,
     /// Commands of your own that are part of every failover (docs/steps.md).
     steps: Option<Vec<CustomStep>>,
-    /// Runbooks that are no failover, by name: `meshctl run start SERVICE PROCEDURE`.
+    /// Runbooks other than failovers, by name: `meshctl run start SERVICE PROCEDURE`.
     procedures: Option<BTreeMap<String, Procedure>>,
-    /// Who uses the service (docs/clients.md): `doctor` and `simulate` say how long each of them hangs, and a move
-    /// watches until they have left the old region.
+    /// The kinds of client (docs/clients.md): `doctor` and `simulate` report how long each of them hangs, and a move
+    /// waits until they have left the old region.
     #[serde(default)]
     #[schemars(extend("items" = {"enum": mesh_core::plan::clients::NAMES.as_slice()}))]
     clients: Vec<String>,
@@ -104,8 +104,8 @@ struct PolicyKeys {
          {DRAIN_THRESHOLD_DEFAULT}%."
     ))]
     drain_threshold: Option<Percent>,
-    /// How long a move waits for these clients, 1m to 1h. Then it ends and says who is left. The service itself has
-    /// moved long before.
+    /// How long a move waits for these clients, 1m to 1h. Then it ends and reports the remaining ones. The service
+    /// itself has moved long before.
     #[schemars(extend("default" = DRAIN_TIMEOUT_DEFAULT))]
     drain_timeout: Duration,
 }

@@ -60,7 +60,12 @@ fn read_all(yaml: &str, diagnostics: &mut Diagnostics) -> Option<Manifest> {
     if preset == Preset::Fastest && !positions.locations.contains_key("policy.automatic") {
         let location = positions.locations.get("profile").copied().unwrap_or(location::SourceLocation::START);
         let hint = "add `automatic: full` to `policy`; `off`, if only people are to move the service for now";
-        diagnostics.add(location, "profile", "`fastest` is for automatic failovers, and none is asked for", hint);
+        diagnostics.add(
+            location,
+            "profile",
+            "`fastest` is for automatic failovers, and `policy.automatic` is not set",
+            hint,
+        );
     }
     Some(manifest)
 }

@@ -49,7 +49,7 @@ struct Reader<'a> {
 /// `None` if the name or the regions are missing.
 pub(crate) fn manifest(root: &Node, diagnostics: &mut Diagnostics) -> Option<(Value, Positions)> {
     let NodeData::Map(entries) = &root.data else {
-        diagnostics.add(root.location, "", "no keys stand here", "a manifest begins with `apiVersion: mesh/v1`");
+        diagnostics.add(root.location, "", "no keys found", "a manifest begins with `apiVersion: mesh/v1`");
         return None;
     };
     let mut reader = Reader { diagnostics, positions: Positions::default() };
@@ -79,7 +79,7 @@ impl Reader<'_> {
     }
 
     fn wrong_type(&mut self, schema: Schema, actual: &str, location: SourceLocation, path: &str) -> Option<Value> {
-        let message = format!("{actual} stands here, {} is needed", describe(schema));
+        let message = format!("found {actual}, expected {}", describe(schema));
         self.diagnostics.add(location, path, message, format!("like {}", example(schema)));
         None
     }
@@ -90,7 +90,7 @@ impl Reader<'_> {
             let path = format!("{path}[{i}]");
             let Some(value) = self.value(item_schema, item, item.location, &path) else { continue };
             if let Some(text) = value.as_str().filter(|text| unique && !seen.insert((*text).to_owned())) {
-                self.diagnostics.add(item.location, &path, format!("{text:?} stands here twice"), "drop one");
+                self.diagnostics.add(item.location, &path, format!("duplicate entry {text:?}"), "drop one");
             }
             values.push(value);
             kept.push(i);
@@ -109,7 +109,7 @@ impl Reader<'_> {
             let path = join_path(path, &key.text);
             let first = *seen.entry(&key.text).or_insert(key.location);
             if first != key.location {
-                self.diagnostics.add(key.location, &path, format!("this {noun} stands here twice"), first_at(first));
+                self.diagnostics.add(key.location, &path, format!("duplicate {noun}"), first_at(first));
             } else if let Err(error) = Name::new(key.text.as_str()) {
                 self.diagnostics.add(key.location, &path, format!("no {description}: it {}", error.rule), hint);
             } else if let Some(value) = self.value(item_schema, node, value_location(key, node), &path) {
@@ -136,7 +136,7 @@ impl Reader<'_> {
             };
             let first = *seen.entry(field.key).or_insert(key.location);
             if first != key.location {
-                self.diagnostics.add(key.location, &path, "this key stands here twice", first_at(first));
+                self.diagnostics.add(key.location, &path, "duplicate key", first_at(first));
             } else if let Some(value) = self.value(field.schema, node, value_location(key, node), &path) {
                 values.insert(key.text.clone(), value);
             }
@@ -182,18 +182,13 @@ impl Reader<'_> {
         }
         for keys in [one_of, record.at_most_one()] {
             if let Some(second) = keys.iter().filter_map(|key| seen.get(key)).nth(1) {
-                self.diagnostics.add(
-                    *second,
-                    path,
-                    format!("only one of {} may stand here", quoted(&keys)),
-                    "keep one",
-                );
+                self.diagnostics.add(*second, path, format!("only one of {} is allowed", quoted(&keys)), "keep one");
             }
         }
         for (key, location) in seen {
             for needed in record.needed_by(key).iter().filter(|needed| !seen.contains_key(needed.key)) {
                 let hint = format!("add `{}: {}`, or drop `{key}`", needed.key, example(needed.schema));
-                self.diagnostics.add(*location, path, format!("`{key}` needs `{}` beside it", needed.key), hint);
+                self.diagnostics.add(*location, path, format!("`{key}` requires `{}`", needed.key), hint);
             }
         }
     }

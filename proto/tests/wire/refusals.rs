@@ -204,7 +204,7 @@ fn a_plan_that_its_own_rules_forbid_is_refused() {
         &format!("Plan.steps: step step-{last} waits for step-{}", last - 1),
     );
     assert_starts_with(&plan(|p| p.steps[1].id = "step-0".to_owned()), "Plan.steps: step step-0");
-    assert_starts_with(&plan(|p| p.steps[0].undo = None), "Plan.steps: step step-0: a reversible step");
+    assert_starts_with(&plan(|p| p.steps[0].undo = None), "Plan.steps: step step-0: a step must have an undo action");
 }
 
 /// Seeded garbage and mutilated messages: an error or a value, never the end of the process.

@@ -86,7 +86,7 @@ pub enum EmergencyError {
          `--give-up {0}`"
     )]
     UnreachableRegion(RegionId),
-    #[error("{0} accepts writes, and the plan does not fence it. Close it, or make a plan with `--to {0}`")]
+    #[error("{0} accepts writes, and the plan does not fence it. Fence it, or make a plan with `--to {0}`")]
     ThirdWriter(RegionId),
     #[error("it does not match the manifest and the active region that this agent knows. Make a new plan")]
     PlanMismatch,
@@ -377,8 +377,8 @@ fn omission_warnings(manifest: &Manifest) -> Vec<String> {
     let mut warnings: Vec<String> = names
         .map(|record| {
             format!(
-                "{} does not move: agents change its answer only if a leader tells them to. Point clients at the new \
-                 region by other means, or restore the mesh from a backup",
+                "{} does not move: agents change its answer only on a leader's instruction. Point clients at the \
+                 new region by other means, or restore the mesh from a backup",
                 record.record
             )
         })

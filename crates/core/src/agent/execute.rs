@@ -100,7 +100,7 @@ pub fn next(job: &Job, progress: &IntentProgress, observation: &ResourceObservat
         ResourceObservation::Satisfied { read_back } => {
             let detail = match progress.calls {
                 0 if job.action.role() == StepRole::Drain => "clients have moved",
-                0 => "already as wanted",
+                0 => "already in the desired state",
                 _ => "done",
             };
             finish(progress, OutcomeResult::Done, detail, read_back)
@@ -143,7 +143,7 @@ pub fn next(job: &Job, progress: &IntentProgress, observation: &ResourceObservat
         ResourceObservation::Ready { .. } if is_timed_out => {
             let reason = match &progress.last_call {
                 Some(CallResult::NotApplied { reason }) => timed_out(reason),
-                _ => "out of time before the call succeeded".to_owned(),
+                _ => "timed out before the call succeeded".to_owned(),
             };
             not_done(job, progress, &reason, true)
         }
@@ -220,7 +220,7 @@ fn program_failed(progress: &IntentProgress, reason: &str) -> NextAction {
 }
 
 fn timed_out(cause: &str) -> String {
-    format!("out of time: {cause}")
+    format!("timed out: {cause}")
 }
 
 fn not_done(job: &Job, progress: &IntentProgress, reason: &str, retry: bool) -> NextAction {

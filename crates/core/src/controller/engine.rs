@@ -435,7 +435,7 @@ fn due_step(
     }
     let leased = service.manifest.fence.is_leased();
     if step.action == Action::Grant && !leased && was_fence_skipped(run) && loss_approvals_missing(run, view.now) > 0 {
-        return fail(format!("the consent to give up {} is no longer valid", run.plan.from));
+        return fail(format!("the data-loss approval for {} is no longer valid", run.plan.from));
     }
     if step.action == Action::Grant {
         let is_connected =

@@ -243,7 +243,7 @@ fn service_entry<'a, K, V>(map: &'a mut BTreeMap<ServiceId, BTreeMap<K, V>>, id:
     if !map.contains_key(id) {
         map.insert(id.clone(), BTreeMap::new());
     }
-    map.get_mut(id).expect("it is there now")
+    map.get_mut(id).expect("the entry was just inserted")
 }
 
 /// The regions that may write or were not proven closed. If the writing region is unknown, all of them.

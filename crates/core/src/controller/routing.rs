@@ -73,8 +73,8 @@ impl UnhealthyReason {
         match self {
             Self::NoUpdate => "no leader has reported yet where traffic goes",
             Self::NotTarget => "traffic goes to another region",
-            Self::NoLease => "this region has neither lease nor hold",
-            Self::LeaderTimeout => "no leader has been heard for 15 s",
+            Self::NoLease => "this region has no write lease",
+            Self::LeaderTimeout => "no contact with a leader for 15 s",
         }
     }
 }

@@ -68,7 +68,7 @@ impl<T> ResourceListing<Vec<T>> {
 /// Nothing has been listed yet.
 impl<C: Default> Default for ResourceListing<C> {
     fn default() -> Self {
-        Self::partial(C::default(), Diagnostic::unknown("this list", "was not checked", "ask again"))
+        Self::partial(C::default(), Diagnostic::unknown("this list", "was not checked", "try again"))
     }
 }
 

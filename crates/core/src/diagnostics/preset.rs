@@ -129,12 +129,12 @@ pub fn advice(manifest: &Manifest) -> Vec<Diagnostic> {
     if let Some(detection_time) = detection_time {
         text.push_str(&format!("; a lost region counts as down after about {}", format_seconds(detection_time)));
         if let Some(fence_time) = fence_time {
-            text.push_str(&format!(", and is closed after {}", format_seconds(fence_time.max(detection_time))));
+            text.push_str(&format!(", and is fenced after {}", format_seconds(fence_time.max(detection_time))));
         }
     }
     diagnostics.push(Diagnostic::ok(SUBJECT, text));
     if let Some(check) = quickest.filter(|check| check.interval > policy.sustained) {
-        let text = format!("{} runs only every {:?}, so a failure is seen late", check.name, check.interval);
+        let text = format!("{} runs only every {:?}, so a failure is detected late", check.name, check.interval);
         diagnostics.push(Diagnostic::warning(
             SUBJECT,
             text,
@@ -152,15 +152,15 @@ pub fn advice(manifest: &Manifest) -> Vec<Diagnostic> {
 fn writer_delays(manifest: &Manifest) -> impl Iterator<Item = (String, &'static str)> {
     let fence = &manifest.fence;
     let unfenced = (!fence.is_self_fencing() && !fence.accepts_unfenced()).then(|| {
-        let text = "no fence closes a lost region automatically: its failover waits for `fence-timeout`, then for two \
-                    people";
+        let text =
+            "a lost region is not fenced automatically: its failover waits for `fence-timeout`, then for two people";
         (
             text.to_owned(),
             "use only `lease-endpoint` or `watchdog` under `fence`: the others need an agent in the lost region",
         )
     });
     let slow = fence.dead_man_reaction().filter(|reaction| *reaction > FAST_FENCE_MAX).map(|reaction| {
-        let text = format!("the fence needs up to {reaction:?} to close after the lease has ended");
+        let text = format!("the fence needs up to {reaction:?} to take effect after the lease has expired");
         (text, "check the lease more often, end sessions at once, then lower its `reaction`")
     });
     let promotion = manifest.resource_specs().find_map(|(name, resource)| {
@@ -256,7 +256,7 @@ mod tests {
         let [warning]: [String; 1] = warnings(&manifest).try_into().expect("one warning");
         assert!(warning.contains("RDS needs 5 to 10 minutes"), "{warning}");
         manifest.fence.fences = vec![Fence::PostgresqlReadOnly];
-        assert!(warnings(&manifest).iter().any(|text| text.contains("no fence closes a lost region automatically")));
+        assert!(warnings(&manifest).iter().any(|text| text.contains("a lost region is not fenced automatically")));
         manifest.fence.fences = vec![Fence::Watchdog { reaction: Duration::from_secs(7) }];
         assert!(warnings(&manifest).iter().any(|text| text.contains("7s to close")), "{:?}", warnings(&manifest));
         manifest.policy.automatic = AutomaticMode::Notify;

@@ -29,7 +29,7 @@ impl fmt::Display for Degradation {
         match self {
             Self::TimersLate => f.write_str("its timers run late"),
             Self::PeersUnreachable { unreachable, total } => {
-                write!(f, "{unreachable} of {total} regions look dead from there")
+                write!(f, "{unreachable} of {total} regions appear down from there")
             }
         }
     }

@@ -80,7 +80,7 @@ impl Hysteresis {
             streak_start: None,
             last_result_at: None,
             flaps: VecDeque::new(),
-            reading: Reading::Unknown { reason: "not enough answers yet".to_owned() },
+            reading: Reading::Unknown { reason: "not enough results yet".to_owned() },
         }
     }
 

@@ -103,9 +103,9 @@ fn describe_links(tally: &Tally<'_, '_>) -> String {
 
 fn missing_fresh_result(tally: &Tally<'_, '_>) -> String {
     match tally.check.from {
-        Vantage::Own => format!("a fresh answer to {} from {} itself", tally.check.name, tally.target),
+        Vantage::Own => format!("a fresh result of {} from {} itself", tally.check.name, tally.target),
         Vantage::Others | Vantage::Both => {
-            format!("a fresh answer to {} from outside {}", tally.check.name, tally.target)
+            format!("a fresh result of {} from outside {}", tally.check.name, tally.target)
         }
     }
 }

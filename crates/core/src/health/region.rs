@@ -57,9 +57,9 @@ pub fn suppress_majority_outage(
     for (_, health) in region_health.iter_mut().filter(|(region, health)| is_unreachable(region, health)) {
         health.health = HealthStatus::Suspect;
         health.pattern = FailurePattern::MostRegionsDown;
-        health
-            .missing
-            .push(format!("most regions to look alive: {dead} of {total} look dead, so the observers may be cut off"));
+        health.missing.push(format!(
+            "most regions to be reachable: {dead} of {total} appear down, so the observers may be partitioned"
+        ));
     }
 }
 

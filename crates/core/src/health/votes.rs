@@ -150,7 +150,7 @@ impl<'a> Vote<'a> {
             Eligibility::Silent(Some(silence)) => {
                 format!("the observer has been silent for {}", format_seconds(silence))
             }
-            Eligibility::Silent(None) => "this leader has not heard from the observer".to_owned(),
+            Eligibility::Silent(None) => "the observer has not reported to this leader".to_owned(),
             Eligibility::Degraded(degradation) => format!("{}: {degradation}", ObserverReport::DEGRADED),
             Eligibility::Stale(age) => format!("seen {} ago, too old", format_seconds(age)),
             Eligibility::Superseded => "seen before the checks were changed".to_owned(),

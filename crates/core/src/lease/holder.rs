@@ -81,7 +81,7 @@ pub enum PromiseRefusal {
     Unreported(Generation),
     #[error("no leader has reported that this service has leases")]
     UnknownService,
-    #[error("the service does not run in the region that asks")]
+    #[error("the service does not run in the requesting region")]
     OtherRegion,
     #[error("a promise at generation {0} has not expired")]
     Promised(Generation),
@@ -96,7 +96,7 @@ pub enum LeaseError {
     Newer(Generation),
     #[error("a promise at generation {0} has not expired")]
     Promised(Generation),
-    #[error("the call could outlast both the lease and the hold")]
+    #[error("the call could outlast both the lease and its extension")]
     TooShort,
 }
 

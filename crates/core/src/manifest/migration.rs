@@ -39,13 +39,13 @@ pub struct Migration {
     /// Steps that test the new region, one after the other.
     #[serde(default)]
     pub test: Vec<ProcedureStep>,
-    /// How long before the cutover the names get the TTLs of this manifest: at least as long as their former TTL.
+    /// How long before the cutover the DNS records get the TTLs of this manifest: at least as long as their former TTL.
     #[schemars(extend("default" = TTL_LEAD_TIME_DEFAULT))]
     pub ttl_lead_time: Duration,
     /// How long the `gates` must pass after the cutover.
     #[schemars(extend("default" = WATCH_DEFAULT))]
     pub watch: Duration,
-    /// Checks that must pass during `watch`. If one fails, the migration is held.
+    /// Checks that must pass during `watch`. If one fails, the migration is blocked.
     #[serde(default)]
     #[schemars(with = "Vec<Name>")]
     pub gates: Vec<String>,

@@ -71,9 +71,9 @@ pub enum Probe {
         /// The status that passes.
         #[schemars(range(min = 100, max = 599), extend("default" = 200))]
         expect_status: u16,
-        /// A text that the body must hold.
+        /// Text that the body must contain.
         body_contains: Option<String>,
-        /// An answer that takes longer fails.
+        /// A slower response fails.
         latency_max: Option<Duration>,
         /// CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`. Default: those
         /// of the system.
@@ -89,14 +89,14 @@ pub enum Probe {
         /// host:port of each region.
         addresses: BTreeMap<RegionId, String>,
     },
-    /// Ask the gRPC health service of each region.
+    /// Query the gRPC health service of each region.
     Grpc {
         /// http:// or https://host:port of each region.
         targets: BTreeMap<RegionId, String>,
         /// The service whose health is checked. Default: the server as a whole.
         #[serde(default)]
         service: String,
-        /// An answer that takes longer fails.
+        /// A slower response fails.
         latency_max: Option<Duration>,
         /// CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`. Default: those
         /// of the system.
@@ -104,9 +104,9 @@ pub enum Probe {
         /// The name in the server's certificate, if it differs from the address, as with a load balancer.
         server_name: Option<String>,
     },
-    /// Look up a name of each region.
+    /// Resolve a DNS name of each region.
     Dns {
-        /// The name to look up for each region.
+        /// The DNS name to resolve for each region.
         names: BTreeMap<RegionId, String>,
         /// host:port of the name server to check in each region. Default: the agents' own resolvers.
         #[serde(default)]
@@ -117,7 +117,7 @@ pub enum Probe {
         /// A value that must be among the answers.
         answer: Option<String>,
     },
-    /// Ask the servers of a `postgresql` resource.
+    /// Query the servers of a `postgresql` resource.
     Postgresql {
         /// Name of the resource.
         #[schemars(with = "Name")]
@@ -131,7 +131,7 @@ pub enum Probe {
         #[schemars(range(min = 1, max = u32::MAX))]
         lag_bytes_max: Option<u64>,
     },
-    /// Ask AWS for the status of a resource.
+    /// Read the status of a resource from AWS.
     AwsStatus {
         /// Name of a resource of the kind rds, eks, ecs or msk.
         #[schemars(with = "Name")]
@@ -156,16 +156,16 @@ pub enum Probe {
         #[schemars(extend("default" = "unknown"))]
         missing: MissingData,
     },
-    /// Ask for the state of a CloudWatch alarm.
+    /// Read the state of a CloudWatch alarm.
     Alarm {
         /// The metric alarm or composite alarm for each region.
         alarms: BTreeMap<RegionId, Alarm>,
     },
-    /// Compare what a Prometheus query says with a threshold.
+    /// Compare the result of a Prometheus query with a threshold.
     Prometheus {
         /// The server for each region, without /api/v1/query.
         urls: BTreeMap<RegionId, String>,
-        /// PromQL. {region} stands for the checked region.
+        /// PromQL. {region} is replaced by the checked region.
         query: String,
         #[serde(flatten)]
         threshold: Threshold,
@@ -227,7 +227,7 @@ pub struct Metric {
     pub dimensions: BTreeMap<String, String>,
     /// A metric of the same namespace and dimensions by which the value is divided: errors by requests.
     pub divided_by: Option<String>,
-    /// Region whose CloudWatch is asked. Default: the checked region.
+    /// Region whose CloudWatch is queried. Default: the checked region.
     pub published_in: Option<RegionId>,
 }
 
@@ -236,7 +236,7 @@ pub struct Metric {
 pub struct Alarm {
     /// Its name.
     pub alarm: String,
-    /// Region whose CloudWatch is asked. Default: the checked region.
+    /// Region whose CloudWatch is queried. Default: the checked region.
     pub published_in: Option<RegionId>,
 }
 

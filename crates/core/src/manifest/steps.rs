@@ -99,7 +99,7 @@ pub enum TaskRegion {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum OnFailure {
-    /// The run is held until a person decides.
+    /// The run is blocked until a person decides.
     #[default]
     Block,
     /// The run continues without the step.
@@ -113,7 +113,7 @@ pub struct Procedure {
     #[serde(default)]
     #[schemars(skip)]
     pub name: String,
-    /// For people.
+    /// Free-form description.
     #[serde(default)]
     pub description: String,
     /// The steps, in this order.
@@ -142,14 +142,14 @@ pub enum ProcedureAction {
     Task(Task),
 }
 
-/// A wait during which these checks must pass. A failing check holds the run.
+/// A wait during which these checks must pass. A failing check blocks the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Soak {
     /// Wait for this time after the previous step, like 24h. Restarts do not matter.
     #[serde(alias = "wait")]
     #[schemars(rename = "wait")]
     pub duration: Duration,
-    /// Checks that must pass during the wait. If one fails, the run is held.
+    /// Checks that must pass during the wait. If one fails, the run is blocked.
     #[serde(default)]
     #[schemars(with = "Vec<Name>")]
     pub gates: Vec<String>,

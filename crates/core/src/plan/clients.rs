@@ -93,7 +93,7 @@ pub const CLIENTS: &[ClientProfile] = &[
     web("haproxy-resolvers", None, Some(30), "the end of its callers' connections; `timeout server`"),
     web("httpx", None, Some(6), "none is needed: its time-outs are 5 s"),
     web("jvm", None, Some(938), "`networkaddress.cache.ttl=5` in `java.security`, connect and request time-outs"),
-    web("lighttpd", None, None, "a restart after the move: it looks the name up when it starts"),
+    web("lighttpd", None, None, "a restart after the move: it resolves the name at startup"),
     web("nginx", None, None, "`resolver` and a variable in `proxy_pass`, or a reload after the move"),
     web("nginx-resolver", Some(1), Some(30), "`proxy_connect_timeout 3s` and `proxy_read_timeout`"),
     web("node-fetch", None, Some(301), "`headersTimeout` of undici's `Agent`"),
@@ -107,7 +107,7 @@ pub const CLIENTS: &[ClientProfile] = &[
     web("stunnel", None, None, "`delay = yes`, or a restart after the move"),
     web("tonic", None, Some(945), "`connect_timeout` and `http2_keep_alive_interval` of the `Endpoint`"),
     web("traefik", None, Some(30), "a restart after the move"),
-    web("varnish", None, None, "a new VCL after the move: it looks the name up when it loads one"),
+    web("varnish", None, None, "a new VCL after the move: it resolves the name when it loads one"),
     database("asyncpg", [Some(1), Some(60), Some(4 * 938)], "`timeout=3` of the connection, and `command_timeout`"),
     database(
         "hikaricp",

@@ -158,15 +158,15 @@ pub fn check(manifest: &Manifest, active: &RegionId, shares: &Shares) -> Result<
         let reads_only = manifest.writer == WriterMode::Single && region != active;
         if reads_only && let Some(fence) = fence_of_all_requests(manifest, region) {
             return Err(format!(
-                "the fence {fence} can block all requests to {region} while it is a standby, and a shift does not open \
-                 it: move the service with `meshctl switchover {id} --to {region}`"
+                "the fence {fence} can block all requests to {region} while it is a standby, and a shift does \
+                 not unfence it: move the service with `meshctl switchover {id} --to {region}`"
             ));
         }
         if reads_only && manifest.standby_serves == StandbyServes::Nothing {
             return Err(format!(
-                "{active} alone writes for {id}, and its manifest does not say that {region} may serve clients without the \
-                 writer: set `standby-serves: reads` or `standby-serves: everything`, or move the writer with `meshctl \
-                 switchover {id} --to {region}`"
+                "{active} alone writes for {id}, and its manifest does not allow {region} to serve clients \
+                 without the writer: set `standby-serves: reads` or `standby-serves: everything`, or move the \
+                 writer with `meshctl switchover {id} --to {region}`"
             ));
         }
     }

@@ -29,7 +29,7 @@ impl Builder<'_> {
                 continue;
             }
             let action = Action::AwaitClientDrain { from: from.clone(), balancers, percent };
-            let title = format!("see {percent} % of the requests to {} leave {from}", record.record);
+            let title = format!("wait until {percent} % of the requests to {} have left {from}", record.record);
             let id = step_id(action.name(), &record.name)?;
             self.push(id, title, to.clone(), action, after.clone(), drain.timeout, RETRY, None);
         }
@@ -63,7 +63,7 @@ impl Builder<'_> {
         }
         let Some(drain) = self.manifest.clients.drain.filter(|_| !names.is_empty()) else { return Ok(()) };
         let action = Action::AwaitDnsPropagation { names };
-        let title = format!("see the resolvers of {region} lead to {}", self.to);
+        let title = format!("wait until the resolvers of {region} point at {}", self.to);
         let id = step_id(action.name(), region.as_str())?;
         self.push(id, title, region.clone(), action, after, drain.timeout, RETRY, None);
         Ok(())
@@ -83,7 +83,7 @@ impl Builder<'_> {
         if !dns_steps.is_empty() && drops_packets(self.manifest) && has_no_order_constraints(self.manifest) {
             let names = self.manifest.traffic.iter().filter(|record| record.tracks_writer);
             let duration = longest_ttl(names).min(TTL_WAIT_MAX);
-            let title = format!("wait {} s, until resolvers have forgotten the old writer", duration.as_secs());
+            let title = format!("wait {} s, until DNS caches of the old writer expire", duration.as_secs());
             let id = StepId::new("writer-name-settles").map_err(invalid)?;
             let action = Action::Wait { duration, gates: Vec::new() };
             before_fence.insert(self.push(
@@ -113,7 +113,7 @@ impl Builder<'_> {
         let mut moved = self.move_traffic(ready)?;
         let duration = ttl_wait(self.manifest);
         if !duration.is_zero() {
-            let title = format!("wait {} s, until resolvers have forgotten {}", duration.as_secs(), self.from);
+            let title = format!("wait {} s, until DNS caches of {} expire", duration.as_secs(), self.from);
             let (id, action) =
                 (StepId::new("names-settle").map_err(invalid)?, Action::Wait { duration, gates: Vec::new() });
             moved.insert(self.push(id, title, self.to.clone(), action, moved.clone(), duration, RETRY, None));

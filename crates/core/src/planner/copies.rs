@@ -88,7 +88,7 @@ impl Builder<'_> {
         let grant = self.steps.iter().position(|step| step.action == Action::Grant);
         let Some((at, fenced)) = grant.and_then(|at| Some((at, self.steps.get(at)?.after.clone()))) else {
             let reason =
-                "its `migration.data` can be copied only while nobody writes, and no step closes a region".to_owned();
+                "its `migration.data` can be copied only while nobody writes, and no step fences a region".to_owned();
             return Err(PlanError::Invalid { reason });
         };
         let (from, to, timeout) = (self.from, self.to, self.manifest.policy.catch_up_timeout);

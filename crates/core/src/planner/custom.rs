@@ -187,7 +187,7 @@ pub(super) fn append_drains(
     let last = moving().filter(|step| !moving().any(|later| later.after.contains(&step.id)));
     let last = last.map(|step| step.id.clone()).collect();
     let duration = ttl_wait(manifest).max(Duration::from_secs(1));
-    let title = format!("wait {} s, until resolvers have forgotten {from}", duration.as_secs());
+    let title = format!("wait {} s, until DNS caches of {from} expire", duration.as_secs());
     let wait = coordinator_step(BEFORE_DRAIN, title, to, Action::Wait { duration, gates: Vec::new() }, duration, last)?;
     let mut after = BTreeSet::from([wait.id.clone()]);
     steps.push(wait);
@@ -220,8 +220,8 @@ pub(super) fn warnings(manifest: &Manifest, from: &RegionId) -> Vec<String> {
     };
     let warning = |step: &CustomStep| {
         format!(
-            "step {} runs in {from}: if no agent there answers, the run is held until two people skip the step \
-             (`on-failure: continue` skips it automatically)",
+            "step {} runs in {from}: if no agent there answers, the run is blocked until two people skip the \
+             step (`on-failure: continue` skips it automatically)",
             step.name
         )
     };

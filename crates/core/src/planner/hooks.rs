@@ -10,14 +10,14 @@ use crate::plan::Action;
 impl Builder<'_> {
     pub(super) fn fence_by_hook(&mut self, hook: &str, after: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
         let (action, undo) = hook_actions(hook);
-        let draft = StepDraft { title: format!("close {} by the hook {hook}", self.from), action, undo: Some(undo) };
+        let draft = StepDraft { title: format!("fence {} with the hook {hook}", self.from), action, undo: Some(undo) };
         self.add_step(hook, draft, self.from, after.clone(), self.manifest.policy.fence_timeout)
     }
 
     /// Opens the target by a hook. An earlier failover may have closed it, or it was closed from the start.
     pub(super) fn unfence_by_hook(&mut self, hook: &str, after: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
         let (undo, action) = hook_actions(hook);
-        let draft = StepDraft { title: format!("open {} by the hook {hook}", self.to), action, undo: Some(undo) };
+        let draft = StepDraft { title: format!("unfence {} with the hook {hook}", self.to), action, undo: Some(undo) };
         self.add_step(hook, draft, self.to, after.clone(), self.manifest.policy.promote_timeout)
     }
 }

@@ -154,10 +154,10 @@ impl Phases<'_> {
         from: &RegionId,
         lead_time: Duration,
     ) -> Result<BTreeSet<StepId>, PlanError> {
-        let title = "give the names the TTLs of the manifest".to_owned();
+        let title = "set the DNS records to the TTLs of the manifest".to_owned();
         let action = Action::child_run(PlanKind::TrafficRepair, from);
         let set = self.push(coordinator_step("ttl.records", title, from, action, Duration::ZERO, after.clone())?);
-        let title = format!("wait {}, until resolvers have forgotten the old TTLs", format_duration(lead_time));
+        let title = format!("wait {}, until the old TTLs expire", format_duration(lead_time));
         let action = Action::Wait { duration: lead_time, gates: Vec::new() };
         let wait = coordinator_step("ttl.wait", title, from, action, lead_time, BTreeSet::from([set]))?;
         Ok(BTreeSet::from([self.push(wait)]))

@@ -90,7 +90,7 @@ impl Builder<'_> {
         let manifest = self.manifest;
         let preflight = |record: &TrafficRecord| {
             let action = dns::preflight_step(record, shift::answers(manifest, record, shares)?);
-            Ok(StepDraft::new(format!("look whether {} can be answered with {shares}", record.record), action))
+            Ok(StepDraft::new(format!("check that {} can be routed to {shares}", record.record), action))
         };
         self.add_dns_steps(manifest.shared_names(), preflight, &BTreeSet::new(), self.dns_preflight_timeout())
     }
@@ -105,7 +105,7 @@ impl Builder<'_> {
         let replace = |record: &TrafficRecord| {
             let action = dns::replace(record, shift::answers(manifest, record, shares)?);
             let undo = Some(dns::replace(record, service.current_answers(record)?));
-            Ok(StepDraft { title: format!("answer {} with {shares}", record.record), action, undo })
+            Ok(StepDraft { title: format!("route {} to {shares}", record.record), action, undo })
         };
         self.add_dns_steps(manifest.shared_names(), replace, after, manifest.policy.traffic_timeout)
     }
@@ -124,7 +124,7 @@ impl Builder<'_> {
             };
             self.push(
                 step_id(action.name(), &notification.name)?,
-                format!("tell {}", notification.name),
+                format!("notify {}", notification.name),
                 to.clone(),
                 action,
                 after.clone(),

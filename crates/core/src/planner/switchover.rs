@@ -62,8 +62,8 @@ pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanErr
     let mut plan = finish(service, PlanKind::Switchover, to, builder.steps, Vec::new(), PredictedLoss::Nothing)?;
     if let Some(within) = rollback_timeout(&plan) {
         warnings.push(format!(
-            "nobody can write from the fence of {from} until the promotion in {to}. If that takes more than {} s, or a \
-             step before the promotion fails, the mesh opens {from} again",
+            "nobody can write from the fence of {from} until the promotion in {to}. If that takes more than {} \
+             s, or a step before the promotion fails, the mesh unfences {from}",
             within.as_secs()
         ));
     }

@@ -101,7 +101,7 @@ fn check_service(manifest: &Manifest, problems: &mut Problems) {
         "too many",
         format!("at most {ITEMS_MAX} services"),
     );
-    problems.require(!manifest.objectives.rto.is_zero(), "objectives.rto", "zero", "say how long an outage may last");
+    problems.require(!manifest.objectives.rto.is_zero(), "objectives.rto", "zero", "set the longest acceptable outage");
     problems.require(
         manifest.objectives.max_time_without_standby != Some(Duration::ZERO),
         "objectives.max-time-without-standby",
@@ -113,14 +113,15 @@ fn check_service(manifest: &Manifest, problems: &mut Problems) {
         WriterMode::Single => problems.require(
             databases > 0 || manifest.fence.is_leased(),
             "writer",
-            "a single-writer service needs a database or a fence: without them there is nothing to promote or to open",
-            "name its `rds`, `aurora` or `postgresql` under resources, or its `fence`, or say `writer: multi`",
+            "a single-writer service needs a database or a fence: without them there is nothing to promote or to \
+             unfence",
+            "name its `rds`, `aurora` or `postgresql` under resources, or its `fence`, or set `writer: multi`",
         ),
         WriterMode::Multi => problems.require(
             databases == 0,
             "writer",
-            "the resources have one primary and its replicas, but `writer` says that all regions write",
-            "say `writer: single`",
+            "the resources have one primary and its replicas, but `writer` declares that all regions write",
+            "set `writer: single`",
         ),
     }
     check_names(manifest, problems);
@@ -195,7 +196,7 @@ fn check_notification(manifest: &Manifest, notification: &Notification, path: &s
         problems.require(is_valid, &at, "out of range", "1m to 24h");
         let escalates = notification.receiver().is_some_and(Receiver::supports_dedup_key);
         let hint = "remove it: PagerDuty and Opsgenie remind people by their own escalation policy";
-        problems.require(!escalates, &at, "this channel is not repeated", hint);
+        problems.require(!escalates, &at, "notifications to this receiver are not repeated", hint);
     }
     match &notification.channel {
         Channel::Sns(topics) => check_topics(manifest, topics, &format!("{path}.sns"), problems),

@@ -12,14 +12,14 @@ use serde::de::IgnoredAny;
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum FenceKeys {
-    /// Dead-man fence: a proxy in front of the writer asks an agent of its region, and closes sessions when the region
+    /// Dead-man fence: a proxy in front of the writer polls an agent of its region, and closes sessions when the region
     /// may not write.
     LeaseEndpoint(DeadMan),
     /// Dead-man fence: a unit on the writer's own host stops the writer when the region may not write.
     Watchdog(DeadMan),
-    /// An agent of the region closes it: the fence step of a postgresql resource.
+    /// An agent of the region runs the fence step of a postgresql resource.
     Database(#[schemars(with = "String", extend("enum" = ["postgresql-read-only"]))] IgnoredAny),
-    /// An agent of the region closes it with a command that its own configuration has under this name.
+    /// An agent fences its region with the command of this name in its own configuration.
     Hook(#[schemars(with = "Name")] String),
     /// An agent of the region blocks all requests to an HTTP API. That proves nothing, so it needs another fence beside
     /// it.
@@ -27,7 +27,7 @@ pub(super) enum FenceKeys {
         /// Its name: 1 to 40 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
         #[schemars(with = "Name")]
         name: String,
-        /// http: an HTTP API. Others are closed by a hook.
+        /// http: an HTTP API. Other kinds need a hook.
         #[serde(rename = "kind")]
         #[schemars(extend("enum" = ["http"], "default" = "http", "x-refused" = {
             "rest": "a REST API (apigateway, not apigatewayv2) is not throttled by the mesh: use a `hook` of your own",
@@ -37,13 +37,13 @@ pub(super) enum FenceKeys {
         /// The stage in each region.
         stages: BTreeMap<RegionId, ApiStage>,
     },
-    /// accepted: a region that cannot be fenced counts as closed, and two regions may be written.
+    /// accepted: a failover proceeds even if the old region cannot be fenced, so two regions may accept writes.
     Unfenced(#[schemars(with = "String", extend("enum" = ["accepted"]))] IgnoredAny),
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct DeadMan {
-    /// Longest time from the end of the right to write to the end of the last write: check interval, session kill,
+    /// Longest time from the expiry of the write lease to the end of the last write: check interval, session kill,
     /// request.
     reaction: Duration,
 }
@@ -51,7 +51,7 @@ pub(super) struct DeadMan {
 #[derive(Deserialize, JsonSchema)]
 #[serde(default)]
 pub(super) struct LeaseKeys {
-    /// How long a region may write after its agents last heard the leader.
+    /// How long a region may write after its agents' last contact with the leader.
     pub length: Duration,
     /// Extra wait after a lease: longer than any pause that stops every clock of an agent's machine.
     pub margin: Duration,

@@ -27,7 +27,7 @@ enum ReceiverKeys {
     Sns(BTreeMap<RegionId, String>),
     /// A request to Slack, Teams, PagerDuty, Opsgenie, or a URL of yours.
     Webhook {
-        /// What the receiver understands.
+        /// The payload format.
         #[schemars(extend("default" = "json"))]
         payload: Payload,
         /// File in the agents' `credentials_dir` with the webhook's URL; for PagerDuty and Opsgenie with the key and,
@@ -38,7 +38,7 @@ enum ReceiverKeys {
     Email {
         /// The sender's address.
         from: String,
-        /// The receivers' addresses.
+        /// The recipients' addresses.
         to: Vec<String>,
         /// File in the agents' `credentials_dir` with the server's URL, like smtps://USER:PASSWORD@smtp.example.com.
         server_file: String,

@@ -86,7 +86,7 @@ enum RecordDataKeys {
         zone_id: String,
         /// DNS name of the target.
         dns_name: String,
-        /// Whether Route 53 looks at the target's health.
+        /// Whether Route 53 evaluates the target's health.
         evaluate_target_health: bool,
     },
     /// Addresses, or one host name.

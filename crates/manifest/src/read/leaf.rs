@@ -17,7 +17,7 @@ type Refusal = (String, String);
 /// Reads a scalar of a kind, or says what is wrong and what to do.
 pub(super) fn scalar(schema: Schema, text: &str, plain: bool) -> Result<Value, Refusal> {
     if is_placeholder(text) {
-        let hint = format!("put {} there; the comment beside it says which", describe(schema));
+        let hint = format!("replace it with {}; see the comment beside it", describe(schema));
         return Err((format!("{text} is not filled in yet"), hint));
     }
     let actual = type_of(text, plain);
@@ -28,7 +28,7 @@ pub(super) fn scalar(schema: Schema, text: &str, plain: bool) -> Result<Value, R
         (Scalar::Name, YamlType::Text) => name(text),
         (Scalar::Integer, YamlType::Number) => {
             let (min, max) = schema.range();
-            let message = || format!("{text} stands here, {} is needed", describe(schema));
+            let message = || format!("found {text}, expected {}", describe(schema));
             integer(text, min, max).ok_or_else(|| (message(), format!("a whole number, {min} to {max}")))
         }
         (Scalar::Percent, YamlType::Text) => {
@@ -66,12 +66,12 @@ fn wrong_type(schema: Schema, text: &str, actual: YamlType) -> Refusal {
         }
         (Some(Scalar::Percent), YamlType::Number) => format!("write {text}%"),
         (Some(Scalar::Duration | Scalar::Seconds), YamlType::Number) => {
-            format!("say the unit: {text}s, {text}m or {text}ms")
+            format!("add a unit: {text}s, {text}m or {text}ms")
         }
-        (None, YamlType::Null) => "drop the key, or say what stands there".to_owned(),
+        (None, YamlType::Null) => "remove the key, or give it a value".to_owned(),
         _ => format!("like {}", example(schema)),
     };
-    (format!("{actual} stands here, {} is needed", describe(schema)), hint)
+    (format!("found {actual}, expected {}", describe(schema)), hint)
 }
 
 /// A placeholder of a draft, like `<the closed security group of us-east-1>`. No AWS value has this form.
@@ -108,7 +108,7 @@ fn invalid_variant(schema: Schema, text: &str) -> Refusal {
     let variants = schema.variants();
     let rendered: String = text.chars().take(64).collect();
     if let Some(reason) = schema.refusal_reason(text) {
-        return (format!("`{text}` is not carried out yet"), reason.to_owned());
+        return (format!("`{text}` is not supported yet"), reason.to_owned());
     }
     let hint = match nearest(text, variants.iter().copied()) {
         Some(suggestion) if variants.len() > 1 => format!("did you mean `{suggestion}`?"),

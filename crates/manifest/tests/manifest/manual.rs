@@ -174,7 +174,7 @@ fn every_key_is_found_by_its_path_and_its_example_can_be_read() {
 
 /// The example shows one key, so others are missing.
 fn is_parse_error(diagnostic: &str) -> bool {
-    ["this key is unknown", "stands here, ", "not YAML"].iter().any(|words| diagnostic.contains(words))
+    ["this key is unknown", ", expected ", "not YAML"].iter().any(|words| diagnostic.contains(words))
 }
 
 #[test]

@@ -99,7 +99,7 @@ async fn a_healthy_mesh_has_no_problems_and_each_problem_is_reported_with_its_re
     let broken = harness.ctl(&["--json", "doctor", "shop"]).await.expect(1).json();
     let problems = findings_of_level(&broken, "problem");
     assert_finding(&problems, &["no fencing token", "meshctl traffic init --service shop"]);
-    assert_finding(&problems, &["the manifest says for us-west-2", "us-east-1 is the active region"]);
+    assert_finding(&problems, &["the manifest's records for us-west-2", "us-east-1 is the active region"]);
     assert_finding(&problems, &["coordinator 127.", "start it"]);
     let warnings = findings_of_level(&broken, "warning");
     assert_finding(&warnings, &["us-west-2 agents", "one is connected"]);

@@ -216,7 +216,7 @@ async fn a_replica_that_somebody_promoted_already_is_a_step_that_is_done() {
     // Promoted once, by the other client; everything else as in any failover.
     harness.assert_failover(&done).await;
     let report = harness.ctl(&["run", "show", run.as_str()]).await.expect(0);
-    assert!(report.stdout.contains("already as wanted"), "{}", report.stdout);
+    assert!(report.stdout.contains("already in the desired state"), "{}", report.stdout);
     assert!(!report.stdout.contains("had every write"), "nobody compared it with the old primary: {}", report.stdout);
 }
 

@@ -28,7 +28,7 @@ pub fn check_dedup_window(job: &Job, sent_ago: Option<Duration>, wall: Timestamp
         let skew = wall.since(mesh).max(mesh.since(wall));
         if skew > SKEW_MAX {
             let skew = skew.as_secs();
-            return Err(format!("cannot tell the age of the call: agent and leader clocks differ by {skew} s"));
+            return Err(format!("cannot determine the age of the call: agent and leader clocks differ by {skew} s"));
         }
     }
     if since.is_some_and(|since| since.since(wall) > SKEW_MAX) {

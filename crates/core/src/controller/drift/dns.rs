@@ -59,7 +59,7 @@ pub(super) fn due(
         let is_resolved = alert.is_some() && newest.iter().all(Option::is_some);
         return is_resolved.then(|| resolve_alert(service, AlertKind::DnsDrift)).into_iter().collect();
     };
-    let suffix = if drifted.len() > 1 { " Other names differ, too." } else { "" };
+    let suffix = if drifted.len() > 1 { " Other DNS names have drifted, too." } else { "" };
     let summary = format!("{}: `meshctl traffic repair {id}`.{suffix}", first.reason);
     let blocked = blocked_reason(cluster, service, &drifted, evidence);
     let (phase, text) = match &blocked {
@@ -176,7 +176,7 @@ fn blocked_reason(
     }
     if states(active).into_iter().any(|state| state != Some(FenceState::Unfenced)) || is_down(service, active, evidence)
     {
-        return Some(format!("{active} is not seen to serve"));
+        return Some(format!("{active} is not known to be serving"));
     }
     if runs(cluster, service).any(is_recent_repair) {
         return Some(format!("it already changed the records in the last {}", format_duration(REPAIR_INTERVAL_MIN)));

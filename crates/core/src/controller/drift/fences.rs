@@ -224,8 +224,8 @@ impl FenceMonitor<'_> {
             DriftResponse::NoWriter => (
                 DriftPhase::NoWriter,
                 format!(
-                    "{unfenced} The mesh fences it as soon as it sees {writer} open: now that could stop the service. To \
-                     keep it open: `meshctl service disable {}`.",
+                    "{unfenced} The mesh fences it as soon as it observes {writer} unfenced: fencing it now \
+                     could stop the service. To keep it unfenced: `meshctl service disable {}`.",
                     self.service.manifest.service
                 ),
             ),

@@ -50,7 +50,7 @@ pub(super) fn halt_reason(cluster: &ClusterState, service: &Service, now: Timest
         return Some(format!("the writer of {id} is not confirmed (`meshctl service enable {id} --writer REGION`)"));
     }
     if !service.enabled {
-        return Some(format!("{id} is not armed (`meshctl service enable {id}`)"));
+        return Some(format!("{id} is not enabled (`meshctl service enable {id}`)"));
     }
     if cluster.active_freeze(id, now).is_some() {
         let is_own = service.freeze.as_ref().is_some_and(|freeze| freeze.until > now);

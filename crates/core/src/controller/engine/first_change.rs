@@ -51,7 +51,7 @@ pub fn abort_if_recovered(service: &Service, run: &Run, view: &LeaderView) -> Op
     let status = match view.active_health.get(&run.plan.service) {
         Some(HealthStatus::Healthy) => "is healthy again",
         Some(HealthStatus::Suspect | HealthStatus::Unknown | HealthStatus::Down) | None if waits => return None,
-        Some(HealthStatus::Suspect | HealthStatus::Unknown | HealthStatus::Down) | None => "is no longer seen down",
+        Some(HealthStatus::Suspect | HealthStatus::Unknown | HealthStatus::Down) | None => "is no longer reported down",
     };
     Some(Command::Abort {
         run: run.id.clone(),

@@ -37,11 +37,11 @@ pub(crate) fn replicated(cluster: &ClusterState, service: &Service, now: Timesta
 fn enabled(service: &Service) -> RuleResult {
     let id = &service.manifest.service;
     if service.enabled {
-        return result("armed", RuleState::Passed, format!("{id} is armed"));
+        return result("armed", RuleState::Passed, format!("{id} is enabled"));
     }
     let text = format!(
-        "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run \
-         `meshctl service enable {id}`"
+        "{id} is not enabled, so the mesh only observes it: check `meshctl doctor {id}`, then run `meshctl \
+         service enable {id}`"
     );
     result("armed", RuleState::Blocking, text)
 }
@@ -200,7 +200,7 @@ pub(super) fn active_health(service: &Service, active: Option<&RegionHealth>, no
 }
 
 pub(super) fn quorum(service: &Service, active: Option<&RegionHealth>) -> RuleResult {
-    let Some(status) = active else { return result("quorum", RuleState::Missing, "nobody observes it") };
+    let Some(status) = active else { return result("quorum", RuleState::Missing, "no agent observes it") };
     let quorum = &status.quorum;
     let needed = format!("{} in {} other regions are needed", quorum.needed, quorum.regions_needed);
     if status.health == HealthStatus::Down {
@@ -224,8 +224,8 @@ pub(super) fn most_regions(region_health: &BTreeMap<RegionId, RegionHealth>) -> 
     match lost {
         Some((region, _)) => {
             let text = format!(
-                "most regions look dead, {region} too. Probably the observers are cut off, so the mesh does nothing \
-                 until that ends"
+                "most regions appear down, including {region}. The observers are probably partitioned, so the \
+                 mesh does nothing until that ends"
             );
             result("most-regions", RuleState::Blocking, text)
         }
@@ -345,7 +345,7 @@ fn may_have_failed(
             (RuleState::Blocking, format!("is {} in {region} too and has not moved", status.name()))
         }
         HealthStatus::Healthy | HealthStatus::Unknown if health::has_new_checks(dependency, evidence.now) => {
-            (RuleState::Blocking, "has new checks, and not all of them have an answer yet".to_owned())
+            (RuleState::Blocking, "has new checks, and not all of them have a result yet".to_owned())
         }
         HealthStatus::Unknown => (RuleState::Missing, format!("has not moved, and its health in {region} is unknown")),
         HealthStatus::Healthy if remaining.is_zero() => return None,

@@ -85,7 +85,7 @@ const VIOLATIONS: &[(&str, Mutation, RuleState, &str)] = &[
             );
         },
         RuleState::Blocking,
-        "most regions look dead",
+        "most regions appear down",
     ),
     (
         "target",

@@ -65,7 +65,7 @@ pub fn due(cluster: &ClusterState, view: &LeaderView, lease_table: &LeaseTable, 
 }
 
 impl LeaseCommands {
-    #[expect(clippy::too_many_arguments, reason = "each is looked at")]
+    #[expect(clippy::too_many_arguments, reason = "every service is evaluated")]
     fn transition(
         &mut self,
         cluster: &ClusterState,

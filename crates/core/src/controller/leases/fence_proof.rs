@@ -89,8 +89,8 @@ fn prove_released(input: &ProofInput<'_>, lease_table: &LeaseTable, now: Monoton
         }
     }
     match (input.fence, input.dead_man) {
-        (FenceStepStatus::Unfenced, _) => return waiting(None, "the fence was not seen closed".to_owned()),
-        (FenceStepStatus::NoSteps, None) => return waiting(None, "there is no fence that closes it".to_owned()),
+        (FenceStepStatus::Unfenced, _) => return waiting(None, "the fence is not confirmed".to_owned()),
+        (FenceStepStatus::NoSteps, None) => return waiting(None, "no fence is declared for it".to_owned()),
         (FenceStepStatus::Fenced, None) => {}
         // If no agent ever had a lease, the dead-man fence has no sessions to cut.
         (FenceStepStatus::Fenced | FenceStepStatus::NoSteps, Some(_)) if !input.may_have_lease => {}
@@ -113,7 +113,7 @@ fn prove_expired(input: &ProofInput<'_>, lease_table: &LeaseTable, now: Monotoni
         return waiting(None, "no dead-man fence is declared".to_owned());
     };
     if input.needs_agent {
-        return waiting(None, "a fence that an agent has to close was not seen closed".to_owned());
+        return waiting(None, "a fence that needs an agent is not confirmed".to_owned());
     }
     let Some((expires_at, promises)) = leases_expire_at(input, lease_table) else {
         return waiting(None, "no agent of another region has acknowledged".to_owned());

@@ -73,7 +73,7 @@ pub(super) fn observed_fence_impact(
     evaluation: &FailoverEvaluation,
 ) -> Option<Impact> {
     let resource = evaluation.readings.fenced.as_ref().filter(|_| *region == service.active && service.is_managed())?;
-    let reason = format!("{resource} accepts no writes: it is fenced, or a replica. Open it, or move the service");
+    let reason = format!("{resource} accepts no writes: it is fenced, or a replica. Unfence it, or move the service");
     Some(Impact::Failing { since: evaluation.at, reason })
 }
 

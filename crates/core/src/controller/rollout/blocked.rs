@@ -9,7 +9,7 @@ use crate::health::Evidence;
 use crate::model::ids::RegionId;
 use crate::model::text::{excerpt, format_duration};
 use crate::plan::StepRole;
-use crate::state::health::{HealthStatus as Health, RegionHealth};
+use crate::state::health::{HealthStatus, RegionHealth};
 use crate::state::run::RunState;
 use crate::state::{ClusterState, Service};
 
@@ -54,15 +54,15 @@ fn blocker(
         return Some(cluster.describe_freeze(id, freeze));
     }
     if !service.enabled {
-        return Some(format!("{id} is not armed"));
+        return Some(format!("{id} is not enabled"));
     }
     if rollout.blocked {
-        return Some(format!("run {} is held", rollout.run));
+        return Some(format!("run {} is blocked", rollout.run));
     }
     let mut destinations = rollout.before.weights().keys().filter_map(|name| service.manifest.region_of(name));
     let failing = destinations.find_map(|region| {
         let status = health.get(region)?.health;
-        matches!(status, Health::Down | Health::Suspect)
+        matches!(status, HealthStatus::Down | HealthStatus::Suspect)
             .then(|| format!("its destination {region} is {}", status.name()))
     });
     let Some(run) = cluster.mutating_run(service) else {
@@ -72,7 +72,7 @@ fn blocker(
         return Some(failing.unwrap_or_else(|| format!("run {} ({}) has not ended", run.id, run.plan.kind)));
     }
     if let RunState::Blocked { reason, .. } = &run.state {
-        return Some(format!("run {} is held: {}", run.id, excerpt(reason)));
+        return Some(format!("run {} is blocked: {}", run.id, excerpt(reason)));
     }
     let mut dns_steps = run.plan.steps.iter().filter(|step| step.action.role() == StepRole::Traffic);
     let has_started =

@@ -310,7 +310,7 @@ fn missing_evidence_is_described() {
     );
     assert_eq!(missing("w1-59~2 x1-70~2"), ["59 s of 60 s: it is flapping, and must fail for longer"]);
     assert_eq!(missing("w1/ x1/"), ["0 s of 30 s"]);
-    assert_eq!(missing(""), ["a fresh answer to api from outside us-east-1"]);
+    assert_eq!(missing(""), ["a fresh result of api from outside us-east-1"]);
     assert_eq!(missing("e1+ w1-40 x1-40"), ["us-east-1 itself sees api pass: the network path to it may be failing"]);
     assert_eq!(
         missing("e1-40 w1+ x1+"),

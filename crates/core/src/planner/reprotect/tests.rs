@@ -114,6 +114,6 @@ fn a_multi_writer_or_stateless_service_has_nothing_to_reprotect() {
     stateless.manifest.resources.retain(|resource| !matches!(resource.kind, ResourceSpec::Rds(_)));
     for service in [multi, stateless] {
         let refused = plan_reprotect(&service, None).expect_err("nothing to do").to_string();
-        assert!(refused.contains("nothing to protect"), "{refused}");
+        assert!(refused.contains("nothing to reprotect"), "{refused}");
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn check_automatic(manifest: &Manifest, problems: &mut Problems) {
         policy.automatic == AutomaticMode::Off || manifest.checks.iter().any(|check| check.critical),
         "policy.automatic",
         format!("`{}` needs a critical check: without one, no region ever counts as down", policy.automatic.name()),
-        "add a check with `critical: true`, or say `off`",
+        "add a check with `critical: true`, or set `off`",
     );
 }
 
@@ -119,7 +119,7 @@ fn check_predicate(manifest: &Manifest, rule: &Predicate, path: &str, problems: 
                     step_at >= before_at,
                     path,
                     format!("{step} comes before {before} in every plan, so the run would never continue"),
-                    "a gate holds back what comes later",
+                    "a rule can only make a later step wait for an earlier one",
                 );
             }
         }

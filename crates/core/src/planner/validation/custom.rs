@@ -148,15 +148,15 @@ fn check_approval(prompt: &ApprovalPrompt, at: &str, problems: &mut Problems) {
         !text.trim().is_empty() && text.len() <= TEXT_MAX,
         &format!("{at}.approve"),
         "empty or too long",
-        "say what the person approves, in at most 1024 bytes",
+        "describe what the person approves, in at most 1024 bytes",
     );
     let required = usize::try_from(*people).unwrap_or(usize::MAX);
-    problems.require(required >= 1, &format!("{at}.people"), "nobody would be asked", "1 to 5");
+    problems.require(required >= 1, &format!("{at}.people"), "no approval would be required", "1 to 5");
     problems.require(
         by.is_empty() || by.len() >= required,
         &format!("{at}.by"),
-        format!("{people} people are asked, and {} may answer", by.len()),
-        "name more people, or ask fewer",
+        format!("{people} approvals are required, and only {} may approve", by.len()),
+        "name more approvers, or require fewer",
     );
 }
 
@@ -214,7 +214,7 @@ pub(super) fn check_task(
             task.repeatable && task.check.is_none() && task.run.is_some(),
             &at,
             "only a command that may be run again can save its output",
-            "say `repeatable: true` and leave `check` out: such a command reads something",
+            "set `repeatable: true` and omit `check`: such a command only reads",
         );
         problems.require(!saved.contains(name), &at, format!("{name} is saved twice"), "give each output its own name");
     }

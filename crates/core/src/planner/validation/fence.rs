@@ -24,7 +24,8 @@ pub(super) fn check_fence(manifest: &Manifest, problems: &mut Problems) {
             *fencing == Fencing::default(),
             "lease",
             "`lease` has no effect without a `fence`",
-            "add the fence that closes when a lease ends, `lease-endpoint` or `watchdog`, or remove `lease`",
+            "add a fence that takes effect when a lease expires, `lease-endpoint` or `watchdog`, or remove \
+             `lease`",
         );
         return;
     }
@@ -32,7 +33,7 @@ pub(super) fn check_fence(manifest: &Manifest, problems: &mut Problems) {
         manifest.writer == WriterMode::Single,
         "fence",
         "a service that is written in every region needs no fence",
-        "say `writer: single`, or leave `fence` out",
+        "set `writer: single`, or omit `fence`",
     );
     problems.require(fencing.fences.len() <= ITEMS_MAX, "fence", "too many", format!("at most {ITEMS_MAX}"));
     check_range(problems, "lease.length", fencing.length, &LENGTH);
@@ -90,7 +91,7 @@ fn check_throttle(manifest: &Manifest, throttle: ApiGateway<'_>, path: &str, pro
         databases > 0 || manifest.fence.is_leased(),
         &path,
         "a throttle is not enough: API Gateway applies it on a best-effort basis, and requests may still get through",
-        "name beside it the fence that closes the region: `lease-endpoint`, `watchdog` or `hook`, or a database",
+        "add a fence that stops all writes in the region: `lease-endpoint`, `watchdog` or `hook`, or a database",
     );
     let is_duplicate = manifest.fence.throttled().filter(|(other, _)| *other == name).count() > 1;
     problems.require(

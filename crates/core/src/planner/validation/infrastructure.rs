@@ -64,8 +64,10 @@ fn check_environment(manifest: &Manifest, environment: &Environment, problems: &
     match lookup {
         Some((_, Some(deployment))) => {
             let actual = approvals(deployment);
-            let message =
-                format!("{} asks {actual} people before its last command, and {required} must agree", deployment.name);
+            let message = format!(
+                "{} has {actual} approvals before its last command, and {required} are required",
+                deployment.name
+            );
             problems.require(
                 actual >= *required,
                 &format!("{at}.approvals"),
@@ -83,7 +85,7 @@ fn check_environment(manifest: &Manifest, environment: &Environment, problems: &
         None => problems.require(
             *required == 0,
             &format!("{at}.approvals"),
-            "`approvals` needs a `procedure` that asks for them",
+            "`approvals` needs a `procedure` that requests them",
             "name the `procedure`",
         ),
     }

@@ -52,7 +52,7 @@ fn check_data(manifest: &Manifest, data: &[DataCopy], problems: &mut Problems) {
         data.is_empty() || has_fence_step,
         at,
         "its last part can be copied only while nobody writes, and no step of a switchover stops the writers",
-        "say `writer: single`, and name under `fence` the `hook` that stops them",
+        "set `writer: single`, and name under `fence` the `hook` that stops them",
     );
     let mut names = BTreeSet::new();
     for (i, copy) in data.iter().enumerate() {

@@ -195,7 +195,7 @@ fn check_names(
     for region in servers.keys().filter(|region| !names.contains_key(region)) {
         problems.add(
             format!("{at}.{region}"),
-            format!("{region} has no name to ask for"),
+            format!("{region} has no DNS name to query"),
             "name it under names, too, or drop the server",
         );
     }
@@ -291,7 +291,7 @@ fn check_file(name: Option<&str>, path: &str, problems: &mut Problems) {
         name.is_none_or(is_file_name),
         path,
         format!("{:?} is not a file name", name.unwrap_or_default()),
-        "the name alone: agents look for it in the directory that their configuration names",
+        "the file name alone: agents read it from their `credentials_dir`",
     );
 }
 

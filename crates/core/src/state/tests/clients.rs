@@ -144,7 +144,7 @@ fn remaining_clients_are_listed_and_block_no_run() {
     let remaining = "300 requests a minute still at us-east-1";
     run_until_idle(&mut cluster, 2, &[], &mut |_, _, job| {
         let timeout =
-            Outcome { detail: format!("out of time: {remaining}"), ..outcome(OutcomeResult::Refused { retry: false }) };
+            Outcome { detail: format!("timed out: {remaining}"), ..outcome(OutcomeResult::Refused { retry: false }) };
         Some(if job.action.role() == StepRole::Drain { timeout } else { outcome(OutcomeResult::Done) })
     });
     assert_eq!(run(&cluster).state, RunState::Done);
@@ -152,7 +152,7 @@ fn remaining_clients_are_listed_and_block_no_run() {
     let ExecutionState::Skipped { reason } = &run(&cluster).steps[&watched.id].forward.state else {
         panic!("not left out")
     };
-    assert_eq!(reason, &format!("no longer waited for (out of time: {remaining})"));
+    assert_eq!(reason, &format!("no longer waited for (timed out: {remaining})"));
 }
 
 #[test]

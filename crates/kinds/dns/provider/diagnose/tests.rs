@@ -65,7 +65,7 @@ fn a_record_that_points_at_the_standby_is_distinguished_from_a_foreign_one() {
     let record = traffic(alias(EAST), alias(WEST));
     let active = region("us-east-1");
     let standby = check_current_records("x", &record, &active, "shop", &listing(vec![alias(WEST)]));
-    assert!(standby.text.contains("what the manifest says for us-west-2"), "{}", standby.text);
+    assert!(standby.text.contains("the manifest's records for us-west-2"), "{}", standby.text);
     assert_eq!(standby.remediation, "point it at us-east-1 again: meshctl traffic repair shop");
     let foreign = check_current_records("x", &record, &active, "shop", &listing(vec![values(60)]));
     assert!(foreign.text.contains("192.0.2.1"), "{}", foreign.text);

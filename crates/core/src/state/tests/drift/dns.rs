@@ -41,7 +41,7 @@ fn a_name_that_leads_to_a_fenced_region_pages_and_is_repaired_once() {
 fn a_name_only_pages_if_a_person_may_have_chosen_its_answer_or_the_active_region_does_not_serve() {
     for (leads_to, active, is_frozen, expected_text) in [
         (None, FenceState::Unfenced, false, "may have chosen"),
-        (Some(EAST), FenceState::Unknown, false, "us-west-2 is not seen to serve"),
+        (Some(EAST), FenceState::Unknown, false, "us-west-2 is not known to be serving"),
         (Some(EAST), FenceState::Unfenced, true, "frozen"),
     ] {
         let mut mesh = DriftHarness::moved(|_| {});

@@ -78,7 +78,7 @@ fn the_only_writer_is_never_fenced() {
         mesh.read(WEST, DATABASE, active);
         mesh.run_leader();
         assert!(!mesh.is_fencing(), "{active:?}");
-        mesh.assert_alert(AlertKind::SecondWriter, "as soon as it sees us-west-2 open");
+        mesh.assert_alert(AlertKind::SecondWriter, "as soon as it observes us-west-2 unfenced");
         mesh.read(WEST, DATABASE, FenceState::Unfenced);
         mesh.run_leader();
         assert_eq!(mesh.execute(), REFENCE_ACTIONS);
@@ -89,7 +89,7 @@ fn the_only_writer_is_never_fenced() {
 fn a_freeze_or_a_disabled_service_only_pages_and_ends_a_fence_that_is_under_way() {
     let unfreeze = Command::Unfreeze { service: None, by: "ann".to_owned() };
     for (stop, resume, expected_text) in
-        [(freeze(90_000), unfreeze, "the mesh is frozen"), (set_enabled(false), set_enabled(true), "not armed")]
+        [(freeze(90_000), unfreeze, "the mesh is frozen"), (set_enabled(false), set_enabled(true), "not enabled")]
     {
         let mut mesh = drifted();
         mesh.run_leader();
