@@ -22,16 +22,17 @@ use mesh_runtime::telemetry;
 /// The configuration, the certificate or the journal is not usable as it is (`EX_CONFIG` of sysexits.h).
 const EXIT_CONFIG: u8 = 78;
 
-/// Watches services, measures, and carries out in its own region what the coordinators have committed.
+/// Probes services, measures replication lag, and executes in its own region the steps that the coordinators have
+/// committed.
 ///
-/// Exit codes: 0 stopped as asked, 1 failed while running, 2 wrong arguments, 78 wrong configuration.
+/// Exit codes: 0 clean shutdown, 1 runtime failure, 2 invalid arguments, 78 invalid configuration.
 #[derive(Debug, Parser)]
 #[command(name = "mesh-agent", version, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 struct Args {
     /// Configuration file (TOML).
     #[arg(long, value_name = "FILE", required = true)]
     config: Option<PathBuf>,
-    /// Check the configuration and the certificate, report what is wrong, and start nothing.
+    /// Validate the configuration and the certificate, then exit.
     #[arg(long)]
     check_config: bool,
     #[command(subcommand)]
@@ -40,10 +41,10 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run only while the region may write a service, so that the writer's systemd unit can be bound to it. Needs no
-    /// configuration.
+    /// Run only while the region holds a service's write lease, so that the writer's systemd unit can be bound to it.
+    /// Needs no configuration.
     Guard(GuardArgs),
-    /// Ask a running agent whether it works; exit code 0 if it does. For health checks of containers.
+    /// Check the health of a running agent; exit code 0 if it is healthy. For container health checks.
     Health {
         /// `listen` of its `[metrics]` table.
         #[arg(value_name = "HOST:PORT")]
@@ -53,7 +54,7 @@ enum Command {
         #[arg(long)]
         ready: bool,
     },
-    /// Run a program, and kill it and all that it started when standard input is closed.
+    /// Run a program, and kill it and its child processes when standard input is closed.
     #[command(hide = true)]
     RunProgram {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
@@ -89,7 +90,7 @@ async fn main() -> ExitCode {
         Ok(identities) => identities,
         Err(error) => return config_failure(&error),
     };
-    let supervisor = match std::env::current_exe().context("finding this program's own file") {
+    let supervisor = match std::env::current_exe().context("locating the mesh-agent executable") {
         Ok(executable) => executable,
         Err(error) => return config_failure(&error),
     };
@@ -113,7 +114,7 @@ async fn main() -> ExitCode {
     match agent::run(&config, identities, backends, &shutdown).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!(error = format!("{error:#}"), "mesh-agent ends");
+            tracing::error!(error = format!("{error:#}"), "mesh-agent failed");
             match error.downcast_ref::<mesh_agent::journal::JournalError>() {
                 Some(_) => ExitCode::from(EXIT_CONFIG),
                 None => ExitCode::FAILURE,

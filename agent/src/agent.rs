@@ -83,7 +83,8 @@ pub fn identities(config: &AgentConfig) -> anyhow::Result<Arc<Identities>> {
         && identity.region == config.region;
     anyhow::ensure!(
         is_ours,
-        "the certificate belongs to {identity}, but the configuration says agent {} of {}: correct one of them",
+        "the certificate belongs to {identity}, but the configuration specifies agent {} of {}: correct one of \
+         them",
         config.agent,
         config.region
     );
@@ -230,7 +231,7 @@ pub async fn run_in(
     let _prober_task = AbortOnDropHandle::new(tokio::spawn(prober.run(watched, stop.clone())));
     let _timer_task = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&timers).run(Arc::clone(&context.clock))));
     let _renewal_task = AbortOnDropHandle::new(tokio::spawn(certificate_renewal(config, identities, stop.clone())?));
-    let systemd = Systemd::from_environment().context("the socket of systemd")?;
+    let systemd = Systemd::from_environment().context("opening the systemd notification socket")?;
     let _systemd_task = AbortOnDropHandle::new(tokio::spawn(systemd.serve(monitored)));
     tracing::info!(agent = %config.agent, region = %config.region, "agent started");
     tokio::select! {
@@ -251,7 +252,7 @@ pub async fn run_in(
 async fn drain(shutdown: &Shutdown, gate: &CallGate) {
     shutdown.wait().await;
     if tokio::time::timeout(shutdown.drain(), gate.drain()).await.is_err() {
-        tracing::warn!("a call did not end in time: it is unknown in the journal and is read back at the next start");
+        tracing::warn!("a call did not finish in time: its outcome is unknown and will be checked at the next start");
     }
 }
 

@@ -330,7 +330,7 @@ impl EventConsumer {
             }
             Err(_) => {
                 let has_channels = !self.jobs(id, facts, false).is_empty();
-                tracing::warn!(event = id, has_channels, "no quorum commits an AWS Health event");
+                tracing::warn!(event = id, has_channels, "no quorum to commit an AWS Health event");
                 IntakeResult::Timeout { has_channels }
             }
         }
@@ -339,13 +339,18 @@ impl EventConsumer {
     /// `None` if the notification certainly reached nobody.
     async fn notify_directly(&self, id: &str, details: &AwsEventDetails, repeated: bool) -> Option<DirectDelivery> {
         let jobs = self.jobs(id, facts, repeated);
-        tracing::warn!(event = id, channels = jobs.len(), repeated, "no quorum: this agent notifies people itself");
+        tracing::warn!(
+            event = id,
+            channels = jobs.len(),
+            repeated,
+            "no quorum: this agent sends the notification directly"
+        );
         self.direct_delivery().notifying.insert(id.to_owned());
         let sent = futures::future::join_all(jobs.iter().map(|job| self.send(job))).await;
         let mut direct_delivery = self.direct_delivery();
         direct_delivery.notifying.remove(id);
         if sent.iter().all(|sent| *sent == Delivery::Failed) {
-            tracing::warn!(event = id, "no channel took the notification: another agent has to notify people");
+            tracing::warn!(event = id, "no receiver accepted the notification: another agent must send it");
             return None;
         }
         let accepted: Vec<Job> =

@@ -126,7 +126,7 @@ impl Emergency {
         }
         if keys.is_empty() {
             return Err(Status::failed_precondition(format!(
-                "agent {} knows no enrolled keys, so that {APPROVALS_NEEDED} people cannot order anything",
+                "agent {} has no enrolled keys, so it cannot verify the {APPROVALS_NEEDED} signatures of an order",
                 self.agent
             )));
         }
@@ -147,8 +147,8 @@ impl Emergency {
         let needed = if started { PERMIT_FOR } else { LEADERLESS_MIN };
         let remaining = needed.checked_sub(silence).filter(|remaining| !remaining.is_zero())?;
         Some(format!(
-            "agent {} heard a leader, or was started, {} s ago. If a leader answers, `meshctl failover` is the command; else wait \
-             {} s",
+            "agent {} had contact with a leader, or was started, {} s ago. If a leader is reachable, use \
+             `meshctl failover`; otherwise wait {} s",
             self.agent,
             silence.as_secs(),
             remaining.as_secs().saturating_add(1)
@@ -169,7 +169,7 @@ impl Emergency {
         let writes = granted && leases_expired && order.plan.to == self.region;
         self.record(order, approvals, writes).await?;
         if !self.gate.permit_order(&run) {
-            return Err(Status::failed_precondition(format!("a leader answers agent {} again", self.agent)));
+            return Err(Status::failed_precondition(format!("agent {} can reach a leader again", self.agent)));
         }
         if granted {
             self.watchlist_store.record_grant(&order.plan);

@@ -34,7 +34,7 @@ pub struct GuardArgs {
 /// Returns when the region may no longer write. The process must then exit.
 pub async fn run(args: &GuardArgs) -> anyhow::Result<()> {
     let interval = Duration::from_millis(args.interval_ms);
-    let systemd = Systemd::from_environment().context("the socket of systemd")?;
+    let systemd = Systemd::from_environment().context("opening the systemd notification socket")?;
     while let Err(reason) = check_lease(args, interval).await {
         systemd.notify(&format!("STATUS=waiting: {reason}")).context("notifying systemd")?;
         sleep(interval).await;
@@ -44,7 +44,7 @@ pub async fn run(args: &GuardArgs) -> anyhow::Result<()> {
         sleep(interval).await;
         if let Err(reason) = check_lease(args, interval).await {
             systemd.notify("STOPPING=1").context("notifying systemd")?;
-            anyhow::bail!("{} may not be written here any more: {reason}", args.service);
+            anyhow::bail!("the write lease of {} is no longer confirmed in this region: {reason}", args.service);
         }
         systemd.notify("WATCHDOG=1").context("notifying systemd")?;
     }

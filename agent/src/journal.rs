@@ -206,7 +206,7 @@ fn read_state(mut file: File, path: &Path) -> Result<(Option<JournalId>, Journal
                 return Err(corrupt(offset, "a record's checksum is wrong"));
             }
             Frame::Invalid => {
-                tracing::info!(offset, bytes = rest.len(), "the journal's torn last record is cut off");
+                tracing::info!(offset, bytes = rest.len(), "truncating the journal's torn last record");
                 return Ok((id, state));
             }
         }

@@ -44,14 +44,14 @@ pub fn register_metrics(agent: &Arc<AgentMonitor>) {
     let monitor = Arc::clone(agent);
     meter
         .u64_observable_gauge("mesh.agent.intents.unfinished")
-        .with_description("Steps that this agent was given and has not finished.")
+        .with_description("Unfinished steps assigned to this agent.")
         .with_callback(move |gauge| gauge.observe(monitor.executor.unfinished().len() as u64, &[]))
         .build();
     let monitor = Arc::clone(agent);
     meter
         .f64_observable_gauge("mesh.agent.lease.remaining")
         .with_unit("s")
-        .with_description("How long this agent's region may write the service without a renewal; 0 if it may not.")
+        .with_description("Remaining time of this region's write lease for the service; 0 without a lease.")
         .with_callback(move |gauge| {
             for lease in monitor.leases.write_leases() {
                 let remaining = lease.active_lease.map_or(0, |active_lease| duration_millis(active_lease.remaining));

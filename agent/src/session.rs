@@ -155,7 +155,7 @@ pub async fn run(context: &SessionContext, stop: &CancellationToken) {
                 match hint {
                     Some(hint) if !warned => {
                         warned = true;
-                        tracing::warn!(coordinator, reason, hint, "no session, and waiting does not help");
+                        tracing::warn!(coordinator, reason, hint, "no session: operator action is required");
                     }
                     Some(_) | None => {
                         if let Some(suppressed) = throttle.log(&format!("{coordinator}: {reason}")) {

@@ -38,7 +38,7 @@ impl RoutingState {
 
     /// Replaces the stored answers with a leader's full report, which answers a ping sent at `sent`.
     pub fn handle_updates(&self, reported: Vec<v1::RoutingUpdate>, sent: ClockReading) -> Result<(), String> {
-        let invalid = |error: mesh_core::model::ids::NameError| format!("invalid steered service: {error}");
+        let invalid = |error: mesh_core::model::ids::NameError| format!("invalid routing update: {error}");
         let mut next = BTreeMap::new();
         let mut updates = self.lock();
         for route in reported.into_iter().take(SERVICES_MAX) {

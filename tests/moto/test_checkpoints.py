@@ -57,7 +57,7 @@ def test_the_checkpoints_wait_for_results_and_repeat_no_call_whose_reply_is_lost
     aws.release(hold)
     # Nothing shows yet that the function ran, so a person must decide. Then its result appears.
     held_at(stand, run, "seed")
-    assert "it may have been carried out" in json.dumps(stand.ctl("run", "show", run, json_output=True))
+    assert "it may have taken effect" in json.dumps(stand.ctl("run", "show", run, json_output=True))
     client("ssm").put_parameter(**new_region.SEEDED)
     stand.ctl("run", "retry", run)
     ends(stand, run)

@@ -130,7 +130,7 @@ impl EmergencyPeers {
                         Some(reason) => responses.refusal = Some((agent, reason)),
                     },
                     Ok(Err(status)) => {
-                        tracing::info!(%agent, reason = status.message(), "an agent takes no part in the order")
+                        tracing::info!(%agent, reason = status.message(), "an agent rejected the emergency order")
                     }
                     Err(_) => tracing::debug!(%agent, "an agent does not answer"),
                 }

@@ -178,7 +178,7 @@ impl OrderRunner {
         let end_reason = match self.run().await {
             Ok(end_reason) => end_reason,
             Err(error) => {
-                tracing::error!(run = %self.run, error, "the order is not carried out any further");
+                tracing::error!(run = %self.run, error, "execution of the emergency order has stopped");
                 error
             }
         };
@@ -192,7 +192,7 @@ impl OrderRunner {
         // Ask first: an agent that joins ends older rights permanently, even if the order goes no further.
         self.preflight_peers().await;
         if let Some((agent, reason)) = self.peers.refusal() {
-            return Ok(format!("agent {agent} takes no part: {reason}"));
+            return Ok(format!("agent {agent} rejected the order: {reason}"));
         }
         if let Err(refused) = self.check_third_regions() {
             return Ok(refused.to_string());
@@ -210,12 +210,12 @@ impl OrderRunner {
         loop {
             if !self.emergency.gate.permit_order(&self.run) {
                 return Ok(format!(
-                    "a leader answers agent {} again: the coordinators decide from here on",
+                    "agent {} can reach a leader again: the coordinators take over",
                     self.emergency.agent
                 ));
             }
             if let Some((agent, reason)) = self.peers.refusal() {
-                return Ok(format!("agent {agent} takes no part: {reason}"));
+                return Ok(format!("agent {agent} rejected the order: {reason}"));
             }
             self.take_outcomes().await?;
             self.decide().await?;
@@ -313,7 +313,7 @@ impl OrderRunner {
         let now = self.emergency.now();
         let mut next = self.cluster.clone();
         if let Reply::Refused(refusal) = next.apply(now, &command).reply {
-            tracing::debug!(run = %self.run, reason = %refusal, "not decided");
+            tracing::debug!(run = %self.run, reason = %refusal, "command rejected");
             return Ok(());
         }
         self.decisions.append_decision(now, &command).await?;

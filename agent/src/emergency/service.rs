@@ -65,7 +65,7 @@ impl Rpc for EmergencyService {
         let (plan, run) = (&signed.order.plan, signed.order.run().map_err(|refused| refusal(&refused))?);
         if plan.to != self.0.region {
             return Err(Status::failed_precondition(format!(
-                "agent {} is in {}: give the order to an agent of {}",
+                "agent {} is in {}: submit the order to an agent of {}",
                 self.0.agent, self.0.region, plan.to
             )));
         }
@@ -97,7 +97,10 @@ impl Rpc for EmergencyService {
         let signed = match self.0.verify(message.order.unwrap_or_default()) {
             // The conducting agent may have missed the revocation of a key.
             Err(status) if message.dry_run && !self.0.keys().is_empty() => {
-                return refused(format!("by the keys that it knows, the order is not valid: {}", status.message()));
+                return refused(format!(
+                    "the order is not valid under this agent's enrolled keys: {}",
+                    status.message()
+                ));
             }
             verified => verified?,
         };
@@ -141,7 +144,7 @@ impl Rpc for EmergencyService {
         let job = Job::try_from(job).map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.0.check_step(&signed.order, &job)?;
         if !self.0.has_started(&signed.order) || !self.0.gate.permit_order(&job.run) {
-            return Err(Status::failed_precondition(format!("agent {} takes no part in {}", self.0.agent, job.run)));
+            return Err(Status::failed_precondition(format!("agent {} has not joined {}", self.0.agent, job.run)));
         }
         let intent = IntentId::from(&job);
         let outcome = match self.0.executor.offer(job) {
@@ -175,7 +178,7 @@ impl Emergency {
             }
             (false, true) => Ok(None),
             (false, false) => Err(Status::failed_precondition(format!(
-                "agent {} carries out {} already: give that order again",
+                "agent {} is already executing {}: submit that order again",
                 self.agent, handle.run
             ))),
         }
@@ -193,7 +196,9 @@ impl Emergency {
             && job.token.generation == order.plan.generation;
         match is_signed {
             true => Ok(()),
-            false => Err(Status::permission_denied(format!("{} of {} is not what was signed", job.step, job.run))),
+            false => {
+                Err(Status::permission_denied(format!("{} of {} does not match the signed plan", job.step, job.run)))
+            }
         }
     }
 

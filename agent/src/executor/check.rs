@@ -36,7 +36,7 @@ fn check_result(observation: ResourceObservation) -> (CheckResult, String) {
         ResourceObservation::Satisfied { read_back } => (CheckResult::Satisfied, read_back),
         ResourceObservation::Ready { before } => (CheckResult::Ready, before),
         // The step would wait for that change to finish.
-        ResourceObservation::Pending { note } => (CheckResult::Ready, format!("a change is under way: {note}")),
+        ResourceObservation::Pending { note } => (CheckResult::Ready, format!("a change is in progress: {note}")),
         ResourceObservation::Blocked { reason } | ResourceObservation::Standalone { reason } => {
             (CheckResult::Blocked, reason.to_string())
         }

@@ -193,12 +193,14 @@ impl Worker<'_> {
                 None => None,
             };
             if missing.is_some_and(|since| now.since(since) >= OFFER_TIMEOUT) {
-                return "it was stopped: the leader gave the step up while this agent was cut off, and another agent may run it"
+                return "it was stopped: the leader abandoned the step while this agent was disconnected, and another \
+                 agent may run it"
                     .to_owned();
             }
             if !repeatable && now.since(confirmed) >= PROGRAM_LEADERLESS_TIMEOUT.saturating_sub(PERMIT_FOR) {
                 return format!(
-                    "it was stopped: no leader was heard for {PROGRAM_LEADERLESS_TIMEOUT:?}, and another agent may run it"
+                    "it was stopped: no leader was reachable for {PROGRAM_LEADERLESS_TIMEOUT:?}, and another \
+                     agent may run it"
                 );
             }
         }

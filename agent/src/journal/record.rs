@@ -12,11 +12,11 @@ use mesh_proto::v1;
 use prost::Message;
 
 pub fn encode(record: &JournalRecord) -> Vec<u8> {
-    use v1::journal_record::Record as On;
+    use v1::journal_record::Record as WireRecord;
     let on_disk = match &record.event {
-        JournalEvent::Identity(id) => On::Name(v1::JournalName { id: id.0.to_vec() }),
-        JournalEvent::Accepted(job) => On::Accepted(v1::Job::from(&**job)),
-        JournalEvent::CallStarted { intent, before } => On::CallStarted(v1::CallStarted {
+        JournalEvent::Identity(id) => WireRecord::Name(v1::JournalName { id: id.0.to_vec() }),
+        JournalEvent::Accepted(job) => WireRecord::Accepted(v1::Job::from(&**job)),
+        JournalEvent::CallStarted { intent, before } => WireRecord::CallStarted(v1::CallStarted {
             service: intent.service.to_string(),
             intent: intent.seq.0,
             before: before.clone(),
@@ -28,36 +28,36 @@ pub fn encode(record: &JournalRecord) -> Vec<u8> {
                 CallResult::Rejected { reason } => (v1::CallResult::Rejected, reason),
                 CallResult::Unknown { reason } => (v1::CallResult::Unknown, reason),
             };
-            On::CallEnded(v1::CallEnded {
+            WireRecord::CallEnded(v1::CallEnded {
                 service: intent.service.to_string(),
                 intent: intent.seq.0,
                 result: call_result.into(),
                 detail: detail.clone(),
             })
         }
-        JournalEvent::Outcome { intent, outcome } => On::Outcome(v1::JournalOutcome {
+        JournalEvent::Outcome { intent, outcome } => WireRecord::Outcome(v1::JournalOutcome {
             service: intent.service.to_string(),
             intent: intent.seq.0,
             outcome: Some(v1::Outcome::from(outcome)),
         }),
         JournalEvent::Acknowledged { intent } => {
-            On::Acknowledged(v1::OutcomeAck { service: intent.service.to_string(), intent: intent.seq.0 })
+            WireRecord::Acknowledged(v1::OutcomeAck { service: intent.service.to_string(), intent: intent.seq.0 })
         }
         JournalEvent::MinGeneration { service, generation } => {
-            On::MinGeneration(v1::MinGeneration { service: service.to_string(), generation: generation.0 })
+            WireRecord::MinGeneration(v1::MinGeneration { service: service.to_string(), generation: generation.0 })
         }
-        JournalEvent::Promised { service, promise } => On::Promised(v1::Promised {
+        JournalEvent::Promised { service, promise } => WireRecord::Promised(v1::Promised {
             service: service.to_string(),
             generation: promise.generation.0,
             length_ms: mesh_core::model::time::duration_millis(promise.length),
         }),
-        JournalEvent::EmergencyAccepted { service, order } => On::EmergencyAccepted(v1::EmergencyAccepted {
+        JournalEvent::EmergencyAccepted { service, order } => WireRecord::EmergencyAccepted(v1::EmergencyAccepted {
             service: service.to_string(),
             generation: order.generation.0,
             writes: order.writes,
             approvals: order.approvals.iter().map(Into::into).collect(),
         }),
-        JournalEvent::Writers { service, regions } => On::Writers(v1::Writers {
+        JournalEvent::Writers { service, regions } => WireRecord::Writers(v1::Writers {
             service: service.to_string(),
             regions: regions.iter().map(RegionId::to_string).collect(),
         }),
@@ -89,18 +89,20 @@ pub fn decode(body: &[u8]) -> Result<JournalRecord, String> {
 }
 
 fn from_wire(record: v1::JournalRecord) -> Result<JournalRecord, String> {
-    use v1::journal_record::Record as On;
+    use v1::journal_record::Record as WireRecord;
     let event = match record.record.ok_or("a record is of a kind that this version does not know")? {
-        On::Batch(_) => return Err("found a batch where one record was expected".to_owned()),
-        On::Name(name) => {
-            let id = name.id.as_slice().try_into().map_err(|_| "a journal's name must have 16 bytes")?;
+        WireRecord::Batch(_) => return Err("found a batch where one record was expected".to_owned()),
+        WireRecord::Name(name) => {
+            let id = name.id.as_slice().try_into().map_err(|_| "a journal id must have 16 bytes")?;
             JournalEvent::Identity(JournalId(id))
         }
-        On::Accepted(job) => JournalEvent::Accepted(Box::new(Job::try_from(job).map_err(|error| error.to_string())?)),
-        On::CallStarted(started) => {
+        WireRecord::Accepted(job) => {
+            JournalEvent::Accepted(Box::new(Job::try_from(job).map_err(|error| error.to_string())?))
+        }
+        WireRecord::CallStarted(started) => {
             JournalEvent::CallStarted { intent: intent_id(started.service, started.intent)?, before: started.before }
         }
-        On::CallEnded(ended) => {
+        WireRecord::CallEnded(ended) => {
             let detail = ended.detail;
             let result = match v1::CallResult::try_from(ended.result) {
                 Ok(v1::CallResult::Accepted) => CallResult::Accepted { reference: detail },
@@ -108,25 +110,25 @@ fn from_wire(record: v1::JournalRecord) -> Result<JournalRecord, String> {
                 Ok(v1::CallResult::Rejected) => CallResult::Rejected { reason: detail },
                 Ok(v1::CallResult::Unknown) => CallResult::Unknown { reason: detail },
                 Ok(v1::CallResult::Unspecified) | Err(_) => {
-                    return Err(format!("call verdict {} is not valid", ended.result));
+                    return Err(format!("call result {} is not valid", ended.result));
                 }
             };
             JournalEvent::CallEnded { intent: intent_id(ended.service, ended.intent)?, result }
         }
-        On::Outcome(outcome) => JournalEvent::Outcome {
+        WireRecord::Outcome(outcome) => JournalEvent::Outcome {
             intent: intent_id(outcome.service, outcome.intent)?,
             outcome: Outcome::try_from(outcome.outcome.ok_or("an outcome record without an outcome")?)
                 .map_err(|error| error.to_string())?,
         },
-        On::Acknowledged(ack) => JournalEvent::Acknowledged { intent: intent_id(ack.service, ack.intent)? },
-        On::Promised(promised) => JournalEvent::Promised {
+        WireRecord::Acknowledged(ack) => JournalEvent::Acknowledged { intent: intent_id(ack.service, ack.intent)? },
+        WireRecord::Promised(promised) => JournalEvent::Promised {
             service: ServiceId::new(promised.service).map_err(|error| error.to_string())?,
             promise: Promise {
                 generation: Generation(promised.generation),
                 length: Duration::from_millis(promised.length_ms),
             },
         },
-        On::EmergencyAccepted(ordered) => JournalEvent::EmergencyAccepted {
+        WireRecord::EmergencyAccepted(ordered) => JournalEvent::EmergencyAccepted {
             service: ServiceId::new(ordered.service).map_err(|error| error.to_string())?,
             order: EmergencyRecord {
                 generation: Generation(ordered.generation),
@@ -139,7 +141,7 @@ fn from_wire(record: v1::JournalRecord) -> Result<JournalRecord, String> {
                     .map_err(|error| error.to_string())?,
             },
         },
-        On::Writers(writers) => JournalEvent::Writers {
+        WireRecord::Writers(writers) => JournalEvent::Writers {
             service: ServiceId::new(writers.service).map_err(|error| error.to_string())?,
             regions: writers
                 .regions
@@ -148,7 +150,7 @@ fn from_wire(record: v1::JournalRecord) -> Result<JournalRecord, String> {
                 .collect::<Result<_, _>>()
                 .map_err(|error| error.to_string())?,
         },
-        On::MinGeneration(min_generation) => JournalEvent::MinGeneration {
+        WireRecord::MinGeneration(min_generation) => JournalEvent::MinGeneration {
             service: ServiceId::new(min_generation.service).map_err(|error| error.to_string())?,
             generation: Generation(min_generation.generation),
         },

@@ -66,7 +66,7 @@ fn channel(
             Some(channel)
         }
         Err(error) => {
-            tracing::warn!(%peer, address, %error, "an agent cannot be asked for a promise");
+            tracing::warn!(%peer, address, %error, "cannot request a promise from a lease peer");
             None
         }
     }
@@ -84,7 +84,7 @@ async fn request_promise(leases: Arc<Leases>, round: PromiseRound, peer: AgentId
         Ok(Ok(reply)) => match reply.into_inner().refused {
             None => {
                 if leases.record_promise(&round.service, &giver, round.request.round) {
-                    tracing::info!(service = %round.service, generation = %round.request.generation, "the right to write is held by promises");
+                    tracing::info!(service = %round.service, generation = %round.request.generation, "write lease extended by promises");
                 }
             }
             Some(reason) => tracing::info!(service = %round.service, %giver, reason, "no promise"),

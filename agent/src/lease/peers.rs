@@ -31,7 +31,7 @@ impl AgentPeer for PromiseService {
         let caller = identity::caller(&request)?;
         if caller.role != AccessRole::Agent {
             return Err(Status::permission_denied(format!(
-                "only agents may ask for promises, and {caller} is not an agent"
+                "only agents may request promises, and {caller} is not an agent"
             )));
         }
         if caller.region == self.region {
@@ -48,7 +48,7 @@ impl AgentPeer for PromiseService {
         let result = self.leases.promise(&service, &caller.region, &promise_request).await;
         let result = result.map_err(|error| Status::unavailable(format!("the promise cannot be given: {error}")))?;
         let refused = result.err().map(|refused| refused.to_string());
-        tracing::debug!(%service, asker = %caller.name, generation = message.generation, ?refused, "asked for a promise");
+        tracing::debug!(%service, asker = %caller.name, generation = message.generation, ?refused, "promise requested");
         Ok(Response::new(v1::PromiseReply { refused }))
     }
 }

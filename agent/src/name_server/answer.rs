@@ -240,7 +240,7 @@ impl NameEntry {
 impl WeightedSet {
     fn new(set: &RecordSet) -> Result<Self, String> {
         let RecordData::Values { ttl_seconds, values } = &set.data else {
-            return Err("an alias, which only Route 53 knows".to_owned());
+            return Err("an alias record, which only Route 53 supports".to_owned());
         };
         let weight = match set.routing {
             RoutingPolicy::Weighted(weight) => u32::from(weight),

@@ -21,7 +21,7 @@ pub(super) async fn serve(socket: UdpSocket, server: &NameServer) {
         let (length, from) = match socket.recv_from(&mut received).await {
             Ok(datagram) => datagram,
             Err(error) => {
-                tracing::warn!(%error, "cannot receive DNS questions over UDP");
+                tracing::warn!(%error, "cannot receive DNS queries over UDP");
                 tokio::time::sleep(ERROR_BACKOFF).await;
                 continue;
             }

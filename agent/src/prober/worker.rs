@@ -105,7 +105,7 @@ impl ProbeWorker {
                 let probing = self.probes.probe(&request, &self.signal.region, self.spec.timeout);
                 let result = match self.with_timeout(probing).await {
                     Some(result) => self.discard_if_stalled(result, started_at),
-                    None => ProbeResult::Unknown { reason: "the probe did not end".into() },
+                    None => ProbeResult::Unknown { reason: "the probe did not finish".into() },
                 };
                 Some(self.health(result, hysteresis))
             }
@@ -209,7 +209,7 @@ impl ProbeWorker {
         let elapsed = self.clock.stamp().since(started_at);
         match result {
             ProbeResult::Failed { reason, .. } if elapsed > self.spec.timeout.saturating_add(STALL_THRESHOLD) => {
-                let reason = format!("this agent was held up for {} ms; {reason}", elapsed.as_millis());
+                let reason = format!("this agent was stalled for {} ms; {reason}", elapsed.as_millis());
                 ProbeResult::Unknown { reason: reason.into() }
             }
             other @ (ProbeResult::Passed { .. } | ProbeResult::Failed { .. } | ProbeResult::Unknown { .. }) => other,

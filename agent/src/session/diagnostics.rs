@@ -7,7 +7,7 @@ use mesh_proto::v1;
 use mesh_provider_api::Diagnostics;
 use prost::Message;
 use tokio::time::timeout;
-use v1::diagnostics_report::Result as Reported;
+use v1::diagnostics_report::Result as WireResult;
 
 /// The leader waits 45 s.
 const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(40);
@@ -16,7 +16,7 @@ const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
 pub async fn report(diagnostics: &dyn Diagnostics, request: v1::DiagnosticsRequest) -> v1::DiagnosticsReport {
     let v1::DiagnosticsRequest { id, query } = demand;
-    let result = run_query(surveys, query).await.map_or_else(Reported::Failed, Reported::Completed);
+    let result = run_query(surveys, query).await.map_or_else(WireResult::Failed, WireResult::Completed);
     v1::DiagnosticsReport { id, result: Some(result) }
 }
 
@@ -24,8 +24,8 @@ async fn run_query(
     diagnostics: &dyn Diagnostics,
     query: Option<v1::DiagnosticsQuery>,
 ) -> Result<v1::DiagnosticsResult, String> {
-    let query = question.ok_or_else(|| "the request holds no question".to_owned())?;
-    let query = DiagnosticRequest::try_from(query).map_err(|error| format!("invalid question: {error}"))?;
+    let query = question.ok_or_else(|| "the request contains no query".to_owned())?;
+    let query = DiagnosticRequest::try_from(query).map_err(|error| format!("invalid query: {error}"))?;
     let result = timeout(DIAGNOSTICS_TIMEOUT, surveys.inspect(&query)).await;
     let response = result.map_err(|_| format!("no answer within {} s", DIAGNOSTICS_TIMEOUT.as_secs()))??;
     let response = v1::DiagnosticsResult::from(&response);

@@ -22,8 +22,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
-use v1::from_agent::Message as Say;
-use v1::to_agent::Message as Heard;
+use v1::from_agent::Message as Outbound;
+use v1::to_agent::Message as Inbound;
 
 use super::{SessionContext, SessionEnd, SessionError, diagnostics};
 use crate::executor::{OfferResult, OutcomeReport};
@@ -118,11 +118,14 @@ pub async fn connect(
         Err(_) => return lost(format!("no answer within {limit:?}"), false),
     };
     match first {
-        Some(Heard::Welcome(welcome)) => {
+        Some(Inbound::Welcome(welcome)) => {
             let highest = terms.fetch_max(welcome.term, Ordering::Relaxed);
             if welcome.term < highest {
                 return lost(
-                    format!("it leads term {}, and term {highest} has already welcomed this agent", welcome.term),
+                    format!(
+                        "its term {} is stale: this agent has already had a session in term {highest}",
+                        welcome.term
+                    ),
                     true,
                 );
             }
@@ -139,7 +142,7 @@ pub async fn connect(
             );
             Ok(SessionStreams { outbound, inbound, forwarded })
         }
-        Some(Heard::NotLeader(redirect)) => {
+        Some(Inbound::NotLeader(redirect)) => {
             record_region(seeker, target, redirect.region.clone());
             Err(not_leader(redirect))
         }
@@ -180,8 +183,8 @@ async fn open(
     target: &ConnectTarget<String>,
     outbound: &mpsc::Sender<v1::FromAgent>,
     messages: mpsc::Receiver<v1::FromAgent>,
-) -> Result<(Streaming<v1::ToAgent>, Option<Heard>), SessionError> {
-    let hello = Say::Hello(v1::Hello {
+) -> Result<(Streaming<v1::ToAgent>, Option<Inbound>), SessionError> {
+    let hello = Outbound::Hello(v1::Hello {
         agent: link.agent.to_string(),
         region: link.region.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -211,7 +214,7 @@ fn session_error(status: &tonic::Status) -> SessionError {
     let hint = match connect_error(status) {
         Some(error) => error.is_permanent().then(|| error.hint()),
         // The coordinator's refusal already says what to do.
-        None => REFUSALS.contains(&status.code()).then_some("do what the reason says, then restart this agent"),
+        None => REFUSALS.contains(&status.code()).then_some("fix the reported cause, then restart this agent"),
     };
     SessionError { reason: format_status(status), reached: REFUSALS.contains(&status.code()), hint }
 }
@@ -236,11 +239,11 @@ impl Session<'_> {
                 () = stop.cancelled() => return SessionEnd::Stopped,
                 () = sleep_until(self.last_pong + pong_timeout(self.context)) => return SessionEnd::Unresponsive,
                 received = inbound.message() => match received {
-                    Ok(Some(v1::ToAgent { message: Some(Heard::NotLeader(redirect)) })) => {
+                    Ok(Some(v1::ToAgent { message: Some(Inbound::NotLeader(redirect)) })) => {
                         return not_leader(redirect);
                     }
                     Ok(Some(message)) => if let Err(reason) = self.handle_message(message) { return lost(reason) },
-                    Ok(None) => return lost("the coordinator ended it".to_owned()),
+                    Ok(None) => return lost("the coordinator closed the session".to_owned()),
                     Err(status) => return lost(format_status(&status)),
                 },
                 () = sleep_until(next_ping) => {
@@ -271,21 +274,21 @@ impl Session<'_> {
             return Err(format!("more than {TASKS_MAX} of its requests are open"));
         }
         match message.message {
-            Some(Heard::Pong(pong)) => self.handle_pong(pong)?,
-            Some(Heard::PingNow(_)) => self.ping(),
-            Some(Heard::Offer(job)) => {
+            Some(Inbound::Pong(pong)) => self.handle_pong(pong)?,
+            Some(Inbound::PingNow(_)) => self.ping(),
+            Some(Inbound::Offer(job)) => {
                 self.handle_offer(Job::try_from(job).map_err(|error| format!("invalid offer: {error}"))?);
             }
-            Some(Heard::OutcomeAck(ack)) => self.handle_ack(intent_id(ack.service, ack.intent)?),
-            Some(Heard::Halt(halt)) => self.handle_halt(RunId::new(halt.run).map_err(|error| error.to_string())?),
-            Some(Heard::Check(request)) => self.handle_check(request),
-            Some(Heard::Diagnostics(diagnostics)) => self.handle_diagnostics(diagnostics),
-            Some(Heard::Watchlist(list)) => self.handle_watchlist(list),
-            Some(Heard::Withdrawn(entry)) => self.context.executor.withdraw(&intent_id(entry.service, entry.intent)?),
-            Some(Heard::Revoked(revoked)) => self.handle_revoked(revoked)?,
-            Some(Heard::AwsEventAck(event_ack)) => self.context.aws_events.handle_ack(&event_ack),
-            Some(Heard::Welcome(_)) => return Err("a second Welcome".to_owned()),
-            Some(Heard::NotLeader(_)) => return Err("it is no longer the leader".to_owned()),
+            Some(Inbound::OutcomeAck(ack)) => self.handle_ack(intent_id(ack.service, ack.intent)?),
+            Some(Inbound::Halt(halt)) => self.handle_halt(RunId::new(halt.run).map_err(|error| error.to_string())?),
+            Some(Inbound::Check(request)) => self.handle_check(request),
+            Some(Inbound::Diagnostics(diagnostics)) => self.handle_diagnostics(diagnostics),
+            Some(Inbound::Watchlist(list)) => self.handle_watchlist(list),
+            Some(Inbound::Withdrawn(entry)) => self.context.executor.withdraw(&intent_id(entry.service, entry.intent)?),
+            Some(Inbound::Revoked(revoked)) => self.handle_revoked(revoked)?,
+            Some(Inbound::AwsEventAck(event_ack)) => self.context.aws_events.handle_ack(&event_ack),
+            Some(Inbound::Welcome(_)) => return Err("a second Welcome".to_owned()),
+            Some(Inbound::NotLeader(_)) => return Err("it is no longer the leader".to_owned()),
             None => tracing::debug!("a message of an unknown kind"),
         }
         Ok(())
@@ -295,7 +298,7 @@ impl Session<'_> {
         let nonce = self.context.gate.ping();
         let self_report = Some(self.context.self_report());
         let overdue = self.context.identities.overdue_expiry(self.context.clock.stamp().unix());
-        self.send(Say::Ping(v1::Ping {
+        self.send(Outbound::Ping(v1::Ping {
             nonce,
             self_report,
             lease_statuses: self.context.leases.statuses(),
@@ -341,11 +344,11 @@ impl Session<'_> {
         self.tasks.spawn(async move {
             match leases.revoke_below(&service, Generation(revoked.next_generation)).await {
                 Ok(()) => {
-                    tracing::info!(%service, wanted = revoked.next_generation, "write rights of older generations have ended");
+                    tracing::info!(%service, wanted = revoked.next_generation, "write leases of older generations are revoked");
                     let statuses = v1::LeaseStatuses { lease_statuses: leases.statuses() };
-                    let _ = outbound.send(v1::FromAgent { message: Some(Say::LeaseStatuses(statuses)) }).await;
+                    let _ = outbound.send(v1::FromAgent { message: Some(Outbound::LeaseStatuses(statuses)) }).await;
                 }
-                Err(error) => tracing::error!(error = &error as &dyn std::error::Error, %service, "not acknowledged"),
+                Err(error) => tracing::error!(error = &error as &dyn std::error::Error, %service, "cannot persist the revocation"),
             }
         });
         Ok(())
@@ -356,7 +359,7 @@ impl Session<'_> {
         let executor = Arc::clone(&self.context.executor);
         self.tasks.spawn(async move {
             if let Err(error) = executor.acknowledge(&intent).await {
-                tracing::error!(error = &error as &dyn std::error::Error, %intent, "not forgotten");
+                tracing::error!(error = &error as &dyn std::error::Error, %intent, "cannot persist the acknowledgement");
             }
         });
     }
@@ -366,7 +369,7 @@ impl Session<'_> {
         self.tasks.spawn(async move {
             executor.halt(&run).await;
             tracing::info!(%run, "halted");
-            let ack = Say::HaltAck(v1::HaltAck { run: run.to_string() });
+            let ack = Outbound::HaltAck(v1::HaltAck { run: run.to_string() });
             // It fails only when the session is over.
             let _ = outbound.send(v1::FromAgent { message: Some(ack) }).await;
         });
@@ -381,7 +384,7 @@ impl Session<'_> {
                 Some(Err(error)) => (v1::CheckResult::Unknown, format!("invalid request: {error}")),
                 None => (v1::CheckResult::Unknown, "the request names no job".to_owned()),
             };
-            let report = Say::Check(v1::CheckReport { id: request.id, result: result.into(), detail });
+            let report = Outbound::Check(v1::CheckReport { id: request.id, result: result.into(), detail });
             let _ = outbound.send(v1::FromAgent { message: Some(report) }).await;
         });
     }
@@ -389,7 +392,7 @@ impl Session<'_> {
     fn handle_diagnostics(&mut self, request: v1::DiagnosticsRequest) {
         let (diagnostics, outbound) = (Arc::clone(&self.context.diagnostics), self.outbound.clone());
         self.tasks.spawn(async move {
-            let report = Say::Diagnostics(diagnostics::report(diagnostics.as_ref(), request).await);
+            let report = Outbound::Diagnostics(diagnostics::report(diagnostics.as_ref(), request).await);
             let _ = outbound.send(v1::FromAgent { message: Some(report) }).await;
         });
     }
@@ -426,7 +429,7 @@ impl Session<'_> {
         for event in events {
             let due = self.events.get(&event.id).is_none_or(|at| now.duration_since(*at) >= RESEND_INTERVAL);
             let id = event.id.clone();
-            if due && self.send(Say::AwsEvent(event)) {
+            if due && self.send(Outbound::AwsEvent(event)) {
                 self.events.insert(id, now);
             }
         }
@@ -447,13 +450,13 @@ impl Session<'_> {
             reason: stall.reason,
             for_ms: duration_millis(stall.duration),
         });
-        if self.send(Say::Stalls(v1::Stalls { stalls: stall.collect() })) {
+        if self.send(Outbound::Stalls(v1::Stalls { stalls: stall.collect() })) {
             self.stalls = Some(summary);
         }
     }
 
     fn report(&self, report: &OutcomeReport) -> bool {
-        self.send(Say::Outcome(v1::OutcomeReport {
+        self.send(Outbound::Outcome(v1::OutcomeReport {
             service: report.job.service.to_string(),
             run: report.job.run.to_string(),
             step: report.job.step.to_string(),
@@ -466,7 +469,7 @@ impl Session<'_> {
     fn send_signals(&mut self) {
         let (signals, newest) = self.context.signal_cache.signals_since(self.signals_sent, self.context.clock.stamp());
         for chunk in signals.chunks(SIGNALS_PER_MESSAGE) {
-            if !self.send(Say::Signals(v1::Signals { signals: chunk.to_vec() })) {
+            if !self.send(Outbound::Signals(v1::Signals { signals: chunk.to_vec() })) {
                 return;
             }
         }
@@ -474,7 +477,7 @@ impl Session<'_> {
     }
 
     /// Returns false if the leader does not accept messages. Important ones are sent again.
-    fn send(&self, message: Say) -> bool {
+    fn send(&self, message: Outbound) -> bool {
         self.outbound.try_send(v1::FromAgent { message: Some(message) }).is_ok()
     }
 }

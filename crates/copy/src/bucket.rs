@@ -309,8 +309,8 @@ impl Copier<'_> {
         let reason = match conflict {
             Conflict::Foreign if self.options.keep_existing => return,
             Conflict::Foreign => "the target has another object of that name",
-            Conflict::Changed => "somebody else has changed it in the target",
-            Conflict::Deleted => "somebody else has deleted it in the target",
+            Conflict::Changed => "another writer has changed it in the target",
+            Conflict::Deleted => "another writer has deleted it in the target",
         };
         record_skipped(&mut lock(&self.outcome).conflicts, key, reason);
     }

@@ -34,9 +34,8 @@ impl CopyError {
             state_dir.display()
         );
         Self::refused(reason).hint(
-            "run it where it was begun, or bring that directory here. Only if both sides are equal now \
-             (`meshctl tools copy verify`), begin it with --begin. docs/copy.md, \"Lost progress\", has the other \
-             case",
+            "run it where it was started, or move that directory here. Only if both sides are equal now \
+             (`meshctl tools copy verify`), start it with --begin. Otherwise see docs/copy.md, \"Lost progress\"",
         )
     }
 
@@ -45,7 +44,7 @@ impl CopyError {
             "{source} has shrunk by {deleted}, and only {remaining} are left: the copy has stopped before it deletes more in \
              the target, which may be the only copy"
         );
-        Self::refused(reason).hint("if these deletions are wanted in the target too, add --allow-deletions")
+        Self::refused(reason).hint("to apply these deletions to the target too, add --allow-deletions")
     }
 
     pub(crate) fn file(operation: &'static str, path: &Path) -> impl Fn(io::Error) -> Self {

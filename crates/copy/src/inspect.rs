@@ -177,7 +177,7 @@ impl Bucket {
         let mut leftovers = Vec::new();
         for location in std::iter::once(self).chain(replica) {
             if let Err(error) = location.bucket.remove(&key, version.as_deref()).await {
-                leftovers.push(format!("s3://{}/{key} is left: {error}", location.bucket.name));
+                leftovers.push(format!("s3://{}/{key} could not be deleted: {error}", location.bucket.name));
             }
         }
         Ok((result?, leftovers))
@@ -193,7 +193,7 @@ impl Bucket {
         loop {
             let missing = || CallError::Unreadable {
                 action: "s3:GetObject",
-                reason: "the object that was written is not there".to_owned(),
+                reason: "the test object was not found after it was written".to_owned(),
             };
             let head = self.bucket.head(key).await?.ok_or_else(missing)?;
             let Some(replica) = replica else { return Ok(None) };
@@ -285,7 +285,7 @@ impl Table {
             self.0.delete(&key, None).await.err().map(|error| format!("the item {key} could not be deleted: {error}"));
         let missing = || CallError::Unreadable {
             action: "dynamodb:GetItem",
-            reason: "the item that was written is not there".to_owned(),
+            reason: "the test item was not found after it was written".to_owned(),
         };
         item?.ok_or_else(missing)?;
         Ok(leftovers)

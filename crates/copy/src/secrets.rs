@@ -265,7 +265,7 @@ impl<'a> Copier<'a> {
                 Some(_) | None => sleep(REPLICA_POLL).await,
             }
         }
-        Err(CopyError::refused(format!("AWS still replicates {name} to {}", self.options.to))
+        Err(CopyError::refused(format!("AWS is still replicating {name} to {}", self.options.to))
             .hint("run the command again"))
     }
 }

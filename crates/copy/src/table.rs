@@ -253,8 +253,7 @@ impl Copier<'_> {
             let (source, _) = self.source.describe().await?;
             let has_ended = |stream: &Stream| !source.has_stream() || source.stream_arn() != Some(&stream.arn);
             if self.stream.as_ref().is_some_and(has_ended) {
-                let error =
-                    format!("somebody has disabled the stream of {}, and changes are missing", self.source.name);
+                let error = format!("the stream of {} was disabled, and changes are missing", self.source.name);
                 return Err(CopyError::refused(error).hint(RESTART_HINT));
             }
             self.read_limiter.set_capacity(&source.read_capacity());

@@ -72,8 +72,10 @@ pub(crate) async fn observe(
             Ok(points) => all.push((traffic_metric.unit, remaining_traffic(&points, now))),
             Err(denied @ ReadError::Denied { .. }) => return denied.into(),
             Err(error) => {
-                let note =
-                    format!("cannot tell which clients still reach {from}: its CloudWatch says {}", error.reason());
+                let note = format!(
+                    "cannot determine which clients still reach {from}: its CloudWatch returned {}",
+                    error.reason()
+                );
                 return ResourceObservation::Pending { note };
             }
         }

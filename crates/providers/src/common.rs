@@ -72,10 +72,7 @@ impl CommonProvider {
             | Action::Approve { .. }
             | Action::ChildRun { .. }
             | Action::Preflight => {
-                return Some(format!(
-                    "a {} is committed by the coordinators; no agent carries it out",
-                    job.action.name()
-                ));
+                return Some(format!("a {} is committed by the coordinators; no agent executes it", job.action.name()));
             }
             Action::Notify { .. } | Action::AwaitClientDrain { .. } | Action::HttpVerify { .. } => true,
         };
@@ -109,7 +106,7 @@ impl CommonProvider {
             | Action::Approve { .. }
             | Action::ChildRun { .. }
             | Action::Preflight => {
-                ResourceObservation::blocked(format!("a {} is committed, not carried out", job.action.name()))
+                ResourceObservation::blocked(format!("a {} is committed, not executed", job.action.name()))
             }
         }
     }

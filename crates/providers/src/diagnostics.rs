@@ -87,7 +87,7 @@ impl Diagnostics for DiagnosticsRunner {
     async fn inspect(&self, query: &DiagnosticRequest) -> Result<DiagnosticResponse, String> {
         let _permit = timeout(QUEUE_TIMEOUT, self.permits.acquire())
             .await
-            .map_err(|_| "another survey is under way: ask again".to_owned())?
+            .map_err(|_| "another diagnostics request is in progress: try again".to_owned())?
             .map_err(|_| "this agent is stopping".to_owned())?;
         let context = DiagnosticContext {
             agent: &self.agent,
@@ -120,7 +120,7 @@ fn truncate(region: &RegionId, mut findings: Vec<Diagnostic>) -> Vec<Diagnostic>
         findings.sort_by_key(|finding| !finding.level.is_blocking());
         let omitted = findings.split_off(DIAGNOSTICS_MAX - 1).len();
         let text = format!("{omitted} more findings are not shown");
-        findings.push(Diagnostic::warning(region.as_str(), text, "fix those above, then ask again"));
+        findings.push(Diagnostic::warning(region.as_str(), text, "fix those above, then try again"));
     }
     findings
 }
@@ -129,7 +129,7 @@ fn truncate(region: &RegionId, mut findings: Vec<Diagnostic>) -> Vec<Diagnostic>
 pub async fn with_timeout<T>(subject: &str, part: impl Future<Output = T>) -> Result<T, Diagnostic> {
     timeout(PART_TIMEOUT, part).await.map_err(|_| {
         let text = format!("no answer within {} s", PART_TIMEOUT.as_secs());
-        Diagnostic::unknown(what, text, "check whether AWS is healthy in this region, then ask again")
+        Diagnostic::unknown(what, text, "check whether AWS is healthy in this region, then try again")
     })
 }
 
@@ -137,21 +137,21 @@ pub async fn with_timeout<T>(subject: &str, part: impl Future<Output = T>) -> Re
 fn not_probed(subject: String) -> Diagnostic {
     let text =
         "not checked: agents check this only in an applied manifest, or in the draft of a person who may apply it";
-    Diagnostic::warning(subject, text, "apply the manifest, or ask as an admin")
+    Diagnostic::warning(subject, text, "apply the manifest, or run the command as an admin")
 }
 
 /// Turns a failed read into a finding for the operator.
 pub fn read_failure(subject: &str, error: ReadError) -> Diagnostic {
     match error {
         ReadError::NotFound(reason) => {
-            Diagnostic::problem(subject, reason, "correct the manifest, or create what it names")
+            Diagnostic::problem(subject, reason, "correct the manifest, or create the missing resource")
         }
         ReadError::Denied { operation, reason } => {
             let hint = format!("allow {operation} to the agents' role (deploy/ has the policy)");
             Diagnostic::problem(subject, reason, hint)
         }
         ReadError::Unreadable(reason) => {
-            Diagnostic::unknown(subject, reason, "check whether AWS is healthy in this region, then ask again")
+            Diagnostic::unknown(subject, reason, "check whether AWS is healthy in this region, then try again")
         }
     }
 }

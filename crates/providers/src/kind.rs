@@ -107,7 +107,7 @@ pub fn read_back_of<T: for<'a> Deserialize<'a>>(job: &Job, step: Option<&StepId>
 
 /// The name of the check that recorded the state that an undo restores, for messages.
 pub fn as_of<R, D>(params: &StepParams<R, D>) -> &str {
-    params.baseline_step.as_ref().map_or("the look", StepId::as_str)
+    params.baseline_step.as_ref().map_or("the preflight check", StepId::as_str)
 }
 
 /// The error if the manifest names no resource for a step's region. No valid plan has such a step.
@@ -125,7 +125,7 @@ pub fn evidence<T: for<'a> Deserialize<'a>>(job: &Job, own: &str, other: &str) -
 /// Ready, unless a call of this intent was accepted: then its effect is on the way.
 pub fn ready(before: &serde_json::Value, accepted: bool) -> ResourceObservation {
     match accepted {
-        true => pending("accepted, and not to be seen yet"),
+        true => pending("accepted, but not visible yet"),
         false => ResourceObservation::Ready { before: before.to_string() },
     }
 }

@@ -127,7 +127,7 @@ impl Programs {
         // A failed command may have done part of its work. Only a repeatable command is retried without a person.
         let failed = |reason: String| match program.repeatable {
             true => CallResult::NotApplied { reason },
-            false => CallResult::Rejected { reason: format!("{reason} (it may have been carried out)") },
+            false => CallResult::Rejected { reason: format!("{reason} (it may have taken effect)") },
         };
         let retries = if program.repeatable { Retries::Allowed } else { Retries::Off };
         let name = argv.first().cloned().unwrap_or_default();

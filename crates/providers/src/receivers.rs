@@ -73,9 +73,9 @@ impl Receivers {
             return ResourceObservation::blocked(reason);
         }
         match self.remaining_pause(receiver) {
-            Some(remaining) => {
-                ResourceObservation::Pending { note: format!("asked to wait for {} s more", remaining.as_secs() + 1) }
-            }
+            Some(remaining) => ResourceObservation::Pending {
+                note: format!("the receiver requested a pause: {} s remaining", remaining.as_secs() + 1),
+            },
             None => ResourceObservation::Ready { before: "{}".to_owned() },
         }
     }
@@ -126,7 +126,7 @@ impl Receivers {
     async fn target(&self, receiver: &Receiver) -> Result<Target, String> {
         let file = outlet.secret();
         let bytes = self.dialer.trust.files.read(file).await.map_err(|error| error.to_string())?;
-        let text = String::from_utf8(bytes).map_err(|_| format!("{file} holds no text"))?;
+        let text = String::from_utf8(bytes).map_err(|_| format!("{file} contains no text"))?;
         // The error names the file and never what it holds.
         Target::parse(outlet, &text).map_err(|reason| format!("{file}: {reason}"))
     }

@@ -31,7 +31,7 @@ pub(crate) async fn observe(resolver: &Resolver, names: &BTreeMap<String, Vec<Re
     if updated.is_empty() {
         return unanswered(&unresponsive);
     }
-    let note = format!("resolver {} leads to the new region", updated.join(", "));
+    let note = format!("resolver {} points to the new region", updated.join(", "));
     ResourceObservation::Satisfied { read_back: json!({ "note": note, "silent": unresponsive }).to_string() }
 }
 

@@ -66,7 +66,7 @@ rules! {
     DisabledHealthCheck "disabled-health-check" Error "A health check is disabled or deleted to force a failover"
     SwitchoverInOutage "switchover-in-outage" Error "A switchover, which needs the old primary, where a failover is needed"
     LostRegion "lost-region" Error "The procedure for a lost region depends on that region"
-    ChangeNotAwaited "change-not-awaited" Warning "A name is asked before Route 53's servers have its new record"
+    ChangeNotAwaited "change-not-awaited" Warning "A DNS name is queried before Route 53's servers have its new record"
     LateTtl "late-ttl" Error "A TTL is lowered immediately before the record is changed"
     PromotionWithoutFence "promotion-without-fence" Error "A replica is promoted while the old primary may still accept writes"
     TrafficBeforePromotion "traffic-before-promotion" Error "Traffic is sent to a region whose database is still a replica"

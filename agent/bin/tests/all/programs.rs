@@ -51,7 +51,7 @@ async fn a_request_of_curl_whose_reply_is_lost_blocks_the_run_without_a_secret_i
     });
     let result = agent.call(&job(&format!("curl {arguments}/purge"), "", None), "{}").await;
     let CallResult::Rejected { reason } = result else { panic!("a person decides: {result:?}") };
-    assert!(reason.contains("may have been carried out") && !reason.contains("hunter2"), "{reason}");
+    assert!(reason.contains("may have taken effect") && !reason.contains("hunter2"), "{reason}");
     received.await.expect("the request arrived");
 }
 
@@ -77,7 +77,7 @@ async fn a_statement_of_psql_whose_reply_is_lost_is_found_by_its_check_and_no_ro
 
     relay.lose_reply_to("INSERT");
     let CallResult::Rejected { reason } = agent.call(&step, "{}").await else { panic!("a person decides") };
-    assert!(reason.contains("exit code 2") && reason.contains("may have been carried out"), "{reason}");
+    assert!(reason.contains("exit code 2") && reason.contains("may have taken effect"), "{reason}");
     let applied = async {
         while !matches!(agent.observe(&step, None).await, ResourceObservation::Satisfied { .. }) {
             tokio::time::sleep(Duration::from_millis(50)).await;

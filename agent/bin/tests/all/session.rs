@@ -13,7 +13,7 @@ use mesh_core::plan::Action;
 use mesh_proto::v1;
 use mesh_runtime::shutdown::Shutdown;
 use tokio::task::JoinHandle;
-use v1::to_agent::Message as Say;
+use v1::to_agent::Message as Outbound;
 
 use crate::support::backends::FakeProvider;
 use crate::support::coordinator::{Coordinator, FakeState, RaftRole};
@@ -107,7 +107,7 @@ async fn a_leader_that_stops_responding_is_reached_through_a_follower_and_direct
     leader.state().answers_pings = false;
     let forwarded = follower.session(0).await;
     assert_eq!(forwarded.hello.forward_to.as_ref(), Some(&leader.address));
-    follower.send(Say::Offer(job(7)));
+    follower.send(Outbound::Offer(job(7)));
     follower.wait_for("the outcome", |state| state.sessions[0].outcomes.first().cloned()).await;
     assert_eq!(agent.provider.calls(), 1, "a run goes on over the other way");
     leader.state().answers_pings = true;
@@ -175,7 +175,7 @@ async fn an_outcome_is_sent_in_every_session_until_it_is_acknowledged() {
     leader.state().acknowledges = false;
     let agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.send(Say::Offer(job(7)));
+    leader.send(Outbound::Offer(job(7)));
     for number in 0..2 {
         let report = leader
             .wait_for("the outcome", |state| {
@@ -215,9 +215,9 @@ async fn a_new_offer_of_the_same_intent_is_answered_from_the_journal() {
     leader.state().acknowledges = false;
     let agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.send(Say::Offer(job(7)));
+    leader.send(Outbound::Offer(job(7)));
     leader.wait_for("the outcome", |state| state.sessions[0].outcomes.first().cloned()).await;
-    leader.send(Say::Offer(job(7)));
+    leader.send(Outbound::Offer(job(7)));
     leader.wait_for("it again", |state| state.sessions[0].outcomes.get(1).cloned()).await;
     assert_eq!(agent.provider.calls(), 1);
 }
@@ -229,9 +229,9 @@ async fn a_paused_run_waits_and_a_halt_is_acknowledged() {
     leader.state().paused.push("shop-g3".to_owned());
     let agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.send(Say::Halt(v1::Halt { run: "shop-g3".to_owned() }));
+    leader.send(Outbound::Halt(v1::Halt { run: "shop-g3".to_owned() }));
     leader.wait_for("the acknowledgement", |state| state.sessions[0].halted.first().cloned()).await;
-    leader.send(Say::Offer(job(7)));
+    leader.send(Outbound::Offer(job(7)));
     let pings = leader.session(0).await.pings;
     leader.wait_for("further pings", |state| (state.sessions[0].pings > pings + 1).then_some(())).await;
     assert_eq!(agent.provider.calls(), 0);
@@ -247,8 +247,8 @@ async fn each_request_for_a_ping_is_followed_before_the_next_message() {
     let _agent = start(&mesh, &[&leader]);
     let before = leader.session(0).await;
     assert!(!before.hello.serves_dns && !before.hello.serves_health_checks, "it listens for neither");
-    (0..5).for_each(|_| leader.send(Say::PingNow(v1::PingNow {})));
-    leader.send(Say::Halt(v1::Halt { run: "shop-g3".to_owned() }));
+    (0..5).for_each(|_| leader.send(Outbound::PingNow(v1::PingNow {})));
+    leader.send(Outbound::Halt(v1::Halt { run: "shop-g3".to_owned() }));
     let halted = |state: &FakeState| state.sessions.first().filter(|session| !session.halted.is_empty()).cloned();
     assert!(leader.wait_for("the halt's acknowledgement", halted).await.pings >= before.pings + 5);
 }
@@ -259,7 +259,7 @@ async fn a_check_is_answered_without_a_call() {
     let leader = Coordinator::start(&mesh, "c1", LEADER).await;
     let agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.send(Say::Check(v1::CheckRequest { id: 42, job: Some(job(0)) }));
+    leader.send(Outbound::Check(v1::CheckRequest { id: 42, job: Some(job(0)) }));
     let report = leader.wait_for("the report", |state| state.sessions[0].checks.first().cloned()).await;
     assert_eq!((report.id, report.verdict()), (42, v1::CheckResult::Ready));
     assert_eq!(agent.provider.calls(), 0);
@@ -271,7 +271,7 @@ async fn watched_checks_become_signals_about_every_region() {
     let leader = Coordinator::start(&mesh, "c1", LEADER).await;
     let _agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.send(Say::Watchlist(v1::Watchlist { services: vec![watched()], ..Default::default() }));
+    leader.send(Outbound::Watchlist(v1::Watchlist { services: vec![watched()], ..Default::default() }));
     let find = |region: &'static str, subject: &'static str| {
         move |state: &FakeState| {
             let signals = state.sessions.iter().flat_map(|session| &session.signals);
@@ -348,7 +348,7 @@ async fn a_draining_agent_leaves_its_intents_to_the_next_start() {
     leader.state().paused.push("shop-g3".to_owned());
     let mut agent = start(&mesh, &[&leader]);
     leader.session(0).await;
-    leader.send(Say::Offer(job(7)));
+    leader.send(Outbound::Offer(job(7)));
     leader.disconnect();
     assert_eq!(leader.session(1).await.hello.unfinished, [7]);
     agent.shutdown.begin();
@@ -357,7 +357,7 @@ async fn a_draining_agent_leaves_its_intents_to_the_next_start() {
     let agent = start(&mesh, &[&leader]);
     assert_eq!(leader.session(2).await.hello.unfinished, [7]);
     leader.state().paused.clear();
-    leader.send(Say::Offer(job(7)));
+    leader.send(Outbound::Offer(job(7)));
     leader.wait_for("the outcome", |state| state.sessions[2].outcomes.first().cloned()).await;
     assert_eq!(agent.provider.calls(), 1);
 }

@@ -146,7 +146,7 @@ async fn a_failure_seen_by_an_agent_that_was_stalled_is_no_evidence() {
     let clock = SimClock::new();
     let harness = start(Arc::clone(&clock), Stopped(Arc::clone(&clock)), vec![watched("us-east-1", "health")]);
     let is_stalled =
-        |signal: &Signal| matches!(&signal.reading, Reading::Unknown { reason } if reason.contains("held up"));
+        |signal: &Signal| matches!(&signal.reading, Reading::Unknown { reason } if reason.contains("was stalled"));
     harness.wait_for("it says so", |harness| harness.readings("health").values().any(is_stalled)).await;
     assert!(!harness.readings("health").values().any(|signal| matches!(signal.reading, Reading::Failing { .. })));
 }

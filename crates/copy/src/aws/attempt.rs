@@ -98,7 +98,7 @@ impl Intercept for AttemptInterceptor {
         let response = context.response();
         let body = std::str::from_utf8(response.body().bytes().unwrap_or_default()).unwrap_or_default();
         if response.status().is_success() && is_truncated_xml(body) {
-            return Err("the response ends too early".into());
+            return Err("the response is truncated".into());
         }
         Ok(())
     }

@@ -151,7 +151,7 @@ impl Secrets {
                 return Ok(all);
             }
         }
-        Err(CallError::Unreadable { action, reason: "the list of secrets has no end".to_owned() })
+        Err(CallError::Unreadable { action, reason: "the list of secrets exceeds the page limit".to_owned() })
     }
 
     pub async fn describe(&self, name: &str) -> Result<Option<Secret>, CallError> {

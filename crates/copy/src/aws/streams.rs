@@ -58,7 +58,7 @@ impl Stream {
                 return Ok(all);
             }
         }
-        Err(CallError::Unreadable { action, reason: "the list of shards has no end".to_owned() })
+        Err(CallError::Unreadable { action, reason: "the list of shards exceeds the page limit".to_owned() })
     }
 
     /// Valid for 15 minutes.

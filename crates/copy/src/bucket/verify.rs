@@ -123,7 +123,7 @@ async fn compare(
         (None, None) => ObjectComparison::Equal,
         (Some(_), None) => ObjectComparison::Differs("missing in the target"),
         (None, Some(_)) => ObjectComparison::Differs("only in the target"),
-        (Some(left), Some(right)) if left.size != right.size => ObjectComparison::Differs("another size"),
+        (Some(left), Some(right)) if left.size != right.size => ObjectComparison::Differs("different size"),
         (Some(left), Some(right)) if is_same(left, right) => ObjectComparison::Equal,
         (Some(left), Some(right)) => {
             let is_ours = |copied: &CopyRecord| copied.source == left.etag && copied.target == right.etag;
@@ -173,7 +173,7 @@ fn compare_checksums(left: Option<&HeadObjectOutput>, right: Option<&HeadObjectO
         .find_map(|(left, right)| left.zip(right));
     match both.or_else(|| md5(left).zip(md5(right))) {
         Some((left, right)) if left == right => ObjectComparison::Equal,
-        Some(_) => ObjectComparison::Differs("another content"),
+        Some(_) => ObjectComparison::Differs("different content"),
         None => ObjectComparison::Unverified,
     }
 }

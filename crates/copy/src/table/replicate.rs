@@ -267,7 +267,8 @@ impl Copier<'_> {
     fn conflict_error(&self, keys: &[String]) -> CopyError {
         let listed_keys = keys.iter().take(LISTED_MAX).cloned().collect::<Vec<_>>().join(", ");
         let (table, region) = (&self.target.name, self.target.region());
-        let reason = format!("somebody else writes to {table} in {region}: {} items, as {listed_keys}", keys.len());
+        let reason =
+            format!("another writer has changed {table} in {region}: {} items, such as {listed_keys}", keys.len());
         CopyError::refused(reason).hint(
             "they were left as they are. To restore the source's items, delete them in the target and repeat the command",
         )

@@ -82,7 +82,7 @@ async fn only_a_serving_service_passes() {
     assert_passed(probe_result(target.clone(), "shop.v1.Orders", LONG_TIMEOUT).await);
     health.reporter.set_service_status("shop.v1.Orders", ServingStatus::NotServing).await;
     assert_failed(probe_result(target.clone(), "shop.v1.Orders", LONG_TIMEOUT).await, "NOT_SERVING");
-    assert_failed(probe_result(target.clone(), "shop.v1.Gone", LONG_TIMEOUT).await, "knows no service");
+    assert_failed(probe_result(target.clone(), "shop.v1.Gone", LONG_TIMEOUT).await, "has no service");
     let late = GrpcProbe { latency_max: Some(Duration::from_nanos(1)), ..probe(target, "") };
     assert_failed(harness::run_probe(ProbeRequest::Grpc(late), LONG_TIMEOUT).await, "but only after");
 }

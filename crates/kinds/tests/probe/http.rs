@@ -52,7 +52,7 @@ async fn each_failure_has_a_distinct_message() {
         assert_failed(probe_result(server.url("/garbage")).await, "does not speak HTTP"),
         assert_failed(probe_result(server.url("/moved")).await, "redirects are not followed"),
         assert_failed(probe_result(server.url("/")).await, "status 500"),
-        assert_failed(run_probe(ProbeRequest::Http(truncated), LONG_TIMEOUT).await, "broke off"),
+        assert_failed(run_probe(ProbeRequest::Http(truncated), LONG_TIMEOUT).await, "was interrupted"),
         assert_failed(
             run_probe(ProbeRequest::Http(get(server.url("/silent"))), SHORT_TIMEOUT).await,
             "gave no answer within 300 ms",
@@ -85,7 +85,7 @@ async fn an_endless_body_is_read_up_to_the_limit() {
 #[tokio::test]
 async fn a_rate_limited_probe_is_unknown() {
     let server = Server::start(|_| Reply::Text(429, "retry-after: 1\r\n", "")).await;
-    assert_unknown(probe_result(server.url("/")).await, "asked too often");
+    assert_unknown(probe_result(server.url("/")).await, "rate limited");
     let expected = HttpProbe { expect_status: 429, ..get(server.url("/")) };
     assert_passed(run_probe(ProbeRequest::Http(expected), LONG_TIMEOUT).await);
 }

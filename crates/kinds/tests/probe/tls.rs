@@ -149,7 +149,7 @@ async fn a_server_that_wants_a_client_certificate_is_unknown_and_never_down() {
         for _ in 0..20 {
             assert_unknown(
                 Probes::probe(prober.as_ref(), &probe, &region(), LONG_TIMEOUT).await,
-                "the server wants a client certificate",
+                "the server requires a client certificate",
             );
         }
     }
@@ -177,7 +177,7 @@ async fn a_missing_ca_file_is_an_agent_error() {
     let server = https(&CertificateAuthority::new(), &["localhost"]).await;
     std::fs::write(dir.path().join("empty.pem"), "").expect("written");
     assert_unknown(probe_result(dir.path(), &server, "localhost", Some("gone.pem")).await, "gone.pem");
-    assert_unknown(probe_result(dir.path(), &server, "localhost", Some("empty.pem")).await, "holds no certificate");
+    assert_unknown(probe_result(dir.path(), &server, "localhost", Some("empty.pem")).await, "contains no certificate");
     assert_unknown(probe_result(dir.path(), &server, "localhost", Some("../empty.pem")).await, "is not a file name");
     let probe = HttpProbe { ca_file: Some("empty.pem".to_owned()), ..get("https://localhost:1/") };
     let url = format!("https://localhost:{}/", server.address.port());

@@ -235,7 +235,7 @@ impl From<ReadError> for ResourceObservation {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::NotFound(reason) => {
-                Self::Blocked { reason: Problem::new(reason, "correct the manifest, or create what it names") }
+                Self::Blocked { reason: Problem::new(reason, "correct the manifest, or create the missing resource") }
             }
             ReadError::Denied { reason, .. } => Self::Denied {
                 reason: Problem::new(reason, "allow this operation in the agent's IAM role, then retry"),

@@ -55,8 +55,8 @@ impl<T> Listing<T> {
 
 /// The warning for a truncated list.
 pub fn truncation_warning(subject: &str, count: usize) -> Diagnostic {
-    let text = format!("there are more than the {count} that were read");
-    Diagnostic::warning(subject, text, "write what is missing into the manifest by hand")
+    let text = format!("the list is truncated after {count} entries");
+    Diagnostic::warning(subject, text, "add the missing entries to the manifest manually")
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ impl Sns {
         match result {
             Ok(output) => match output.message_id() {
                 Some(id) => CallResult::Accepted { reference: id.to_owned() },
-                None => CallResult::Unknown { reason: "sns:Publish: the answer names no message".to_owned() },
+                None => CallResult::Unknown { reason: "sns:Publish: the response contains no message id".to_owned() },
             },
             Err(error) => call_failure(&CODES, "sns:Publish", &error),
         }

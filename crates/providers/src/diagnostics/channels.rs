@@ -47,7 +47,8 @@ async fn check_receiver(
             Diagnostic::problem(&subject, reason, hint)
         }
         Err(ReceiverError::Unreachable(reason)) => {
-            let hint = "let the agents reach it; another region's agents send the notification meanwhile";
+            let hint =
+                "make the receiver reachable from the agents; another region's agents send the notification meanwhile";
             Diagnostic::warning(&subject, reason, hint)
         }
     }

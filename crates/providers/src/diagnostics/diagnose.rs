@@ -71,9 +71,10 @@ fn without_dns_records(request: &DiagnoseParams) -> Diagnostic {
     let service = &request.manifest.service;
     Diagnostic::warning(
         format!("{service} traffic"),
-        "the manifest names no DNS record: after a failover clients go on to the closed region, unless they find the new one \
-         by other means",
-        "name its records under `traffic` (docs/manifest.md); if a proxy or a queue leads the clients, nothing has to be done",
+        "the manifest names no DNS record: after a failover clients keep connecting to the fenced region, unless \
+         they find the new one by other means",
+        "list its records under `traffic` (docs/manifest.md); if a proxy or a queue routes the clients, no \
+         action is needed",
     )
 }
 

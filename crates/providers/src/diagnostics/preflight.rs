@@ -105,9 +105,11 @@ pub fn evaluate(subject: String, observation: ResourceObservation) -> (Diagnosti
         ResourceObservation::Ready { before } => {
             return (Diagnostic::ok(subject, format_evidence(&before)), Some(before));
         }
-        ResourceObservation::Pending { note } => {
-            Diagnostic::warning(subject, format!("is changing: {note}"), "wait until it has settled, then ask again")
-        }
+        ResourceObservation::Pending { note } => Diagnostic::warning(
+            subject,
+            format!("is changing: {note}"),
+            "wait until the change is complete, then try again",
+        ),
         ResourceObservation::Blocked { reason }
         | ResourceObservation::Denied { reason }
         | ResourceObservation::Standalone { reason } => {
@@ -117,7 +119,7 @@ pub fn evaluate(subject: String, observation: ResourceObservation) -> (Diagnosti
             Diagnostic::problem(subject, format!("a newer change was found: {change}"), "find out who made it")
         }
         ResourceObservation::Ambiguous { reason } | ResourceObservation::Unreadable { reason } => {
-            Diagnostic::unknown(subject, reason, "check whether AWS is healthy in this region, then ask again")
+            Diagnostic::unknown(subject, reason, "check whether AWS is healthy in this region, then try again")
         }
     };
     (finding, None)

@@ -14,7 +14,11 @@ pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &Diagnose
     if !examination.probe {
         let not_checked = || {
             let text = "its endpoints were not checked: agents probe only an applied manifest, or the draft of a person who may apply it";
-            Diagnostic::warning(format!("{} checks", scene.region), text, "apply the manifest, or ask as an admin")
+            Diagnostic::warning(
+                format!("{} checks", scene.region),
+                text,
+                "apply the manifest, or run the command as an admin",
+            )
         };
         return if checks.is_empty() { Vec::new() } else { vec![not_checked()] };
     }
@@ -36,7 +40,7 @@ async fn run_probe(
     let probe = ProbeRequest::from_check(check, &examination.manifest, region, &examination.active)?;
     let subject = format!("{} check {} of {region}", scene.region, check.name);
     let (target, hint) =
-        (probe.target(), "make it answer, open the way from the agents to it, or correct the manifest");
+        (probe.target(), "fix the endpoint, allow network access from the agents, or correct the manifest");
     Some(match scene.providers.probe(&probe, region, check.timeout).await {
         ProbeResult::Passed { latency } => {
             Diagnostic::ok(subject, format!("{target} passes within {} ms", latency.as_millis().max(1)))

@@ -33,7 +33,7 @@ async fn measure_record(
     let subject = format!("traffic {}", record.record);
     let destinations = match destinations(&measure.manifest, record) {
         Ok(destinations) => destinations,
-        Err(reason) => return Diagnostic::ok(subject, format!("how its requests are spread is not known: {reason}")),
+        Err(reason) => return Diagnostic::ok(subject, format!("its request distribution is unknown: {reason}")),
     };
     let until = floor_to_minute(agent::now()).minus(PUBLISH_DELAY);
     let (aws, config) = (&scene.aws, &scene.config.aws);

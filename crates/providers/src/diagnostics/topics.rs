@@ -30,7 +30,7 @@ fn check_topic_type(subject: &str, arn: &str) -> Diagnostic {
     }
     Diagnostic::warning(
         subject,
-        "is a standard topic: a notification whose reply is lost cannot be looked up, and its step is held",
+        "is a standard topic: a notification whose reply is lost cannot be looked up, and its step is blocked",
         "use a FIFO topic (a name that ends in .fifo) for programs. It reaches SQS queues alone, so add an `email` or a \
          `webhook` under `notifications` for people",
     )
@@ -44,7 +44,8 @@ fn check_fifo_only(subject: &str, notifications: &[Notification]) -> Option<Diag
     notifications.iter().all(is_fifo).then(|| {
         Diagnostic::warning(
             subject,
-            "is a FIFO topic, which cannot reach e-mail, SMS or HTTPS, and the service has no other kind of channel",
+            "is a FIFO topic, which cannot reach e-mail, SMS or HTTPS, and the service has no other kind of \
+             receiver",
             "add an `email` or a `webhook` under `notifications`, unless a program of yours forwards the topic's queue to people",
         )
     })
@@ -64,7 +65,7 @@ fn check_subscribers(subject: &str, arn: &str, subscribers: Option<u32>) -> Opti
             "aws sns subscribe --topic-arn {arn} --protocol email --notification-endpoint ADDRESS, and confirm it"
         ),
     };
-    Some(Diagnostic::warning(subject, "has no confirmed subscription: nobody would hear of a failover", hint))
+    Some(Diagnostic::warning(subject, "has no confirmed subscription: nobody would be notified of a failover", hint))
 }
 
 #[cfg(test)]

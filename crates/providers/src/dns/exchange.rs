@@ -16,10 +16,9 @@ const MESSAGE_MAX: usize = 65_535;
 const STRAYS_MAX: usize = 16;
 
 pub(super) async fn exchange(server: SocketAddr, query: &Message) -> Result<Message, ProbeError> {
-    let request = query
-        .to_vec()
-        .map_err(|error| ProbeError::prober(format!("the DNS question could not be written: {error}")))?;
-    let mut failure = ProbeError::prober("it was not asked");
+    let request =
+        query.to_vec().map_err(|error| ProbeError::prober(format!("cannot encode the DNS query: {error}")))?;
+    let mut failure = ProbeError::prober("no query was sent");
     for _ in 0..UDP_TRIES {
         match timeout(QUERY_TIMEOUT, over_udp(server, query, &request)).await {
             Ok(Ok(response)) if response.metadata.truncation => {
@@ -36,7 +35,7 @@ pub(super) async fn exchange(server: SocketAddr, query: &Message) -> Result<Mess
 }
 
 async fn over_udp(server: SocketAddr, query: &Message, request: &[u8]) -> Result<Message, ProbeError> {
-    let failed = |error: std::io::Error| ProbeError::io("asking over UDP", server, &error);
+    let failed = |error: std::io::Error| ProbeError::io("querying over UDP", server, &error);
     let from = if server.is_ipv4() {
         SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))
     } else {
@@ -53,16 +52,16 @@ async fn over_udp(server: SocketAddr, query: &Message, request: &[u8]) -> Result
             return Ok(response);
         }
     }
-    Err(ProbeError::Target(format!("{server} answered something else {STRAYS_MAX} times")))
+    Err(ProbeError::Target(format!("{server} sent {STRAYS_MAX} responses that do not match the query")))
 }
 
 async fn over_tcp(server: SocketAddr, query: &Message, request: &[u8]) -> Result<Message, ProbeError> {
-    let failed = |error: std::io::Error| ProbeError::io("asking over TCP", server, &error);
-    let length = u16::try_from(request.len()).map_err(|_| ProbeError::prober("the DNS question is too long"))?;
+    let failed = |error: std::io::Error| ProbeError::io("querying over TCP", server, &error);
+    let length = u16::try_from(request.len()).map_err(|_| ProbeError::prober("the DNS query is too long"))?;
     let mut stream = TcpStream::connect(server).await.map_err(failed)?;
     stream.write_all(&[&length.to_be_bytes(), request].concat()).await.map_err(failed)?;
     let mut response = vec![0u8; usize::from(stream.read_u16().await.map_err(failed)?)];
     stream.read_exact(&mut response).await.map_err(failed)?;
     answer::read(query, &response)
-        .ok_or_else(|| ProbeError::Target(format!("{server} did not answer the question over TCP")))
+        .ok_or_else(|| ProbeError::Target(format!("{server} did not answer the query over TCP")))
 }

@@ -104,7 +104,7 @@ impl Dialer {
             Transport::Plain => Stream::Plain(tcp),
             Transport::Tls { ca_file, alpn, server_name } => {
                 let settings = self.trust.settings(ca_file, alpn);
-                let settings = deadline.run_on_dependency("the authorities could not be read", settings).await?;
+                let settings = deadline.run_on_dependency("the CA certificates could not be read", settings).await?;
                 let host = server_name.unwrap_or(host);
                 let bare = host.trim_start_matches('[').trim_end_matches(']').to_owned();
                 let name = ServerName::try_from(bare)

@@ -42,11 +42,11 @@ impl Dialer {
         match status {
             ServingStatus::Serving => check_latency(latency, *latency_max, &format!("{prefix}{address} is serving"))?,
             ServingStatus::NotServing => {
-                return Err(ProbeError::Unhealthy(format!("{prefix}{address} says NOT_SERVING")));
+                return Err(ProbeError::Unhealthy(format!("{prefix}{address} reports NOT_SERVING")));
             }
-            ServingStatus::Unknown => return Err(ProbeError::Unhealthy(format!("{prefix}{address} says UNKNOWN"))),
+            ServingStatus::Unknown => return Err(ProbeError::Unhealthy(format!("{prefix}{address} reports UNKNOWN"))),
             ServingStatus::ServiceUnknown => {
-                return Err(ProbeError::Unhealthy(format!("{address} knows no service {service:?}")));
+                return Err(ProbeError::Unhealthy(format!("{address} has no service {service:?}")));
             }
         }
         Ok(latency)
@@ -66,7 +66,7 @@ async fn check_health(
     let response = response
         .map_err(|status| tls_error.probe_error(address).unwrap_or_else(|| classify(address, service, &status)))?;
     ServingStatus::try_from(response.into_inner().status)
-        .map_err(|_| ProbeError::Target(format!("{address} answered with a status that gRPC health does not have")))
+        .map_err(|_| ProbeError::Target(format!("{address} returned an invalid gRPC health status")))
 }
 
 /// A channel that uses only the already open connection.
@@ -75,7 +75,7 @@ async fn channel(connection: DialedStream, parsed_url: &ParsedUrl) -> Result<Cha
     let authority = place.uri.authority().map_or_else(|| address.to_string(), ToString::to_string);
     // The connector has already done TLS; with `https` tonic would do it again.
     let endpoint = Endpoint::from_shared(format!("http://{authority}"))
-        .map_err(|error| ProbeError::prober(format!("{authority} cannot be asked: {}", chain(&error))))?
+        .map_err(|error| ProbeError::prober(format!("{authority} cannot be probed: {}", chain(&error))))?
         .origin(place.uri.clone());
     let once = Mutex::new(Some(TokioIo::new(stream)));
     let connector = tower::service_fn(move |_| {
@@ -92,9 +92,9 @@ fn classify(address: SocketAddr, service: &str, status: &Status) -> ProbeError {
     let message: String = status.message().chars().take(EXCERPT_MAX).collect();
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other gRPC codes are treated alike")]
     match status.code() {
-        Code::NotFound => ProbeError::Target(format!("{address} knows no service {service:?}")),
+        Code::NotFound => ProbeError::Target(format!("{address} has no service {service:?}")),
         Code::Unimplemented => ProbeError::Target(format!("{address} speaks gRPC, but has no health service")),
-        Code::ResourceExhausted => ProbeError::prober(format!("{address} was asked too often: {message}")),
+        Code::ResourceExhausted => ProbeError::prober(format!("{address} rate limited the probe: {message}")),
         Code::Unauthenticated | Code::PermissionDenied => {
             ProbeError::prober(format!("{address} denies access to this agent: {}: {message}", status.code()))
         }

@@ -72,9 +72,9 @@ impl Dialer {
         let response = self.get(url, options, deadline).await?;
         let (status, address) = (response.status, response.address);
         if status != *expect_status {
-            let text = format!("status {status} from {address}, wanted {expect_status}");
+            let text = format!("status {status} from {address}, expected {expect_status}");
             return Err(match status {
-                TOO_MANY_REQUESTS => ProbeError::prober(format!("{text}: asked too often")),
+                TOO_MANY_REQUESTS => ProbeError::prober(format!("{text}: rate limited")),
                 300..=399 => ProbeError::Unhealthy(format!("{text}; redirects are not followed")),
                 _ => ProbeError::Unhealthy(text),
             });
@@ -156,7 +156,7 @@ async fn send_request(
     }
     let request = request
         .body(Empty::<Bytes>::new())
-        .map_err(|error| ProbeError::prober(format!("the request cannot be written: {error}")))?;
+        .map_err(|error| ProbeError::prober(format!("cannot build the request: {error}")))?;
     let response = sender.send_request(request).await.map_err(failed)?;
     Ok(Response {
         address,
@@ -188,7 +188,7 @@ impl Response {
             let mut read = Vec::new();
             while let Some(frame) = self.body.frame().await {
                 let frame = frame.map_err(|error| {
-                    ProbeError::Target(format!("the answer of {address} broke off: {}", chain(&error)))
+                    ProbeError::Target(format!("the response from {address} was interrupted: {}", chain(&error)))
                 })?;
                 let data = frame.into_data().unwrap_or_default();
                 let remaining = bytes_max.saturating_sub(read.len());
@@ -199,7 +199,7 @@ impl Response {
             }
             Ok(read)
         };
-        deadline.run_on_target(&format!("{address} answered, but its body did not come"), reading).await
+        deadline.run_on_target(&format!("{address} sent headers, but the body did not arrive"), reading).await
     }
 }
 

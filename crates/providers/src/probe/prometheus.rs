@@ -104,7 +104,7 @@ struct Instant {
 pub(crate) fn evaluate(request: &PrometheusProbe, body: &[u8]) -> Result<(), ProbeError> {
     let prober_error = |text: String| ProbeError::prober(format!("Prometheus: {text}"));
     let reply: Reply =
-        serde_json::from_slice(body).map_err(|error| prober_error(format!("no answer of its API: {error}")))?;
+        serde_json::from_slice(body).map_err(|error| prober_error(format!("invalid API response: {error}")))?;
     if reply.status != "success" {
         return Err(prober_error(reply.error.unwrap_or_else(|| format!("status {}", reply.status))));
     }
@@ -112,7 +112,7 @@ pub(crate) fn evaluate(request: &PrometheusProbe, body: &[u8]) -> Result<(), Pro
         Some(Data::Scalar(sample)) => vec![(String::new(), sample.number())],
         Some(Data::Vector(vector)) => vector.iter().map(|element| (element.labels(), element.value.number())).collect(),
         Some(Data::Matrix(_) | Data::String(_)) => {
-            return Err(prober_error("the query gives a range or a text, not a number".to_owned()));
+            return Err(prober_error("the query returns a range or a string, not a number".to_owned()));
         }
         None => return Err(prober_error("an answer without data".to_owned())),
     };

@@ -51,7 +51,7 @@ impl TrustStore {
             // A few hundred files, parsed.
             None => tokio::task::spawn_blocking(system_roots)
                 .await
-                .map_err(|error| ProbeError::prober(format!("reading the system's authorities: {error}")))??,
+                .map_err(|error| ProbeError::prober(format!("reading the system's CA certificates: {error}")))??,
         };
         let settings = Arc::new(client(roots, alpn)?);
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
@@ -74,14 +74,14 @@ fn from_pem(name: &str, pem: &[u8]) -> Result<RootCertStore, ProbeError> {
         let failed = |error: &dyn std::error::Error| ProbeError::prober(format!("{name}: {}", chain(error)));
         roots.add(certificate.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
     }
-    if roots.is_empty() { Err(ProbeError::prober(format!("{name} holds no certificate"))) } else { Ok(roots) }
+    if roots.is_empty() { Err(ProbeError::prober(format!("{name} contains no certificate"))) } else { Ok(roots) }
 }
 
 fn system_roots() -> Result<RootCertStore, ProbeError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {
-        return Err(ProbeError::prober("this host trusts no authority: install its ca-certificates"));
+        return Err(ProbeError::prober("this host has no CA certificates: install ca-certificates"));
     }
     Ok(roots)
 }

@@ -17,8 +17,8 @@ pub(super) fn classify(address: SocketAddr, error: &Error) -> ProbeError {
         // A check presents no certificate, so "bad certificate" also means that one is required.
         Error::AlertReceived(AlertDescription::CertificateRequired | AlertDescription::BadCertificate) => {
             prober_error(Problem::new(
-                "the server wants a client certificate, and a check has none",
-                "ask a port or path without that",
+                "the server requires a client certificate, and a check has none",
+                "probe a port or path that does not require one",
             ))
         }
         Error::AlertReceived(AlertDescription::UnrecognisedName) => prober_error(Problem::new(
@@ -29,7 +29,7 @@ pub(super) fn classify(address: SocketAddr, error: &Error) -> ProbeError {
         | Error::AlertReceived(AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure) => {
             prober_error(Problem::new(
                 format!("the server and this agent have no TLS version or cipher in common ({error})"),
-                "it may serve others",
+                "other clients may still be able to connect",
             ))
         }
         _ => ProbeError::Target(format!("TLS with {address} failed: {error}")),
@@ -38,7 +38,7 @@ pub(super) fn classify(address: SocketAddr, error: &Error) -> ProbeError {
 
 fn classify_certificate(address: SocketAddr, error: &CertificateError) -> ProbeError {
     let prober_error = |problem: Problem| {
-        ProbeError::Prober(problem.context(format!("the certificate of {address} cannot be judged")))
+        ProbeError::Prober(problem.context(format!("the certificate of {address} cannot be verified")))
     };
     #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
     match error {
@@ -55,11 +55,11 @@ fn classify_certificate(address: SocketAddr, error: &CertificateError) -> ProbeE
         // The signature is wrong, too, if another authority of the same name issued it.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => prober_error(Problem::new(
             "this agent does not know its issuer",
-            "name the issuer's certificate, as `ca-file` of a check or `?ca=FILE` of a mail server's URL, or \
-             have the server send the intermediate ones",
+            "set the issuer's certificate as `ca-file` of a check or `?ca=FILE` of a mail server's URL, or have \
+             the server send the intermediate certificates",
         )),
         other if format!("{other:?}").contains("CaUsedAsEndEntity") => prober_error(Problem::new(
-            "it is an authority's own (CA:TRUE), as `openssl req -x509` makes it, and this agent takes none \
+            "it is a CA certificate (CA:TRUE), as `openssl req -x509` creates, which this agent does not accept \
              from a server",
             "issue the server one with basicConstraints=CA:FALSE",
         )),

@@ -137,7 +137,7 @@ async fn a_command_that_failed_is_not_repeated_without_a_person_unless_it_may_be
     let host = Host::new(&[]);
     let program = host.program("echo no such mapping >&2; exit 254", "", None);
     let CallResult::Rejected { reason } = host.call(&program).await else { panic!("a person looks") };
-    assert_eq!(reason, "sh ended with exit code 254: no such mapping (it may have been carried out)");
+    assert_eq!(reason, "sh ended with exit code 254: no such mapping (it may have taken effect)");
     let again = Program { repeatable: true, ..program };
     assert!(matches!(host.call(&again).await, CallResult::NotApplied { .. }));
 }

@@ -48,7 +48,7 @@ pub(super) async fn send(dialer: &Dialer, target: &Target, mail: &Mail<'_>, time
             }
         }
         Err(Some(refusal)) => not_delivered(refusal),
-        Err(None) => CallResult::Unknown { reason: format!("{server} did not say whether it took the mail") },
+        Err(None) => CallResult::Unknown { reason: format!("{server} did not report whether it accepted the mail") },
     }
 }
 

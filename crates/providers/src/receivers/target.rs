@@ -40,9 +40,9 @@ impl Target {
             return Err("the first line is the key, and the URL of the API follows on a second line".to_owned());
         }
         if !key.chars().all(|c| c.is_ascii_graphic()) {
-            return Err("the key holds characters that are not valid in a key".to_owned());
+            return Err("the key contains invalid characters".to_owned());
         }
-        let url = Url::parse(&address).map_err(|error| format!("it holds no URL: {error}"))?;
+        let url = Url::parse(&address).map_err(|error| format!("it contains no URL: {error}"))?;
         let schemes: &[&str] =
             if matches!(receiver, Receiver::Email { .. }) { &["smtps", "smtp"] } else { &["https", "http"] };
         if !schemes.contains(&url.scheme()) || url.host_str().is_none_or(str::is_empty) {

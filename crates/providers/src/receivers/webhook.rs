@@ -45,7 +45,7 @@ fn build_request(target: &Target, request: &Request) -> Result<http::Request<Ful
         builder = builder.header("idempotency-key", key);
     }
     // The error quotes nothing of the path, which may be a secret.
-    builder.body(Full::from(request.body.to_string())).map_err(|_| "the request cannot be written".to_owned())
+    builder.body(Full::from(request.body.to_string())).map_err(|_| "cannot build the request".to_owned())
 }
 
 fn classify(HttpResponse { address, status, headers, body }: &HttpResponse) -> DeliveryResult {

@@ -27,7 +27,7 @@ pub fn kubectl_regions(runbook: &Runbook<'_>) -> Vec<Finding> {
         let Some(actual) = targeted_cluster(runbook, step, setting, has_several_regions) else { continue };
         lines.push(setting.line);
         let expected = setting.value.display();
-        let problem = format!("`AWS_REGION={expected}` means nothing to {}: it asks {actual}", step.program());
+        let problem = format!("`AWS_REGION={expected}` has no effect on {}: it uses {actual}", step.program());
         let consequence = "the command can read or change the cluster of the wrong region";
         findings.push(step.finding(Rule::KubectlRegion, problem, consequence, context_hint(&expected)));
     }
@@ -124,7 +124,7 @@ pub fn pods_before_nodes(runbook: &Runbook<'_>) -> Vec<Finding> {
             }
             if replicas(step).is_some_and(|count| count > 0) {
                 let problem = format!("the nodes of line {} are still being started", nodes.call.line);
-                let consequence = "until they are there, the new pods stay pending";
+                let consequence = "until they are ready, the new pods stay pending";
                 let suggestion =
                     "`aws eks wait nodegroup-active` before it, with the names of the cluster and the group".to_owned();
                 findings.push(step.finding(Rule::PodsBeforeNodes, problem, consequence, suggestion));

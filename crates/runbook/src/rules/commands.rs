@@ -168,7 +168,7 @@ pub fn typographic_marks(runbook: &Runbook<'_>) -> Vec<Finding> {
         let bare = word.trim_start_matches(DASHES).trim_start_matches('-');
         let suggestion =
             if word.starts_with(DASHES) { format!("--{bare}") } else { "\" or ' around the value".to_owned() };
-        let consequence = "the program takes it for a part of a value";
+        let consequence = "the program treats it as part of a value";
         let finding = step.finding(Rule::TypographicMark, problem, consequence, suggestion);
         Some(Finding { line: runbook.line_of(step, word), ..finding })
     };

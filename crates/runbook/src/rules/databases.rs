@@ -41,7 +41,7 @@ pub fn waits_too_early(runbook: &Runbook<'_>) -> Vec<Finding> {
 
 fn too_early(change: &Step, step: &Step, command: &str) -> Finding {
     let problem = format!("the instance is still `available` for a moment after line {}", change.call.line);
-    let consequence = "the wait can end before RDS has begun, and the next commands meet an instance that restarts";
+    let consequence = "the wait can end before RDS has begun, and the next commands run against a restarting instance";
     let suggestion = if command == "promote-read-replica" {
         "a loop until `describe-db-instances` shows `available` and no `ReadReplicaSourceDBInstanceIdentifier`"
     } else {

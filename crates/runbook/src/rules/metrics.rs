@@ -32,7 +32,7 @@ pub fn empty_metrics(runbook: &Runbook<'_>) -> Vec<Finding> {
             ),
             _ => return None,
         };
-        Some(step.finding(Rule::EmptyMetric, problem, "the answer is empty, whatever happens", suggestion.to_owned()))
+        Some(step.finding(Rule::EmptyMetric, problem, "the result is always empty", suggestion.to_owned()))
     };
     queries(runbook).filter_map(check).collect()
 }

@@ -170,7 +170,7 @@ pub fn promotions_without_fence(runbook: &Runbook<'_>) -> Vec<Finding> {
         if mentions_fence || runbook.possibly_before(step).any(fences) {
             return None;
         }
-        let problem = "nothing before this keeps writes from the old primary".to_owned();
+        let problem = "no earlier command fences the old primary".to_owned();
         let consequence =
             "if it is still reachable for some clients, two databases accept writes, and those of one are lost";
         Some(step.finding(Rule::PromotionWithoutFence, problem, consequence, fence_advice(step, database)))

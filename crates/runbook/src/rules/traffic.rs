@@ -36,7 +36,7 @@ pub fn alias_zones(runbook: &Runbook<'_>) -> Vec<Finding> {
         let belongs = elb::region_of_zone(zone).map(|region| format!("is the zone of load balancers in {region}"));
         let belongs = belongs.unwrap_or_else(|| "is another zone".to_owned());
         let target = elb::region_of(name).map_or_else(|| name.clone(), |region| format!("a load balancer in {region}"));
-        let problem = format!("`{zone}` {belongs}, and the alias leads to {target}");
+        let problem = format!("`{zone}` {belongs}, and the alias points to {target}");
         let finding = step.finding(
             Rule::AliasZone,
             problem,
@@ -209,7 +209,7 @@ pub fn changes_not_awaited(runbook: &Runbook<'_>) -> Vec<Finding> {
             }
             let Some(change) = step.changes.iter().find(|change| resolves(after, &change.name)) else { continue };
             let problem = format!(
-                "line {} asks `{}` while Route 53's servers may still have the old record",
+                "line {} queries `{}` while Route 53's servers may still have the old record",
                 after.call.line, change.name
             );
             let consequence = "the answer can come from the old region, and resolvers keep the old record for its TTL";

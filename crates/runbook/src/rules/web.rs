@@ -41,8 +41,8 @@ fn region_not_verified(runbook: &Runbook<'_>, step: &Step) -> Option<Finding> {
     let names =
         |before: &Step| before.changes.iter().any(|change| change.moves_traffic() && resolves(step, &change.name));
     let moved = runbook.before(step).find(|before| names(before)).filter(|_| is_silent)?;
-    let problem = format!("the status does not say which region answered after the move of line {}", moved.call.line);
-    let consequence = "the old region, if it lives or is cached, passes the check as well";
+    let problem = format!("the status does not show which region answered after the move of line {}", moved.call.line);
+    let consequence = "the old region, if it is up or cached, passes the check as well";
     let suggestion = "a GET of a page that names its region, and a check of that name".to_owned();
     Some(step.finding(Rule::AnswerFromAnywhere, problem, consequence, suggestion))
 }

@@ -124,7 +124,7 @@ impl<'a> Parser<'a> {
                 continue;
             }
             if self.peek() == Some(')') || TERMINATORS.contains(&self.peek_word()) {
-                return Err(self.error("this ends something that was not begun"));
+                return Err(self.error("this closes a block that was not opened"));
             }
             let node = self.pipeline()?;
             self.skip_blanks();
@@ -215,7 +215,7 @@ impl<'a> Parser<'a> {
     fn expect(&mut self, word: &str) -> Result<(), ParseError> {
         self.skip_newlines();
         if !self.rest().starts_with(word) {
-            return Err(self.error("something before this is not finished"));
+            return Err(self.error("an earlier block is not closed"));
         }
         self.offset += word.len();
         Ok(())

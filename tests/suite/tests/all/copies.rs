@@ -138,7 +138,7 @@ async fn what_somebody_else_has_written_to_the_target_stays() {
     site.write(WEST, "item-2", Some("theirs"));
     site.write(EAST, "item-2", Some("newer"));
     let refused = site.run(&COPY_TABLE).await.expect(3);
-    assert!(refused.stderr.contains("somebody else writes") && refused.stderr.contains("item-2"), "{refused:?}");
+    assert!(refused.stderr.contains("another writer has changed") && refused.stderr.contains("item-2"), "{refused:?}");
     assert_eq!(site.read(WEST, "item-2").as_deref(), Some("theirs"));
 
     let theirs = "folder-1/object-1";
@@ -263,7 +263,7 @@ async fn a_bucket_has_a_reverse_copy_although_its_copies_have_other_etags() {
     let lost = site.run(&with(&back, &["--state", &elsewhere])).await.expect(3);
     assert!(lost.stderr.contains("no saved progress"), "{lost:?}");
     site.run(&with(&back, &["--state", &elsewhere, "--begin"])).await.expect(3).assert_contains("folder-0/object-0");
-    site.run(&["tools", "copy", "verify", "bucket", TO, FROM]).await.expect(1).assert_contains("another content");
+    site.run(&["tools", "copy", "verify", "bucket", TO, FROM]).await.expect(1).assert_contains("different content");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,8 +15,8 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
-use v1::from_agent::Message as Said;
-use v1::to_agent::Message as Say;
+use v1::from_agent::Message as Inbound;
+use v1::to_agent::Message as Outbound;
 
 use super::pki::Mesh;
 
@@ -102,7 +102,7 @@ impl Coordinator {
         self.fake.state()
     }
 
-    pub fn send(&self, message: Say) {
+    pub fn send(&self, message: Outbound) {
         let outbound = self.state().outbound.clone().expect("a session is open");
         outbound.try_send(Ok(v1::ToAgent { message: Some(message) })).expect("the agent reads");
     }
@@ -138,11 +138,11 @@ impl FakeService {
         self.state.lock().expect("no test panics while it holds this")
     }
 
-    fn handle_message(&self, number: usize, message: Said) {
+    fn handle_message(&self, number: usize, message: Inbound) {
         let mut state = self.state();
         let (answers, acknowledges, paused) = (state.answers_pings, state.acknowledges, state.paused.clone());
         let response = match &message {
-            Said::Ping(ping) if answers => Some(Say::Pong(v1::Pong {
+            Inbound::Ping(ping) if answers => Some(Outbound::Pong(v1::Pong {
                 nonce: ping.nonce,
                 paused_runs: paused,
                 leases: Vec::new(),
@@ -150,8 +150,8 @@ impl FakeService {
                 served: None,
                 orders_ruled_out: true,
             })),
-            Said::Outcome(report) if acknowledges => {
-                Some(Say::OutcomeAck(v1::OutcomeAck { service: report.service.clone(), intent: report.intent }))
+            Inbound::Outcome(report) if acknowledges => {
+                Some(Outbound::OutcomeAck(v1::OutcomeAck { service: report.service.clone(), intent: report.intent }))
             }
             _ => None,
         };
@@ -160,13 +160,13 @@ impl FakeService {
         }
         let session = &mut state.sessions[number];
         match message {
-            Said::Hello(hello) => session.hello = hello,
-            Said::Ping(_) => session.pings += 1,
-            Said::Signals(signals) => session.signals.extend(signals.signals),
-            Said::Outcome(report) => session.outcomes.push(report),
-            Said::HaltAck(ack) => session.halted.push(ack.run),
-            Said::Check(report) => session.checks.push(report),
-            Said::Diagnostics(_) | Said::LeaseStatuses(_) | Said::Stalls(_) | Said::AwsEvent(_) => {}
+            Inbound::Hello(hello) => session.hello = hello,
+            Inbound::Ping(_) => session.pings += 1,
+            Inbound::Signals(signals) => session.signals.extend(signals.signals),
+            Inbound::Outcome(report) => session.outcomes.push(report),
+            Inbound::HaltAck(ack) => session.halted.push(ack.run),
+            Inbound::Check(report) => session.checks.push(report),
+            Inbound::Diagnostics(_) | Inbound::LeaseStatuses(_) | Inbound::Stalls(_) | Inbound::AwsEvent(_) => {}
         }
         drop(state);
         self.changed.send_replace(());
@@ -186,7 +186,7 @@ impl FakeService {
                 _ => (not_leader(Some(leader)), v1::Hello::default()),
             },
         };
-        let welcomed = matches!(first, Say::Welcome(_));
+        let welcomed = matches!(first, Outbound::Welcome(_));
         let _ = outbound.try_send(Ok(v1::ToAgent { message: Some(first) }));
         if !welcomed {
             return;
@@ -205,17 +205,17 @@ impl FakeService {
     }
 }
 
-fn welcome(term: u64, forwarded: bool) -> Say {
-    Say::Welcome(v1::Welcome { term, leader: 1, version: "test".to_owned(), forwarded, ..Default::default() })
+fn welcome(term: u64, forwarded: bool) -> Outbound {
+    Outbound::Welcome(v1::Welcome { term, leader: 1, version: "test".to_owned(), forwarded, ..Default::default() })
 }
 
-fn not_leader(leader: Option<String>) -> Say {
-    Say::NotLeader(v1::NotLeader { leader, ..Default::default() })
+fn not_leader(leader: Option<String>) -> Outbound {
+    Outbound::NotLeader(v1::NotLeader { leader, ..Default::default() })
 }
 
 async fn hello(inbound: &mut Streaming<v1::FromAgent>) -> v1::Hello {
     match inbound.message().await.ok().flatten().and_then(|first| first.message) {
-        Some(Said::Hello(hello)) => hello,
+        Some(Inbound::Hello(hello)) => hello,
         _ => v1::Hello::default(),
     }
 }
