@@ -193,12 +193,12 @@ impl Config {
         let own = self.bootstrap.iter().find(|member| member.id == self.node_id)?;
         if own.address != self.advertise {
             return Some(format!(
-                "[[bootstrap]] gives this node the address {}, but advertise says {}",
+                "[[bootstrap]] gives this node the address {}, but advertise is {}",
                 own.address, self.advertise
             ));
         }
         (own.region != self.region)
-            .then(|| format!("[[bootstrap]] puts this node in {}, but region says {}", own.region, self.region))
+            .then(|| format!("[[bootstrap]] puts this node in {}, but region is {}", own.region, self.region))
     }
 
     pub fn tls_files(&self) -> TlsFiles {
@@ -296,6 +296,6 @@ heartbeat = 300
     #[test]
     fn a_bootstrap_list_that_contradicts_the_node_is_refused() {
         let error = load(&GOOD.replace("address = \"127.0.0.1:7001\"", "address = \"127.0.0.1:7002\""));
-        assert!(error.expect_err("refused").contains("advertise says"));
+        assert!(error.expect_err("refused").contains("advertise is"));
     }
 }

@@ -297,7 +297,8 @@ impl Consensus {
         self.wait_for_time().await?;
         if (self.required_version)(&command) > self.with_cluster(|cluster| cluster.cluster_version) {
             return Err(refused(
-                "some coordinator still runs a version that does not know this: install the new one on all of them first"
+                "a coordinator still runs a version that does not support this command: upgrade all coordinators \
+                 first"
                     .to_owned(),
             ));
         }
@@ -468,7 +469,10 @@ fn open(
         )));
     }
     // A simulated older version only reports a lower level. The simulation checks that it gets no newer commands.
-    #[allow(clippy::unnecessary_min_or_max, reason = "the level is zero only until the first release raises it")]
+    #[allow(
+        clippy::unnecessary_min_or_max,
+        reason = "the cluster version is zero only until the first release raises it"
+    )]
     let store = Store::open_with_version(supported_version.max(CLUSTER_VERSION), dir, &wal, config.store, fatal)?;
     Ok((wal, store, admitted))
 }

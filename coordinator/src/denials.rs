@@ -32,8 +32,8 @@ pub fn enforce(node: &Node, denied: DenyList) {
     node.peers.denials().set(denied);
     for session in node.sessions.live() {
         if is_denied(node, &session) {
-            info!(agent = %session.agent, "the certificate of the agent, or of the coordinator that passes its session on, is denied");
-            session.end("its certificate, or that of the coordinator that passes it on, is denied");
+            info!(agent = %session.agent, "the certificate of the agent, or of the coordinator that forwards its session, is denied");
+            session.end("its certificate, or that of the forwarding coordinator, is denied");
         }
     }
 }
@@ -110,8 +110,10 @@ pub async fn deny_identity(
     caller: &Identity,
     request: v1::DenyIdentityRequest,
 ) -> Result<v1::DenyIdentityResponse, Status> {
-    let principal: Principal =
-        request.principal.parse().map_err(|error| Status::invalid_argument(format!("whose certificate: {error}")))?;
+    let principal: Principal = request
+        .principal
+        .parse()
+        .map_err(|error| Status::invalid_argument(format!("invalid certificate name: {error}")))?;
     if principal.name == caller.name && principal.role.is_none_or(|role| role == caller.role) {
         return Err(Status::failed_precondition(
             "this is your own certificate: without it you could not undo a mistake. Let another admin deny it",

@@ -45,7 +45,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Open files besides connections: those of the log, the state and the snapshots.
 const OTHER_FILES: u64 = 1024;
 
-/// Decides: one of the 3 or 5 coordinators of a mesh. It holds no cloud credentials and calls no cloud.
+/// One of the 3 or 5 coordinators that make the decisions of a mesh. It holds no cloud credentials and calls no cloud
+/// API.
 #[derive(Parser)]
 #[command(
     name = "mesh-coordinator",
@@ -69,8 +70,8 @@ struct Args {
 /// The commands besides running as a coordinator.
 #[derive(Subcommand)]
 enum Maintenance {
-    /// Found a new group from a backup, when the old group is lost. Fills only the empty data directory of this node.
-    /// Then start this node, and the other founders with empty data directories.
+    /// Bootstrap a new group from a backup, when the old group is lost. Fills only the empty data directory of this
+    /// node. Then start this node, and the other initial members with empty data directories.
     Restore {
         /// The file, from `meshctl admin cluster backup`.
         #[arg(long, value_name = "FILE")]
@@ -91,7 +92,7 @@ enum Maintenance {
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
-    /// Ask a running coordinator whether it works; exit code 0 if it does. For health checks of containers.
+    /// Check that a running coordinator is alive; exit code 0 if it is. For container health checks.
     Health {
         /// `listen` of its `[metrics]` table.
         #[arg(value_name = "HOST:PORT")]

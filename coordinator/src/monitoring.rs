@@ -47,7 +47,7 @@ pub fn register_metrics(coordinator: &Arc<Coordinator>) {
     local_gauge("mesh.coordinator.leader", "1 while this coordinator leads and a majority answers it.", |source| {
         unlabelled(u64::from(source.consensus.raft_status().is_leader))
     });
-    local_gauge("mesh.coordinator.ready", "1 while /readyz says that this coordinator is ready.", |source| {
+    local_gauge("mesh.coordinator.ready", "1 while /readyz reports that this coordinator is ready.", |source| {
         unlabelled(u64::from(source.ready().is_ok()))
     });
     local_gauge("mesh.coordinator.term", "Raft term.", |source| unlabelled(source.consensus.raft_status().term));
@@ -68,7 +68,7 @@ pub fn register_metrics(coordinator: &Arc<Coordinator>) {
         leader_gauge(&meter, coordinator, name, description, read)
     };
     register("mesh.coordinator.reachable", "1 if the coordinator has answered the leader recently.", reachable);
-    register("mesh.agents.registered", "Agents that the mesh counts on. Retired ones are left out.", |source| {
+    register("mesh.agents.registered", "Registered agents, excluding retired ones.", |source| {
         source.node.replica.with_cluster(|cluster| by_region(cluster.agents.values().map(|agent| &agent.region)))
     });
     register("mesh.agents.connected", "Agents that have a session with the leader.", connected);
@@ -96,7 +96,7 @@ fn register_service_metrics(meter: &Meter, coordinator: &Arc<Coordinator>) {
             services.map(|(id, service)| (u64::from(service.enabled), vec![label("service", id)])).collect()
         })
     });
-    register("mesh.service.active", "1 for the region that serves.", |source| {
+    register("mesh.service.active", "1 for the active region.", |source| {
         source.node.replica.with_cluster(|cluster| {
             let services = cluster.services.iter();
             services.map(|(id, service)| (1, vec![label("service", id), label("region", &service.active)])).collect()
@@ -117,7 +117,7 @@ fn register_service_metrics(meter: &Meter, coordinator: &Arc<Coordinator>) {
             services.map(|(id, service)| (u64::from(service.has_outage()), vec![label("service", id)])).collect()
         })
     });
-    register("mesh.service.unfenced", "1 for a region that was left and may still accept writes.", |source| {
+    register("mesh.service.unfenced", "1 for a formerly active region that may still accept writes.", |source| {
         source.node.replica.with_cluster(|cluster| {
             let unfenced = cluster.services.iter().flat_map(|(id, service)| {
                 service
@@ -129,7 +129,7 @@ fn register_service_metrics(meter: &Meter, coordinator: &Arc<Coordinator>) {
     });
     register(
         "mesh.service.attention",
-        "What needs a person now, by kind, as shown at the top of `meshctl status`.",
+        "Conditions that need an operator, by kind, as shown at the top of `meshctl status`.",
         |source| {
             let now = source.node.now();
             let conditions = source.node.replica.with_cluster(|cluster| alerts::conditions(cluster, now));
@@ -142,7 +142,7 @@ fn register_service_metrics(meter: &Meter, coordinator: &Arc<Coordinator>) {
             counts.into_iter().map(|((service, kind), count)| (count, labels(service, kind))).collect()
         },
     );
-    register("mesh.service.verdict", "1 for the verdict that the leader has of a region.", |source| {
+    register("mesh.service.verdict", "1 for a region's health, as evaluated by the leader.", |source| {
         let evaluations = source.node.evaluations.all();
         let series = evaluations.iter().flat_map(|evaluation| {
             evaluation.regions.iter().map(|(region, health)| {

@@ -52,7 +52,7 @@ fn propose(node: &Node, command: Command) -> BoxFuture<'_, CommitResult> {
         for (due, reply) in due.iter().zip(replies) {
             match reply {
                 Ok(Reply::Refused(refusal)) => {
-                    debug!(?due, reason = %refusal, "a command that was proposed ahead was refused")
+                    debug!(?due, reason = %refusal, "a pipelined command was refused")
                 }
                 Ok(_) => info!(subject = %subject(due), kind = kind(due), "committed"),
                 Err(error) => debug!(?due, %error, "the command was not committed, or its outcome is unknown"),

@@ -70,7 +70,7 @@ impl dyn Replicated {
         let mut read = Some(read);
         let mut result = None;
         self.read_state(&mut |cluster| result = read.take().map(|read| read(cluster)));
-        result.expect("look calls its argument exactly once")
+        result.expect("read_state calls its argument exactly once")
     }
 }
 

@@ -108,9 +108,9 @@ fn describe_restore(config: &Config, contents: &BackupInfo, params: &RestorePara
          Checksum of the backup: {checksum}\n\
          \n\
          The backup is {minutes} minutes old. What the mesh did after it is NOT KNOWN here:\n\
-         - A service may have moved since. No service is armed: the mesh watches and changes nothing.\n\
+         - A service may have moved since. No service is enabled: the mesh watches and changes nothing.\n\
          - Runs that were in progress have been ended as refused. They may have gone further than they show.\n\
-         - Generations and intents were raised far above what can have been given out, so that they are newer than all earlier ones.\n\
+         - Generations and intents were raised far above any that the old group can have issued.\n\
          - For {wait} minutes from now no change is made outside: until then an old call may still arrive.\n\
          - Denied certificates, keys and manifests are those of the backup. A certificate that was denied after it, and a key that \
          was revoked after it, ARE ACCEPTED AGAIN.\n\
@@ -121,7 +121,7 @@ fn describe_restore(config: &Config, contents: &BackupInfo, params: &RestorePara
          \u{20}  They join automatically; `meshctl admin cluster members` shows three voters.\n\
          3. At once, repeat every later `meshctl admin pki revoke` and `meshctl admin key revoke`; then every later `admin key enroll` and `apply`.\n\
          4. Retire agents that are gone permanently: `meshctl admin cluster retire-agent NAME`. The others reconnect automatically.\n\
-         5. For each service find out which region's database accepts writes. If several do, close all but the one with the \
+         5. For each service find out which region's database accepts writes. If several do, fence all but the one with the \
          newest writes.\n\
          6. `meshctl service enable NAME --writer REGION`, with that region. It may write once no other can; until then no region gets a \
          lease.\n",

@@ -45,7 +45,7 @@ pub async fn handle_report(
     }
     if !is_known && !has_capacity {
         if let Some(suppressed) = FULL_LOG_THROTTLE.log("full") {
-            warn!(event = %id, suppressed, "AWS events wait in the queues until people were notified of earlier ones");
+            warn!(event = %id, suppressed, "AWS events stay queued until the notifications of earlier events are sent");
         }
         return Ok(v1::AwsEventAck { id, duplicate: false, retry_later: true });
     }

@@ -180,7 +180,7 @@ pub fn due_commands(node: &Node, view: &engine::LeaderView) -> LeaseCommands {
     let mut due = due.unwrap_or_default();
     remeasure_loss(node, view, &mut due);
     for (service, region, missing) in &due.missing {
-        debug!(%service, %region, missing, "not proven closed yet");
+        debug!(%service, %region, missing, "fence not confirmed yet");
     }
     due
 }
@@ -202,7 +202,7 @@ fn announce_revocations(node: &Node) {
     }
     for session in node.sessions.live() {
         for (service, min_generation) in session.mark_announced(&revocations) {
-            info!(agent = %session.agent, %service, %min_generation, "notified an agent that write rights of older generations have ended");
+            info!(agent = %session.agent, %service, %min_generation, "notified an agent that write leases of older generations are revoked");
             session.send(Message::Revoked(v1::Revoked {
                 service: service.to_string(),
                 next_generation: min_generation.0,

@@ -71,12 +71,12 @@ pub async fn forward(
     let (slot, to_leader, from_leader) = match open(node, agent, hello, &leader).await {
         Ok(opened) => opened,
         Err(status) => {
-            info!(agent = %agent.name, leader, reason = status.message(), "session not passed on");
+            info!(agent = %agent.name, leader, reason = status.message(), "session not forwarded");
             let _ = outbound.try_send(Err(Status::new(status.code(), status.message())));
             return;
         }
     };
-    info!(agent = %agent.name, region = %agent.region, leader, "session passed on");
+    info!(agent = %agent.name, region = %agent.region, leader, "session forwarded");
     let changed = leadership.wait_for(|now| now.leader.as_ref().is_none_or(|(_, address)| *address != leader));
     let ended = tokio::select! {
         ended = forward_to_leader(inbound, to_leader) => Some(ended),
@@ -85,8 +85,8 @@ pub async fn forward(
         _ = changed => None,
     };
     drop(slot);
-    let reason = ended.as_ref().map_or("another leads", Status::message);
-    info!(agent = %agent.name, leader, reason, "session is no longer passed on");
+    let reason = ended.as_ref().map_or("the leader has changed", Status::message);
+    info!(agent = %agent.name, leader, reason, "session is no longer forwarded");
     // A full queue means that the agent reads nothing: it sees the stream end instead.
     let _ = match ended {
         None => outbound.try_send(Ok(not_leader(node))),
@@ -128,7 +128,7 @@ async fn forward_to_leader(mut inbound: Streaming<v1::FromAgent>, to_leader: mps
         match timeout(SEND_TIMEOUT, to_leader.send(message)).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return Status::unavailable("the leader ended it"),
-            Err(_) => return Status::unavailable("the leader takes no messages"),
+            Err(_) => return Status::unavailable("the leader does not read its messages"),
         }
     }
 }
@@ -155,7 +155,7 @@ async fn forward_to_agent(
         }
         match timeout(SEND_TIMEOUT, outbound.send(Ok(message))).await {
             Ok(Ok(())) => {}
-            Ok(Err(_)) => return Status::ok("the agent has left"),
+            Ok(Err(_)) => return Status::ok("the agent has disconnected"),
             Err(_) => return Status::unavailable("the agent does not read its messages"),
         }
     }

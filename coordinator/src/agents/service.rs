@@ -195,7 +195,7 @@ async fn handshake(
 
 async fn receive_hello(inbound: &mut Streaming<v1::FromAgent>) -> Result<v1::Hello, Status> {
     let first = timeout(HELLO_TIMEOUT, inbound.message()).await;
-    let first = first.map_err(|_| Status::deadline_exceeded("no Hello came within 5 s"))??;
+    let first = first.map_err(|_| Status::deadline_exceeded("no Hello was received within 5 s"))??;
     match first.and_then(|first| first.message) {
         Some(Heard::Hello(hello)) => Ok(hello),
         _ => Err(Status::invalid_argument("the first message of a session must be Hello")),
@@ -209,8 +209,8 @@ fn verify_identity(caller: &Identity, hello: &v1::Hello) -> Result<(AgentId, Reg
     let region = RegionId::new(hello.region.as_str()).map_err(invalid)?;
     if agent.as_str() != caller.name || region != caller.region {
         return Err(Status::permission_denied(format!(
-            "Hello says agent {agent} of {region}, the certificate {} of {}: correct `agent` and `region` in the \
-             agent's configuration, or issue it its own certificate",
+            "Hello names agent {agent} of {region}, but the certificate is for {} of {}: correct `agent` and \
+             `region` in the agent's configuration, or issue it its own certificate",
             caller.name, caller.region
         )));
     }
@@ -250,7 +250,7 @@ fn journal(hello: &v1::Hello) -> Result<Option<JournalId>, Status> {
         return Ok(None);
     }
     let bytes = hello.journal.as_slice().try_into();
-    Ok(Some(JournalId(bytes.map_err(|_| Status::invalid_argument("Hello: a journal's name must have 16 bytes"))?)))
+    Ok(Some(JournalId(bytes.map_err(|_| Status::invalid_argument("Hello: a journal id must have 16 bytes"))?)))
 }
 
 /// Binds the agent's name to one journal. A refusal is not proposed as a command, because an agent that keeps retrying

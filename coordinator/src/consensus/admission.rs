@@ -160,8 +160,8 @@ pub async fn log_until_admitted(admission: Arc<Admission>, peers: Arc<RaftPeers>
             }
             None if attempt.is_multiple_of(POLLS_PER_LOG_LINE) => tracing::warn!(
                 node,
-                "this node is in no mesh yet. A new mesh is founded once, with `meshctl admin cluster init`; to add \
-                 this node to a running mesh, use `meshctl admin cluster add`"
+                "this node is in no mesh yet. Bootstrap a new mesh once, with `meshctl admin cluster init`; to \
+                 add this node to a running mesh, use `meshctl admin cluster add`"
             ),
             Some(_) | None => {}
         }

@@ -31,7 +31,9 @@ impl Consensus {
         let initial_members = &self.config.bootstrap;
         let own = self.config.node_id;
         if !initial_members.iter().any(|node| node.id == own) {
-            return Err(refused(format!("[[bootstrap]] of node {own} does not list it: only founders found a mesh")));
+            return Err(refused(format!(
+                "[[bootstrap]] of node {own} does not list it: only an initial member can bootstrap a mesh"
+            )));
         }
         if !self.admission.is_pristine() {
             return Err(refused(format!("node {own} is in a mesh already")));
@@ -50,14 +52,16 @@ impl Consensus {
         let count = members.len();
         // This is refused if another founder was asked at the same time and has already initialized the group.
         match self.raft.initialize(members).await {
-            Ok(()) => tracing::info!(founders = count, %group, "the mesh is founded"),
-            Err(error) => tracing::info!(%error, %group, "the mesh was founded by another node"),
+            Ok(()) => tracing::info!(founders = count, %group, "the mesh is bootstrapped"),
+            Err(error) => tracing::info!(%error, %group, "the mesh was bootstrapped by another node"),
         }
         let mut leadership = self.leadership();
         let elected = leadership.wait_for(|now| now.leader.is_some());
         match tokio::time::timeout(ELECTION_WAIT, elected).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(ConsensusError::Unavailable("it is founded, and has no leader yet".to_owned())),
+            Ok(Err(_)) | Err(_) => {
+                Err(ConsensusError::Unavailable("the mesh is bootstrapped, but has no leader yet".to_owned()))
+            }
         }
     }
 
@@ -68,7 +72,9 @@ impl Consensus {
         let responses = join_all(others.map(|member| fetch_status(&self.peers, member, None))).await;
         let statuses: Vec<v1::NodeStatusResponse> =
             responses.into_iter().collect::<Result<_, _>>().map_err(|missing| {
-                ConsensusError::Unavailable(format!("every founder must run before the mesh is founded: {missing}"))
+                ConsensusError::Unavailable(format!(
+                    "every initial member must be running before the mesh is bootstrapped: {missing}"
+                ))
             })?;
         match statuses.iter().find(|status| !status.pristine) {
             None => Ok(()),
@@ -92,7 +98,8 @@ impl Consensus {
             let admitted = self.admit(member, group).await?;
             if index > 0 && admitted != group {
                 return Err(refused(format!(
-                    "node {} was admitted to another group, which never began: empty its data directory",
+                    "node {} was admitted to another group, whose bootstrap never finished: empty its data \
+                     directory",
                     member.id
                 )));
             }

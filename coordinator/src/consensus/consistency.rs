@@ -107,7 +107,7 @@ pub async fn notify(consensus: Arc<Consensus>) {
         let due = consensus.with_cluster(|cluster| divergence_due(cluster, &nodes, unclear, now));
         if let Some(command) = due {
             let result = consensus.propose(command).await;
-            tracing::info!(?nodes, ?result, "people are notified of coordinators whose state differs");
+            tracing::info!(?nodes, ?result, "committing the alert about coordinators whose state differs");
         }
         // A failed proposal is retried after the next comparison, which updates `differing`.
         if divergent.changed().await.is_err() {
@@ -127,7 +127,7 @@ pub async fn watch(consensus: Arc<Consensus>, fatal: FatalHandler) {
             Comparison::SelfDiverged(majority) => {
                 let marked = write_marker(&consensus.config.data_dir, majority);
                 if let Err(error) = marked {
-                    fatal.storage(&format!("note that the state differs: {error}"));
+                    fatal.storage(&format!("record that the state differs: {error}"));
                 }
                 report_own_divergence(&consensus).await;
                 return fatal.consensus(&format!(

@@ -22,7 +22,8 @@ pub async fn add_after_restore(consensus: Arc<Consensus>) {
     }
     tracing::warn!(
         founders = consensus.config.bootstrap.len(),
-        "this group was restored from a backup: nothing is armed until a person arms it; adding the other founders"
+        "this group was restored from a backup: all services are disabled until an operator enables them; adding \
+         the other initial members"
     );
     let mut leadership = consensus.leadership();
     for round in 0_u64.. {
@@ -32,10 +33,10 @@ pub async fn add_after_restore(consensus: Arc<Consensus>) {
         match add_missing(&consensus).await {
             Ok(None) => break,
             Ok(Some(waiting)) if round.is_multiple_of(ROUNDS_PER_LOG_LINE) => {
-                tracing::info!(waiting, "bringing in the founders");
+                tracing::info!(waiting, "adding the initial members");
             }
             Err(error) if round.is_multiple_of(ROUNDS_PER_LOG_LINE) => {
-                tracing::info!(%error, "bringing in the founders");
+                tracing::info!(%error, "adding the initial members");
             }
             Ok(Some(_)) | Err(_) => {}
         }
@@ -43,7 +44,7 @@ pub async fn add_after_restore(consensus: Arc<Consensus>) {
     }
     let removed = std::fs::remove_file(&marker).and_then(|()| sync_dir(&consensus.config.data_dir));
     match removed {
-        Ok(()) => tracing::info!("all founders of the restored group have joined"),
+        Ok(()) => tracing::info!("all initial members of the restored group have joined"),
         Err(error) => {
             tracing::warn!(%error, path = %marker.display(), "the marker of a restored group could not be removed")
         }

@@ -123,8 +123,8 @@ impl Consensus {
         };
         let missing: Vec<String> = missing.iter().map(describe).collect();
         Err(refused(format!(
-            "the mesh could never decide anything again: of its {} voters after this change only {} would answer ({}). \
-             Remove or restart what is down first",
+            "the mesh would lose its quorum permanently: of its {} voters after this change only {} would answer \
+             ({}). First remove or restart the nodes that are down",
             voters.len(),
             reachable.len(),
             missing.join(", ")
@@ -135,7 +135,7 @@ impl Consensus {
     fn check_caught_up(&self, metrics: &Metrics, id: u64, lag_max: u64) -> Result<(), ConsensusError> {
         match heartbeat_age(metrics, id) {
             Some(ago) if ago <= self.config.election_min => {}
-            Some(ago) => return Err(refused(format!("node {id} was last heard {} ms ago", ago.as_millis()))),
+            Some(ago) => return Err(refused(format!("node {id} was last seen {} ms ago", ago.as_millis()))),
             None => return Err(refused(format!("node {id} has not answered this leader yet"))),
         }
         let last = metrics.last_log_index.unwrap_or_default();

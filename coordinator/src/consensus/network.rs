@@ -143,9 +143,9 @@ impl RaftPeers {
                 own,
                 peer_group,
                 said = status.message(),
-                "two groups of coordinators meet: the mesh was founded again or restored, and one of them runs with \
-                 a disk from before. Stop the one that `meshctl admin cluster members` does not show, empty its data \
-                 directory and add it under a new id"
+                "a peer belongs to another group of coordinators: the mesh was bootstrapped again or restored, \
+                 and one node still runs with its old disk. Stop the node that `meshctl admin cluster members` \
+                 does not show, empty its data directory and add it under a new id"
             );
         }
         unreachable(status)

@@ -94,7 +94,7 @@ pub async fn raise_cluster_version(consensus: Arc<Consensus>) {
                 cluster_version::next(current, consensus.admission.supported_version, join_all(calls).await)
             {
                 let result = consensus.propose(Command::RaiseClusterVersion { cluster_version }).await;
-                tracing::info!(cluster_version, ?result, "every coordinator supports a higher level");
+                tracing::info!(cluster_version, ?result, "every coordinator supports a higher cluster version");
             }
         }
         tokio::time::sleep(VERSION_CHECK_INTERVAL).await;

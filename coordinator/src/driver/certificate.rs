@@ -33,7 +33,7 @@ pub async fn run(node: Arc<Node>) {
             node.replica.with_cluster(|cluster| monitor.next(cluster, authority, &overdue, &silent, now))
         {
             let (result, overdue) = (node.replica.propose(command).await, overdue.len());
-            info!(%authority, overdue, ?result, "people are notified of a certificate that expires soon, or of its renewal");
+            info!(%authority, overdue, ?result, "committing a notification of certificate expiry or renewal");
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -73,7 +73,7 @@ impl Proposals {
     fn record_completion(&mut self, (subject, command, result): Completion) {
         match result {
             Ok(Reply::Refused(refusal)) => {
-                warn!(?command, reason = %refusal, "the state refused what the engine proposed");
+                warn!(?command, reason = %refusal, "the state machine refused a command that the engine proposed");
                 self.rules.record_failure(subject, self.origin.elapsed());
             }
             Ok(_) => {

@@ -245,13 +245,15 @@ async fn record_result(node: &Node, id: &ServiceId, result: ServiceReadiness) {
     let tracker = ReadinessTracker::record(node.evaluations.readiness(id).as_ref(), found, node.now());
     node.evaluations.set_readiness(id, tracker.clone());
     let Some(command) = node.replica.with_cluster(|cluster| standby::due(cluster, id, &tracker)) else { return };
-    info!(service = %id, protection = ?tracker.readiness, "committing whether a standby could take over");
+    info!(service = %id, protection = ?tracker.readiness, "committing the service's readiness");
     commit(node, command).await;
 }
 
 async fn commit(node: &Node, command: Command) {
     match node.replica.propose(command).await {
-        Ok(Reply::Refused(refusal)) => warn!(reason = %refusal, "the state refused the result of the standby checks"),
+        Ok(Reply::Refused(refusal)) => {
+            warn!(reason = %refusal, "the state machine refused the result of the readiness checks")
+        }
         Ok(_) => {}
         // The next round proposes it again.
         Err(error) => info!(%error, "the command was not committed, or its outcome is unknown"),
@@ -262,7 +264,7 @@ async fn commit(node: &Node, command: Command) {
 /// is not protected.
 async fn reprotect(node: &Node, id: &ServiceId, region: &RegionId) {
     match plans::start_due(node, id, PlanKind::Reprotect, region, BY_MESH).await {
-        Ok(()) => info!(service = %id, %region, "making the service's former region a standby again"),
-        Err(status) => warn!(service = %id, %region, reason = status.message(), "no standby can be made yet"),
+        Ok(()) => info!(service = %id, %region, "reprotecting the service's former region"),
+        Err(status) => warn!(service = %id, %region, reason = status.message(), "reprotection cannot start yet"),
     }
 }

@@ -49,9 +49,9 @@ async fn change_ttls(node: &Node, now: Timestamp, retries: &mut Retries) {
             continue;
         }
         match plans::start_due(node, &service, PlanKind::TrafficRepair, &active, BY_MESH).await {
-            Ok(()) => info!(%service, "changing the TTLs of the service's names"),
+            Ok(()) => info!(%service, "changing the TTLs of the service's DNS records"),
             Err(status) => {
-                warn!(%service, reason = status.message(), "the TTLs of the service's names cannot be changed yet");
+                warn!(%service, reason = status.message(), "the TTLs of the service's DNS records cannot be changed yet");
                 retries.insert(service, now.plus(RETRY_INTERVAL));
             }
         }

@@ -58,11 +58,11 @@ pub async fn check_steps(node: &Node, plan: &Plan, service: &Service) -> Vec<v1:
             return check_grant(plan, step, service);
         }
         let text = if matches!(step.action, Action::Wait { .. }) {
-            "time will pass"
+            "this step only waits"
         } else if matches!(step.action, Action::Approve { .. }) {
-            "a person will be asked"
+            "an approval will be requested"
         } else {
-            "it is planned when its turn comes"
+            "this step is planned when it starts"
         };
         step_check(step, Verdict::Ready, text.to_owned(), String::new())
     });
@@ -156,12 +156,12 @@ fn check_grant(plan: &Plan, step: &Step, service: &Service) -> v1::StepCheck {
         writable.map(|(region, _)| region).partition(|region| leased || !fences(plan, step, region).is_empty());
     let names = |regions: &[&RegionId]| regions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let (result, detail) = if !not_fenced.is_empty() {
-        let text = format!("{} may write, and no step before this one closes it", names(&not_fenced));
+        let text = format!("{} may write, and no earlier step fences it", names(&not_fenced));
         (Verdict::Blocked, text)
     } else if fenced.is_empty() {
         (Verdict::Ready, "no other region may write".to_owned())
     } else {
-        (Verdict::Ready, format!("once the steps before it have closed {}", names(&fenced)))
+        (Verdict::Ready, format!("once the earlier steps have fenced {}", names(&fenced)))
     };
     step_check(step, result, detail, String::new())
 }

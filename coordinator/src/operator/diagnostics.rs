@@ -62,7 +62,7 @@ pub async fn diagnose(
     caller: &Identity,
     request: v1::DiagnoseRequest,
 ) -> Result<v1::DiagnoseResponse, Status> {
-    let scope = request.scope.ok_or_else(|| Status::invalid_argument("SurveyRequest.about: is missing"))?;
+    let scope = request.scope.ok_or_else(|| Status::invalid_argument("DiagnoseRequest.about: is missing"))?;
     let deadline = Instant::now() + RESPONSE_TIMEOUT;
     wait_for_reconnects(node, RECONNECT_TIMEOUT).await;
     let QueryPlan { mut queries, unreachable } = match scope {
@@ -215,7 +215,7 @@ async fn run_query(node: &Node, run_query: AgentQuery, role: AccessRole, deadlin
     };
     let outcome = match result {
         Ok(report) => validate_response(report.result, &agent),
-        Err(QueryError::Busy) => Said::Failed(format!("{agent} is busy with other surveys")),
+        Err(QueryError::Busy) => Said::Failed(format!("{agent} is busy with other diagnostics")),
         Err(QueryError::Disconnected) => Said::Failed(format!("the session of {agent} ended")),
         Err(QueryError::TimedOut) => {
             Said::Failed(format!("{agent} did not answer within {} s", RESPONSE_TIMEOUT.as_secs()))
@@ -243,8 +243,9 @@ fn limit_size(agents: &mut [v1::AgentDiagnostics]) {
     for agent in agents {
         let size = agent.encoded_len();
         if size > left {
-            agent.result =
-                Some(Said::Failed(format!("left out: its answer of {size} bytes does not fit; ask for fewer regions")));
+            agent.result = Some(Said::Failed(format!(
+                "left out: its response of {size} bytes does not fit; request fewer regions"
+            )));
         } else {
             left -= size;
         }

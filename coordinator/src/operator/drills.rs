@@ -37,7 +37,7 @@ pub fn target(node: &Node, id: &ServiceId) -> Option<RegionId> {
 /// Returns an obstacle if a region is failing. A drill then moves the service neither away nor back.
 pub fn health_blocker(node: &Node, id: &ServiceId) -> Option<DrillBlocker> {
     let Some(evaluation) = node.evaluations.for_service(id) else {
-        return Some(DrillBlocker::Unknown("the leader has no verdict about its regions yet".to_owned()));
+        return Some(DrillBlocker::Unknown("the leader has not evaluated the health of its regions yet".to_owned()));
     };
     let fails = |health: HealthStatus| matches!(health, HealthStatus::Down | HealthStatus::Suspect);
     let (region, status) = evaluation.regions.iter().find(|(_, status)| fails(status.health))?;

@@ -66,7 +66,7 @@ pub async fn change_membership(
 
 /// Answered by the node that is asked: there is no leader yet.
 pub async fn bootstrap_mesh(node: &Node, caller: &Identity) -> Result<v1::BootstrapResponse, Status> {
-    tracing::info!(by = %caller, "a mesh is to be founded");
+    tracing::info!(by = %caller, "bootstrap requested");
     node.replica.bootstrap().await.map_err(|error| refusal::from_consensus(&error))?;
     Ok(v1::BootstrapResponse { membership: Some(node.replica.membership()) })
 }

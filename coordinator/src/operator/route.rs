@@ -50,11 +50,11 @@ pub async fn route(node: &Node, forwarded: bool) -> Result<Route, Status> {
     };
     match leader {
         None if node.replica.membership().members.is_empty() => Err(Status::unavailable(
-            "this coordinator is in no mesh yet: `meshctl admin cluster init` founds a new one",
+            "this coordinator is in no mesh yet: `meshctl admin cluster init` bootstraps a new one",
         )),
         None => Err(Status::unavailable("no leader is known: an election is in progress, or the quorum is lost")),
         Some(_) if passed_on => {
-            Err(Status::unavailable("the leader changed while the request was passed on: ask again"))
+            Err(Status::unavailable("the leader changed while the request was forwarded: try again"))
         }
         Some((_, address)) => Ok(Route::Forward(client(node, &address)?)),
     }

@@ -59,7 +59,7 @@ async fn wait_for_run(node: &Node, id: &RunId) -> Result<(), Status> {
     while !node.replica.with_cluster(|cluster| cluster.runs.contains_key(id)) {
         match timeout_at(deadline, applied.changed()).await {
             Ok(Ok(())) => {}
-            Ok(Err(_)) | Err(_) => return Err(Status::unavailable("this coordinator is behind: ask another")),
+            Ok(Err(_)) | Err(_) => return Err(Status::unavailable("this coordinator is behind: try another")),
         }
     }
     Ok(())

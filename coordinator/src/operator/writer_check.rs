@@ -73,11 +73,11 @@ pub async fn verify_writer(node: &Node, id: &ServiceId, writer: &RegionId) -> Re
     }
     let subject = writer_subject(id, writer);
     Err(Status::failed_precondition(format!(
-        "{writer} was not named as the writer of {id}: {}. First close the databases that do not have the newest \
+        "{writer} was not named as the writer of {id}: {}. First fence the databases that do not have the newest \
          writes. Or two people accept that another region may still write: each runs `meshctl admin key sign \
          --subject {subject:?} --key FILE --file APPROVAL`, then `meshctl service enable {id} --writer {writer} \
-         --force --approval FILE --approval FILE`. The writes that only the other regions have will be missing in \
-         {writer}",
+         --force --approval FILE --approval FILE`. The writes that only the other regions have will be missing \
+         in {writer}",
         problems.join("; ")
     )))
 }

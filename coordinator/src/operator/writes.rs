@@ -120,10 +120,10 @@ fn check_is_gone(node: &Node, agent: &AgentId) -> Result<(), Status> {
     if silence.unwrap_or(leader_for) < RETIRE_SILENCE {
         let reason = silence.map_or_else(
             || "this leader has led for too short a time to know whether it is gone".to_owned(),
-            |silence| format!("it was heard {} s ago", silence.as_secs()),
+            |silence| format!("it was last seen {} s ago", silence.as_secs()),
         );
         return Err(Status::failed_precondition(format!(
-            "agent {agent} may still have a lease: {reason}. Stop it, and ask again {} s later",
+            "agent {agent} may still have a lease: {reason}. Stop it, and try again {} s later",
             RETIRE_SILENCE.as_secs()
         )));
     }

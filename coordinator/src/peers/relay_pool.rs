@@ -16,7 +16,7 @@ use tonic_health::pb::health_client::HealthClient;
 /// Sessions on one connection.
 const SESSIONS_PER_CONNECTION_MAX: usize = 200;
 const _: () =
-    assert!(SESSIONS_PER_CONNECTION_MAX < STREAMS_PER_CONNECTION_MAX as usize, "none may wait for another's end");
+    assert!(SESSIONS_PER_CONNECTION_MAX < STREAMS_PER_CONNECTION_MAX as usize, "no session may wait for a free stream");
 const CONNECTIONS_MAX: usize = 20;
 const WARM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Sessions that one coordinator passes on: the agents of one region of a large mesh.
@@ -73,7 +73,7 @@ impl RelayPool {
             .find_map(|connection| Some((connection, Arc::clone(&connection.slots).try_acquire_owned().ok()?)));
         let (connection, permit) = free.ok_or_else(|| {
             Status::resource_exhausted(format!(
-                "this coordinator already passes on the sessions of {FORWARDED_MAX} agents"
+                "this coordinator already forwards the sessions of {FORWARDED_MAX} agents"
             ))
         })?;
         Ok(RelaySlot {

@@ -414,7 +414,7 @@ mod tests {
         let (session, _inbound) = session(8);
         let long = Duration::from_secs(3600);
         assert!(session.record_activity(long));
-        assert!(!session.end_if_silent(long), "it was heard a moment ago");
+        assert!(!session.end_if_silent(long), "it was seen a moment ago");
         assert!(!session.record_activity(Duration::ZERO), "its intents may be closed");
         assert!(session.end_if_silent(Duration::ZERO));
         assert!(!session.record_activity(long), "the session is over");
@@ -430,7 +430,7 @@ mod tests {
         let _admin_request = session.diagnose(v1::DiagnosticsQuery::default(), false);
         assert_eq!(inbound.len(), 2, "an admin does not wait for viewers");
         let first = inbound.recv().await.and_then(|sent| sent.ok()?.message);
-        let Some(Message::Diagnostics(request)) = first else { panic!("a survey: {first:?}") };
+        let Some(Message::Diagnostics(request)) = first else { panic!("a diagnostics request: {first:?}") };
         session.handle_diagnostics_report(v1::DiagnosticsReport { id: request.id, result: None });
         drop(session.diagnose(v1::DiagnosticsQuery::default(), true));
         assert_eq!(inbound.len(), 2, "the answer frees the viewers' turn");

@@ -220,7 +220,7 @@ fn load(db: &sled::Db, sealed: ChainPoint) -> Result<Option<AppliedState>, Strin
     }
     let audit = verify_audit(db, sealed, &summary.state_hash)?;
     if audit.hash != summary.audit.hash || audit.records != header.records {
-        return Err(format!("the audit chain ends at record {}, not where the summary says", audit.index));
+        return Err(format!("the audit chain ends at record {}, which does not match the summary", audit.index));
     }
     summary.audit = audit;
     let mut cluster = ClusterState::default();

@@ -88,13 +88,13 @@ impl History {
         }
         if let Some(slot) = slots.get_mut(last) {
             if slot.after.is_some_and(|after| after != point) {
-                slot.problem = Some("it does not end where the state says".to_owned());
+                slot.problem = Some("its end does not match the state".to_owned());
             }
             slot.after = Some(point);
         }
         if let Some(next) = slots.get_mut(count) {
             if next.before.is_some_and(|before| before != point) {
-                next.problem = Some("it does not begin where the state says".to_owned());
+                next.problem = Some("its start does not match the state".to_owned());
             }
             next.before = Some(point);
         }
@@ -118,7 +118,7 @@ impl History {
         while slots.last().is_some_and(|slot| slot.after.is_none()) {
             slots.pop();
             let path = path(&self.dir, slots.len() as u64);
-            tracing::warn!(path = %path.display(), "a segment of the history is damaged and set aside; it will be rebuilt");
+            tracing::warn!(path = %path.display(), "a segment of the history is damaged and quarantined; it will be rebuilt");
             quarantine(&path)?;
         }
         Ok(())
@@ -378,7 +378,7 @@ fn list(dir: &Path) -> io::Result<Vec<u64>> {
 
 fn quarantine(path: &Path) -> Result<(), StoreError> {
     match fs::rename(path, path.with_extension("damaged")) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("set aside", path, error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("quarantine", path, error)),
         _ => Ok(()),
     }
 }

@@ -73,7 +73,7 @@ pub fn read(data_dir: &Path, expected: &DiskIdentity) -> Result<Option<GroupId>,
     match text.trim_end().strip_prefix(&render(expected)) {
         Some(group) => group.parse().map(Some),
         None => Err(StoreError::Identity(format!(
-            "{} says {:?}: this data directory is not that of node {} of mesh {:?}",
+            "{} contains {:?}: this data directory is not that of node {} of mesh {:?}",
             path.display(),
             text.trim_end(),
             expected.node,

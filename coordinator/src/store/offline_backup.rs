@@ -109,7 +109,7 @@ fn lock(log: &Path) -> Result<Option<File>, StoreError> {
     match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(Some(file)),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(StoreError::Failed(
-            "the coordinator runs: `meshctl admin cluster backup` asks the mesh; or stop this one first".to_owned(),
+            "the coordinator is running: use `meshctl admin cluster backup`, or stop the coordinator first".to_owned(),
         )),
         Err(error) => Err(StoreError::io("lock", &path, error.into())),
     }
@@ -184,7 +184,7 @@ impl WorkDir {
 impl Drop for WorkDir {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "a copy of the disk was left behind: remove it");
+            tracing::warn!(path = %self.0.display(), %error, "the temporary copy of the disk could not be deleted: remove it manually");
         }
     }
 }

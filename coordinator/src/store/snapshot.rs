@@ -162,9 +162,10 @@ impl Snapshots {
             match inspect(&path) {
                 Ok((summary, base)) => return Ok(Some(SnapshotFile { path, summary, base })),
                 Err(StoreError::SnapshotCorrupt { reason, .. }) => {
-                    tracing::warn!(path = %path.display(), reason, "a snapshot is damaged and set aside");
+                    tracing::warn!(path = %path.display(), reason, "a snapshot is damaged and quarantined");
                     let quarantine_path = path.with_extension("damaged");
-                    fs::rename(&path, &quarantine_path).map_err(|source| StoreError::io("set aside", &path, source))?;
+                    fs::rename(&path, &quarantine_path)
+                        .map_err(|source| StoreError::io("quarantine", &path, source))?;
                 }
                 Err(error) => return Err(error),
             }
@@ -270,7 +271,7 @@ pub fn load(
     }
     let hash_matches = last.as_ref().is_none_or(|entry| entry.audit.state_hash == summary.state_hash.0);
     if head.hash != summary.audit.hash || !hash_matches || count != header.records {
-        return Err(corrupt(format!("its audit ends at record {}, not where its header says", head.index)));
+        return Err(corrupt(format!("its audit ends at record {}, which does not match its header", head.index)));
     }
     last.map_or(Ok(()), history)?;
     summary.audit = head;

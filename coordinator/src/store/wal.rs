@@ -138,7 +138,7 @@ impl Callback for FlushCallback {
 impl Drop for FlushCallback {
     fn drop(&mut self) {
         if !self.synced.is_empty() {
-            self.fatal.storage("write the log: the writer stopped before it got there");
+            self.fatal.storage("write the log: the writer stopped before the write completed");
         }
     }
 }
@@ -265,7 +265,7 @@ impl Wal {
     /// Removes every entry up to `upto` from the disk immediately. Only a closed chunk can be removed, so the open
     /// chunk is filled with empty records.
     pub fn erase_up_to(&self, upto: LogPosition) -> Result<(), StoreError> {
-        let failed = |error: &dyn std::fmt::Display| self.shared.fatal.fail("take entries off the disk", error);
+        let failed = |error: &dyn std::fmt::Display| self.shared.fatal.fail("erase entries from the disk", error);
         let mut log = self.shared.lock()?;
         log.purge(upto).map_err(|error| failed(&error))?;
         for _ in 0..CHUNK_RECORDS_MAX {
@@ -284,7 +284,7 @@ impl Wal {
         if Some(&committed) <= state.committed() || Some(&committed) > state.last() {
             return Ok(());
         }
-        log.commit(committed).map(drop).map_err(|error| self.shared.fatal.fail("note what is committed", error))
+        log.commit(committed).map(drop).map_err(|error| self.shared.fatal.fail("record the commit position", error))
     }
 
     fn write(

@@ -95,7 +95,7 @@ pub async fn why_not(
     let (snapshot, id) = (reader.status().await?, service_id(&service)?);
     let response = reader.why_not(&snapshot, &id, &to.to).await?;
     let response =
-        response.ok_or_else(|| Status::unavailable("no leader is known, and only a leader judges services"))?;
+        response.ok_or_else(|| Status::unavailable("no leader is known, and only a leader evaluates services"))?;
     let unreadable = |error: mesh_view::InvalidResponse| Status::internal(error.to_string());
     let record: EvaluationRecord = decode_required(response.evaluation, "evaluation").map_err(unreadable)?;
     let service = snapshot.view.services.get(&id);

@@ -47,7 +47,7 @@ fn a_new_leader_resolves_the_alert_only_after_every_program_has_reported() {
     }
     assert_eq!(check(&mut monitor, &cluster, NEXT_YEAR, &[]), None, "it may not have reported its certificate yet");
     let command = check(&mut monitor, &cluster, NEXT_YEAR, &["coordinator 2"]);
-    assert_eq!(command, Some(ALL_CLEAR), "a program that was heard in this term is not waited for again");
+    assert_eq!(command, Some(ALL_CLEAR), "a program that was seen in this term is not waited for again");
 }
 
 #[test]

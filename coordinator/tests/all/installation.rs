@@ -32,7 +32,7 @@ impl Installation {
         let address = listener.local_addr().expect("bound").to_string();
         let installation = Self {
             dir: tempfile::tempdir().expect("a directory"),
-            authority: Authority::create("demo").expect("an authority"),
+            authority: Authority::create("demo").expect("a CA"),
             address,
         };
         std::fs::write(installation.path("ca.pem"), installation.authority.certificate_pem()).expect("written");

@@ -96,7 +96,8 @@ fn effective_caller(peer: &Identity, headers: &http::HeaderMap) -> Result<Identi
     let mut values = headers.get_all(ON_BEHALF_OF).iter();
     let Some(value) = values.next() else { return Ok(peer.clone()) };
     if peer.role != AccessRole::Coordinator {
-        let text = format!("role {} may not speak for another; only a coordinator passes on requests", peer.role);
+        let text =
+            format!("role {} may not act on behalf of another caller; only a coordinator forwards requests", peer.role);
         return Err(Status::permission_denied(text));
     }
     if values.next().is_some() {

@@ -21,7 +21,7 @@ pub enum ConnectError {
     ServerCertificateExpired { address: String, since: Duration },
     #[error("{address}: certificate is not valid yet, for another {}", ago(*until))]
     ServerCertificateNotYetValid { address: String, until: Duration },
-    #[error("{address}: certificate is signed by an authority that we do not trust")]
+    #[error("{address}: certificate is signed by a CA that we do not trust")]
     UnknownAuthority { address: String },
     #[error("{address}: {reason}")]
     ServerIdentity { address: String, reason: IdentityError },
@@ -118,7 +118,7 @@ fn refusal_of(alert: AlertDescription) -> Option<&'static str> {
     Some(match alert {
         AlertDescription::CertificateExpired => "it has expired",
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            "it is signed by an authority that the server does not trust"
+            "it is signed by a CA that the server does not trust"
         }
         AlertDescription::CertificateRequired => "we sent none",
         AlertDescription::CertificateUnknown | AlertDescription::AccessDenied => {

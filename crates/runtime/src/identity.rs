@@ -66,7 +66,7 @@ pub enum IdentityError {
     WrongMesh { found: String, expected: String },
     #[error("identity {found} has role {role}, expected {expected}", role = found.role)]
     WrongRole { found: Identity, expected: AccessRole },
-    #[error("identity {found} is not the agent that was asked for")]
+    #[error("identity {found} is not the expected agent")]
     WrongAgent { found: Identity },
     #[error("{0}")]
     Denied(String),

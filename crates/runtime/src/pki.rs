@@ -35,15 +35,15 @@ pub enum PkiError {
     File { description: &'static str, path: String, reason: String },
     #[error("key does not belong to the certificate")]
     KeyMismatch,
-    #[error("the certificate is not an authority's")]
+    #[error("the certificate is not a CA certificate")]
     NotAnAuthority,
-    #[error("identity of mesh {found:?}, but the authority is of mesh {expected:?}")]
+    #[error("identity of mesh {found:?}, but the CA belongs to mesh {expected:?}")]
     WrongMesh { found: String, expected: String },
     #[error("{name:?} is neither a DNS name nor an IP address")]
     BadName { name: String },
     #[error("certificate request: {0}")]
     BadRequest(String),
-    #[error("the authority's certificate has expired")]
+    #[error("the CA certificate has expired")]
     AuthorityExpired,
     #[error("{0}")]
     Crypto(String),

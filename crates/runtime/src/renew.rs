@@ -130,7 +130,7 @@ fn check(current: &Subject, chain: &str, key_pem: &str) -> Result<(), RenewError
         return refuse("it is for another key");
     }
     if renewed.not_after <= current.not_after {
-        return refuse("it expires no later than the current one; check whether the issuing authority expires");
+        return refuse("it expires no later than the current one; check whether the issuing CA expires");
     }
     Ok(())
 }

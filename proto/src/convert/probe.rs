@@ -74,6 +74,7 @@ impl Field<i64> for Decimal {
     }
 
     fn from_wire(wire: i64, at: FieldPath<'_>, _: Limits) -> Decoded<Self> {
-        Self::from_millionths(wire).ok_or_else(|| at.refuse(format!("{wire} millionths are more than is compared")))
+        Self::from_millionths(wire)
+            .ok_or_else(|| at.refuse(format!("{wire} millionths exceed the largest supported threshold")))
     }
 }

@@ -85,7 +85,7 @@ fn log_conclusion(evaluation: &FailoverEvaluation) {
         Conclusion::Blocked { text } => {
             warn!(%service, reason = text, blocking = ?conclusion_key(evaluation).blocking, "automatic failover is due, but blocked");
         }
-        Conclusion::Notify { to, text } => warn!(%service, %to, reason = text, "a person should act"),
+        Conclusion::Notify { to, text } => warn!(%service, %to, reason = text, "operator action is required"),
         Conclusion::Failover { to, mode } => warn!(%service, %to, ?mode, "starting an automatic failover"),
     }
 }

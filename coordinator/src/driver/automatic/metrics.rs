@@ -26,7 +26,7 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     let meter = global::meter("mesh-coordinator");
     let changes = |name, description| meter.u64_counter(name).with_description(description).build();
     Metrics {
-        health_changes: changes("mesh.service.verdict.changes", "Changes of a region's verdict."),
+        health_changes: changes("mesh.service.verdict.changes", "Changes of a region's health."),
         conclusion_changes: changes(
             "mesh.service.conclusion.changes",
             "Changes of the conclusion of automatic failover.",
@@ -34,7 +34,7 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
         pass_duration: meter
             .f64_histogram("mesh.judging.duration")
             .with_unit("s")
-            .with_description("Time that the leader took to judge the services that were due.")
+            .with_description("Time that the leader took to evaluate the services that were due.")
             .with_boundaries(PASS_BOUNDS.to_vec())
             .build(),
     }

@@ -162,7 +162,7 @@ fn a_repeated_healthy_signal_is_not_a_change() {
     leader.receive(10, signal("usw2-a", "api", failing(1)), age(0, Some(0)));
     assert!(has_changed(&leader));
     leader.receive(11, signal("usw2-a", "api", failing(1)), age(0, Some(1)));
-    assert!(has_changed(&leader), "a failure that goes on comes nearer to a verdict");
+    assert!(has_changed(&leader), "a continuing failure may change the health");
     leader.receive(12, signal("usw2-a", "api", passing()), age(0, None));
     assert!(has_changed(&leader));
     leader.receive(20, signal("usw2-a", "api", passing()), age(0, None));

@@ -186,7 +186,7 @@ impl Shared {
     fn persist_or_fail(&self) -> bool {
         let persisted = self.persist();
         if let Err(error) = &persisted {
-            self.fatal.storage(&format!("note how far the log reaches: {error}"));
+            self.fatal.storage(&format!("write the log's watermark: {error}"));
         }
         persisted.is_ok()
     }

@@ -24,14 +24,14 @@ async fn an_operator_bootstraps_a_mesh_once_all_initial_members_are_up() {
     assert!(missing.contains("node 3"), "it names who is missing: {missing}");
     cluster.start(3).await;
     let status = cluster.node_status(1, 2).await.expect("it answers");
-    assert!(!status.admitted && status.pristine, "starting founds nothing: {status:?}");
-    cluster.node(2).bootstrap().await.expect("any founder can be asked");
+    assert!(!status.admitted && status.pristine, "starting bootstraps nothing: {status:?}");
+    cluster.node(2).bootstrap().await.expect("any initial member can bootstrap");
     cluster.register("first").await;
     cluster.assert_agreement().await;
     assert!(cluster.node_status(1, 2).await.expect("it answers").admitted);
     for id in 1..=3 {
         let again = cluster.node(id).bootstrap().await;
-        assert!(matches!(again, Err(ConsensusError::Refused(_))), "it is founded once: {again:?}");
+        assert!(matches!(again, Err(ConsensusError::Refused(_))), "it is bootstrapped once: {again:?}");
     }
 }
 
@@ -139,12 +139,14 @@ async fn wipe_initial_members_of_a_grown_mesh(initial_members: u64, grown: u64) 
     for lost in 1..=founders {
         wait_for("the empty node to answer", || async { cluster.node_status(others[0], lost).await.is_ok() }).await;
         let status = cluster.node_status(others[0], lost).await.expect("it answers");
-        assert!(!status.admitted && status.pristine, "an empty disk founded a mesh: {status:?}");
+        assert!(!status.admitted && status.pristine, "an empty disk bootstrapped a mesh: {status:?}");
         let is_called =
             || async { cluster.node(lost).ready().is_err_and(|reason| reason.contains("its votes are lost")) };
         wait_for("the empty node to be called as a member", is_called).await;
         let result = cluster.node(lost).bootstrap().await;
-        let Err(ConsensusError::Refused(reason)) = result else { panic!("a person founded a second mesh: {result:?}") };
+        let Err(ConsensusError::Refused(reason)) = result else {
+            panic!("a person bootstrapped a second mesh: {result:?}")
+        };
         assert!(reason.contains("a running mesh") && reason.contains("new id"), "{reason}");
     }
     assert_eq!(*cluster.fatal_errors.lock().expect("no panic"), Vec::<String>::new());

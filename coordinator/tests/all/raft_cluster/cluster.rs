@@ -55,7 +55,7 @@ impl Cluster {
     pub async fn new(initial_members: u64, snapshot_every: u64) -> Self {
         let mut cluster = Self {
             dir: TempDir::new().expect("a directory"),
-            authority: Authority::create("demo").expect("an authority"),
+            authority: Authority::create("demo").expect("a CA"),
             initial_members: Vec::new(),
             snapshot_every,
             servers: BTreeMap::new(),
@@ -81,7 +81,7 @@ impl Cluster {
         for id in 1..=founders {
             cluster.start(id).await;
         }
-        cluster.node(1).bootstrap().await.expect("all founders run");
+        cluster.node(1).bootstrap().await.expect("all initial members run");
         cluster.leader().await;
         cluster
     }

@@ -32,7 +32,7 @@ async fn in_a_rolling_upgrade_commands_flow_and_a_new_one_is_refused_until_every
         restart_as_next_version(&mut cluster, &workload, id).await;
         let refused = cluster.node(id).propose(register(NEXT_VERSION_AGENT)).await;
         let Err(ConsensusError::Refused(reason)) = refused else { panic!("node 3 does not know it: {refused:?}") };
-        assert!(reason.contains("install the new one on all of them"), "{reason}");
+        assert!(reason.contains("upgrade all coordinators first"), "{reason}");
         assert!(
             (1..=3)
                 .all(|id| cluster_version(&cluster, id) < NEXT_VERSION && !cluster.has_agent(id, NEXT_VERSION_AGENT))

@@ -28,7 +28,7 @@ fn populated_disk() -> (TestDisk, WalState) {
 #[test]
 fn a_log_comes_back_as_it_was_acknowledged() {
     let (disk, state) = populated_disk();
-    let wal = disk.wal().expect("an unharmed log opens");
+    let wal = disk.wal().expect("an intact log opens");
     assert_eq!(wal.state(), state);
     assert_eq!(state.last, Some(position(LAST)));
     assert_eq!(state.vote, Some(Ballot { term: 3, node: 2, committed: false }));

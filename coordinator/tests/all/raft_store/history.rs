@@ -128,7 +128,7 @@ fn a_damaged_segment_is_detected_and_only_the_others_are_served() {
         let unavailable_segments: Vec<u64> =
             open.store.history().unavailable_segments().into_iter().map(|(number, _)| number).collect();
         assert_eq!(unavailable_segments, [3], "and remembered");
-        let after = open.store.history().segment(4).expect("unharmed").before.index + 1;
+        let after = open.store.history().segment(4).expect("intact").before.index + 1;
         let later = open.store.audit(after, usize::MAX).expect("what comes after is served");
         assert_eq!(later.last().map(|record| record.index), Some(oracle(LAST).summary.audit.index));
         disk.assert_no_fatal_error();

@@ -65,5 +65,5 @@ fn a_coordinator_that_runs_is_not_copied() {
     let _runs = disk.open().expect("it opens");
     let refused = create_backup(&disk.path(""), "demo", &out.path().join("mesh.backup"), OPTIONS)
         .expect_err("it changes meanwhile");
-    assert!(refused.to_string().contains("the coordinator runs"), "{refused}");
+    assert!(refused.to_string().contains("the coordinator is running"), "{refused}");
 }

@@ -201,7 +201,7 @@ impl Replicated for FakeReplica {
     }
 
     async fn bootstrap(&self) -> Result<(), ConsensusError> {
-        Err(ConsensusError::Refused("it is founded already".to_owned()))
+        Err(ConsensusError::Refused("it is bootstrapped already".to_owned()))
     }
 
     async fn change_membership(&self, change: MembershipChange) -> Result<(), ConsensusError> {

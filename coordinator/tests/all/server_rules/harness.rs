@@ -66,7 +66,7 @@ impl Harness {
     }
 
     pub async fn start_with(nodes: u64, timing: Timing) -> Self {
-        let authority = Authority::create(MESH).expect("an authority");
+        let authority = Authority::create(MESH).expect("a CA");
         let dir = tempfile::tempdir().expect("a directory");
         let mut harness = Self { shared: FakeCluster::new(), nodes: Vec::new(), authority, dir };
         let issuing = IssuingFiles { certificate: harness.path("issuing.pem"), key: harness.path("issuing.key") };

@@ -278,10 +278,10 @@ async fn a_query_is_retried_on_the_agents_next_session() {
     let about = v1::diagnose_request::Scope::Discover(v1::DiscoveryScope::default());
     let discovery =
         tokio::spawn(async move { operator.diagnose(v1::DiagnoseRequest { scope: Some(about) }).await.expect("told") });
-    first.receive_until("a survey", request_id).await;
+    first.receive_until("a diagnostics request", request_id).await;
     drop(first);
     let mut second = harness.agent(1, EAST, "use1-a").await;
-    let id = second.receive_until("the same survey", request_id).await;
+    let id = second.receive_until("the same diagnostics request", request_id).await;
     let result = Some(v1::diagnostics_report::Result::Failed("nothing is here".to_owned()));
     second.send(Say::Diagnostics(v1::DiagnosticsReport { id, result })).await;
     let response = discovery.await.expect("it ends").into_inner();

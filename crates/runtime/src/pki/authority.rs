@@ -78,13 +78,13 @@ impl Authority {
             let bytes = files::read_small(path).map_err(|err| refuse(err.to_string()))?;
             String::from_utf8(bytes).map_err(|_| refuse("not text".to_owned()))
         };
-        Self::from_pem(&read("authority's certificate", certificate)?, &read("authority's key", key)?)
+        Self::from_pem(&read("CA certificate", certificate)?, &read("CA key", key)?)
     }
 
     pub fn from_pem(certificate_pem: &str, key_pem: &str) -> Result<Self, PkiError> {
         let key = KeyPair::from_pem(key_pem)?;
         let der = first_certificate(certificate_pem)?;
-        let unreadable = |err: String| PkiError::Crypto(format!("authority's certificate: {err}"));
+        let unreadable = |err: String| PkiError::Crypto(format!("CA certificate: {err}"));
         let (_, certificate) = X509Certificate::from_der(&der).map_err(|err| unreadable(err.to_string()))?;
         if !certificate.is_ca() {
             return Err(PkiError::NotAnAuthority);

@@ -98,7 +98,7 @@ async fn only_a_coordinator_may_impersonate() {
         let channel = server.channel(&mesh.identities(role, &format!("x-{role}")));
         let status = call_path(&channel, START_RUN, Some(&admin)).await;
         assert_eq!(status.code(), Code::PermissionDenied, "{role}: {}", status.message());
-        assert!(status.message().contains("may not speak for another"), "{role}: {}", status.message());
+        assert!(status.message().contains("may not act on behalf of another"), "{role}: {}", status.message());
     }
 }
 

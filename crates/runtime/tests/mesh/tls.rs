@@ -126,7 +126,7 @@ async fn a_server_of_another_authority_is_refused() {
     let status =
         call_who_am_i(server.channel(&mesh.identities(AccessRole::Operator, "otto"))).await.expect_err("refused");
     assert!(matches!(cause(&status), ConnectError::UnknownAuthority { .. }), "{status}");
-    assert!(status.message().ends_with("signed by an authority that we do not trust"), "{}", status.message());
+    assert!(status.message().ends_with("signed by a CA that we do not trust"), "{}", status.message());
 }
 
 #[tokio::test]
@@ -136,7 +136,7 @@ async fn a_client_of_another_authority_is_refused_with_the_reason() {
     let client = impostor.identities_for(AccessRole::Operator, "otto", HOUR, &[&mesh.root]);
     let status = call_who_am_i(server.channel(&client)).await.expect_err("refused");
     assert!(matches!(cause(&status), ConnectError::Refused { .. }), "{status}");
-    assert!(status.message().ends_with("authority that the server does not trust"), "{}", status.message());
+    assert!(status.message().ends_with("CA that the server does not trust"), "{}", status.message());
 }
 
 #[tokio::test]
@@ -182,7 +182,7 @@ async fn an_agent_cannot_pose_as_another_agent() {
     assert!(response.as_ref().err().is_none_or(|status| status.code() != Code::Unavailable), "{response:?}");
     let status = call_who_am_i(to("use1-b")).await.expect_err("another agent's promise");
     assert!(matches!(cause(&status), ConnectError::ServerIdentity { .. }), "{status}");
-    assert!(status.message().ends_with("is not the agent that was asked for"), "{}", status.message());
+    assert!(status.message().ends_with("is not the expected agent"), "{}", status.message());
 }
 
 #[tokio::test]

@@ -34,7 +34,7 @@ pub async fn with_foreign_certificates_are_kept_out_and_report_why(harness: &mut
         ("latecomer", "demo", certificates::issue_expired(rig, "latecomer", &caller("demo", "latecomer")).await),
     ];
     let explanation = [
-        ("elsewhere", "an authority that we do not trust"),
+        ("elsewhere", "a CA that we do not trust"),
         ("neighbour", "identity of mesh \\\"demo\\\", expected \\\"other\\\""),
         ("impostor", "refused our certificate"),
         ("latecomer", "our certificate expired"),

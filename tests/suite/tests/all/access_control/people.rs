@@ -23,7 +23,7 @@ pub async fn a_certificate_that_does_not_fit_is_refused(harness: &Harness) {
     for (mesh, tls, expected_text, hint) in [
         ("demo", &expired, "our certificate expired", "meshctl admin pki issue"),
         ("demo", &of_another_authority, "refused our certificate", "issued by this mesh's CA"),
-        ("demo", &trusting_another, "authority that we do not trust", "`authorities` in [tls]"),
+        ("demo", &trusting_another, "CA that we do not trust", "`authorities` in [tls]"),
         ("demo", &of_another_mesh, "mesh \"other\", expected \"demo\"", "meshctl admin pki issue"),
         ("other", &of_another_mesh, "mesh \"demo\", expected \"other\"", "belongs to a coordinator of this mesh"),
     ] {

@@ -153,7 +153,7 @@ pub async fn nobody_but_a_coordinator_impersonates_another(harness: &Harness) {
         mesh_runtime::identity::set_on_behalf_of(&mut request, &admin);
         let status = OperatorClient::new(channel(&address, &viewer)).revoke_key(request).await.expect_err("refused");
         assert_eq!(status.code(), Code::PermissionDenied, "{status}");
-        assert!(status.message().contains("may not speak for another"), "{status}");
+        assert!(status.message().contains("may not act on behalf of another"), "{status}");
     }
 }
 
