@@ -256,7 +256,7 @@ fn a_blocked_run_is_shown_with_the_risk_to_approve() {
     });
     let rendered = progress::changes(None, &cluster.runs[&run_id()], TextStyle::PLAIN).join("\n");
     assert!(
-        rendered.contains("us-east-1 is not proven closed") && rendered.contains("\n      meshctl run approve shop-g1"),
+        rendered.contains("us-east-1 is not proven fenced") && rendered.contains("\n      meshctl run approve shop-g1"),
         "{rendered}"
     );
 }

@@ -166,7 +166,7 @@ pub(crate) fn recorded_remediations(kind: AlertKind, state: &Service, alert: &Al
             vec![Remediation::new("Check your services", "meshctl status")]
         }
         AlertKind::Test => {
-            vec![Remediation::new("See the result of each channel", format!("meshctl alert list {service}"))]
+            vec![Remediation::new("See the result for each receiver", format!("meshctl alert list {service}"))]
         }
         AlertKind::AwsHealth
         | AlertKind::WriterUnconfirmed

@@ -80,7 +80,7 @@ async fn a_standby_that_is_not_ready_raises_one_alert_that_resolves_on_recovery(
     let status = wait_until(&harness, "it is noted", has_alert).await;
     assert_eq!(alert_conditions(&status), [v1::AlertKind::NotReady]);
     assert!(
-        status.alert_conditions.iter().any(|item| item.text.contains("NOT PROTECTED since")),
+        status.alert_conditions.iter().any(|item| item.text.contains("NOT READY since")),
         "{:?}",
         status.alert_conditions
     );

@@ -67,7 +67,7 @@ pub fn migration_region_mismatch(service: &Service, run: &Run, now: Timestamp) -
     };
     let (id, name, active) = (&run.id, &run.plan.service, &service.active);
     let expected = migration::expected_region(run, active)?;
-    let text = format!("{id} is held: {active} serves {name} now, but the migration expects it in {expected}.");
+    let text = format!("{id} is blocked: {active} serves {name} now, but the migration expects it in {expected}.");
     let switchover_command = format!("meshctl switchover {name} --to {expected}");
     let end = match migration::has_cut_over(run) && !migration::is_final(run) {
         true => Remediation::new(
@@ -116,8 +116,8 @@ pub fn blocked_run(run: &Run, now: Timestamp) -> Option<AlertCondition> {
     Some(match need {
         RequiredAction::LossApproval { region } => {
             let text = format!(
-                "{id} is held: {region} is not proven closed ({}). {service} does not move to {to} until two people accept \
-                 that {region} may still accept writes, and that its last writes may be lost.",
+                "{id} is blocked: {region} is not proven fenced ({}). {service} does not move to {to} until two \
+                 people accept that {region} may still accept writes, and that its last writes may be lost.",
                 excerpt(reason),
             );
             run_condition(
@@ -135,15 +135,15 @@ pub fn blocked_run(run: &Run, now: Timestamp) -> Option<AlertCondition> {
                 true => excerpt(&question.text),
                 false => format!("{} ({})", excerpt(&question.text), question.describe_approvers()),
             });
-            let text = format!("{id} needs an answer before it continues: {}", texts.collect::<Vec<_>>().join("; "));
+            let text = format!("{id} needs an approval before it continues: {}", texts.collect::<Vec<_>>().join("; "));
             let mut remediations: Vec<Remediation> =
                 pending.iter().take(APPROVAL_COMMANDS_MAX).map(|(step, _)| approve_step(run, step, &pending)).collect();
             remediations.push(match run.plan.is_migration() {
                 true => Remediation::new(
-                    "Or go back",
+                    "Or roll back",
                     format!("meshctl migrate rollback {service} --reason \"not approved\""),
                 ),
-                false => Remediation::new("Or end it", format!("meshctl run abort {id} --reason \"not approved\"")),
+                false => Remediation::new("Or abort it", format!("meshctl run abort {id} --reason \"not approved\"")),
             });
             run_condition(run, AlertKind::Approval, format!("{id}/{step}"), text, remediations, now)
         }
@@ -151,17 +151,18 @@ pub fn blocked_run(run: &Run, now: Timestamp) -> Option<AlertCondition> {
             let approve =
                 if *people == 1 { "one person approves".to_owned() } else { format!("{people} people approve") };
             let text = format!(
-                "{id} is held before {step}, which cannot be undone. {service} does not move to {to} until {approve}. \
-                 Expected loss: {}.",
+                "{id} is blocked before {step}, which cannot be undone. {service} does not move to {to} until \
+                 {approve}. Expected loss: {}.",
                 run.loss.describe()
             );
             let approve = Remediation::new("Approve it", format!("meshctl run approve {id}"));
             run_condition(run, AlertKind::Approval, format!("{id}/{step}"), text, vec![approve, abort(run)], now)
         }
         RequiredAction::Discard { step, region, .. } => {
-            let text = format!("{id} is held before step {step}: {}. Their number is not known.", excerpt(reason));
+            let text =
+                format!("{id} is blocked before step {step}: {}. The number of writes is unknown.", excerpt(reason));
             let description =
-                format!("Copy what you need from {region}, then give up the rest (two people run the command)");
+                format!("Copy what you need from {region}, then discard the rest (two people run the command)");
             let end = format!("meshctl run abort {id} --reason \"keep the data of {region}\"");
             let remediations = vec![
                 Remediation::new(description, format!("meshctl run approve {id}")),
@@ -172,10 +173,10 @@ pub fn blocked_run(run: &Run, now: Timestamp) -> Option<AlertCondition> {
         RequiredAction::Decision { step } if is_second_writer(run, step) => second_writer(run, step, reason, now),
         RequiredAction::Decision { step } => {
             let text = match run.plan.kind {
-                PlanKind::Procedure => format!("{id} is held at step {step}: {}.", excerpt(reason)),
+                PlanKind::Procedure => format!("{id} is blocked at step {step}: {}.", excerpt(reason)),
                 _ if is_promotion(run, step) => format!(
-                    "{id} is held: step {step} failed ({}). {} is closed, and {to} may accept writes already, so no \
-                     other region can take over. The run continues when {to} works again.",
+                    "{id} is blocked: step {step} failed ({}). {} is fenced, and {to} may accept writes already, \
+                     so no other region can take over. The run continues when {to} works again.",
                     excerpt(reason),
                     run.plan.from
                 ),
@@ -187,7 +188,8 @@ pub fn blocked_run(run: &Run, now: Timestamp) -> Option<AlertCondition> {
                 | PlanKind::Rejoin
                 | PlanKind::Reprotect
                 | PlanKind::Fence => format!(
-                    "{id} is held: step {step} failed ({}). Nothing more is done for {service} until a person decides.",
+                    "{id} is blocked: step {step} failed ({}). Nothing more is done for {service} until a person \
+                     decides.",
                     excerpt(reason),
                 ),
             };
@@ -213,13 +215,13 @@ fn second_writer(run: &Run, step: &StepId, reason: &str, now: Timestamp) -> Aler
     let target = run.plan.step(step).map_or(&run.plan.to, |step| &step.region);
     let mut remediations = Vec::new();
     let text = if run.rollback.is_some() && can_be_skipped(run, step) {
-        remediations.push(Remediation::new(format!("Read {target} again"), format!("meshctl run retry {id}")));
+        remediations.push(Remediation::new(format!("Check {target} again"), format!("meshctl run retry {id}")));
         let description =
-            format!("Or, if you know that {target} accepts no writes, reopen {from} (two people run the command)");
+            format!("Or, if you know that {target} accepts no writes, unfence {from} (two people run the command)");
         remediations.push(Remediation::new(description, format!("meshctl run approve {id} --skip {step}")));
         format!(
-            "{id} is held: it is not known whether the database in {target} is still a replica ({}). {from} stays fenced, \
-             so nobody can write {service}.",
+            "{id} is blocked: it is not known whether the database in {target} is still a replica ({}). {from} \
+             stays fenced, so {service} accepts no writes.",
             excerpt(reason)
         )
     } else {
@@ -237,8 +239,8 @@ fn second_writer(run: &Run, step: &StepId, reason: &str, now: Timestamp) -> Aler
             next,
         ));
         format!(
-            "{id} is held: somebody has promoted the database in {target} ({}). {from} stays fenced, or both would accept \
-             writes.",
+            "{id} is blocked: somebody has promoted the database in {target} ({}). {from} stays fenced, or both \
+             would accept writes.",
             excerpt(reason)
         )
     };
@@ -285,8 +287,8 @@ fn upcoming_approval_message(
     let remaining = until.since(now);
     let when = if remaining > Duration::ZERO { format!("In {}", countdown(remaining)) } else { "Now".to_owned() };
     format!(
-        "{} does not answer ({}), so it cannot be proven closed. {when} {} will need {}. If they are signed now, the \
-         run continues at once.",
+        "{} does not answer ({}), so it cannot be proven fenced. {when} {} will need {}. If they are signed now, \
+         the run continues at once.",
         step.region,
         excerpt(&stall.reason),
         run.id,
@@ -299,12 +301,12 @@ fn approve_loss(run: &Run) -> Remediation {
 }
 
 fn retry(run: &Run) -> Remediation {
-    Remediation::new(format!("Try again to close {}", run.plan.from), format!("meshctl run retry {}", run.id))
+    Remediation::new(format!("Try again to fence {}", run.plan.from), format!("meshctl run retry {}", run.id))
 }
 
 fn abort(run: &Run) -> Remediation {
     let command = format!("meshctl run abort {} --reason \"{} stays in {}\"", run.id, run.plan.service, run.plan.from);
-    Remediation::new("Go back", command)
+    Remediation::new("Roll back", command)
 }
 
 fn decision_remediations(run: &Run, step: &StepId) -> Vec<Remediation> {

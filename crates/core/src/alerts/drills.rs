@@ -7,7 +7,7 @@ use crate::manifest::drills::DrillKind;
 use crate::model::ids::ServiceId;
 use crate::model::text::format_days;
 use crate::model::time::Timestamp;
-use crate::state::alert::AlertKind as Attention;
+use crate::state::alert::AlertKind;
 use crate::state::{ClusterState, Service};
 
 /// A window opens at least once a week, and the drill needs time to finish.
@@ -27,7 +27,7 @@ fn failback_pending(service: &Service, now: Timestamp) -> Option<AlertCondition>
         false => format!("meshctl switchover {id} --to {source}"),
     };
     Some(AlertCondition {
-        kind: Attention::Drill,
+        kind: AlertKind::Drill,
         service: id.clone(),
         subject: format!("left-{}", drill.started_at.as_millis()),
         to: source.clone(),
@@ -38,7 +38,7 @@ fn failback_pending(service: &Service, now: Timestamp) -> Option<AlertCondition>
             ended.reason,
             service.active
         ),
-        remediations: vec![Remediation::new(format!("Bring it back to {source}"), failback_command)],
+        remediations: vec![Remediation::new(format!("Move it back to {source}"), failback_command)],
     })
 }
 
@@ -59,7 +59,7 @@ fn overdue(service: &Service, now: Timestamp) -> Option<AlertCondition> {
     let failed = failed.map(|last| format!(" The last one {}: {}.", last.result.name(), last.reason));
     let preflight_flag = if policy.kind == DrillKind::Preflight { " --rehearse" } else { "" };
     Some(AlertCondition {
-        kind: Attention::Drill,
+        kind: AlertKind::Drill,
         service: id.clone(),
         subject: format!("overdue-{}", since.as_millis()),
         to: service.active.clone(),
@@ -79,7 +79,7 @@ fn overdue(service: &Service, now: Timestamp) -> Option<AlertCondition> {
 /// The services whose drill needs people who were not notified yet: time alone makes a drill overdue.
 pub fn unrecorded(cluster: &ClusterState, now: Timestamp) -> Vec<ServiceId> {
     let is_new = |service: &Service| {
-        let existing = service.alerts.get(&Attention::Drill).filter(|existing| existing.resolved_at.is_none());
+        let existing = service.alerts.get(&AlertKind::Drill).filter(|existing| existing.resolved_at.is_none());
         condition(service, now)
             .is_some_and(|condition| !existing.is_some_and(|existing| existing.has_subject(&condition.subject)))
     };

@@ -29,7 +29,7 @@ pub(super) fn condition(service: &Service, now: Timestamp) -> Option<AlertCondit
         ),
         remediations: vec![
             remediation,
-            Remediation::new("Forget it", format!("meshctl switchover {id} --to {to} --at never")),
+            Remediation::new("Cancel it", format!("meshctl switchover {id} --to {to} --at never")),
         ],
     })
 }

@@ -10,7 +10,7 @@ pub(super) fn remediations(service: &ServiceId, cause: &str) -> Vec<Remediation>
     match NotReadyCause::from_name(cause) {
         Some(NotReadyCause::Replica) => {
             vec![
-                Remediation::new("Make a replica that can take over", format!("meshctl service reprotect {service}")),
+                Remediation::new("Create a replica that can take over", format!("meshctl service reprotect {service}")),
                 diagnose,
             ]
         }

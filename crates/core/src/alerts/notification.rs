@@ -307,10 +307,10 @@ fn message(kind: AlertKind, service: &Service, alert: &Alert) -> String {
 
 fn subject(kind: AlertKind, service: &ServiceId, alert: &Alert) -> String {
     match kind {
-        AlertKind::WriterUnconfirmed => format!("{service}: no region may write until you name the one that does"),
+        AlertKind::WriterUnconfirmed => format!("{service}: no region may write until you designate the writer"),
         AlertKind::LossApproval => format!("{service} needs two approvals to move to {}", alert.to),
         AlertKind::Approval => format!("{service} needs an approval to move to {}", alert.to),
-        AlertKind::Decision => format!("{service}: a run is held and needs a decision"),
+        AlertKind::Decision => format!("{service}: a run is blocked and needs a decision"),
         AlertKind::SecondWriter if alert.is_in_phase(DriftPhase::NoWriter) => {
             format!("{service}: a database accepts writes outside the active region")
         }
@@ -319,7 +319,7 @@ fn subject(kind: AlertKind, service: &ServiceId, alert: &Alert) -> String {
         }
         AlertKind::SecondWriter => format!("{service}: two databases accept writes"),
         AlertKind::FenceDrift => format!("{service}: a fence in {} was found open", alert.to),
-        AlertKind::DnsDrift => format!("{service}: a DNS name does not lead to {}", alert.to),
+        AlertKind::DnsDrift => format!("{service}: a DNS name does not point to {}", alert.to),
         AlertKind::Unfenced => format!("{service}: the old region may still accept writes"),
         AlertKind::Outage => format!("{service} is FAILING in {}", alert.subject),
         AlertKind::RollbackBlocked => format!("{service}: a rollback is BLOCKED"),
@@ -331,17 +331,15 @@ fn subject(kind: AlertKind, service: &ServiceId, alert: &Alert) -> String {
         AlertKind::Drill => format!("{service}: a drill needs attention"),
         AlertKind::Down => format!("{service} is DOWN, and only a person can move it"),
         AlertKind::SwitchoverMissed => format!("{service}: the scheduled switchover to {} did not start", alert.to),
-        AlertKind::StandbyOverdue => format!("{service} is still NOT PROTECTED"),
-        AlertKind::NotReady => format!("{service} is NOT PROTECTED: no standby could take over"),
+        AlertKind::StandbyOverdue => format!("{service} is still NOT READY for failover"),
+        AlertKind::NotReady => format!("{service} is NOT READY: no standby could take over"),
         AlertKind::Started => format!("{service} is being moved to {}", alert.to),
-        AlertKind::ReadinessRestored => format!("{service} is protected again"),
+        AlertKind::ReadinessRestored => format!("{service} is ready for failover again"),
         AlertKind::Recovered => format!("{service} is healthy again in {}", alert.to),
-        AlertKind::Certificate if alert.subject.is_empty() => {
-            "mesh: certificates can soon no longer be renewed".to_owned()
-        }
+        AlertKind::Certificate if alert.subject.is_empty() => "mesh: the CA expires soon".to_owned(),
         AlertKind::Certificate => "mesh: a certificate was not renewed, and expires soon".to_owned(),
         AlertKind::StateDivergence => {
-            format!("mesh: coordinator {} had a different state than the others", alert.subject)
+            format!("mesh: the state of coordinator {} diverged from the others", alert.subject)
         }
         AlertKind::Moved => format!("{service} now runs in {}", alert.to),
         AlertKind::RolledBack => format!("{service} was not moved to {}", alert.to),

@@ -40,7 +40,7 @@ pub(super) fn blocked_rollback_remediations(service: &Service) -> Vec<Remediatio
         } else {
             format!("meshctl run retry {run}")
         };
-        remediations.push(Remediation::new("Let the traffic go back", command));
+        remediations.push(Remediation::new("Continue the rollback", command));
     }
     remediations.extend(
         service.current_run.iter().map(|run| Remediation::new("See the run", format!("meshctl run show {run}"))),

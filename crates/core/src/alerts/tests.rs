@@ -238,7 +238,7 @@ fn an_unreachable_region_and_the_blocked_run_share_one_alert_and_one_notificatio
     assert_eq!(raised_alerts(&cluster), first, "nobody is notified again");
     let conditions = conditions(&cluster, at(321));
     assert!(
-        conditions[0].text.starts_with("shop-g1 is held: us-east-1 is not proven closed"),
+        conditions[0].text.starts_with("shop-g1 is blocked: us-east-1 is not proven fenced"),
         "{}",
         conditions[0].text
     );

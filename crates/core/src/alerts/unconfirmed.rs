@@ -21,14 +21,14 @@ pub(super) fn condition(service: &Service, now: Timestamp) -> Option<AlertCondit
     let reason = reason(service.newer_generation.as_ref());
     let hint = match service.manifest.writer {
         WriterMode::Single => "Find out which region's database accepts writes now.",
-        WriterMode::Multi => "Find out which region its clients are led to now.",
+        WriterMode::Multi => "Find out which region its clients are routed to now.",
     };
     let (text, remediations) = if service.is_writer_designated() {
         let writer = &service.active;
         let text = format!(
-            "{writer} was named as the writer of {id}. It may write when every old lease of the other regions has \
-             ended: one to two minutes, if all agents answer. Retire agents that are gone permanently with `meshctl \
-             admin cluster retire-agent`."
+            "{writer} was designated as the writer of {id}. It may write when every old lease of the other \
+             regions has ended: one to two minutes, if all agents answer. Retire agents that are gone \
+             permanently with `meshctl admin cluster retire-agent`."
         );
         let check_status = Remediation::new("See which agents do not answer", "meshctl status");
         (text, vec![check_status])

@@ -33,13 +33,13 @@ fn condition(
         to: service.active.clone(),
         since: now,
         text: format!(
-            "{region} may still accept writes (not proven closed since {}). The mesh closes it as soon as anything there \
-             answers. Until then, keep clients away from it.{}",
+            "{region} may still accept writes (not proven fenced since {}). The mesh fences it as soon as it is \
+             reachable. Until then, keep clients away from it.{}",
             fence_run.since,
             failure.unwrap_or_default()
         ),
         remediations: vec![Remediation::new(
-            "See why it is not closed yet",
+            "See why it is not fenced yet",
             format!("meshctl run watch {}", fence_run.run),
         )],
     }

@@ -58,7 +58,7 @@ impl WaitingStep {
                 format!(" {when} this run will need {approvals}. Sign now: `meshctl run approve {run}`")
             }
             (TimeoutAction::NeedsDecision, Some(remaining)) => {
-                format!(" If it takes longer than another {remaining}, the run is held and a person decides.")
+                format!(" If it takes longer than another {remaining}, the run is blocked until a person decides.")
             }
             (TimeoutAction::Continue | TimeoutAction::NeedsDecision, None) => String::new(),
         };

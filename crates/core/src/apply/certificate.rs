@@ -51,7 +51,7 @@ impl ClusterState {
         let (now, alerting_services) = (self.now, services_with_open_alert(self, AlertKind::Certificate));
         let Some(until) = until else {
             if alerting_services.is_empty() {
-                return Err(conflict("there is no open notification about an expiring certificate"));
+                return Err(conflict("there is no open alert about an expiring certificate"));
             }
             for id in &alerting_services {
                 let service = self.services.get_mut(id);
@@ -89,13 +89,13 @@ fn subject(components: &[String]) -> &'static str {
 fn text(mesh: &str, until: Timestamp, components: &[String]) -> String {
     match components.is_empty() {
         true => format!(
-            "The authority that issues the certificates of mesh {mesh} expires at {until}. One day later the programs of the \
-             mesh can no longer connect to each other, and no failover is possible."
+            "The CA of mesh {mesh} expires at {until}. One day later the components of the mesh can no longer \
+             connect to each other, and no failover is possible."
         ),
         false => format!(
-            "These programs of mesh {mesh} have not renewed their certificates: {}. The first certificate expires at {until}. \
-             After that the program cannot connect to the others, which can prevent a failover. Its log says why it could \
-             not renew.",
+            "These components of mesh {mesh} have not renewed their certificates: {}. The first certificate \
+             expires at {until}. After that the component cannot connect to the others, which can prevent a \
+             failover. Its log shows why the renewal failed.",
             components.join(", ")
         ),
     }

@@ -160,7 +160,7 @@ impl ClusterState {
             ChildRunEvent::Started(other) => {
                 work.started_at = Some(now);
                 work.state = ExecutionState::Open;
-                let text = format!("run {other} does it");
+                let text = format!("started as run {other}");
                 work.runs.push(other);
                 let older = work.runs.len().saturating_sub(RUNS_KEPT);
                 work.runs.drain(..older);

@@ -47,7 +47,7 @@ impl ClusterState {
     pub(super) fn start_fence_run(&mut self, id: &RunId, plan: &Plan, hash: Hash32) -> Vec<Entity> {
         let (region, service) = (plan.from.clone(), plan.service.clone());
         let mut fence_run = Run::new(id.clone(), plan, hash, "mesh", &RunCause::Manual, self.now);
-        let text = format!("{region} may still accept writes: the mesh fences it as soon as anything there answers");
+        let text = format!("{region} may still accept writes: the mesh fences it as soon as it is reachable");
         log_event(&mut fence_run, self.now, None, text);
         self.runs.insert(id.clone(), fence_run);
         if let Some(service) = self.services.get_mut(&service) {
@@ -127,7 +127,7 @@ impl ClusterState {
         if let Some(authority) = service.authority.get_mut(&region) {
             authority.state = AuthorityState::Fenced { run: id.clone() };
         }
-        log_event(run, now, None, format!("{region} is closed: the provider shows its fence"));
+        log_event(run, now, None, format!("{region} is fenced: confirmed by the provider"));
     }
 
     /// Records the proof that the leases of a region with a dead-man fence have ended. Its closing run has no step.
@@ -139,10 +139,10 @@ impl ClusterState {
             self.services.get_mut(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
         let authority = service.authority.get_mut(region).filter(|authority| authority.state.is_unproven());
         let Some(authority) = authority.filter(|_| awaits_proof && *proof != FenceProof::Accepted) else {
-            return Err(precondition(format!("run {id} does not wait for {region} to be closed")));
+            return Err(precondition(format!("run {id} does not wait for {region} to be fenced")));
         };
         authority.state = AuthorityState::Proven { run: id.clone(), proof: proof.clone() };
-        let (now, text) = (self.now, format!("{region} is closed: {proof}"));
+        let (now, text) = (self.now, format!("{region} is fenced: {proof}"));
         log_event(self.live_run(id)?, now, None, text.clone());
         let mut touched = self.advance_run(id);
         touched.push(Entity::Service(service_id));
@@ -175,14 +175,14 @@ impl ClusterState {
         let region = &run.plan.from;
         let reason = match run.state {
             RunState::Running if service.unfenced_regions().any(|(unfenced, _)| unfenced == region) => {
-                format!("{region} may still accept writes (not proven closed since {})", run.started_at)
+                format!("{region} may still accept writes (not proven fenced since {})", run.started_at)
             }
             RunState::Running => format!("the snapshot of the writes that only {region} has is not finished"),
             RunState::RollingBack
             | RunState::Blocked { .. }
             | RunState::Done
             | RunState::Compensated
-            | RunState::Refused { .. } => format!("{region} is being reopened"),
+            | RunState::Refused { .. } => format!("{region} is being unfenced"),
         };
         Err(precondition(format!("{reason}: try again when run {} is done (`meshctl run watch {}`)", run.id, run.id)))
     }

@@ -48,7 +48,7 @@ impl ClusterState {
             Some(alert) => {
                 (alert.subject, alert.to, alert.text) = (phase.name().to_owned(), region.clone(), text.to_owned())
             }
-            None if is_corrected => return Err(conflict(format!("{id}: {} is over already", kind.name()))),
+            None if is_corrected => return Err(conflict(format!("{id}: {} is already resolved", kind.name()))),
             None => {
                 notification::raise(service, kind, Alert::new(kind, now, phase.name(), region, text, &service.manifest))
             }
@@ -109,7 +109,7 @@ impl ClusterState {
                 run.plan.steps.push(step);
             }
         }
-        let text = format!("agents saw a fence of {region} open: the mesh closes it again");
+        let text = format!("agents found a fence of {region} open: the mesh fences it again");
         log_event(run, now, None, text.clone());
         // The fence of a region that was given up records its writes itself.
         if has_data && !is_unproven {
@@ -134,7 +134,7 @@ impl ClusterState {
         }
         let fence_run = service.fence_runs.get(region).map(|fence_run| self.runs.get(&fence_run.run));
         if fence_run.is_some_and(|run| run.is_none_or(|run| run.state != RunState::Running)) {
-            return Err(conflict(format!("{region} is being reopened")));
+            return Err(conflict(format!("{region} is being unfenced")));
         }
         let mut steps = fence_steps(&service.manifest, region);
         let is_fence = |id: &StepId| steps.iter().any(|step| step.id == *id && step.after.is_empty());

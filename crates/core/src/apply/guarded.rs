@@ -73,7 +73,7 @@ impl ClusterState {
         let service = self.services.get_mut(&run.plan.service);
         let Some(service) = service.filter(|_| signers.len() >= APPROVALS_NEEDED) else { return Vec::new() };
         let by = signers.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
-        let text = format!("the writes that only {region} has are given up");
+        let text = format!("the writes that only {region} has are discarded");
         service.unreplicated.remove(region);
         service.lost_writes.retain(|lost| lost.region != *region);
         let mut touched = vec![Entity::Service(run.plan.service.clone())];

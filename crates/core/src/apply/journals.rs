@@ -14,10 +14,10 @@ impl ClusterState {
             (None, _) => Ok(false),
             (Some(bound), Some(journal)) if bound == journal => Ok(true),
             (Some(bound), _) => Err(precondition(format!(
-                "agent {agent} is registered with another journal ({bound}). If the agent with that journal still \
-                 runs, stop this one, or give it a name of its own. If its data directory is lost: \
-                 `meshctl admin cluster replace-agent {agent}` lets this one take its place, and says when only a new \
-                 name is safe"
+                "agent {agent} is registered with another journal ({bound}). If the agent with that journal \
+                 still runs, stop this one, or give it a name of its own. If its data directory is lost: \
+                 `meshctl admin cluster replace-agent {agent}` lets this one replace it, or reports that only a \
+                 new name is safe"
             ))),
         }
     }

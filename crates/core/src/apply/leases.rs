@@ -33,17 +33,19 @@ impl ClusterState {
         }
         let run = self.live_run(id)?;
         if run.state != RunState::Running || !is_preflight_done(run) {
-            return Err(precondition(format!("run {id} has not finished its checks, or is not moving forward")));
+            return Err(precondition(format!(
+                "run {id} has not finished its preflight checks, or is not moving forward"
+            )));
         }
         let (service_id, from, to, next_generation) =
             (run.plan.service.clone(), run.plan.from.clone(), run.plan.to.clone(), run.plan.generation);
         let service = self.leased_service_mut(&service_id)?;
         let authority = service.authority.get_mut(&from).filter(|authority| authority.state.may_write() && from != to);
         let Some(authority) = authority.filter(|old| old.state != AuthorityState::Revoking { next_generation }) else {
-            return Err(precondition(format!("{from} has no write authority that run {id} could end")));
+            return Err(precondition(format!("{from} has no write authority that run {id} could revoke")));
         };
         authority.state = AuthorityState::Revoking { next_generation };
-        let text = format!("the write authority of {from} ends, generation {next_generation} is wanted");
+        let text = format!("the write authority of {from} is revoked for generation {next_generation}");
         let run = self.live_run(id)?;
         log_event(run, now, None, text.clone());
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Run(id.clone()), Entity::Service(service_id)], text })
@@ -60,14 +62,14 @@ impl ClusterState {
         let (service_id, plan, next_generation) = (run.plan.service.clone(), run.plan.clone(), run.generation());
         let is_rolling_back = run.rollback.is_some();
         if *region != *(if is_rolling_back { &plan.to } else { &plan.from }) {
-            return Err(invalid(format!("run {id} does not close {region}")));
+            return Err(invalid(format!("run {id} does not fence {region}")));
         }
         if !is_rolling_back && matches!(proof, FenceProof::Fenced { .. }) && !is_fence_confirmed(run) {
-            return Err(precondition(format!("the fence of {region} was not seen closed")));
+            return Err(precondition(format!("the fence of {region} is not confirmed")));
         }
         if !is_rolling_back && matches!(proof, FenceProof::LeaseExpired { .. }) && self.needs_agent_to_fence(id) {
             return Err(precondition(format!(
-                "{region} has a fence that does not close automatically and was not seen closed"
+                "{region} has a fence that does not engage automatically and is not confirmed"
             )));
         }
         let service = self.leased_service_mut(&service_id)?;
@@ -77,7 +79,7 @@ impl ClusterState {
         let authority = service.authority.get_mut(region);
         let Some(authority) = authority.filter(|old| old.state == AuthorityState::Revoking { next_generation }) else {
             return Err(precondition(format!(
-                "the write authority of {region} does not end for generation {next_generation}"
+                "the write authority of {region} is not being revoked for generation {next_generation}"
             )));
         };
         authority.state = AuthorityState::Proven { run: id.clone(), proof: proof.clone() };
@@ -91,7 +93,7 @@ impl ClusterState {
         }
         let objective = service.manifest.objectives.rpo;
         let accepts_loss = service.manifest.policy.loss == LossPolicy::Accept;
-        let text = format!("{region} is closed: {proof}");
+        let text = format!("{region} is fenced: {proof}");
         let run = self.live_run(id)?;
         log_event(run, now, None, text.clone());
         if is_rolling_back {
@@ -117,14 +119,14 @@ impl ClusterState {
 
     pub(super) fn set_lease_peers(&mut self, id: &ServiceId, members: &BTreeSet<AgentId>) -> ApplyResult {
         if members.len() > LEASE_PEERS_MAX {
-            return Err(invalid(format!("an ask list has at most {LEASE_PEERS_MAX} agents")));
+            return Err(invalid(format!("a service has at most {LEASE_PEERS_MAX} lease peers")));
         }
         if let Some(unknown) = members.iter().find(|agent| !self.agents.contains_key(*agent)) {
             return Err(not_found(format!("no agent {unknown}")));
         }
         let service = self.leased_service_mut(id)?;
         if service.lease_peers.last().is_some_and(|list| list.members == *members) {
-            let text = format!("{id}: the ask list already has these agents");
+            let text = format!("{id}: these agents are the lease peers already");
             return Ok(StateChange { reply: Reply::Ok, touched: Vec::new(), text });
         }
         let mut version = service.next_lease_peers_version();
@@ -135,7 +137,7 @@ impl ClusterState {
             version = version.saturating_add(1);
         }
         service.lease_peers.push(LeasePeers { version, members: members.clone() });
-        let text = format!("{id}: ask list {version} has {} agents", members.len());
+        let text = format!("{id}: version {version} of the lease peers has {} agents", members.len());
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
@@ -144,7 +146,7 @@ impl ClusterState {
         let newest = service.lease_peers.last().map(|list| list.version);
         service.lease_peers.retain(|list| list.version != version || Some(list.version) == newest);
         service.merged_lease_peers.take_if(|merged| merged.version == version);
-        let text = format!("{id}: ask list {version} is not in use any more");
+        let text = format!("{id}: version {version} of the lease peers is no longer in use");
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
@@ -154,7 +156,7 @@ impl ClusterState {
         }
         let agent = self.agents.get_mut(id).ok_or_else(|| not_found(format!("no agent {id}")))?;
         agent.address = address.map(str::to_owned);
-        let text = format!("agent {id} is asked for promises at {}", address.unwrap_or("no address"));
+        let text = format!("agent {id} receives promise requests at {}", address.unwrap_or("no address"));
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Agent(id.clone())], text })
     }
 

@@ -59,13 +59,13 @@ impl ClusterState {
             .iter_mut()
             .flat_map(|(service, existing)| existing.lost_writes.iter_mut().map(|lost| (service.clone(), lost)));
         let Some((service, lost)) = entries.find(|(_, lost)| lost.run == *id) else {
-            return Err(not_found(format!("run {id} left no writes behind: see `meshctl run resolve`")));
+            return Err(not_found(format!("run {id} has no lost writes: see `meshctl run resolve`")));
         };
         if let Some(existing) = &lost.resolution {
-            return Err(precondition(format!("{} already closed this entry at {}", existing.by, existing.at)));
+            return Err(precondition(format!("{} already resolved this entry at {}", existing.by, existing.at)));
         }
         lost.resolution = Some(LostWritesResolution { by: by.to_owned(), at: now, note: text.to_owned() });
-        let text = format!("what {id} left behind in {} was dealt with: {text}", lost.region);
+        let text = format!("the lost writes of {id} in {} are resolved: {text}", lost.region);
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(service)], text })
     }
 }

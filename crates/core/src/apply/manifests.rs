@@ -127,7 +127,7 @@ impl ClusterState {
             (manifest.regions != previous.regions, "changes `regions`"),
             (manifest.fence != previous.fence, "changes `fence`"),
             (!previous.resources.iter().all(has_resource), "removes an entry of `resources`"),
-            (!previous.traffic.iter().all(has_name), "removes a name of `traffic`"),
+            (!previous.traffic.iter().all(has_name), "removes a record of `traffic`"),
         ];
         changes.into_iter().find(|(differs, _)| *differs).map_or(Ok(()), |(_, change)| {
             Err(conflict(format!(
@@ -151,7 +151,9 @@ impl ClusterState {
         let service =
             self.services.get_mut(id).ok_or_else(|| not_found(format!("no service {id}: see `meshctl status`")))?;
         if let (false, Some(run)) = (enabled, service.current_run.as_ref().or(service.procedure.as_ref())) {
-            return Err(conflict(format!("run {run} of {id} is still in progress: pause or abort it, then disarm")));
+            return Err(conflict(format!(
+                "run {run} of {id} is still in progress: pause or abort it, then disable the service"
+            )));
         }
         if enabled && service.unconfirmed {
             return self.designate_writer(id, writer);
@@ -168,7 +170,7 @@ impl ClusterState {
         }
         service.enabled = enabled;
         service.writer_designated = false;
-        let text = if enabled { format!("{id} is armed") } else { format!("{id} is only observed") };
+        let text = if enabled { format!("{id} is enabled") } else { format!("{id} is only observed") };
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
@@ -220,7 +222,7 @@ impl ClusterState {
             |run: &&Run| !run.state.is_terminal() && run.open_intents().any(|(_, _, intent)| intent.agent == *agent);
         self.runs.values().find(has_step).map_or(Ok(()), |run| {
             Err(conflict(format!(
-                "agent {agent} is carrying out a step of run {}: try again when the step has ended",
+                "agent {agent} is executing a step of run {}: try again when the step has ended",
                 run.id
             )))
         })
@@ -314,8 +316,8 @@ fn updated_service(service: &Service, manifest: &Manifest, run: Option<&Run>) ->
         }
         Some(run) if !is_compatible => {
             return Err(conflict(format!(
-                "run {run} of {id} is held: until it ends, `regions`, `resources` and `fence` cannot change, and \
-                 `migration.data` cannot be removed. `meshctl run show {run}` shows what it waits for"
+                "run {run} of {id} is blocked: until it ends, `regions`, `resources` and `fence` cannot change, \
+                 and `migration.data` cannot be removed. `meshctl run show {run}` shows what it waits for"
             )));
         }
         Some(_) | None => {}

@@ -16,7 +16,7 @@ impl ClusterState {
         service.missing_reports = (!agents.is_empty()).then(|| MissingReports { agents: agents.clone(), ruled_out });
         let text = match &service.missing_reports {
             Some(missing) => format!("{id} gets no lease: {}", missing.describe()),
-            None => format!("{id}: the leader waits for no agent's report any more"),
+            None => format!("{id}: the leader no longer waits for reports from agents"),
         };
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }

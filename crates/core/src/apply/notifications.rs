@@ -48,7 +48,9 @@ impl ClusterState {
             AutomaticMode::Notify => AlertKind::FailoverRecommended,
             AutomaticMode::Fence | AutomaticMode::Full => AlertKind::FailoverBlocked,
             AutomaticMode::Off if service.enabled => AlertKind::Down,
-            AutomaticMode::Off => return Err(precondition(format!("{id} is not armed, so the mesh does not move it"))),
+            AutomaticMode::Off => {
+                return Err(precondition(format!("{id} is not enabled, so the mesh does not move it")));
+            }
         };
         let text = match kind == AlertKind::FailoverBlocked {
             true => format!("{} is down, and {id} is not moved: {text}", service.active),
@@ -69,11 +71,11 @@ impl ClusterState {
     pub(super) fn resolve_alert(&mut self, id: &ServiceId, kind: AlertKind) -> ApplyResult {
         let now = self.now;
         if kind.is_derived() {
-            return Err(invalid("an alert of this kind ends automatically"));
+            return Err(invalid("an alert of this kind resolves automatically"));
         }
         let service = self.service_mut(id)?;
         let alert = service.alerts.get_mut(&kind).filter(|alert| alert.resolved_at.is_none());
-        let Some(alert) = alert else { return Err(conflict(format!("{id}: {} is over already", kind.name()))) };
+        let Some(alert) = alert else { return Err(conflict(format!("{id}: {} is already resolved", kind.name()))) };
         alert.resolved_at = Some(now);
         if kind == AlertKind::NotReady {
             return Ok(changed(id, super::readiness::notify_readiness_restored(service, now)));
@@ -84,7 +86,7 @@ impl ClusterState {
         if AlertKind::REGION_DOWN.contains(&kind) {
             return Ok(changed(id, notify_recovered(service, kind, now)));
         }
-        Ok(changed(id, format!("{id}: {} is over", kind.name())))
+        Ok(changed(id, format!("{id}: {} is resolved", kind.name())))
     }
 
     /// A person acknowledges all open alerts of the service, which stops their reminders.
@@ -169,12 +171,12 @@ impl ClusterState {
         if service.manifest.notifications.is_empty() {
             return Err(precondition(format!("the manifest of {id} has no `notifications`: nobody would be notified")));
         }
-        let text = format!("A test by {}: this channel works. Nothing is wrong with {id}.", short_name(by));
+        let text = format!("A test by {}: this receiver works. Nothing is wrong with {id}.", short_name(by));
         let to = service.active.clone();
         let mut alert = Alert::new(AlertKind::Test, now, by, &to, &text, &service.manifest);
         alert.resolved_at = Some(now);
         notification::raise(service, AlertKind::Test, alert);
-        Ok(changed(id, format!("{by} sends a test notification about {id} through each channel")))
+        Ok(changed(id, format!("{by} sends a test notification about {id} to each receiver")))
     }
 
     pub(super) fn assign_notification(
@@ -218,7 +220,10 @@ impl ClusterState {
         });
         assignment.flatten().ok_or_else(|| conflict(format!("{step} of {id} is not due")))?;
         self.service_mut(id)?.intent = seq;
-        Ok(with_event(changed(id, format!("{agent} is asked to publish a notification about {id} to {topic}")), event))
+        Ok(with_event(
+            changed(id, format!("{agent} is assigned to publish a notification about {id} to {topic}")),
+            event,
+        ))
     }
 
     pub(super) fn finish_notification(

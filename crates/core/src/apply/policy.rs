@@ -122,7 +122,7 @@ impl ClusterState {
         let now = self.now;
         let run = self.live_run(id)?;
         if !crate::controller::evaluation::next::is_loss_relevant(run, now) {
-            return Err(conflict(format!("run {id} asks nobody to accept a loss")));
+            return Err(conflict(format!("run {id} needs no data-loss approval")));
         }
         if !loss.exceeds(&run.loss) {
             return Err(conflict(format!("run {id} already expects at least this loss: {}", run.loss.describe())));
@@ -152,7 +152,7 @@ impl ClusterState {
             (RunCause::Automatic { evaluation }, None) => evaluation,
         };
         if plan.kind != PlanKind::Failover || evaluation.service != *id {
-            return Err(invalid("only a failover of the judged service can start automatically"));
+            return Err(invalid("only a failover of the evaluated service can start automatically"));
         }
         let mode = service.automatic_mode(self.now);
         if cause.mode() != Some(mode) || !matches!(mode, AutomaticMode::Fence | AutomaticMode::Full) {
@@ -208,8 +208,8 @@ impl ClusterState {
             match violation {
                 Some(reason) if !overridden => {
                     let message = format!(
-                        "safety rule {} (`{}`) does not hold: {reason}. Two people can set it aside for this plan alone: \
-                         `meshctl admin key sign --subject {subject:?}`",
+                        "safety rule {} (`{}`) does not pass: {reason}. Two people can override it for this plan \
+                         alone: `meshctl admin key sign --subject {subject:?}`",
                         rule.name, rule.rule
                     );
                     return Err(super::refuse(RefusalCode::NeedsApproval, message));

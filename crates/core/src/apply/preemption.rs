@@ -35,7 +35,7 @@ impl ClusterState {
             .zip(self.runs.get(&id))
             .is_some_and(|(existing, run)| is_preempted(existing, run));
         let Some(run) = self.runs.get_mut(&id).filter(|_| is_preempted) else { return Vec::new() };
-        let reason = format!("the {} {by} overrides it", plan.kind);
+        let reason = format!("the {} {by} preempts it", plan.kind);
         log_event(run, now, None, reason.clone());
         run.state = RunState::Refused { reason };
         run.paused = None;

@@ -197,13 +197,13 @@ pub(super) fn request_approval(run: &mut Run, now: Timestamp) {
 pub(super) fn check_approver(run: &Run, id: &StepId, owner: &str) -> Result<(), Refusal> {
     let Some((_, question)) = pending_prompts(run).find(|(step, _)| *step == id) else {
         return Err(precondition(format!(
-            "{} does not ask for an answer to {id} now: `meshctl run watch {}` shows what it is doing",
+            "{} does not need an approval of {id} now: `meshctl run watch {}` shows what it is doing",
             run.id, run.id
         )));
     };
     if !question.by.is_empty() && !question.by.contains(owner) {
         return Err(precondition(format!(
-            "{id} of {} needs an answer from {}, not from {owner}",
+            "{id} of {} needs an approval from {}, not from {owner}",
             run.id,
             question.describe_approvers()
         )));

@@ -27,14 +27,14 @@ impl ClusterState {
         let now = self.now;
         let service = self.service_mut(id)?;
         if !service.enabled {
-            return Err(precondition(format!("{id} is not armed: no failover of it can be started")));
+            return Err(precondition(format!("{id} is not enabled, so no failover can start")));
         }
         let existing = open_alert(service, AlertKind::NotReady);
         let is_same = existing.is_some_and(|alert| alert.has_subject(cause.name()));
         let since = existing.map_or(since.min(now), |alert| alert.at);
         let is_overdue = is_overdue(service, since, now);
         if is_same && (!is_overdue || open_alert(service, AlertKind::StandbyOverdue).is_some()) {
-            return Err(conflict(format!("{id} is already recorded as not protected")));
+            return Err(conflict(format!("{id} is already recorded as not ready")));
         }
         if existing.is_none() {
             // The "protected again" notification has not been sent yet, and is no longer true.
@@ -42,7 +42,7 @@ impl ClusterState {
                 service.alerts.remove(&AlertKind::ReadinessRestored);
             }
         }
-        let text = format!("NOT PROTECTED since {since}: no standby of {id} could take over now. {reason}.");
+        let text = format!("NOT READY since {since}: no standby of {id} could take over now. {reason}.");
         upsert_alert(service, AlertKind::NotReady, since, (to, cause), &text);
         if is_overdue {
             let text = format!("{text} This has lasted for longer than `objectives.max-time-without-standby` allows.");
@@ -98,9 +98,11 @@ pub(super) fn notify_readiness_restored(service: &mut Service, now: Timestamp) -
         overdue.resolved_at = Some(now);
     }
     let id = &service.manifest.service;
-    let Some(not_ready) = service.alerts.get(&AlertKind::NotReady) else { return format!("{id} is protected again") };
+    let Some(not_ready) = service.alerts.get(&AlertKind::NotReady) else {
+        return format!("{id} is ready for failover again");
+    };
     let duration = format_duration(now.since(not_ready.at));
-    let text = format!("{id} is protected again: a standby could take over now. None could for {duration}.");
+    let text = format!("{id} is ready for failover again: a standby could take over now. None could for {duration}.");
     if !not_ready.is_unsent() {
         let mut restored = Alert::new(AlertKind::ReadinessRestored, now, "", &not_ready.to, &text, &service.manifest);
         restored.resolved_at = Some(now);

@@ -37,14 +37,14 @@ fn check_removable(service: &Service, now: Timestamp) -> Result<(), Refusal> {
     }
     if let Some((region, _)) = service.unfenced_regions().next() {
         return Err(precondition(format!(
-            "{region} may still accept writes of {id}, and nobody but the mesh would close it: `meshctl status {id}` \
+            "{region} may still accept writes of {id}, and the mesh has yet to fence it: `meshctl status {id}` \
              shows what it waits for"
         )));
     }
     if let Some(remaining_secs) = service.unresolved_lost_writes().next() {
         return Err(precondition(format!(
-            "the list of writes that {} left behind in {} would be lost: deal with them, close the entry with `meshctl \
-             run resolve {}`, then remove {id}",
+            "the record of the lost writes of {} in {} would be deleted: review them, resolve the entry with \
+             `meshctl run resolve {}`, then remove {id}",
             remaining_secs.run, remaining_secs.region, remaining_secs.run
         )));
     }

@@ -34,7 +34,7 @@ impl ClusterState {
         if diverged.is_empty() {
             let ended = services_with_open_alert(self, AlertKind::StateDivergence);
             if ended.is_empty() {
-                return Err(conflict("there is no open notification about differing coordinators"));
+                return Err(conflict("there is no open alert about diverged coordinators"));
             }
             for id in &ended {
                 let service = self.services.get_mut(id);
@@ -42,7 +42,7 @@ impl ClusterState {
                     alert.resolved_at = Some(now);
                 }
             }
-            return changed(ended, "the coordinators hold the same state".to_owned());
+            return changed(ended, "the coordinators have the same state".to_owned());
         }
         if is_recorded(self, diverged, now) {
             return Err(conflict(format!("people were notified of {} already", subject(diverged))));
@@ -92,12 +92,14 @@ fn text(mesh: &str, nodes: &BTreeSet<u64>, no_majority: bool) -> String {
     let node_list = subject(nodes);
     match no_majority {
         false => format!(
-            "Coordinator {node_list} of mesh {mesh} held a different state from the majority. It stopped, and takes the state of the \
-             majority when it starts again. Check that it is back, keep its log, and report this: it is a defect of the mesh."
+            "Coordinator {node_list} of mesh {mesh} had a different state from the majority. It stopped, and \
+             takes the state of the majority when it starts again. Check that it is back, keep its log, and \
+             report this: it is a defect of the mesh."
         ),
         true => format!(
-            "Coordinator {node_list} of mesh {mesh} holds a different state from its leader, and no majority holds the same one. Start \
-             the coordinators that are down. Until a majority agrees, do not trust what the mesh shows or plans."
+            "Coordinator {node_list} of mesh {mesh} has a different state from its leader, and no majority has \
+             the same one. Start the coordinators that are down. Until a majority agrees, do not trust what the \
+             mesh shows or plans."
         ),
     }
 }

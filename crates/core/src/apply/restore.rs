@@ -66,7 +66,7 @@ impl ClusterState {
             touched.push(Entity::Run(id.clone()));
         }
         let text = format!(
-            "restored from backup {} made at {made_at}: {} services are not armed, {} runs ended",
+            "restored from backup {} made at {made_at}: {} services are not enabled, {} runs ended",
             backup.short(),
             self.services.len(),
             ended.len()
@@ -106,7 +106,7 @@ impl ClusterState {
         service.newer_generation = Some(NewerGeneration { agent: agent.clone(), generation, local_generation });
         let until = match service.manifest.fence.is_leased() {
             true => "no region gets a lease",
-            false => "nothing is changed for it until a person says which region writes",
+            false => "nothing is changed for it until a person designates the writer",
         };
         let text = format!(
             "agent {agent} has seen generation {generation} of {id}, but this mesh knows only {local_generation}: {until}"
@@ -140,7 +140,7 @@ impl ClusterState {
             return Err(invalid(format!("{id} has no region {writer}")));
         }
         if service.is_writer_designated() && service.active == *writer {
-            let text = format!("{writer} is already named as the writer of {id}");
+            let text = format!("{writer} is already designated as the writer of {id}");
             return Ok(StateChange { reply: Reply::Ok, touched: Vec::new(), text });
         }
         // The next grant must be newer than any reported generation, and than any that an earlier naming revoked.
@@ -159,11 +159,11 @@ impl ClusterState {
         let text = match service.manifest.writer {
             WriterMode::Single => {
                 service.writer_designated = true;
-                format!("{writer} is named as the writer of {id}: it may write once all other regions are closed")
+                format!("{writer} is designated as the writer of {id}: it may write once all other regions are fenced")
             }
             WriterMode::Multi => {
                 (service.unconfirmed, service.newer_generation, service.enabled) = (false, None, true);
-                format!("{id} is armed, and {writer} is its active region")
+                format!("{id} is enabled, and {writer} is its active region")
             }
         };
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
@@ -177,7 +177,7 @@ impl ClusterState {
             || next_generation > service.generation
             || service.others_revoked_at() == Some(next_generation)
         {
-            return Err(precondition(format!("no other region of {id} has a right to write that must end")));
+            return Err(precondition(format!("no other region of {id} has a write lease to revoke")));
         }
         for region in service.other_regions() {
             let generation =
@@ -187,9 +187,8 @@ impl ClusterState {
                 .insert(region, Authority { generation, state: AuthorityState::Revoking { next_generation } });
         }
         let writer = &service.active;
-        let text = format!(
-            "every right to write {id} that is older than generation {next_generation} ends, except in {writer}"
-        );
+        let text =
+            format!("every write lease of {id} older than generation {next_generation} is revoked, except in {writer}");
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
@@ -202,19 +201,19 @@ impl ClusterState {
     ) -> ApplyResult {
         let service = self.services.get(id).ok_or_else(|| not_found(format!("no service {id}")))?;
         if !service.is_writer_designated() {
-            return Err(precondition(format!("nobody has named the region of {id} that writes")));
+            return Err(precondition(format!("no writer of {id} has been designated")));
         }
         let (leased, generation, others) =
             (service.manifest.fence.is_leased(), service.generation, service.other_regions());
         if let Some(unfenced) = others.iter().find(|region| leased && !is_proven(fence_proofs, region)) {
-            return Err(precondition(format!("{unfenced} may still have a right to write {id}")));
+            return Err(precondition(format!("{unfenced} may still have a write lease of {id}")));
         }
         let mut runs = BTreeMap::new();
         for plan in fence_plans {
             plan.check().map_err(invalid)?;
             let is_fence_plan = plan.kind == PlanKind::Fence && plan.service == *id && plan.generation == generation;
             if !is_fence_plan || !others.contains(&plan.from) || runs.contains_key(&plan.from) {
-                return Err(invalid(format!("this plan closes no region of {id} other than {}", service.active)));
+                return Err(invalid(format!("this plan fences no region of {id} other than {}", service.active)));
             }
             let run = fence_run_id(id, generation, runs.len()).map_err(|error| invalid(error.to_string()))?;
             runs.insert(plan.from.clone(), (run, plan));
@@ -243,7 +242,7 @@ impl ClusterState {
         for (run, plan) in runs.into_values() {
             touched.extend(self.start_fence_run(&run, plan, Hash32::default()));
         }
-        let text = format!("{id} is armed: {writer} has write authority at generation {generation}");
+        let text = format!("{id} is enabled: {writer} has write authority at generation {generation}");
         Ok(StateChange { reply: Reply::Ok, touched, text })
     }
 }

@@ -92,7 +92,7 @@ impl ClusterState {
         let unexpected_region = self.unexpected_active_region(id);
         let run = self.live_run(id)?;
         if run.has_moved() {
-            let text = format!("{by} ended the watch on clients: {reason}");
+            let text = format!("{by} stopped waiting for clients to drain: {reason}");
             let touched = self.stop_draining(id, &text);
             return Ok(StateChange { reply: Reply::Ok, touched, text });
         }
@@ -180,7 +180,7 @@ impl ClusterState {
         touched.extend(unfenced);
         touched.extend(resumed);
         touched.push(Entity::Service(service_id));
-        let text = format!("run {id} aborted, unwinding at generation {generation}: {reason}");
+        let text = format!("run {id} aborted, rolling back at generation {generation}: {reason}");
         Ok(StateChange { reply: Reply::Ok, touched, text })
     }
 
@@ -235,7 +235,7 @@ impl ClusterState {
             return Err(precondition(format!("step {} of {id} is running: abort again when it has ended", step.id)));
         }
         let reason =
-            format!("ended by {by} without an undo, because {active} serves {} now: {reason}", run.plan.service);
+            format!("ended by {by} without a rollback, because {active} serves {} now: {reason}", run.plan.service);
         self.end_refused(id, None, reason)
     }
 
@@ -244,11 +244,11 @@ impl ClusterState {
     pub(super) fn abandon_rollback(&mut self, id: &RunId, by: &str, reason: &str) -> ApplyResult {
         let run = self.live_run(id)?;
         if !matches!(run.state, RunState::Blocked { .. }) || run.open_intents().next().is_some() {
-            return Err(precondition(format!("run {id} is already being undone")));
+            return Err(precondition(format!("run {id} is already rolling back")));
         }
         let service = run.plan.service.clone();
         if let Some(region) = self.services.get(&service).and_then(crate::state::Service::revoking_region) {
-            return Err(precondition(format!("{region} is not proven closed yet, and until then nobody may write")));
+            return Err(precondition(format!("{region} is not proven fenced yet, and until then no region may write")));
         }
         let run = self.live_run(id)?;
         if let Some(check) = unanswered_recheck(run) {
@@ -268,7 +268,7 @@ impl ClusterState {
             })
             .map(|step| step.id.to_string())
             .collect();
-        let reason = format!("{by} ended the undo: {reason}; not undone: {}", remaining.join(", "));
+        let reason = format!("{by} abandoned the rollback: {reason}; not undone: {}", remaining.join(", "));
         self.end_refused(id, None, reason)
     }
 
@@ -294,7 +294,10 @@ impl ClusterState {
             if !touched.is_empty() {
                 return Ok(changed(id, touched, format!("the run that {id} waits for is retried")));
             }
-            return Err(precondition(format!("run {id} is {}, not held: there is nothing to retry", run.state.name())));
+            return Err(precondition(format!(
+                "run {id} is {}, not blocked: there is nothing to retry",
+                run.state.name()
+            )));
         }
         let is_rolling_back = run.rollback.is_some();
         let components: Vec<StepId> = run
@@ -371,8 +374,8 @@ impl ClusterState {
         };
         if let Some(step) = skipped.as_ref().filter(|step| !can_be_skipped(run, step)) {
             return Err(precondition(format!(
-                "{id} cannot skip {step}: the step keeps a second region from writing, moves the service or its data, \
-                 makes the standby, or asks people; or the run is being undone"
+                "{id} cannot skip {step}: the step keeps a second region from writing, moves the service or its \
+                 data, creates the standby, or is an approval; or the run is rolling back"
             )));
         }
         let owner = self.check_approval(approval)?;
@@ -471,7 +474,7 @@ fn skip_step(run: &mut Run, id: &StepId, now: Timestamp) {
     if !blocked || keys.len() < auth::APPROVALS_NEEDED {
         return;
     }
-    let reason = format!("skipped by consent of {}", keys.join(" and "));
+    let reason = format!("skipped with the approval of {}", keys.join(" and "));
     let direction = run.direction();
     let Ok(work) = super::steps::work_mut(run, id, direction) else { return };
     // The agent of a step that is still being carried out is asked to give it up when all other steps are done.
@@ -532,8 +535,8 @@ pub(super) fn prune_intents(work: &mut StepExecution, now: Timestamp) {
 fn check_stoppable(run: &Run) -> Result<(), Refusal> {
     if run.retries_forever(Direction::Forward) {
         return Err(precondition(format!(
-            "run {} closes {}, which may still accept writes, so it cannot be paused or aborted. If a database there \
-             is gone permanently, two people can skip its step: `meshctl run approve {} --skip STEP`",
+            "run {} fences {}, which may still accept writes, so it cannot be paused or aborted. If a database \
+             there is gone permanently, two people can skip its step: `meshctl run approve {} --skip STEP`",
             run.id, run.plan.from, run.id
         )));
     }

@@ -59,8 +59,8 @@ impl ClusterState {
         // `service enable` refuses a service without a standby, so the usual advice would lead in a circle.
         if !service.enabled && matches!(plan.kind, PlanKind::Reprotect | PlanKind::Rejoin) {
             return Err(precondition(format!(
-                "{id} is not armed, so the mesh cannot make a standby for it: run \
-                 `meshctl service enable {id} --force`, then repeat this command"
+                "{id} is not enabled, so the mesh cannot create a standby for it: run `meshctl service enable \
+                 {id} --force`, then repeat this command"
             )));
         }
         check_enabled(service)?;
@@ -119,7 +119,7 @@ impl ClusterState {
         let now = self.now;
         if let Some(run) = self.runs.get_mut(id) {
             run.overrides.insert(rule.to_owned());
-            log_event(run, now, None, format!("safety rule {rule} is set aside by two people"));
+            log_event(run, now, None, format!("safety rule {rule} is overridden by two people"));
         }
     }
 
@@ -299,8 +299,8 @@ pub(super) fn check_enabled(service: &Service) -> Result<(), Refusal> {
     let id = &service.manifest.service;
     if !service.enabled {
         return Err(precondition(format!(
-            "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run \
-             `meshctl service enable {id}`"
+            "{id} is not enabled, so the mesh only observes it: check `meshctl doctor {id}`, then run `meshctl \
+             service enable {id}`"
         )));
     }
     Ok(())
@@ -402,7 +402,7 @@ fn advance_undo(run: &mut Run, now: Timestamp) -> bool {
     });
     if all_undone {
         run.state = RunState::Compensated;
-        log_event(run, now, None, "compensated: every reversible step was undone".to_owned());
+        log_event(run, now, None, "rolled back: every reversible step was undone".to_owned());
     }
     all_undone
 }
@@ -449,7 +449,7 @@ pub(super) fn continue_if_loss_approved(run: &mut Run, now: Timestamp) {
 /// Two people accept what the fence could not prove: its unfinished steps are skipped and the run continues.
 fn skip_fence_by_approval(run: &mut Run, now: Timestamp) {
     let keys: Vec<String> = loss_approval_keys(run, now).iter().map(ToString::to_string).collect();
-    let reason = format!("given up by consent of {}", keys.join(" and "));
+    let reason = format!("skipped with the data-loss approval of {}", keys.join(" and "));
     let fence_steps: Vec<StepId> =
         run.plan.steps.iter().filter(|step| isolates_source(&run.plan, step)).map(|step| step.id.clone()).collect();
     for id in fence_steps {

@@ -36,7 +36,7 @@ impl ClusterState {
         }
         let step = check_can_open(run, step_id, direction, now)?.clone();
         if region.as_ref() != Some(&step.region) {
-            return Err(invalid(format!("agent {agent} is not of {}, where step {step_id} runs", step.region)));
+            return Err(invalid(format!("agent {agent} is not in {}, where step {step_id} runs", step.region)));
         }
         if let Some(reason) = decision.reason() {
             return Err(precondition(format!("step {step_id} of {id} may not start: {reason}")));
@@ -90,7 +90,7 @@ impl ClusterState {
         let Some(step) = run.plan.step(step).filter(|_| direction == Direction::Forward) else { return Ok(()) };
         if let Some((rule, first)) = safety::gate(self, run, step) {
             return Err(precondition(format!(
-                "safety rule {} (`{}`) holds {} back until {} is done",
+                "safety rule {} (`{}`) blocks {} until {} is done",
                 rule.name, rule.rule, step.id, first.id
             )));
         }
@@ -135,7 +135,7 @@ impl ClusterState {
             return Ok(StateChange {
                 reply: Reply::Ok,
                 touched: Vec::new(),
-                text: format!("intent {seq} of {id} was closed already"),
+                text: format!("intent {seq} of {id} has already finished"),
             });
         }
         // An agent refuses a procedure's intent if another run has begun meanwhile. The next one has the new generation.
@@ -282,7 +282,7 @@ impl ClusterState {
         let run = self.live_run(id)?;
         require_in_progress(run, step_id, direction)?;
         if run.retries_forever(direction) {
-            return Err(precondition(format!("run {id} continues until {} is closed", run.plan.from)));
+            return Err(precondition(format!("run {id} continues until {} is fenced", run.plan.from)));
         }
         if timing::window(run, step_id).is_some_and(|(_, window_end)| now <= window_end) {
             return Err(conflict(format!("step {step_id} of {id} can still start")));
@@ -341,11 +341,11 @@ impl ClusterState {
             && from != to
             && service.authority.get(&from).is_some_and(|old| old.state == AuthorityState::Granted)
         {
-            return Err(precondition(format!("{from} has write authority and the plan has no step that closes it")));
+            return Err(precondition(format!("{from} has write authority and the plan has no step that fences it")));
         }
         for (region, authority) in &service.authority {
             if authority.state.may_write() && *region != to && *region != from {
-                return Err(precondition(format!("{region} has write authority and no step closed it")));
+                return Err(precondition(format!("{region} has write authority and no step fenced it")));
             }
         }
         if let Some(authority) = service.authority.get_mut(&from) {
@@ -392,7 +392,7 @@ fn fence_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Result<
                 | ExecutionState::Failed { .. },
             )
             | None => {
-                return Err(precondition(format!("{} is not closed yet: step {} is not done", run.plan.from, step.id)));
+                return Err(precondition(format!("{} is not fenced yet: step {} is not done", run.plan.from, step.id)));
             }
         }
     }
@@ -405,7 +405,8 @@ fn fence_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Result<
         let keys = crate::policy::progress::approvals::loss_approval_keys(run, now);
         if keys.len() < crate::auth::APPROVALS_NEEDED {
             return Err(precondition(format!(
-                "the consent to treat {} as closed has expired or was withdrawn: two people must approve {} again",
+                "the approval to treat {} as fenced has expired or was withdrawn: two people must approve {} \
+                 again",
                 run.plan.from, run.id
             )));
         }
@@ -526,7 +527,7 @@ pub(super) fn work_mut<'r>(
     direction: Direction,
 ) -> Result<&'r mut StepExecution, Refusal> {
     let id = run.id.clone();
-    let missing = || not_found(format!("run {id} has no step {step} to carry out in that direction"));
+    let missing = || not_found(format!("run {id} has no step {step} to execute in that direction"));
     let steps = run.steps.get_mut(step).ok_or_else(missing)?;
     match direction {
         Direction::Forward => Ok(&mut steps.forward),

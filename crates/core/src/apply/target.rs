@@ -37,7 +37,7 @@ impl ClusterState {
         self.check_change(service, run, plan)?;
         self.check_safety(service, plan, plan_hash, safety, &[])?;
         if let Some((busy, _)) = in_flight_mutations(run, plan).next() {
-            return Err(precondition(format!("{} of {id} is being carried out in {}", busy.id, busy.region)));
+            return Err(precondition(format!("{} of {id} is running in {}", busy.id, busy.region)));
         }
         let proof = service.authority.get(&plan.from).and_then(|authority| {
             if let AuthorityState::Proven { run: by, proof } = &authority.state

@@ -164,7 +164,7 @@ impl ClusterState {
 
     /// A move ends the workflows that do not wait for it: they were planned for the region that it leaves.
     pub(super) fn preempt_workflows(&mut self, by: &RunId, plan: &Plan) -> Vec<Entity> {
-        let (now, reason) = (self.now, format!("the {} {by} to {} took its place", plan.kind, plan.to));
+        let (now, reason) = (self.now, format!("the {} {by} to {} preempted it", plan.kind, plan.to));
         self.end_workflows(&plan.service, &reason, |run| plan.kind.moves() && !awaits(run, plan, now))
     }
 

@@ -163,8 +163,7 @@ pub fn conflicting_rules<'f>(
             gated.flat_map(|gated| prerequisites.iter().map(move |prerequisite| (gated, *prerequisite)))
         {
             if waits_for(plan, prerequisite, &gated.id) {
-                let text =
-                    format!("in this plan {} waits for {}, which the rule holds back", prerequisite.id, gated.id);
+                let text = format!("in this plan {} waits for {}, which the rule blocks", prerequisite.id, gated.id);
                 conflicts.push((rule, text));
             }
         }

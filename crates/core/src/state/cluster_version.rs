@@ -16,9 +16,9 @@ const CURRENT: u32 = 0;
 pub fn check(version: u32) -> Result<(), String> {
     match version.cmp(&CLUSTER_VERSION) {
         Ordering::Less | Ordering::Equal => Ok(()),
-        Ordering::Greater => {
-            Err(format!("the mesh has level {version}, and this version supports level {CLUSTER_VERSION}"))
-        }
+        Ordering::Greater => Err(format!(
+            "the mesh has cluster version {version}, and this build supports cluster version {CLUSTER_VERSION}"
+        )),
     }
 }
 

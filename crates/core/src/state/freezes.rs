@@ -42,8 +42,8 @@ impl ClusterState {
         let service = &run.plan.service;
         if let Some(newer) = self.services.get(service).and_then(|service| service.newer_generation.as_ref()) {
             return Some(format!(
-                "agent {} has seen generation {} of {service}, but this mesh knows only {}: name the region that \
-                 writes now with `meshctl service enable {service} --writer REGION`",
+                "agent {} has seen generation {} of {service}, but this mesh knows only {}: designate the \
+                 current writer with `meshctl service enable {service} --writer REGION`",
                 newer.agent, newer.generation, newer.local_generation
             ));
         }

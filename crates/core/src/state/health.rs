@@ -112,7 +112,7 @@ pub struct ObserverReport {
 
 /// The wire has only the text of `because`, so a replay recovers two facts from its first words.
 impl ObserverReport {
-    pub(crate) const DEGRADED: &str = "the observer doubts itself";
+    pub(crate) const DEGRADED: &str = "the observer is degraded";
     pub(crate) const RECOVERING: &str = "fresh; its last answer was a pass";
 
     pub fn is_degraded(&self) -> bool {

@@ -560,7 +560,7 @@ impl MeasuredLoss {
                     || "no proof of when the old region stopped accepting writes".to_owned(),
                     |fenced_at| {
                         format!(
-                            "the old region was certainly closed {} after that moment",
+                            "the old region was certainly fenced {} after that moment",
                             format_duration(fenced_at.since(*replicated_through))
                         )
                     },

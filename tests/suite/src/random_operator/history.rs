@@ -113,7 +113,7 @@ impl History {
     pub fn pages(&self) -> impl Iterator<Item = (Duration, &str)> {
         let pages = self.notifications.iter().filter(|notification| notification.is_page);
         pages
-            .filter(|page| !page.subject.to_lowercase().contains("protected"))
+            .filter(|page| !page.subject.contains("NOT READY") && !page.subject.contains("ready for failover again"))
             .map(|page| (page.at, page.subject.as_str()))
     }
 

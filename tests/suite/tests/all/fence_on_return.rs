@@ -27,7 +27,7 @@ async fn a_lost_region_left_with_loss_approval_is_fenced_when_it_is_back() {
         .ctl(&["doctor", "shop"])
         .await
         .expect(1)
-        .assert_contains("us-east-1 may still accept writes (not proven closed since");
+        .assert_contains("us-east-1 may still accept writes (not proven fenced since");
     harness.ctl(&["why", "shop"]).await.expect(0).assert_contains("us-east-1 may still accept writes");
 
     // Neither keeps the mesh from closing it.

@@ -55,9 +55,9 @@ async fn people_are_notified_once_of_a_replica_that_broke_and_once_of_its_repair
     let noted = until(&harness, "unprotected").await;
     let output = harness.ctl(&["status"]).await.expect(0).stdout;
     let normalized = output.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(normalized.contains("NOT PROTECTED since") && normalized.contains("replication"), "{output}");
+    assert!(normalized.contains("NOT READY since") && normalized.contains("replication"), "{output}");
     assert!(normalized.contains("meshctl service reprotect shop"), "{output}");
-    until_notified(&harness, "is NOT PROTECTED").await;
+    until_notified(&harness, "is NOT READY").await;
     // Another leader keeps the time, and notifies nobody again.
     let leader = harness.leader().await;
     harness.kill(&leader);
@@ -67,12 +67,12 @@ async fn people_are_notified_once_of_a_replica_that_broke_and_once_of_its_repair
     harness.until_all_connected().await;
     harness.post("links", &json!({ "cut": [] })).await;
     until(&harness, "protected").await;
-    until_notified(&harness, "is protected again").await;
-    assert!(!harness.ctl(&["status"]).await.expect(0).stdout.contains("NOT PROTECTED"));
+    until_notified(&harness, "is ready for failover again").await;
+    assert!(!harness.ctl(&["status"]).await.expect(0).stdout.contains("NOT READY"));
     assert_eq!(
         (
-            notification_count(&harness, "is NOT PROTECTED").await,
-            notification_count(&harness, "is protected again").await
+            notification_count(&harness, "is NOT READY").await,
+            notification_count(&harness, "is ready for failover again").await
         ),
         (1, 1)
     );

@@ -221,7 +221,7 @@ fn an_alert_needs_two_failed_checks() {
     assert!(rounds.observe(not_ready(NotReadyCause::Replica)));
     let [item] = <[_; 1]>::try_from(rounds.items()).expect("one thing needs a person");
     assert_eq!((item.kind, item.since), (AlertKind::NotReady, at(3 * ROUND)), "since the first of the two looks");
-    assert!(item.text.starts_with("NOT PROTECTED since 1970-01-01 00:15:00Z: "), "{}", item.text);
+    assert!(item.text.starts_with("NOT READY since 1970-01-01 00:15:00Z: "), "{}", item.text);
     assert_eq!(item.remediations[0].command, "meshctl service reprotect shop");
     assert_eq!(rounds.notified(), [AlertKind::NotReady]);
     for _ in 0..20 {
@@ -298,8 +298,7 @@ fn exceeding_max_time_without_standby_notifies_a_second_time() {
     let [item] = <[_; 1]>::try_from(rounds.items()).expect("it is said once");
     assert_eq!(item.kind, AlertKind::StandbyOverdue);
     assert!(
-        item.text.contains("NOT PROTECTED since 1970-01-01 00:05:00Z")
-            && item.text.contains("max-time-without-standby")
+        item.text.contains("NOT READY since 1970-01-01 00:05:00Z") && item.text.contains("max-time-without-standby")
     );
     assert!(!rounds.observe(not_ready(NotReadyCause::Replica)));
     assert!(rounds.observe(ready()));

@@ -108,7 +108,7 @@ fn a_degraded_observer_has_no_vote() {
     ]);
     let view = Scenario::east("w1-30!").health_of(EAST).reports.remove(0);
     assert!(!view.has_vote);
-    assert_eq!(view.reason, "the observer doubts itself: its timers run late");
+    assert_eq!(view.reason, "the observer is degraded: its timers run late");
 }
 
 #[test]

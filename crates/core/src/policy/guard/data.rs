@@ -58,7 +58,10 @@ fn require_no_clients(cluster: &ClusterState, service: &Service, region: &Region
     } else if let Some(other) = cluster.mutating_run(service).filter(|other| has_share(&other.plan.shares)) {
         format!("run {} sends clients of {id} to {region}", other.id)
     } else if [AlertKind::DnsDrift, AlertKind::SecondWriter, AlertKind::FenceDrift].into_iter().any(has_drifted) {
-        format!("somebody has changed a name or a fence of {id}, so clients may use {region} (`meshctl status {id}`)")
+        format!(
+            "somebody has changed a DNS record or a fence of {id}, so clients may use {region} (`meshctl status \
+         {id}`)"
+        )
     } else {
         return GuardDecision::Allow;
     };

@@ -94,10 +94,11 @@ fn estimate_loss(run: &Run, promotions: &[&Step], service: Option<&Service>, now
         .map(|step| promotion_watermark(run, step, last_alive_at).into_iter().chain(expected.clone()).max());
     let Some((replicated_through, source)) = reached.min().flatten() else {
         return MeasuredLoss::Unknown {
-            reason: "not measurable: lag was never measured while both regions were up, and the old primary could not \
-                     be compared with the target at the promotion. When it is back, `meshctl run resolve` lists what \
-                     only it has"
-                .to_owned(),
+            reason:
+                "not measurable: lag was never measured while both regions were up, and the old primary could not be \
+             compared with the target at the promotion. When it is back, `meshctl run resolve` lists the lost \
+             writes"
+                    .to_owned(),
         };
     };
     let bytes = promotions.iter().filter_map(|step| step_output(run, step)?.lost_bytes_at_least);
@@ -117,7 +118,7 @@ fn outage_start(run: &Run) -> Option<Timestamp> {
 fn prediction_source(loss: &PredictedLoss) -> String {
     match loss {
         PredictedLoss::Lag { signal, observer, .. } => format!("{signal}, measured by {observer} before the outage"),
-        PredictedLoss::Nothing | PredictedLoss::Unknown => "what was expected".to_owned(),
+        PredictedLoss::Nothing | PredictedLoss::Unknown => "the predicted loss".to_owned(),
     }
 }
 

@@ -27,7 +27,9 @@ impl Run {
     pub fn conflict_message(&self) -> String {
         let (id, kind, service, to) = (&self.id, self.plan.kind, &self.plan.service, &self.plan.to);
         let next = match matches!(self.state, RunState::Blocked { .. }) {
-            true => format!("it is held, and `meshctl status {service}` shows the commands that continue or abort it"),
+            true => {
+                format!("it is blocked, and `meshctl status {service}` shows the commands that continue or abort it")
+            }
             false => format!("wait for it to end (`meshctl run watch {id}`), or abort it first"),
         };
         format!("run {id} ({kind} of {service} to {to}) is still in progress: {next}")
@@ -45,7 +47,7 @@ impl Run {
             };
         }
         if self.rollback.is_some() {
-            return "is being undone".to_owned();
+            return "is rolling back".to_owned();
         }
         match self.plan.kind {
             PlanKind::Shift => "shifts traffic".to_owned(),
@@ -53,7 +55,7 @@ impl Run {
             PlanKind::TrafficRepair => "repairs traffic records".to_owned(),
             PlanKind::Rejoin | PlanKind::Reprotect => format!("makes {to} a standby"),
             PlanKind::Failover | PlanKind::Switchover => format!("moves the service to {to}"),
-            PlanKind::Fence => format!("closes {to}"),
+            PlanKind::Fence => format!("fences {to}"),
             PlanKind::Procedure => "runs a procedure".to_owned(),
         }
     }

@@ -431,7 +431,7 @@ fn an_approval_lapses_when_more_is_expected_to_be_lost() {
     let lag = Duration::from_secs(30);
     let late = Command::RecordLoss { run: id, loss: PredictedLoss::Lag { lag, age, observer, signal, measured_at } };
     let reason = refusal(&mut harness.cluster, idle_at + 3, &late);
-    assert!(reason.contains("asks nobody"), "one that was on its way takes no approval back: {reason}");
+    assert!(reason.contains("needs no data-loss approval"), "one that was on its way takes no approval back: {reason}");
 }
 
 #[test]

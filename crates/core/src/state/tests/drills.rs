@@ -6,7 +6,7 @@ use super::probes::{Probes, check};
 use super::workflows::{self, RunControl, control, late, next};
 use super::{all_done, assert_accepted, assert_refused, outcome, run_until_idle};
 use crate::alerts::drills::unrecorded;
-use crate::alerts::{self, AlertKind as Attention};
+use crate::alerts::{self, AlertKind};
 use crate::controller::drill::{
     Drill, DrillKind, DrillOutcome, DrillPolicy, DrillStage, drill_soak_time, has_capacity, scheduled,
 };
@@ -140,7 +140,7 @@ fn a_new_standby_makes_the_old_blocker_obsolete_but_does_not_prove_readiness() {
     assert_eq!(alerts::conditions(&cluster, at(second)).len(), 1);
     let second = advance(&mut cluster, second, 1);
     assert_eq!(alerts::conditions(&cluster, at(second)), [], "nobody is advised to run `protect` again");
-    assert!(shop(&cluster).open_alert(Attention::NotReady).is_some(), "only a check resolves it");
+    assert!(shop(&cluster).open_alert(AlertKind::NotReady).is_some(), "only a check resolves it");
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn a_failover_does_not_wait_for_the_run_of_a_drill() {
     assert_accepted(&mut cluster, at(3), &failover);
     let ended = last(&cluster).ended.clone().expect("it ended");
     assert_eq!((ended.result, ended.failback_pending), (DrillOutcome::EndedEarly, false));
-    assert!(ended.reason.contains("took its place"), "{}", ended.reason);
+    assert!(ended.reason.contains("preempted it"), "{}", ended.reason);
 }
 
 #[test]
@@ -215,9 +215,9 @@ fn a_drill_that_starts_late_is_cancelled_and_one_that_has_switched_over_fails_ba
     assert_accepted(&mut cluster, at(deadline), &failure);
     assert_eq!(result(&cluster), Some(DrillOutcome::Failed));
     let conditions = alerts::conditions(&cluster, at(deadline));
-    assert_eq!(conditions.iter().map(|condition| condition.kind).collect::<Vec<_>>(), [Attention::Drill]);
+    assert_eq!(conditions.iter().map(|condition| condition.kind).collect::<Vec<_>>(), [AlertKind::Drill]);
     assert_eq!(conditions[0].remediations[0].command, "meshctl failback shop");
-    assert!(shop(&cluster).alerts.contains_key(&Attention::Drill), "a notification is due");
+    assert!(shop(&cluster).alerts.contains_key(&AlertKind::Drill), "a notification is due");
 }
 
 #[test]
@@ -250,12 +250,12 @@ fn a_run_that_continues_after_its_drill_decides_whether_people_must_fail_back() 
         assert_accepted(&mut cluster, at(second), &start);
         end(&mut cluster, second + 1, DrillOutcome::EndedEarly);
         let second = run_until_idle(&mut cluster, second + 2, &[], &mut all_done) + 1;
-        let kinds: Vec<Attention> =
+        let kinds: Vec<AlertKind> =
             alerts::conditions(&cluster, at(second)).iter().map(|condition| condition.kind).collect();
         (shop(&cluster).active.to_string(), kinds)
     };
-    assert_eq!(ended_during(0), (WEST.to_owned(), vec![Attention::Drill]), "on the way out");
-    assert_eq!(ended_during(1), (WEST.to_owned(), vec![Attention::Drill]), "while the databases follow");
+    assert_eq!(ended_during(0), (WEST.to_owned(), vec![AlertKind::Drill]), "on the way out");
+    assert_eq!(ended_during(1), (WEST.to_owned(), vec![AlertKind::Drill]), "while the databases follow");
     assert_eq!(ended_during(2), (EAST.to_owned(), vec![]), "on the way home");
 }
 
@@ -275,7 +275,7 @@ fn people_must_fail_back_if_the_switchover_is_aborted_after_its_promotion() {
     let conditions = alerts::conditions(&cluster, at(second + 2));
     let remediations = conditions
         .iter()
-        .filter(|condition| condition.kind == Attention::Drill)
+        .filter(|condition| condition.kind == AlertKind::Drill)
         .flat_map(|condition| &condition.remediations);
     assert_eq!(
         remediations.map(|remediation| remediation.command.as_str()).collect::<Vec<_>>(),
@@ -429,7 +429,7 @@ fn people_are_notified_once_that_a_drill_is_overdue_and_it_is_over_when_one_has_
     assert_eq!(conditions[0].remediations[0].command, "meshctl drill shop --rehearse");
     pass_drill(&mut cluster, late + 2 * DAY);
     assert_eq!(alerts::conditions(&cluster, at(late + 3 * DAY)), []);
-    assert!(shop(&cluster).alerts[&Attention::Drill].resolved_at.is_some());
+    assert!(shop(&cluster).alerts[&AlertKind::Drill].resolved_at.is_some());
 }
 
 #[test]

@@ -166,7 +166,7 @@ fn people_are_notified_once_of_a_region_that_may_still_accept_writes_until_it_is
     let mut cluster = cluster();
     let now = fail_over_unfenced(&mut cluster);
     let raised = alert(&cluster, AlertKind::Unfenced).clone();
-    assert!(raised.text.starts_with("us-east-1 may still accept writes (not proven closed since "), "{}", raised.text);
+    assert!(raised.text.starts_with("us-east-1 may still accept writes (not proven fenced since "), "{}", raised.text);
     assert!(raised.text.contains("\n  meshctl run watch shop-g1-fence"), "{}", raised.text);
     assert!(raised.at < at(now), "it begins with the grant, not with the end of the run");
     let [condition] = <[_; 1]>::try_from(alerts::conditions(&cluster, at(now + 9))).expect("one thing needs a person");

@@ -51,7 +51,7 @@ fn a_difference_is_one_notification_while_it_lasts() {
     assert_eq!(jobs.len(), 1);
     let (_, job) = notification::jobs(&cluster, at(11)).remove(0);
     let message = format!("{:?}", job.action);
-    assert!(message.contains("Coordinator 3 of mesh test held a different state from the majority"), "{message}");
+    assert!(message.contains("Coordinator 3 of mesh test had a different state from the majority"), "{message}");
     assert!(message.contains("meshctl doctor"), "{message}");
     assert!(!record_divergence(&mut cluster, 12, &[3]) && assigned_topics(&mut cluster, 12).is_empty());
     let again = Command::RecordDivergence { diverged: nodes(&[3]), no_majority: false };

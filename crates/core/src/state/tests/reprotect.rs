@@ -12,7 +12,7 @@ use crate::kinds::postgres::{PostgresInstance, Postgresql};
 use crate::manifest::{ReprotectPolicy, Resource};
 use crate::model::ids::RunId;
 use crate::planner::plan_reprotect;
-use crate::state::run::{MeasuredLoss, RunCause as Begun};
+use crate::state::run::{MeasuredLoss, RunCause};
 use crate::state::{ClusterState, Command, Reply, Service};
 
 fn shop(cluster: &mut ClusterState) -> &mut Service {
@@ -50,7 +50,7 @@ fn reprotect(cluster: &mut ClusterState, second: u64) -> RunId {
         plan: Box::new(plan),
         plan_hash: HASH,
         by: "mesh".to_owned(),
-        cause: Begun::Manual,
+        cause: RunCause::Manual,
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),

@@ -72,7 +72,7 @@ fn a_freeze_delays_the_fence_but_not_the_page() {
 #[test]
 fn an_outage_needs_a_page_about_it_in_time() {
     for (second, is_page, subject, violations) in
-        [(20, true, "down", 0), (20, false, "down", 1), (20, true, "NOT PROTECTED", 1), (50, true, "down", 1)]
+        [(20, true, "down", 0), (20, false, "down", 1), (20, true, "NOT READY", 1), (50, true, "down", 1)]
     {
         let mut history = history(0..10, 0..0);
         notify(&mut history, second, is_page, subject);
