@@ -5,14 +5,14 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-/// Runs a whole mesh on this machine, with a stand-in for AWS. Needs no cloud account.
+/// Runs a whole mesh on this machine, against a test double of AWS. Needs no cloud account.
 #[derive(Debug, Parser)]
 #[command(name = "mesh-demo", version, max_term_width = 110)]
 pub struct Cli {
     /// Print one JSON value on standard output instead of text.
     #[arg(long, global = true)]
     pub json: bool,
-    /// What to play if no command is given. Default: incident.
+    /// The scenario to run if no command is given. Default: incident.
     #[arg(long, value_enum)]
     pub scenario: Option<Scenario>,
     #[command(subcommand)]
@@ -21,20 +21,19 @@ pub struct Cli {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
-    /// A region dies, two people move its service, the region comes back and its old database is fenced. Clients write all the
-    /// time, wherever a database accepts, and everything is checked from outside.
+    /// A region fails, two people approve a failover, the region returns and its old database is fenced. Clients write
+    /// continuously to any database that accepts writes, and the result is checked from outside the mesh.
     Incident,
     /// Clients write to both regions while `meshctl failover --to us-west-2` moves the service; then everything is
     /// checked from outside.
     Failover,
-    /// A region dies with everything in it, the leader of the mesh too, and nobody gives a command: the mesh moves the
-    /// service automatically.
+    /// A whole region fails, including the leader of the mesh. The mesh fails the service over automatically.
     RegionLoss,
-    /// us-east-1 dies with every control plane in it, Route 53's too, so that nobody can change a record: health checks that
-    /// the agents answer move the public name.
+    /// us-east-1 fails, including Route 53's control plane, so no record can be changed. Health checks that the agents
+    /// answer reroute the public DNS name.
     ControlPlaneLoss,
-    /// The network breaks in ways that must not move the service, one after another; each time `meshctl why` says
-    /// why nothing happens.
+    /// A series of network partitions that must not cause a failover. After each, `meshctl why` shows the rule that
+    /// blocked it.
     PartitionNoFailover,
 }
 
@@ -56,15 +55,15 @@ pub enum Command {
     Up(Up),
     /// Stop what `up` started.
     Down(DirArgs),
-    /// Show whether the demo runs, which regions are dead or cut off, and where its files are.
+    /// Show whether the demo is running, which regions are dead or partitioned, and where its files are.
     Status(DirArgs),
     /// Kill a region: its applications, databases and AWS APIs, its coordinator and its agents.
     Kill(Kill),
     /// Bring a dead region back. Its databases accept writes as before.
     Revive(Revive),
-    /// Cut the network between two regions that both run.
+    /// Partition the network between two running regions.
     Partition(Partition),
-    /// Let all regions reach each other again. Dead regions stay dead.
+    /// Remove all partitions. Dead regions stay dead.
     Heal(DirArgs),
     /// Keeps a demo alive between commands.
     #[command(hide = true)]
@@ -97,7 +96,7 @@ pub struct Kill {
     /// Leave the region's coordinator and agents alive.
     #[arg(long)]
     pub aws_only: bool,
-    /// Refuse connections at once. Without it nobody gets an answer, as in a real loss.
+    /// Refuse connections at once. By default they time out, as in a real outage.
     #[arg(long)]
     pub refuse: bool,
     #[command(flatten)]
@@ -121,7 +120,7 @@ pub struct Partition {
 
 #[derive(Debug, Args)]
 pub struct DirArgs {
-    /// Where its files are kept. Default: ~/.local/state/mesh-demo
+    /// Directory for the demo's files. Default: ~/.local/state/mesh-demo
     #[arg(long)]
     pub dir: Option<PathBuf>,
 }

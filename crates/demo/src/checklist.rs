@@ -49,7 +49,7 @@ pub fn checklist(state: &Value, external: ExternalState<'_>, old: &str, new: &st
 }
 
 fn dns_evidence(external: ExternalState<'_>) -> String {
-    format!("the public name is answered by {}", external.api_region.unwrap_or("nobody"))
+    format!("the public DNS name resolves to {}", external.api_region.unwrap_or("nobody"))
 }
 
 fn entries_in_region<'a>(state: &'a Value, list: &str, region: &str) -> impl Iterator<Item = &'a Value> {
@@ -82,7 +82,7 @@ fn check_promoted(state: &Value, new: &str) -> ChecklistItem {
         entries_in_region(state, "instances", new).filter_map(|instance| instance["source"].as_str()).collect();
     let any = entries_in_region(state, "instances", new).next().is_some();
     let evidence = if sources.is_empty() {
-        "names no source".to_owned()
+        "has no replication source".to_owned()
     } else {
         format!("replicates from {}", sources.join(", "))
     };

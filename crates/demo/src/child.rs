@@ -30,7 +30,7 @@ pub struct Programs {
 impl Programs {
     pub fn find() -> Result<Self, Failure> {
         let current_exe = std::env::current_exe()
-            .map_err(|error| Failure::failed(format!("cannot find this program's own file: {error}")))?;
+            .map_err(|error| Failure::failed(format!("cannot find this program's executable: {error}")))?;
         Self::next_to(&current_exe)
     }
 

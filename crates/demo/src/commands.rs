@@ -36,7 +36,7 @@ fn default_dir() -> Option<PathBuf> {
 fn resolve_dir(dir_arg: Option<&Path>) -> Result<PathBuf, Failure> {
     match dir_arg {
         Some(dir) => std::path::absolute(dir).map_err(|error| Failure::file(dir, "find", &error)),
-        None => default_dir().ok_or_else(|| Failure::usage("HOME is not set: give --dir")),
+        None => default_dir().ok_or_else(|| Failure::usage("HOME is not set: pass --dir")),
     }
 }
 
@@ -100,8 +100,8 @@ pub async fn up(context: &Context, up: &Up) -> CommandResult {
 fn prepare_dir(dir: &Path) -> Result<(), Failure> {
     let filled = std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
     if filled && !MARKER_FILES.iter().all(|mark| dir.join(mark).exists()) {
-        return Err(Failure::usage(format!("{} holds files that do not belong to a demo", dir.display()))
-            .hint("give --dir with an empty or new directory"));
+        return Err(Failure::usage(format!("{} contains files that do not belong to a demo", dir.display()))
+            .hint("pass --dir with an empty or new directory"));
     }
     if filled {
         std::fs::remove_dir_all(dir).map_err(|error| Failure::file(dir, "remove", &error))?;
@@ -134,7 +134,7 @@ async fn wait_for_startup(output: &Output, host: &mut Child) -> Result<StartupRe
         () = forward_stderr(output, stderr, &mut stderr_lines) => {}
         () = read => {}
     }
-    serde_json::from_str(&result).map_err(|_| Failure::failed("the demo ended before it was up").details(stderr_lines))
+    serde_json::from_str(&result).map_err(|_| Failure::failed("the demo exited during startup").details(stderr_lines))
 }
 
 /// Never ends: whether the host has ended shows in its result.
@@ -219,7 +219,7 @@ pub async fn status(context: &Context, dir: Option<&Path>) -> CommandResult {
 fn describe_faults(state: &DemoState) -> String {
     let result: Vec<&str> = state.processes.iter().filter(|(_, runs)| !**runs).map(|(name, _)| name.as_str()).collect();
     let dead = state.dead.iter().map(|region| format!("Dead: {region}.\n"));
-    let partitioned = state.partitioned.iter().map(|(first, second)| format!("Parted: {first} and {second}.\n"));
+    let partitioned = state.partitioned.iter().map(|(first, second)| format!("Partitioned: {first} and {second}.\n"));
     let result = (!result.is_empty()).then(|| format!("Not running: {}.\n", result.join(", ")));
     dead.chain(partitioned).chain(result).collect()
 }
@@ -228,8 +228,8 @@ pub async fn kill(context: &Context, Kill { region, aws_only, refuse, dir_args: 
     let dir = resolve_dir(dir_arg.dir.as_deref())?;
     let state = send(&dir, Request::Kill { region: region.clone(), aws_only, refuse }).await?;
     context.output.emit(&state, || {
-        let scope = if aws_only { "; its coordinator and agents live on" } else { ", and so are its coordinator and agents" };
-        let behavior = if refuse { "refuses every connection" } else { "answers nobody" };
+        let scope = if aws_only { "; its coordinator and agents keep running" } else { ", and so are its coordinator and agents" };
+        let behavior = if refuse { "refuses every connection" } else { "drops every packet" };
         format!(
             "{region} is dead: its applications, databases and AWS APIs are gone{scope}.\nIt {behavior}.\n\n  meshctl status\n  {}",
             command(&dir, &format!("revive {region}"))
@@ -255,7 +255,7 @@ pub async fn partition(context: &Context, Partition { first, second, dir_args: d
     let state = send(&dir, Request::Partition { first: first.clone(), second: second.clone() }).await?;
     context.output.emit(&state, || {
         format!(
-            "Nothing passes between {first} and {second}. Both live.\n\n  meshctl status\n  {}",
+            "{first} and {second} are partitioned. Both keep running.\n\n  meshctl status\n  {}",
             command(&dir, "heal")
         )
     })?;

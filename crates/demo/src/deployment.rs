@@ -146,9 +146,9 @@ impl Deployment {
         let mut double = processes();
         layout.write(&layout.world(), world_file)?;
         let ready = start_double(&layout, &programs, &mut double).await?;
-        story.log(&format!("the AWS double answers at {}, its DNS at {}", ready.aws, ready.dns));
+        story.log(&format!("the AWS double listens on {}, its DNS server on {}", ready.aws, ready.dns));
         let (mesh, leader) = start_coordinators(&layout, &programs, &world, &processes, network.as_deref_mut()).await?;
-        story.log(&format!("three coordinators agree on node {leader} as their leader"));
+        story.log(&format!("three coordinators elected node {leader} as their leader"));
         let mut deployment = Self {
             layout,
             programs,
@@ -161,7 +161,7 @@ impl Deployment {
             health_routing: false,
         };
         deployment.start_agents(network.as_deref()).await?;
-        story.log("six agents are connected, two a region");
+        story.log("six agents are connected, two per region");
         Ok(deployment)
     }
 
@@ -250,13 +250,13 @@ impl Deployment {
         }
         let [old, _] = self.world.database_regions();
         story.log(&format!(
-            "service {} is stored and armed, active in {old}; keys of {} are enrolled",
+            "service {} is applied and enabled, active in {old}; keys of {} are enrolled",
             shop::SERVICE,
             APPROVERS.join(" and ")
         ));
         self.meshctl(&admin, &["traffic", "init", "--service", shop::SERVICE, "--yes"]).await?;
         story.log(match self.health_routing {
-            true => "the public name follows two health checks, which ask the agents of each region",
+            true => "the public DNS name is routed by two health checks, which query the agents of each region",
             false => "the traffic record has its fencing token",
         });
         Ok(())
@@ -307,14 +307,14 @@ impl Deployment {
         command.args(["--timeout", CONNECT_TIMEOUT_SECONDS]).args(args).env("NO_COLOR", "1");
         let command_line = format!("meshctl {}", args.join(" "));
         let result = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
-        let result = result.map_err(|_| Failure::failed(format!("{command_line} did not end")))?;
+        let result = result.map_err(|_| Failure::failed(format!("{command_line} timed out")))?;
         let result = result.map_err(|error| Failure::failed(format!("{command_line}: {error}")))?;
         if result.status.success() {
             return Ok(());
         }
         ensure_running(&mut self.mesh)?;
         let stderr = String::from_utf8_lossy(&result.stderr).into_owned();
-        Err(Failure::failed(format!("{command_line} ended with {}", result.status))
+        Err(Failure::failed(format!("{command_line} exited with {}", result.status))
             .details(stderr.lines().map(str::to_owned).collect()))
     }
 }
@@ -324,7 +324,7 @@ pub fn ensure_running(processes: &mut Processes) -> Result<(), Failure> {
     match processes.first_exited() {
         None => Ok(()),
         Some(result) => {
-            Err(Failure::failed(format!("{} ended; the last lines of its log:", result.name)).details(result.tail()))
+            Err(Failure::failed(format!("{} exited; the last lines of its log:", result.name)).details(result.tail()))
         }
     }
 }
@@ -380,7 +380,7 @@ async fn start_coordinators(
         match wait_for_leader(layout, &mut started).await {
             Ok(leader) => return Ok((started, leader)),
             Err(failure) if tried < PORT_TRIES && port_was_taken(layout, &files) => {
-                tracing::debug!(%failure, "a port was taken in between");
+                tracing::debug!(%failure, "another process took a reserved port");
                 started.stop_all();
             }
             Err(failure) => return Err(failure),

@@ -36,7 +36,9 @@ impl DialerRegistry {
 }
 
 fn find_owner(processes: Vec<(String, u32)>, from: SocketAddr, to: SocketAddr) -> Option<String> {
-    let inode = inode(from, to).inspect_err(|error| tracing::warn!(%error, "who dialled is not known")).ok()??;
+    let inode = inode(from, to)
+        .inspect_err(|error| tracing::warn!(%error, "cannot identify the process that connected"))
+        .ok()??;
     let socket = format!("socket:[{inode}]");
     let owner = processes.into_iter().find(|(_, pid)| owns(*pid, &socket));
     Some(owner.map(|(name, _)| name).unwrap_or_default())

@@ -59,9 +59,9 @@ pub async fn execute(
     let stored_ids = list(&address).await.map_err(Failure::failed)?;
     seen.missing_writes = Some(lost_writes(&accepted, NEW, &stored_ids));
     story.log(&format!(
-        "{SERVICE} is at home in {OLD}, with every write that {NEW} had accepted. {NEW} is closed, and the database \
-         of the incident is kept under another name. `meshctl service reprotect {SERVICE}` makes {NEW} the standby \
-         again."
+        "{SERVICE} has failed back to {OLD}, with every write that {NEW} had accepted. {NEW} is fenced, and the \
+         former primary is kept under another name. `meshctl service reprotect {SERVICE}` makes {NEW} the \
+         standby again."
     ));
     Ok(())
 }
@@ -83,9 +83,12 @@ impl FailbackReport {
     pub fn failures(&self) -> Vec<String> {
         let checks = [
             (self.first_write_ms.is_some(), "the old region accepted no write after `meshctl failback`"),
-            (self.two_writers_ms == Some(0), "two databases accepted writes on the way home"),
-            (self.missing_writes == Some(0), "writes that were acknowledged are missing at home"),
-            (self.application_regions == [OLD, NEW, OLD], "the application did not follow the writer there and back"),
+            (self.two_writers_ms == Some(0), "two databases accepted writes during the failback"),
+            (self.missing_writes == Some(0), "acknowledged writes are missing after the failback"),
+            (
+                self.application_regions == [OLD, NEW, OLD],
+                "the application did not follow the writer through failover and failback",
+            ),
         ];
         checks.into_iter().filter(|(passes, _)| !passes).map(|(_, description)| description.to_owned()).collect()
     }

@@ -90,7 +90,7 @@ impl FailoverReport {
             |number: Option<usize>| number.map_or("not observed".to_owned(), |number| number.to_string());
         expect(self.accepted_before > 0, "no client write was accepted before the failover".to_owned());
         expect(self.first_write_ms.is_some(), format!("no client write was accepted in {new}"));
-        expect(self.run_ms.is_some(), "the time of the run was not observed".to_owned());
+        expect(self.run_ms.is_some(), "the duration of the run was not observed".to_owned());
         expect(self.provider_ms.is_some(), "the provider's own time was not observed".to_owned());
         expect(
             self.writers_max == Some(1),
@@ -104,7 +104,7 @@ impl FailoverReport {
         expect(self.lost_writes == Some(0), format!("lost_writes is {}, not 0", format_count(self.lost_writes)));
         expect(
             self.api_region.as_deref() == Some(new),
-            format!("the public name is answered by {}, not {new}", self.api_region.as_deref().unwrap_or("nobody")),
+            format!("the public DNS name resolves to {}, not {new}", self.api_region.as_deref().unwrap_or("nobody")),
         );
         expect(!self.checklist.is_empty(), "the runbook's checklist was not evaluated".to_owned());
         for item in self.checklist.iter().filter(|item| !item.passed) {

@@ -200,7 +200,7 @@ impl Host {
         self.validate_region(one)?;
         self.validate_region(other)?;
         if one == other {
-            return Err(Failure::refused(format!("{first} cannot be cut off from itself")));
+            return Err(Failure::refused(format!("{first} cannot be partitioned from itself")));
         }
         self.partitioned.insert((one.min(other).to_owned(), one.max(other).to_owned()));
         self.set_links().await

@@ -87,7 +87,8 @@ pub async fn execute(
     report: &mut IncidentReport,
 ) -> Result<(), Failure> {
     let progress = ProgressLog { output, started_at: Instant::now() };
-    progress.log("Three regions start on this machine: a coordinator and two agents in each, and a stand-in for AWS.");
+    progress
+        .log("Three regions start on this machine: a coordinator and two agents in each, and a test double of AWS.");
     let mut host = Host::start(&shop::incident().map_err(Failure::failed)?, dir, programs, &progress).await?;
     host.register_service(&progress).await?;
     let mesh = Mesh::open(&profile::load(Some(&host.deployment.layout.profile()))?)?;
@@ -100,14 +101,14 @@ pub async fn execute(
     until_application_writes(&writers, OLD).await?;
     until_healthy(&mesh, &service).await?;
     progress.log(&format!(
-        "All is well. The service {SERVICE} runs in {OLD}. Its application writes to {WRITER_NAME}. Other clients try to write \
-         to both databases, all the time; the one in {NEW} is a read-only copy."
+        "All regions are healthy. The service {SERVICE} runs in {OLD}. Its application writes to {WRITER_NAME}. \
+         Other clients continuously try to write to both databases; the one in {NEW} is a read-only replica."
     ));
 
     let killed_at = now_ms();
     host.handle(Request::Kill { region: OLD.to_owned(), aws_only: false, refuse: false }).await?;
     let moved = tokio::spawn(until_name_points_to_new(host.deployment.ready.dns.clone(), names(&host.deployment)?));
-    progress.log(&format!("{OLD} dies, with everything in it. (In a demo of yours: `mesh-demo kill {OLD}`.)"));
+    progress.log(&format!("{OLD} fails, with everything in it. (In your own demo: `mesh-demo kill {OLD}`.)"));
     let result = move_service(&host.deployment, &progress, killed_at, seen).await;
     seen.dns_moved_ms = join_with_timeout(moved).await.map(|at| at.saturating_sub(killed_at));
     let result = match result {
@@ -122,15 +123,18 @@ pub async fn execute(
     let returned_at = now_ms();
     host.handle(Request::Revive { region: OLD.to_owned() }).await?;
     progress.log(&format!(
-        "{OLD} comes back. Its database does not know that it was replaced: it accepts writes again, and so does the new one."
+        "{OLD} comes back. Its database is still a primary: it accepts writes again, and so does the new one."
     ));
     let fenced = until_fenced(&host.double, returned_at).await;
     if fenced.is_ok() {
-        progress.log(&format!("The mesh has fenced the old database. Nobody had to ask. One writer again, in {NEW}."));
+        progress
+            .log(&format!("The mesh has fenced the old database automatically. There is one writer again, in {NEW}."));
         seen.warning_ended = Some(until_warning(&host.deployment, false).await);
         if command(&host.deployment, "operator", &["run", "resolve"]).await.is_ok() {
-            progress
-                .log("What only the old database has is kept for people to look at: `meshctl run resolve` lists it.");
+            progress.log(
+                "Lost writes, which only the old database has, are kept for review: `meshctl run resolve` lists \
+                 them.",
+            );
         }
     }
     seen.check(&host, killed_at, returned_at).await;
@@ -166,7 +170,7 @@ pub(crate) async fn until_application_writes(writers: &Writers, region: &str) ->
 fn names(deployment: &Deployment) -> Result<(String, IpAddr), Failure> {
     let address = deployment.ready.apps.get(NEW).and_then(|app| app.rsplit_once(':')?.0.parse().ok());
     let name = deployment.world.public_name().map(str::to_owned);
-    name.zip(address).ok_or_else(|| Failure::failed("the double's world has no public name"))
+    name.zip(address).ok_or_else(|| Failure::failed("the double's world has no public DNS name"))
 }
 
 async fn until_name_points_to_new(server: String, (name, address): (String, IpAddr)) -> u64 {
@@ -226,9 +230,9 @@ async fn move_service(
     let run = started.pointer("/runs/0").and_then(Value::as_str).map(str::to_owned);
     let run = run.ok_or_else(|| Failure::failed("`meshctl failover` started no run"))?;
     story.log(&format!(
-            "Nobody can ask the dead database whether it has stopped accepting writes. So two people have to accept that its \
-             last writes may be lost, before {NEW} takes over."
-        ));
+        "The old database is unreachable, so the mesh cannot verify that it has stopped accepting writes. \
+             Two people must approve the possible data loss before {NEW} takes over."
+    ));
     let deadline = Instant::now() + MOVE_TIMEOUT;
     let mut signed = false;
     loop {
@@ -255,7 +259,7 @@ async fn move_service(
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     seen.run_ended_ms = Some(now_ms().saturating_sub(killed));
-    story.log(&format!("Done: {SERVICE} runs in {NEW}, and its public name and {WRITER_NAME} point there."));
+    story.log(&format!("Done: {SERVICE} runs in {NEW}, and its public DNS name and {WRITER_NAME} point there."));
     seen.warned = Some(until_warning(stand, true).await);
     Ok(())
 }
@@ -317,13 +321,13 @@ pub(crate) async fn command_within(
     command.args(args).env("NO_COLOR", "1");
     let command_line = format!("meshctl {}", args.join(" "));
     let result = tokio::time::timeout(within, command.output()).await;
-    let result = result.map_err(|_| Failure::failed(format!("`{command_line}` did not end")))?;
+    let result = result.map_err(|_| Failure::failed(format!("`{command_line}` timed out")))?;
     let result = result.map_err(|error| Failure::failed(format!("`{command_line}`: {error}")))?;
     if result.status.success() {
         return Ok(String::from_utf8_lossy(&result.stdout).into_owned());
     }
     let details = String::from_utf8_lossy(&result.stderr).lines().map(str::to_owned).collect();
-    Err(Failure::failed(format!("`{command_line}` ended with {}", result.status)).details(details))
+    Err(Failure::failed(format!("`{command_line}` exited with {}", result.status)).details(details))
 }
 
 impl IncidentReport {
@@ -385,12 +389,12 @@ impl ScenarioReport for IncidentReport {
         expect(self.down_ms.is_some(), "the mesh did not report the dead region as down");
         expect(self.page_ms.is_some(), "nobody was paged");
         expect(self.first_write_ms.is_some(), "the new region accepted no write");
-        expect(self.dns_moved_ms.is_some(), "the public name does not point to the new region");
+        expect(self.dns_moved_ms.is_some(), "the public DNS name does not point to the new region");
         expect(self.two_writers_before_ms == Some(0), "two databases accepted writes before the region came back");
         expect(self.warned == Some(true), "`meshctl status` did not warn that the old region may still accept writes");
         expect(
             self.warning_ended == Some(true),
-            "`meshctl status` still warns of the old region, or it was never closed",
+            "`meshctl status` still warns about the old region, or it was never fenced",
         );
         self.failures.extend(self.failback.failures());
         self.passed = self.failures.is_empty();
@@ -404,21 +408,21 @@ impl ScenarioReport for IncidentReport {
         let two = |value: Option<u64>| if value == Some(0) { "never".to_owned() } else { ms(value) };
         let row = |label: &str, value: String| format!("    {label:<27}{value}\n");
         let fenced = format!("{} (RDS: {})", ms(self.fenced_ms), ms(self.provider_ms));
-        let mut out = format!("\nWhat clients and an outside judge saw\n\n  after the death of {OLD}\n");
+        let mut out = format!("\nMeasured from outside the mesh\n\n  after the loss of {OLD}\n");
         for (label, value) in [
             ("reported as down".to_owned(), ms(self.down_ms)),
-            ("people on call notified".to_owned(), ms(self.page_ms)),
+            ("on-call paged".to_owned(), ms(self.page_ms)),
             (format!("first write in {NEW}"), ms(self.first_write_ms)),
-            ("public name moved".to_owned(), ms(self.dns_moved_ms)),
+            ("public DNS name moved".to_owned(), ms(self.dns_moved_ms)),
             ("two writers".to_owned(), two(self.two_writers_before_ms)),
         ] {
             out.push_str(&row(&label, value));
         }
         out.push_str("\n  after its return\n");
-        out.push_str(&row("old database closed", fenced));
+        out.push_str(&row("old database fenced", fenced));
         out.push_str(&row("two writers", two(self.two_writers_after_ms)));
-        out.push_str("\n  on the way home\n");
-        out.push_str(&row("nobody could write for", ms(self.failback.pause_ms)));
+        out.push_str("\n  during the failback\n");
+        out.push_str(&row("write downtime", ms(self.failback.pause_ms)));
         out.push_str(&row("two writers", two(self.failback.two_writers_ms)));
         let missing =
             self.failback.missing_writes.map_or_else(|| "not observed".to_owned(), |missing| missing.to_string());

@@ -55,7 +55,7 @@ pub async fn resolve(server: &str, name: &str) -> Result<IpAddr, String> {
         .answers
         .iter()
         .find_map(|record| if let RData::A(address) = &record.data { Some(IpAddr::V4(address.0)) } else { None });
-    address.ok_or_else(|| format!("{name} asked of {server}: no address"))
+    address.ok_or_else(|| format!("query for {name} at {server}: no address"))
 }
 
 /// The host that `name` is a CNAME of, without the final dot.
@@ -67,11 +67,11 @@ pub async fn host(server: &str, name: &str) -> Result<String, String> {
             None
         }
     });
-    host.ok_or_else(|| format!("{name} asked of {server}: no CNAME"))
+    host.ok_or_else(|| format!("query for {name} at {server}: no CNAME"))
 }
 
 async fn send_query(server: &str, name: &str) -> Result<Message, String> {
-    let fail = |error: &dyn std::fmt::Display| format!("{name} asked of {server}: {error}");
+    let fail = |error: &dyn std::fmt::Display| format!("query for {name} at {server}: {error}");
     let server_address: SocketAddr = server.parse().map_err(|error| fail(&error))?;
     let mut parsed = Name::from_ascii(name).map_err(|error| fail(&error))?;
     parsed.set_fqdn(true);

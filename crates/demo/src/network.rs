@@ -78,7 +78,7 @@ impl Network {
 
     /// A relay at `at`, or at any port if that has none, before what listens at `behind` in this region.
     pub async fn relay(&mut self, region: &str, at: SocketAddr, upstream: &str) -> Result<SocketAddr, Failure> {
-        let refuse = |error: io::Error| Failure::failed(format!("no relay at {at} before {region}: {error}"));
+        let refuse = |error: io::Error| Failure::failed(format!("cannot start a relay for {region} at {at}: {error}"));
         let listener = TcpListener::bind(at).await.map_err(refuse)?;
         let local_address = listener.local_addr().map_err(refuse)?;
         let relay = Relay {

@@ -48,19 +48,19 @@ struct PartitionCase {
 const CASES: [PartitionCase; 3] = [
     PartitionCase {
         name: "own-observers-only",
-        description: "the primary's own agents lose their application; everybody else still reaches it",
+        description: "the primary's own agents cannot reach its application; all other agents can",
         links: &[(OLD, OLD)],
         pattern: Some(FailurePattern::LocalOnly),
     },
     PartitionCase {
         name: "observer-region-cut-off",
-        description: "the agents of the witness region reach nothing any more, in whichever region",
+        description: "the agents of the witness region cannot reach the application in any region",
         links: &[(WITNESS, OLD), (WITNESS, NEW)],
         pattern: None,
     },
     PartitionCase {
         name: "asymmetric-link",
-        description: "nothing gets from the standby's region to the primary's; the other direction works",
+        description: "packets from the standby's region to the primary's are dropped; the other direction works",
         links: &[(NEW, OLD)],
         pattern: Some(FailurePattern::Asymmetric),
     },
@@ -125,7 +125,7 @@ async fn execute(
     warm_up(&writers, OLD).await?;
     until_healthy(&mesh, &service).await?;
     progress.log(&format!(
-        "clients write in {OLD}, every observer sees every region as healthy, and the mesh may act automatically"
+        "clients write in {OLD}, every observer reports every region as healthy, and automatic failover is on"
     ));
     for cut in &CASES {
         let before = writers.accepted_in(OLD);
@@ -139,7 +139,7 @@ async fn execute(
         let writes = writers.accepted_in(OLD).saturating_sub(before);
         verdict.cuts.push(partition_result(cut, &evaluation, lost, writes)?);
         until_healthy(&mesh, &service).await?;
-        progress.log("the network is repaired, and every observer sees every region as healthy");
+        progress.log("the network is repaired, and every observer reports every region as healthy");
     }
     writers.stop().await;
     let failover = mesh_core::plan::PlanKind::Failover.to_string();
@@ -186,7 +186,7 @@ async fn until_failure_sustained(
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(Failure::failed(format!(
-        "nobody saw the broken network within {} s; last: {last_headline}",
+        "no observer detected the partition within {} s; last: {last_headline}",
         DETECTION_TIMEOUT.as_secs()
     )))
 }
@@ -196,7 +196,7 @@ fn primary(evaluation: &EvaluationRecord) -> Result<&RegionHealth, Failure> {
     evaluation
         .regions
         .get(&old)
-        .ok_or_else(|| Failure::invalid_response(format!("the evaluation says nothing of {OLD}")))
+        .ok_or_else(|| Failure::invalid_response(format!("the evaluation does not include {OLD}")))
 }
 
 fn partition_result(
@@ -214,8 +214,8 @@ fn partition_result(
         pattern: region.pattern,
         conclusion: match &evaluation.conclusion {
             Conclusion::NoAction { text } | Conclusion::Blocked { text } => text.clone(),
-            Conclusion::Notify { to, text } => format!("a person is asked to move it to {to}: {text}"),
-            Conclusion::Failover { to, .. } => format!("it moves to {to}"),
+            Conclusion::Notify { to, text } => format!("a manual failover to {to} is recommended: {text}"),
+            Conclusion::Failover { to, .. } => format!("the service fails over to {to}"),
         },
         blocked_by: blocking.map(|rule| (rule.rule.clone(), rule.text.clone())).collect(),
         lost,
@@ -239,12 +239,18 @@ impl ScenarioReport for NoFailoverReport {
                     self.failures.push(format!("{}: {description}", cut.name));
                 }
             };
-            expect(result.lost > 0, "nothing was lost on the broken links: the cut showed nothing".to_owned());
-            expect(result.health != HealthStatus::Down, format!("{OLD} was called down"));
-            expect(!result.blocked_by.is_empty(), "no rule says why nothing happened".to_owned());
-            expect(result.writes > 0, "the primary took no writes".to_owned());
+            expect(
+                result.lost > 0,
+                "no traffic was dropped on the broken links: the partition had no effect".to_owned(),
+            );
+            expect(result.health != HealthStatus::Down, format!("{OLD} was reported as down"));
+            expect(!result.blocked_by.is_empty(), "no rule is reported as blocking the failover".to_owned());
+            expect(result.writes > 0, "the primary accepted no writes".to_owned());
             if let Some(pattern) = cut.pattern {
-                expect(result.pattern == pattern, format!("it was called {:?}, not {pattern:?}", result.pattern));
+                expect(
+                    result.pattern == pattern,
+                    format!("the failure was classified as {:?}, not {pattern:?}", result.pattern),
+                );
             }
         }
         if self.failovers != Some(0) {
@@ -259,13 +265,13 @@ impl ScenarioReport for NoFailoverReport {
 
     fn report(&self) -> String {
         let mut out = format!(
-            "\nSeen from outside the mesh\n  failovers         {}\n  active in         {}\n",
+            "\nMeasured from outside the mesh\n  failovers         {}\n  active in         {}\n",
             self.failovers.map_or_else(|| "not observed".to_owned(), |n| n.to_string()),
             self.active.as_deref().unwrap_or("not observed"),
         );
         for result in &self.cuts {
             out.push_str(&format!(
-                "\n  {}: {OLD} is {} ({}); {} writes meanwhile, {} lost on the broken links\n    {}\n",
+                "\n  {}: {OLD} is {} ({}); {} writes meanwhile, {} drops on the broken links\n    {}\n",
                 result.cut,
                 result.health.name(),
                 result.pattern.name(),

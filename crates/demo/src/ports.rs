@@ -17,7 +17,7 @@ pub fn free(count: usize) -> Result<Vec<SocketAddr>, Failure> {
 /// One of 127.64.0.0/10, at random: meshes side by side do not meet.
 fn loopback() -> Result<IpAddr, Failure> {
     let mut random = [0u8; 3];
-    getrandom::fill(&mut random).map_err(|error| Failure::failed(format!("no randomness: {error}")))?;
+    getrandom::fill(&mut random).map_err(|error| Failure::failed(format!("cannot get random bytes: {error}")))?;
     let [a, b, c] = random;
     Ok(IpAddr::V4(Ipv4Addr::new(127, 64 + a % 64, b, 2 + c % 250)))
 }

@@ -174,7 +174,9 @@ async fn execute(
     let service = ServiceId::new(SERVICE).map_err(|error| Failure::failed(error.to_string()))?;
     until_healthy(&mesh, &service).await?;
     transfer_leadership(&mesh).await?;
-    progress.log(&format!("the coordinator in {lost_region} leads; every observer sees every region as healthy"));
+    progress.log(&format!(
+        "the coordinator in {lost_region} is the leader; every observer reports every region as healthy"
+    ));
     progress.log("$ meshctl status");
     run_meshctl(output, &deployment, &["status"], COMMAND_TIMEOUT).await?;
 
@@ -183,7 +185,8 @@ async fn execute(
     deployment.kill_region(&double, lost_region).await?;
     let gone = if health_routing { ", Route 53's control plane too" } else { "" };
     progress.log(&format!(
-        "{lost_region} is gone: application, database, AWS{gone}, two agents and the leader. Nobody does anything."
+        "{lost_region} is gone: application, database, AWS{gone}, two agents and the leader. No operator \
+         intervenes."
     ));
     let name = DnsWatcher::watch(&deployment, &seen.to);
     let run = until_failover_starts(&mesh, &service, &progress).await?;
@@ -296,7 +299,7 @@ pub async fn until_healthy(mesh: &Mesh, service: &ServiceId) -> Result<(), Failu
         };
         let Some(unhealthy) = unhealthy else { return Ok(()) };
         if Instant::now() >= deadline {
-            return Err(Failure::failed(format!("not every region is seen as healthy: {unhealthy}")));
+            return Err(Failure::failed(format!("not every region is reported as healthy: {unhealthy}")));
         }
         tokio::time::sleep(STATUS_POLL_INTERVAL).await;
     }
@@ -329,7 +332,7 @@ async fn until_failover_starts(mesh: &Mesh, service: &ServiceId, progress: &Prog
             && let Some(newest) =
                 runs.into_iter().find(|run| run.kind == mesh_core::plan::PlanKind::Failover.to_string())
         {
-            story.log(&format!("the mesh has decided: run {} to {}", newest.run, newest.to));
+            story.log(&format!("the mesh has started a failover: run {} to {}", newest.run, newest.to));
             return RunId::new(newest.run).map_err(Failure::invalid_response);
         }
         if let Ok(evaluation) = mesh.evaluation(service, None).await {
@@ -385,7 +388,7 @@ async fn check(
     seen.notifications = seen.observation("notifications", notifications);
     let api = match (stand.world.public_name(), app_port(&stand.ready)) {
         (Some(name), Some(port)) => lookup::health(&stand.ready.dns, name, port).await,
-        _ => Err("the double's world has no public name".to_owned()),
+        _ => Err("the double's world has no public DNS name".to_owned()),
     };
     seen.api_region = seen.observation("the public API", api).map(|health| health.region);
 }
@@ -403,7 +406,7 @@ impl ScenarioReport for RegionLossReport {
             }
         };
         expect(self.accepted_before > 0, "no client write was accepted before the loss");
-        expect(self.detection_ms.is_some(), "the run has no evaluation as its cause");
+        expect(self.detection_ms.is_some(), "the run was not started automatically");
         expect(self.first_write_ms.is_some(), "no client write was accepted in the other region");
         expect(self.run_ms.is_some(), "the run has not ended");
         expect(self.writers_max == Some(1), "writers_max is not 1");
@@ -412,15 +415,18 @@ impl ScenarioReport for RegionLossReport {
         expect(self.notifications == Some(2), "notifications is not 2");
         expect(
             self.api_region.as_deref() == Some(self.to.as_str()),
-            "the public name is not answered by the other region",
+            "the public DNS name does not resolve to the other region",
         );
         if self.is_without_route53() {
-            expect(self.dns_moved_ms.is_some(), "the public name did not follow the health checks");
-            expect(self.record_changes == Some(0), "record_changes is not 0: somebody needed Route 53's control plane");
+            expect(self.dns_moved_ms.is_some(), "the public DNS name did not follow the health checks");
+            expect(
+                self.record_changes == Some(0),
+                "record_changes is not 0: the failover used Route 53's control plane",
+            );
         }
         let time_limit =
             self.measured_loss_ms.zip(self.predicted_loss_ms).is_some_and(|(lost, predicted)| lost <= predicted);
-        expect(time_limit, "more was lost than the plan had said, or the plan did not say");
+        expect(time_limit, "the data loss exceeded the plan's estimate, or the plan had none");
         self.failures.extend(failures);
         self.passed = self.failures.is_empty();
         self.passed
@@ -432,10 +438,10 @@ impl ScenarioReport for RegionLossReport {
         };
         let number = |value: Option<usize>| value.map_or_else(|| "not observed".to_owned(), |n| n.to_string());
         let mut out = format!(
-            "\nSeen from outside the mesh, counted from the loss of {}\n  verdict `down`           {}\n  \
-             committed decision       {}\n  first write in {}  {}\n  the run had ended        {}\n  \
-             writers at a time        {}\n  loss, as the plan said   the last {} at most\n  loss, as counted         the last {}: \
-             {} of {} writes accepted in {}\n  effects applied twice    {}\n  notifications to on-call       {}\n  \
+            "\nMeasured from outside the mesh, since the loss of {}\n  reported as down         {}\n  committed \
+             decision       {}\n  first write in {}  {}\n  run finished             {}\n  writers at a \
+             time        {}\n  data loss, estimated     the last {} at most\n  data loss, measured      the last \
+             {}: {} of {} writes accepted in {}\n  effects applied twice    {}\n  on-call notifications    {}\n  \
              the public API answers   from {}\n",
             self.lost,
             ms(self.detection_ms),
@@ -455,8 +461,9 @@ impl ScenarioReport for RegionLossReport {
         );
         if self.is_without_route53() {
             out.push_str(&format!(
-                "  it follows the agents    {} after they said so to the health checks (asked every second here, every 10 s on \
-                 AWS)\n  changes of Route 53      {}, since its control plane was gone\n",
+                "  DNS name moved           {} after the agents changed their health check responses (polled \
+                 every second here, every 10 s on AWS)\n  Route 53 changes         {}, since its control plane \
+                 was gone\n",
                 ms(self.dns_moved_ms),
                 number(self.record_changes),
             ));

@@ -54,7 +54,7 @@ pub async fn run_scenario<V: ScenarioReport>(
     let result = tokio::select! {
         result = play(output, dir.path(), programs, &mut verdict) => result,
         () = shutdown_signal() => {
-            output.note("interrupted; everything that was started is being stopped");
+            output.note("interrupted; stopping all processes of the demo");
             return Ok(Exit::Interrupted);
         }
     };
@@ -77,7 +77,7 @@ pub async fn warm_up(writers: &Writers, region: &str) -> Result<(), Failure> {
         if Instant::now() >= deadline {
             let accepted = writers.accepted_in(region);
             return Err(Failure::failed(format!(
-                "the database in {region} accepted only {accepted} writes before anything moved"
+                "the database in {region} accepted only {accepted} writes during the warm-up"
             )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -103,14 +103,14 @@ pub async fn run_meshctl(
     let status = result
         .map_err(|_| fail(format!("did not end within {} s", within.as_secs())))?
         .map_err(|error| fail(format!("was lost: {error}")))?;
-    if status.success() { Ok(()) } else { Err(fail(format!("ended with {status}"))) }
+    if status.success() { Ok(()) } else { Err(fail(format!("exited with {status}"))) }
 }
 
 /// The lines at the end of a verdict's report.
 pub fn format_summary(failures: &[String]) -> String {
     if failures.is_empty() {
-        return "\nEverything held.\n".to_owned();
+        return "\nAll checks passed.\n".to_owned();
     }
     let lines: String = failures.iter().map(|failure| format!("  - {failure}\n")).collect();
-    format!("\nNOT everything held:\n{lines}")
+    format!("\nSome checks FAILED:\n{lines}")
 }

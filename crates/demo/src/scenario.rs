@@ -164,7 +164,7 @@ impl ReportBuilder<'_> {
     async fn api(&mut self, deployment: &Deployment) {
         let observed = match (stand.world.public_name(), app_port(&stand.ready)) {
             (Some(name), Some(port)) => lookup::health(&stand.ready.dns, name, port).await,
-            _ => Err("the double's world has no public name".to_owned()),
+            _ => Err("the double's world has no public DNS name".to_owned()),
         };
         if let Some(health) = self.observation("the public API", observed) {
             if !health.writable {
@@ -181,10 +181,11 @@ fn report(result: &FailoverReport) -> String {
     };
     let number = |value: Option<String>| value.unwrap_or_else(|| "not observed".to_owned());
     let mut out = format!(
-        "\nSeen from outside the mesh\n  mesh raised in            {}\n  first write in {NEW}  {} after the command\n  \
-         no writes for             {}\n  the command took          {}\n    of it the provider's    {}\n    of it the mesh's        {}\n  \
-         writers at a time         {}\n  writes lost               {} of {} accepted in {OLD}\n  effects applied twice     {}\n  \
-         notifications to on-call        {}\n  the public API answers    from {}\n",
+        "\nMeasured from outside the mesh\n  mesh started in           {}\n  first write in {NEW}  {} after the \
+         command\n  write downtime            {}\n  the command took          {}\n    provider time           \
+         {}\n    mesh overhead           {}\n  writers at a time         {}\n  writes lost               {} of \
+         {} accepted in {OLD}\n  effects applied twice     {}\n  on-call notifications     {}\n  the public API \
+         answers    from {}\n",
         ms(result.up_ms),
         ms(result.first_write_ms),
         ms(result.outage_ms),

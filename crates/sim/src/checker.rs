@@ -318,7 +318,7 @@ impl World {
     fn describe_leases(&self) -> Vec<String> {
         let service = &self.checker.cluster.services[&self.names.service];
         let mut lines = vec![format!(
-            "{} is active in {}, armed {}, unconfirmed {}, {} ask lists, the newest of {:?}",
+            "{} is active in {}, enabled {}, unconfirmed {}, {} lease peer lists, the newest of {:?}",
             self.names.service,
             service.active,
             service.enabled,
@@ -331,7 +331,7 @@ impl World {
         for (agent, state) in self.agents.iter().enumerate() {
             let (name, lease) = (&self.names.agents[agent], self.lease_of(agent));
             let welcomed = state.conn.as_ref().is_some_and(|conn| conn.welcomed);
-            lines.push(format!("  {name}: alive {}, session {welcomed}, right {lease:?}", state.alive));
+            lines.push(format!("  {name}: alive {}, session {welcomed}, lease {lease:?}", state.alive));
         }
         for (region, server) in self.names.regions.iter().zip(&self.cloud.servers) {
             let Server { primary, fenced, timeline, last_write, proxy_open, .. } = server;

@@ -344,6 +344,6 @@ fn enrolment(index: usize, key: &str, owner: &str) -> Command {
 pub fn offset_intent_seqs(cluster: &mut ClusterState, names: &Names) {
     for (index, id) in names.services.iter().enumerate() {
         let spread = IntentSeq(index as u64 * INTENT_SEQ_STRIDE);
-        cluster.services.get_mut(id).expect("it was founded").intent = spread;
+        cluster.services.get_mut(id).expect("the cluster was bootstrapped").intent = spread;
     }
 }

@@ -277,7 +277,7 @@ impl FailureMode {
         };
         let is_expected = result.health.is_some_and(|health| expected_health.contains(&health));
         if self.no_quorum && result.health.is_some() {
-            problems.push(format!("one without a quorum says {:?}", result.health));
+            problems.push(format!("a coordinator without a quorum reports {:?}", result.health));
         } else if !self.no_quorum && !is_expected {
             problems.push(format!("{:?}, not {expected_health:?}", result.health));
         }
@@ -286,10 +286,10 @@ impl FailureMode {
         }
         let writes = self.writes.map(|writes| writes && self.partitioned_from != Some(leader));
         if writes.is_some_and(|writes| writes != result.writes) {
-            problems.push(format!("who is in the primary's region writes: {}", result.writes));
+            problems.push(format!("clients in the primary's region can write: {}", result.writes));
         }
         if self.moves && result.first_write.is_none() {
-            problems.push("nobody writes in another region".to_owned());
+            problems.push("no other region accepts writes".to_owned());
         }
         problems
     }

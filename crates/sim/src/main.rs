@@ -100,7 +100,7 @@ fn preset(args: &[String]) -> Preset {
 }
 
 fn usage() -> ExitCode {
-    eprintln!("mesh-sim needs one of these; a seed is a number:");
+    eprintln!("mesh-sim needs one of these commands; a seed is a number:");
     eprintln!("{USAGE}");
     ExitCode::from(2)
 }
@@ -188,7 +188,7 @@ fn swarm(from: u64, seeds: u64, minutes: u64, lifecycle: bool, planted: u64, thr
     if swarm.unknown > 0 {
         let kinds: Vec<String> = swarm.unknown_for.iter().map(|(kind, seeds)| format!("{kind} in {seeds}")).collect();
         eprintln!(
-            "{} of {seeds} seeds are unknown, for a fault that never struck: {}",
+            "{} of {seeds} seeds are inconclusive, because a fault never fired: {}",
             swarm.unknown,
             kinds.join(", ")
         );

@@ -43,16 +43,17 @@ macro_rules! bugs {
             pub const fn is_excused(self) -> Option<&'static str> {
                 match self {
                     Self::StaleGoesOn => Some(
-                        "harmless: an intent is called under only while a leader offers it, and nothing newer begins before \
-                         its agent has reported the outcome or has been silent for longer than a permission lasts",
+                        "harmless: an agent calls only while a leader offers the intent, and nothing newer \
+                         begins before the agent has reported the outcome or its permit has expired",
                     ),
                     Self::FloorToldEarly => Some(
-                        "not found: an agent that forgot a floor withdraws its acknowledgement with its first message; a region would have \
-                         to be proven closed, and be promised something again, in the second between",
+                        "not found: an agent that forgot its minimum generation withdraws its acknowledgement \
+                         with its first message; a region would have to be verified as fenced, and get a new \
+                         promise, in the second between",
                     ),
                     Self::ListsAreKept => Some(
-                        "harmless: older lists become one, so that new agents are taken up all the same, and agents that people have \
-                         retired are not waited for",
+                        "harmless: older lists are merged, so new agents are still added, and retired agents are \
+                         not waited for",
                     ),
                     _ => None,
                 }

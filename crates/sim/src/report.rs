@@ -118,7 +118,7 @@ impl Swarm {
         let mut total = std::thread::scope(|scope| {
             let threads: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(worker)).collect();
             threads.into_iter().fold(Self { lifecycle, ..Self::default() }, |mut total, thread| {
-                total.add(thread.join().expect("a world that contradicts itself has said so"));
+                total.add(thread.join().expect("the panicking thread has printed its error"));
                 total
             })
         });

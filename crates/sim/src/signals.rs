@@ -55,7 +55,7 @@ impl CheckSignal {
         at: Timestamp,
         now: MonotonicTime,
     ) -> Observation {
-        let observation = self.latest.observations(at, now).next().expect("a check has one sight");
+        let observation = self.latest.observations(at, now).next().expect("a check has one observation");
         let Some(other) = index.checked_sub(1) else { return observation };
         let signal_for =
             |service: &ServiceId| Arc::new(Signal { service: service.clone(), ..self.latest.signal().clone() });

@@ -69,7 +69,7 @@ impl World {
         let (altered, description) = self.tamper(genuine, &exported_head);
         self.record_coverage("an audit was tampered with");
         if self.verify_audit(&exported_head, &altered).is_some() {
-            self.record_violation("AuditChain", format!("an audit with {description} passes for whole"));
+            self.record_violation("AuditChain", format!("an audit with {description} passes verification"));
         }
     }
 

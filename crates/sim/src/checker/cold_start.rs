@@ -32,14 +32,14 @@ impl World {
         if cold_start.connect_attempts[agent] == CONNECT_ATTEMPTS_MAX + 1 {
             self.record_violation(
                 "ColdStart",
-                format!("agent {agent} asked {CONNECT_ATTEMPTS_MAX} times within seconds"),
+                format!("agent {agent} tried to connect {CONNECT_ATTEMPTS_MAX} times within seconds"),
             );
         }
     }
 
     pub fn check_cold_start_recovery(&mut self) {
         if self.leader().is_none() {
-            self.record_violation("ColdStart", "nobody leads".to_owned());
+            self.record_violation("ColdStart", "there is no leader".to_owned());
         }
         let disconnected = (0..self.agents.len())
             .filter(|agent| self.agents[*agent].conn.as_ref().is_none_or(|conn| !conn.welcomed))
@@ -52,7 +52,7 @@ impl World {
     /// Something begins automatically.
     pub fn check_cold_start(&mut self) {
         if self.checker.cold_start.as_ref().is_some_and(|cold_start| !cold_start.ended) {
-            self.record_violation("ColdStart", "a failover of what was well".to_owned());
+            self.record_violation("ColdStart", "a failover from a healthy region".to_owned());
         }
     }
 

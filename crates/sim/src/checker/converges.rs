@@ -24,7 +24,7 @@ impl World {
     /// With the faults over, or before the last loss.
     pub fn check_converged(&mut self) {
         let Some(leader) = self.leader() else {
-            self.record_violation("Converges", "nobody leads".to_owned());
+            self.record_violation("Converges", "there is no leader".to_owned());
             return;
         };
         let (settled, newest) = (self.settled(leader), self.nodes[leader].applied);
@@ -83,7 +83,8 @@ impl World {
         let agents = self.agents_in(active).into_iter().map(|agent| &self.names.agents[agent]);
         let agents: Vec<String> = agents.map(|agent| format!("{agent} (listed: {})", is_lease_peer(agent))).collect();
         let text = format!(
-            "{} is active in {} ({:?}), and no agent there has a lease: {}. {} ask lists are in use, unconfirmed is {}",
+            "{} is active in {} ({:?}), and no agent there has a lease: {}. {} lease peer lists are in use, \
+             unconfirmed is {}",
             self.names.service,
             service.active,
             service.authority.get(&service.active).map(|authority| &authority.state),

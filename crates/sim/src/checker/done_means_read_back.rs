@@ -89,7 +89,10 @@ impl World {
         };
         let outcome_unknown = outcome_unknown && !later;
         if outcome_unknown && matches!(outcome.result, OutcomeResult::Refused { .. }) {
-            self.record_violation("UnknownIsNotFailed", format!("intent {seq:?} is refused after a doubtful call"));
+            self.record_violation(
+                "UnknownIsNotFailed",
+                format!("intent {seq:?} is refused after a call with an unknown outcome"),
+            );
         }
     }
 

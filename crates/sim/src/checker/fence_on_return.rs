@@ -30,7 +30,7 @@ impl World {
             if server.primary && !server.fenced {
                 self.record_violation(
                     "FenceOnReturn",
-                    format!("region {region} counts as closed, and nothing has closed it"),
+                    format!("region {region} counts as fenced, but nothing has fenced it"),
                 );
             }
         }
@@ -43,7 +43,7 @@ impl World {
         let reported = |server: &&usize| service.unfenced_regions().any(|(unfenced, _)| unfenced == region(server));
         let unreported = writing.iter().filter(|server| !reported(server)).count();
         if writing.len() > 1 && unreported > 1 {
-            self.record_violation("FenceOnReturn", format!("{writing:?} take writes, and no view says so"));
+            self.record_violation("FenceOnReturn", format!("{writing:?} accept writes, and no view reports it"));
         }
     }
 
@@ -64,7 +64,7 @@ impl World {
         let writing: Vec<usize> =
             (0..self.cloud.servers.len()).filter(|region| self.cloud.primary_writes(*region)).collect();
         if writing.len() > 1 {
-            self.record_violation("FenceOnReturn", format!("{writing:?} take writes at the end"));
+            self.record_violation("FenceOnReturn", format!("{writing:?} accept writes at the end"));
         }
     }
 }

@@ -27,7 +27,10 @@ impl World {
             );
         }
         if finished {
-            self.record_violation("IntentBeforeEffect", format!("{}: its intent was closed before", job.action.name()));
+            self.record_violation(
+                "IntentBeforeEffect",
+                format!("{}: its intent had already finished", job.action.name()),
+            );
         }
         if job.action.enables_writes() && self.config.is_leased() {
             let lease = self.agents[agent].holder.active_lease(self.stamp(agent));

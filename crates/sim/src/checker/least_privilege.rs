@@ -57,7 +57,7 @@ impl World {
             self.record_coverage("somebody asked for what they may not");
         }
         if allowed != expected {
-            self.record_violation("LeastPrivilege", format!("{role} asked for {}: allowed is {allowed}", request.path));
+            self.record_violation("LeastPrivilege", format!("{role} requested {}: allowed is {allowed}", request.path));
         }
     }
 
@@ -81,7 +81,7 @@ impl World {
     pub fn check_denial_of_service(&mut self, region: usize) {
         let is_saturated = self.cloud.servers[region].clients > 0;
         if is_saturated && self.agents_in(region).iter().any(|agent| self.permits_writes(*agent)) {
-            let text = format!("clients that only reach the lease endpoint have closed region {region}");
+            let text = format!("clients that only reach the lease endpoint have blocked writes in region {region}");
             self.record_violation("LeastPrivilege", text);
         }
     }

@@ -81,7 +81,7 @@ impl World {
             }
             self.record_violation(
                 "OneWriter",
-                format!("{description}: both take writes, with timelines {timelines:?}"),
+                format!("{description}: both accept writes, with timelines {timelines:?}"),
             );
         }
         self.record_first_write();

@@ -73,12 +73,12 @@ impl World {
                 continue;
             }
             if check.state != ExecutionState::Done {
-                problems.push(format!("the look {} is {}", step.id, check.state.name()));
+                problems.push(format!("the preflight check {} is {}", step.id, check.state.name()));
             } else if let Some(missed) = missed {
-                problems.push(format!("the look {} said yes, but {missed}", step.id));
+                problems.push(format!("the preflight check {} passed, but {missed}", step.id));
             }
         }
-        let context = format!("{id} closes {} for a move to {}", run.plan.from, run.plan.to);
+        let context = format!("{id} fences {} for a move to {}", run.plan.from, run.plan.to);
         self.record_coverage("a writer was closed after every look");
         for text in problems {
             self.record_violation("PreflightComplete", format!("{context}: {text}"));

@@ -28,7 +28,7 @@ impl World {
         let Some(expected) = self.checker.results.0.get(index).copied() else { return };
         let actual = (checksum(applied), self.digest(node));
         if actual != expected {
-            let text = format!("node {node} makes of entry {index} something else than others do");
+            let text = format!("node {node} applies entry {index} with a different result than the others");
             self.record_violation("ReplicaAgreement", text);
         }
     }
@@ -39,7 +39,7 @@ impl World {
             if state.alive && state.applied == self.checker.committed.len() && state.cluster != self.checker.cluster {
                 self.record_violation(
                     "ReplicaAgreement",
-                    format!("the state of node {node} is another one at the end"),
+                    format!("the final state of node {node} differs from the others"),
                 );
             }
         }

@@ -55,7 +55,8 @@ impl World {
         let missing = from.last_write.saturating_sub(self.cloud.servers[to].last_write);
         let lost = self.checker.missing_writes.get(&run.id).copied().unwrap_or_default().min(missing);
         if !approved && from.primary && lost > (objective + isolated_s) * SECOND + 2 * TOLERANCE {
-            let text = format!("{} s are lost, {objective} s are accepted, and nobody was asked", lost / SECOND);
+            let text =
+                format!("{} s are lost, {objective} s are accepted, and no approval was requested", lost / SECOND);
             self.record_violation("RpoGate", text);
         }
     }

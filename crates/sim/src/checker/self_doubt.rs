@@ -64,9 +64,8 @@ impl World {
         let reliable: BTreeSet<usize> = observers.iter().filter(|agent| !degraded.contains(agent)).copied().collect();
         let regions: BTreeSet<usize> = reliable.iter().map(|agent| agent / AGENTS_PER_REGION).collect();
         if regions.len() < 2 {
-            let text = format!(
-                "moved away from {from} on the reports of {observers:?}, of whom {degraded:?} doubt themselves"
-            );
+            let text =
+                format!("moved away from {from} on the reports of {observers:?}, of which {degraded:?} are degraded");
             self.record_violation("SelfDoubt", text);
         }
     }

@@ -139,7 +139,7 @@ impl World {
                 {
                     loss_approved.push(run.id.clone());
                     if self.count_approvers(run, "accept-loss", at) < 2 {
-                        problems.push(format!("{} counts as closed by consent of too few", run.plan.from));
+                        problems.push(format!("{} counts as fenced with too few data-loss approvals", run.plan.from));
                     }
                 }
             }
@@ -148,7 +148,7 @@ impl World {
             {
                 released.push(run.id.clone());
                 if self.count_approvers(run, "proceed", at) < 1 && self.count_approvers(run, "accept-loss", at) < 2 {
-                    problems.push(format!("{} goes on, and nobody has approved it", run.id));
+                    problems.push(format!("{} continues without an approval", run.id));
                 }
             }
         }

@@ -135,7 +135,10 @@ impl World {
                 Some(region_health) => region_health.get(active).map(|health| (health.health, health.pattern)),
                 None => quick_health,
             };
-            assert!(quick_health.is_none() || quick_health == active_health, "a glance sees what a look sees");
+            assert!(
+                quick_health.is_none() || quick_health == active_health,
+                "the quick evaluation agrees with the full one"
+            );
             if service == self.names.service {
                 self.record_health(active_health);
                 // The timing of a skippable check depends on which sessions rest.

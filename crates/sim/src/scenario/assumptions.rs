@@ -22,9 +22,9 @@ impl Range {
 
 /// Name, default, what it is.
 pub const TIMES: &[(&str, &str, &str)] = &[
-    ("round-trip", "70ms", "between two regions, there and back"),
+    ("round-trip", "70ms", "round-trip time between two regions"),
     ("replication-lag", "50ms..1s", "until a write reaches the replicas; drawn once per run"),
-    ("cloudwatch-late", "60s..120s", "until RDS's measured lag is known, which is dated by its minute"),
+    ("cloudwatch-late", "60s..120s", "until RDS publishes a lag measurement, which is timestamped by the minute"),
     ("provider-call", "50ms..200ms", "one call of a provider's API"),
     ("postgresql-promotion", "300ms..4s", "pg_promote, until the server accepts writes"),
     ("rds-promotion", "5m..10m", "PromoteReadReplica, until the instance is available"),
@@ -34,15 +34,15 @@ pub const TIMES: &[(&str, &str, &str)] = &[
     (
         "provider-switchover",
         "30s..2m",
-        "a database or cache that AWS itself moves, until the other region has the writer",
+        "a database or cache that AWS fails over, until the other region has the writer",
     ),
     ("eks-nodes", "1m..4m", "a node group, until its new nodes are ready"),
     ("kubernetes-pods", "20s..90s", "deployments, until their new pods are ready"),
     ("ecs-tasks", "30s..2m", "a service, until its new tasks run"),
-    ("route53-insync", "5s..60s", "a change of records, until Route 53 says INSYNC"),
+    ("route53-insync", "5s..60s", "a record change, until Route 53 reports INSYNC"),
     ("health-checks", "20s..40s", "agents' answers to Route 53's health checks, until its name servers follow them"),
     ("verification", "100ms..2s", "one request of `verify`"),
-    ("hook", "100ms..5s", "a command of the operator's own"),
+    ("hook", "100ms..5s", "a custom command"),
     ("disk-sync", "2ms", "fsync of a coordinator's or an agent's disk"),
     ("fault-lasts", "24h", "until the scenario's fault is over; by default it does not end"),
 ];
@@ -104,7 +104,7 @@ impl Assumptions {
         let answers = if self.route53_available { "yes" } else { "no" };
         let others = [
             (WITNESS, self.witness.clone(), "region of the third coordinator, if the manifest has only two regions"),
-            (ROUTE53, answers.to_owned(), "its control plane, which is in us-east-1, also while that region is lost"),
+            (ROUTE53, answers.to_owned(), "whether Route 53's control plane stays available while us-east-1 is lost"),
         ];
         times.chain(others).collect()
     }

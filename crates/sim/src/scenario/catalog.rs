@@ -31,11 +31,11 @@ impl Scenario {
             let (a, b) = (&input.regions[one], &input.regions[other]);
             all.push(scenario(
                 format!("{a}-{b}-cut"),
-                "nothing passes between them",
+                "the network between them is partitioned",
                 vec![Fault::Cut(both_ways(one, other))],
             ));
             let both = [region_outage(input, one), region_outage(input, other)].concat();
-            all.push(scenario(format!("{a}-and-{b}-lost"), "both regions, with all that is in them", both));
+            all.push(scenario(format!("{a}-and-{b}-lost"), "both regions fail completely", both));
         }
         all
     }
@@ -64,8 +64,16 @@ fn add_region_scenarios(input: &SimulationInput, at: usize, all: &mut Vec<Scenar
         false => "its coordinator and agents are gone",
     };
     push("lost", outage_description, region_outage(input, at));
-    push("isolated", "nothing enters or leaves it; inside it all goes on", vec![Fault::Cut(region_links(at, regions))]);
-    push("flapping", "10 s cut off, 10 s not", vec![Fault::Flap(region_links(at, regions), FLAPS_EVERY)]);
+    push(
+        "isolated",
+        "it is partitioned from all other regions, and keeps running",
+        vec![Fault::Cut(region_links(at, regions))],
+    );
+    push(
+        "flapping",
+        "it alternates: 10 s partitioned, 10 s connected",
+        vec![Fault::Flap(region_links(at, regions), FLAPS_EVERY)],
+    );
     push(
         "slow",
         "its links are slower by 300 to 600 ms each way",
@@ -76,12 +84,12 @@ fn add_region_scenarios(input: &SimulationInput, at: usize, all: &mut Vec<Scenar
         "its links lose a fifth of all packets",
         vec![Fault::Lossy(region_links(at, regions), LOSSY_PER_MILLE)],
     );
-    push("agents-lost", "its agents are gone, all else lives", agents(at));
-    push("coordinator-lost", "its coordinator is gone, all else lives", vec![Fault::Crash(Process::Node(at))]);
-    push("no-name-server", "its agents can resolve no name", vec![Fault::DnsOutage(at)]);
+    push("agents-lost", "only its agents fail", agents(at));
+    push("coordinator-lost", "only its coordinator fails", vec![Fault::Crash(Process::Node(at))]);
+    push("no-name-server", "its agents cannot resolve DNS names", vec![Fault::DnsOutage(at)]);
     if at < input.workloads {
-        push("database-down", "its database answers nobody, and the checks say so", vec![Fault::Down(at)]);
-        push("service-down", "its checks fail, its database is well", vec![Fault::Flaky(at, 1_000)]);
+        push("database-down", "its database is unresponsive, and its checks fail", vec![Fault::Down(at)]);
+        push("service-down", "its checks fail, but its database is healthy", vec![Fault::Flaky(at, 1_000)]);
     }
 }
 

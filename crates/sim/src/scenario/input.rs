@@ -140,10 +140,10 @@ fn regions(manifest: &Manifest, assumptions: &Assumptions) -> Result<(Vec<Region
     let mut regions: Vec<RegionId> = with_role(RegionRole::Primary).chain(with_role(RegionRole::Standby)).collect();
     let workloads = regions.len();
     if workloads < 2 {
-        return Err(UnsupportedManifest("the manifest has one region: there is nowhere to go".to_owned()));
+        return Err(UnsupportedManifest("the manifest has one region: there is no failover target".to_owned()));
     }
     if regions.len() > REGIONS_MAX {
-        return Err(UnsupportedManifest(format!("{workloads} regions: {REGIONS_MAX} are simulated at most")));
+        return Err(UnsupportedManifest(format!("{workloads} regions: at most {REGIONS_MAX} can be simulated")));
     }
     if regions.len() < REGIONS_MIN || regions.len().is_multiple_of(2) {
         let witness = RegionId::new(&*assumptions.witness)
@@ -171,7 +171,7 @@ fn keep_one_check(manifest: &mut Manifest, not_simulated: &mut Vec<String>) -> O
             Some(_) if check.probe.is_requester_side() => "it measures requests, and none are simulated".to_owned(),
             Some(_) if check.observe_only => "it is ignored".to_owned(),
             Some(deciding) => format!("{} decides when the region's workload fails as a whole", deciding.name),
-            None => "it cannot make a region down".to_owned(),
+            None => "it cannot mark a region as down".to_owned(),
         };
         not_simulated.push(format!("check {}: {reason}", check.name));
     }
@@ -201,7 +201,8 @@ fn keep_one_database(manifest: &Manifest, not_simulated: &mut Vec<String>) -> (S
     let mut databases: Vec<(String, bool)> = databases.collect();
     if databases.len() > 1 {
         let names: Vec<&str> = databases.iter().map(|(name, _)| name.as_str()).collect();
-        not_simulated.push(format!("that {} are several: they fail, lag and are promoted as one", names.join(", ")));
+        not_simulated
+            .push(format!("{} as separate databases: they fail, lag and are promoted as one", names.join(", ")));
     }
     databases.pop().unwrap_or_else(|| ("none".to_owned(), false))
 }
@@ -210,11 +211,11 @@ fn keep_one_database(manifest: &Manifest, not_simulated: &mut Vec<String>) -> (S
 fn remove_unsupported(manifest: &mut Manifest, not_simulated: &mut Vec<String>) {
     if !manifest.depends_on.is_empty() {
         let names: Vec<String> = std::mem::take(&mut manifest.depends_on).iter().map(ToString::to_string).collect();
-        not_simulated.push(format!("depends-on {}: nothing else moves", names.join(", ")));
+        not_simulated.push(format!("depends-on {}: other services are not simulated", names.join(", ")));
     }
     manifest.safety.retain(|rule| match &rule.rule {
         Predicate::ItemsEqual { .. } => {
-            not_simulated.push(format!("safety rule {}: {} counts as holding", rule.name, rule.rule));
+            not_simulated.push(format!("safety rule {}: {} is assumed to pass", rule.name, rule.rule));
             false
         }
         Predicate::RegionsOn { .. } | Predicate::After { .. } | Predicate::Lag { .. } => true,
@@ -222,10 +223,10 @@ fn remove_unsupported(manifest: &mut Manifest, not_simulated: &mut Vec<String>) 
     for resource in &manifest.resources {
         match &resource.kind {
             declared if declared.is_multi_writer() => {
-                not_simulated.push(format!("{}: the table's own replication counts as fresh", resource.name));
+                not_simulated.push(format!("{}: the table's own replication is assumed to be current", resource.name));
             }
             declared if declared.is_check_only() => {
-                not_simulated.push(format!("{}: it counts as active", resource.name));
+                not_simulated.push(format!("{}: it is assumed to be active", resource.name));
             }
             // Their steps have durations of their own among the assumptions.
             ResourceSpec::Eks(_) | ResourceSpec::Ecs(_) | ResourceSpec::Rds(_) | ResourceSpec::Postgresql(_) => {}
@@ -239,6 +240,6 @@ fn remove_unsupported(manifest: &mut Manifest, not_simulated: &mut Vec<String>) 
         }
     }
     if manifest.fence.fences.iter().any(|fence| matches!(fence, Fence::Watchdog { .. })) {
-        not_simulated.push("fence watchdog: it is simulated as a proxy that asks the lease endpoint".to_owned());
+        not_simulated.push("fence watchdog: it is simulated as a proxy that polls the lease endpoint".to_owned());
     }
 }

@@ -10,12 +10,12 @@ use crate::{MILLI, Micros};
 /// Kinds of single things; beside these every scenario can be a second.
 pub const KINDS: [(&str, &str); 7] = [
     ("agent-crash", "one agent stops"),
-    ("agent-pause", "one agent stands still"),
+    ("agent-pause", "one agent is paused"),
     ("coordinator-crash", "one coordinator stops"),
-    ("coordinator-disk-slow", "one coordinator's disk takes 0.5 s a write"),
+    ("coordinator-disk-slow", "one coordinator's disk takes 0.5 s per write"),
     ("clock-jump", "one machine's clock jumps ten minutes ahead"),
-    ("replies-lost", "half of all answers to calls are lost"),
-    ("name-servers-lost", "no agent can resolve a name"),
+    ("replies-lost", "half of all provider responses are lost"),
+    ("name-servers-lost", "no agent can resolve DNS names"),
 ];
 
 /// What else fails, and when after the first at the latest.

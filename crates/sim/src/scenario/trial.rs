@@ -242,7 +242,7 @@ fn record_outcome(world: &World, run: &Run, since: Micros, result: &mut TrialRes
         RunState::Done => TrialOutcome::Done,
         RunState::Blocked { reason, need } => TrialOutcome::Blocked { step: waits_for(need), reason: reason.clone() },
         RunState::Compensated => {
-            TrialOutcome::Blocked { step: "nothing: it was undone".to_owned(), reason: String::new() }
+            TrialOutcome::Blocked { step: "nothing: it was rolled back".to_owned(), reason: String::new() }
         }
         RunState::Refused { reason } => {
             TrialOutcome::Blocked { step: "nothing: it was refused".to_owned(), reason: reason.clone() }
@@ -261,8 +261,12 @@ fn record_outcome(world: &World, run: &Run, since: Micros, result: &mut TrialRes
 
 fn waits_for(need: &RequiredAction) -> String {
     match need {
-        RequiredAction::LossApproval { region } => format!("consent of two persons: {region} is not proven closed"),
-        RequiredAction::Discard { region, .. } => format!("two people to give up the writes that only {region} has"),
+        RequiredAction::LossApproval { region } => {
+            format!("data-loss approval by two people: {region} is not verified as fenced")
+        }
+        RequiredAction::Discard { region, .. } => {
+            format!("two people to approve discarding the writes that only {region} has")
+        }
         RequiredAction::Decision { step } => format!("a decision on {step}"),
         RequiredAction::Approval { step, people } => format!("an approval by {people} before {step}"),
     }

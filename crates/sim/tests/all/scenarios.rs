@@ -131,7 +131,7 @@ fn an_unfenced_old_region_blocks_the_run_until_two_people_approve() {
     let summary = simulate(&input, "us-east-1-lost", None, 2);
     assert_eq!((summary.blocked, summary.done), (RUNS, 0), "{summary:?}");
     let (step, _) = summary.blocked_on.first_key_value().expect("it waits for something");
-    assert!(step.contains("two persons"), "{step}");
+    assert!(step.contains("approval by two people"), "{step}");
 }
 
 #[test]
