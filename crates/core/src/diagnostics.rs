@@ -1,5 +1,5 @@
-//! Agents' surveys of the actual resources: the questions and the answers. Nothing here is committed: a person reads a
-//! survey, and it is not stored.
+//! Requests and responses of discovery and diagnostics, which agents run against the actual resources. Nothing here is
+//! committed or stored.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub mod shares;
 
 pub use listing::{Existence, ResourceListing};
 
-/// Bounds of one answer. What is beyond them is left out, and a finding says so.
+/// Bounds of one answer. What is beyond them is left out, and a finding reports that.
 pub const DATABASES_MAX: usize = 256;
 pub const CLUSTERS_MAX: usize = 64;
 pub const NODE_GROUPS_MAX: usize = 16;
@@ -53,7 +53,7 @@ pub struct DiagnoseParams {
     /// The region that serves.
     pub active: RegionId,
     pub scope: DiagnosticScope,
-    /// Judge the traffic records, too: one agent does so for all.
+    /// Evaluate the traffic records, too: one agent does so for all.
     pub include_dns: bool,
     /// A new service that is only observed has no fencing tokens yet.
     pub enabled: bool,
@@ -97,7 +97,7 @@ pub enum DiagnosticLevel {
     Ok,
     /// A failover would work, but less well than it could.
     Warning,
-    /// A failover would fail or be held.
+    /// A failover would fail or be blocked.
     Problem,
     /// It could not be checked.
     Unknown,

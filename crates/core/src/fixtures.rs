@@ -176,7 +176,7 @@ pub fn cluster() -> ClusterState {
     cluster
 }
 
-/// All agents connected and heard of at `now`, but for the regions in `without`.
+/// All agents connected and seen at `now`, but for the regions in `without`.
 pub fn view(cluster: &ClusterState, now: Timestamp, without: &[&str]) -> LeaderView {
     let agents = cluster
         .agents

@@ -1,10 +1,11 @@
-//! Turns the agents' observations into a verdict on each region of a service. Pure: evidence and time in, verdicts out.
+//! Derives the health of each region of a service from the agents' observations. Pure: evidence and time in, health
+//! out.
 //!
 //! A region is *down* when a quorum of observers outside it, in at least two regions, has seen one critical check fail
 //! continuously, with at least `policy.sustained` between the first and the last failure. All times are the leader's:
 //! an observer reports the age of an observation, never its time. So only the leader's clock has to be right, and a
-//! network delay makes an outage look more recent. Evidence that is unknown, too old, or from an observer that doubts
-//! itself has no vote. Any other unhealthy region is *suspect*, with a pattern that names the symptoms.
+//! network delay makes an outage look more recent. Evidence that is unknown, too old, or from an observer that is
+//! degraded has no vote. Any other unhealthy region is *suspect*, with a pattern that names the symptoms.
 //!
 //! Requester-side checks (error rates, alarms) are a second kind of observer. They complete the quorum if at least one
 //! probe fails as well. Alone they only make a region suspect, since all observers read them from the same source.
@@ -49,7 +50,7 @@ pub const REGIONS_NEEDED: usize = 2;
 /// An observer reports every second. After this much silence, it has no vote.
 pub const OBSERVER_TIMEOUT: Duration = Duration::from_secs(6);
 /// For this long, a new leader assumes that every registered observer may still report the region as healthy. An agent
-/// notifications the loss of its leader after 3 s and needs up to 2 s to find the next.
+/// detects the loss of its leader after 3 s and needs up to 2 s to find the next.
 pub const LEADER_WARMUP: Duration = Duration::from_secs(6);
 /// The most views of one region that are kept for display. The vote counts all views.
 pub const OBSERVER_REPORTS_MAX: usize = 64;
@@ -97,7 +98,7 @@ impl Deref for Observers {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observer {
     pub region: RegionId,
-    /// `None` if this leader has never heard from the observer.
+    /// `None` if this leader has had no report from the observer.
     pub last_seen_at: Option<Timestamp>,
     pub degradation: Option<Degradation>,
 }
@@ -106,9 +107,9 @@ pub struct Observer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observation {
     pub signal: Arc<Signal>,
-    /// The time of the last answer that counts: its arrival minus the age that the observer reported.
+    /// The time of the last result that counts: its arrival minus the age that the observer reported.
     pub observed_at: Timestamp,
-    /// The first of the current consecutive failures. `None` if the check is not failing, or its last answer was a
+    /// The first of the current consecutive failures. `None` if the check is not failing, or its last result was a
     /// pass.
     pub failing_since: Option<Timestamp>,
     pub received_at: Timestamp,
@@ -116,7 +117,7 @@ pub struct Observation {
     pub flaps: u32,
 }
 
-/// Sights in the order of service, region, subject and observer.
+/// Observations in the order of service, region, subject and observer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observations(Vec<Observation>);
 
@@ -162,7 +163,7 @@ impl Evidence {
     }
 }
 
-/// A verdict on every region of the service's manifest.
+/// The health of every region in the service's manifest.
 pub fn assess(service: &Service, evidence: &Evidence) -> BTreeMap<RegionId, RegionHealth> {
     let mut region_health: BTreeMap<RegionId, RegionHealth> = service
         .manifest
@@ -180,9 +181,9 @@ pub fn has_new_checks(service: &Service, now: Timestamp) -> bool {
     checks.any(|check| now.since(service.checks_since) < checks::next_result_within(check))
 }
 
-/// The verdict and pattern of one region, as in [`assess`] but without text. Needs only evidence about that region.
-/// Returns `None` if the region looks dead: the verdict then depends on the other regions, since most regions do not
-/// fail at once.
+/// The health status and pattern of one region, as in [`assess`] but without text. Needs only evidence about that
+/// region. Returns `None` if the region appears down: the health status then depends on the other regions, since most
+/// regions do not fail at once.
 pub fn assess_status(
     service: &Service,
     region: &RegionId,

@@ -1,14 +1,14 @@
-//! The right of a region to write, as a lease that each of its agents holds for itself.
+//! A region's write authority, as a lease that each of its agents holds individually.
 //!
 //! ```text
 //! agent: nonce ──▶ leader: ReadIndex, then the lease ──▶ agent: counts L from the sending of the nonce
-//! agent out of lease: asks every agent of its ask list for a promise; with all of them it holds for P from the asking
-//! revoke: "g ends, h wanted" is committed, sent, acknowledged on disk; closed once nobody of the region can write at g
+//! lease expired: the agent requests a promise from every lease peer; all together extend it by P from the request
+//! revoke: "g ends, h wanted" is committed, sent, acknowledged on disk; fenced once nobody of the region can write at g
 //! ```
-//! The holder of a right counts the greatest advance of its clocks, from the earliest possible start. The side that
-//! waits for the right to end counts the least advance, from the latest possible start, and adds [`DRIFT_PERCENT`] and
-//! a margin. Nothing here reads a clock. [`LeaseHolder`] is an agent's side and [`crate::controller::leases`] the leader's;
-//! `tests/models` drives exactly this code.
+//! The holder of a write lease counts the greatest advance of its clocks, from the earliest possible start. The side
+//! that waits for the write lease to end counts the least advance, from the latest possible start, and adds
+//! [`DRIFT_PERCENT`] and a margin. Nothing here reads a clock. [`LeaseHolder`] is an agent's side and
+//! [`crate::controller::leases`] the leader's; `tests/models` drives exactly this code.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,16 +31,17 @@ pub const LEASE_MAX: Duration = Duration::from_secs(60);
 /// Covers pauses that stop every clock of a machine at once (`pause_max`), which the agent cannot detect, and drift
 /// beyond [`DRIFT_PERCENT`].
 pub const MARGIN_DEFAULT: Duration = Duration::from_secs(2);
-/// The most ask lists of one service that a region may still use. Beyond that, the oldest are merged: [`MergedLeasePeers`].
+/// The most lease peer lists of one service that a region may still use. Beyond that, the oldest are merged:
+/// [`MergedLeasePeers`].
 pub const PEER_LISTS_MAX: usize = 16;
-/// Agents on one ask list: all of them are asked for each promise.
+/// Agents on one lease peer list: all of them are asked for each promise.
 pub const LEASE_PEERS_MAX: usize = 64;
-/// The most agents that are kept for the merged ask lists.
+/// The most agents that are kept for the merged lease peer lists.
 const MERGED_MEMBERS_MAX: usize = 256;
 /// The most agents that a proof lists by name.
 pub(crate) const PROOF_AGENTS_MAX: usize = 256;
-/// The most agents on one ask list from a region that the service does not use. They only give promises. Two let a
-/// region keep writing while the service's other regions are lost; each additional one would also have to answer.
+/// The most agents on one lease peer list from a region that the service does not use. They only give promises. Two let
+/// a region keep writing while the service's other regions are lost; each additional one would also have to answer.
 pub const WITNESS_PEERS_MAX: usize = 2;
 
 /// One reading of CLOCK_BOOTTIME, CLOCK_MONOTONIC and CLOCK_REALTIME.
@@ -52,14 +53,14 @@ pub struct ClockReading {
 }
 
 impl ClockReading {
-    /// The greatest time that any of the clocks has advanced since `earlier`. The holder of a right uses this.
+    /// The greatest time that any of the clocks has advanced since `earlier`. The holder of a write lease uses this.
     pub fn since(self, earlier: Self) -> Duration {
         let boottime = self.boottime.saturating_sub(earlier.boottime);
         let monotonic = self.monotonic.saturating_sub(earlier.monotonic);
         boottime.max(monotonic).max(self.realtime.saturating_sub(earlier.realtime))
     }
 
-    /// The time that has certainly passed since `earlier`, used when waiting for another's right to end. Only the
+    /// The time that has certainly passed since `earlier`, used when waiting for another's write lease to end. Only the
     /// monotonic clock counts: it stops while the machine is suspended, and the wall clock proves nothing.
     pub fn min_elapsed_since(self, earlier: Self) -> Duration {
         self.monotonic.saturating_sub(earlier.monotonic)
@@ -97,8 +98,8 @@ impl LeaseTerms {
     }
 }
 
-/// The agents that must all promise for a holder to get a hold. The list is committed. Agents of the asker's own region
-/// are not asked.
+/// The agents that must all promise for a holder to get a lease extension. The list is committed. Agents of the
+/// requester's own region are not asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LeasePeers {
     /// From 1, one higher with every change.
@@ -106,14 +107,14 @@ pub struct LeasePeers {
     pub members: BTreeSet<AgentId>,
 }
 
-/// Old ask lists that were merged to make room for newer ones. A region may still use each of them.
+/// Old lease peer lists that were merged to make room for newer ones. A region may still use each of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MergedLeasePeers {
     /// Higher than the versions of the merged lists, and not used by any list.
     pub version: u64,
     /// The agents that are on any of the merged lists.
     pub members: BTreeSet<AgentId>,
-    /// The agents that are on every merged list. No list gives a hold without their promises.
+    /// The agents that are on every merged list. No list gives a lease extension without their promises.
     pub common: BTreeSet<AgentId>,
     /// Any single agent of the mesh may have made up such a list, with a lease of any length. Set after a restore, when
     /// the earlier lists are unknown, or if there were too many agents to keep. Both sets are then empty.
@@ -152,22 +153,22 @@ pub struct LeaseUpdate {
 pub struct Lease {
     pub generation: Generation,
     pub length: Duration,
-    /// The agents to ask when no leader answers: the ask list without the agents of the holder's region.
+    /// The agents to ask when no leader answers: the lease peer list without the agents of the holder's region.
     pub peers: LeasePeers,
 }
 
-/// An agent's standing report, on disk before it is sent. With `floor` at a wanted generation it is the acknowledgement
-/// of the revocation.
+/// An agent's lease report, on disk before it is sent. With `min_generation` at the pending generation, it acknowledges
+/// the revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaseAck {
     pub min_generation: Generation,
-    /// How long its promises to holders of generations below `floor` still run, by its own clock.
+    /// How long its promises to holders of generations below `min_generation` still run, by its own clock.
     pub promise_remaining: Duration,
     /// How long ago the agent's last promise expired, by its own clock; [`Duration::MAX`] if it never gave one.
     pub promise_expired_for: Duration,
     /// The generation at which the agent may write, or has a call in flight that enables writes.
     pub writes: Option<Generation>,
-    /// Newest ask list that it knows; 0 without one.
+    /// Newest lease peer list that it knows; 0 without one.
     pub peers_version: u64,
 }
 
@@ -183,21 +184,21 @@ impl LeaseAck {
 pub struct PromiseRequest {
     pub generation: Generation,
     pub length: Duration,
-    /// The asker's number for this round: answers to another one do not count.
+    /// The requester's number for this round: answers to another one do not count.
     pub round: u64,
 }
 
-/// Why a region counts as closed.
+/// Why a region counts as fenced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "proof")]
 pub enum FenceProof {
-    /// These agents, all those of the region that could write, have durably given up their right, and the fence was
-    /// seen.
+    /// These agents, all those of the region that could write, have durably given up their write lease, and the fence
+    /// was seen.
     Fenced { agents: BTreeSet<AgentId> },
     /// The region's leases have ended, the agents in `promises` no longer extend them, and the dead-man fence has had
     /// time to react.
     LeaseExpired { waited: Duration, promises: BTreeSet<AgentId> },
-    /// The manifest says `unfenced: accepted`.
+    /// The manifest specifies `unfenced: accepted`.
     Accepted,
 }
 

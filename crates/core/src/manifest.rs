@@ -258,7 +258,7 @@ impl LossPolicy {
 
 /// Longer than a restart or a short loss of packets, shorter than a person takes to wake up.
 pub const SUSTAINED_DEFAULT: Duration = Duration::from_secs(30);
-/// Long enough that a person has looked before a second automatic move.
+/// Long enough that a person has investigated before a second automatic move.
 pub const COOLDOWN_DEFAULT: Duration = Duration::from_secs(3600);
 
 impl Policy {
@@ -351,7 +351,7 @@ impl Manifest {
         self.by_kind().filter(|(_, resource)| resource.is_promoted()).map(|(name, _)| name)
     }
 
-    /// The throttles that a move closes and opens.
+    /// The throttles that a move applies and lifts.
     pub fn throttles(&self) -> impl Iterator<Item = ApiGateway<'_>> {
         self.fence
             .throttled()

@@ -32,8 +32,8 @@ pub const BEFORE_DRAIN: &str = "before-drain";
 /// The ids of the steps that copy the last writes of a fenced region begin with this.
 pub const FINAL_COPY: &str = "last";
 
-/// How long a program may keep running after its agent was last heard. The agent stops it [`PROGRAM_LEADERLESS_TIMEOUT`] after it
-/// last heard a leader; the remainder allows for clock drift and for the leader's own wait.
+/// How long a program may keep running after its agent was last seen. The agent stops it [`PROGRAM_LEADERLESS_TIMEOUT`]
+/// after it last reached a leader; the remainder allows for clock drift and for the leader's own wait.
 pub const PROGRAM_LIFETIME: Duration = Duration::from_secs(60);
 /// How long a program may run without a leader: longer than any election or a rolling restart of all coordinators.
 pub const PROGRAM_LEADERLESS_TIMEOUT: Duration = Duration::from_secs(45);
@@ -83,7 +83,7 @@ pub enum PlanKind {
     Rejoin,
     /// Makes a formerly active region a standby again: each of its databases becomes a replica of the active region's.
     Reprotect,
-    /// Closes `from`, which lost its write authority without proof that it accepts no more writes (invariant
+    /// Fences `from`, which lost its write authority without proof that it accepts no more writes (invariant
     /// FenceOnReturn). The mesh begins it; no client can.
     Fence,
     /// A user-defined runbook, or a [`Workflow`]. It runs alongside the other runs of the service.
@@ -174,7 +174,7 @@ pub enum Reversibility {
     NothingToUndo,
     /// `undo` restores the previous state.
     Reversible,
-    /// The step cannot be undone: after it, the run goes forward or is held.
+    /// The step cannot be undone: after it, the run goes forward or is blocked.
     OneWay,
 }
 
@@ -192,12 +192,12 @@ impl fmt::Display for Reversibility {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "type")]
 pub enum Action {
-    /// Committed by the coordinators: `to` gets write authority once every older region is closed.
+    /// Committed by the coordinators: `to` gets write authority once every older region is fenced.
     Grant,
-    /// Runs the operator's own command that closes the region, on the agent's host. `hook` is its name in the agent's
+    /// Runs the operator's own command that fences the region, on the agent's host. `hook` is its name in the agent's
     /// configuration.
     HookFence { hook: String },
-    /// Runs the operator's command that reopens the region.
+    /// Runs the operator's command that unfences the region.
     HookUnfence { hook: String },
     /// GET `url` through the public name until it passes `consecutive` times in a row.
     HttpVerify { url: String, expect_status: u16, body_contains: Option<String>, consecutive: u32 },
@@ -206,7 +206,7 @@ pub enum Action {
         topic_arn: String,
         subject: String,
         message: String,
-        /// The message says that it may be a repeat, so it is sent even if an earlier attempt may have arrived.
+        /// The message states that it may be a repeat, so it is sent even if an earlier attempt may have arrived.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         possible_repeat: bool,
     },
@@ -217,7 +217,7 @@ pub enum Action {
     /// Runs a user-defined command, or waits until its check passes.
     RunProgram { program: Program },
     /// Committed by the coordinators once `lasting` has passed since the preceding steps ended. The checks in `gates`
-    /// must pass for the step's region meanwhile; a failure holds the run.
+    /// must pass for the step's region meanwhile; a failure blocks the run.
     Wait { duration: Duration, gates: Vec<String> },
     /// Waits until people approve that the run continues.
     Approve { question: ApprovalPrompt },
@@ -286,7 +286,7 @@ pub struct AlertPayload {
     pub message: String,
     /// The same for the alert and for its end.
     pub key: String,
-    /// The trouble is over: the alert with this key is closed.
+    /// The condition has ended: the alert with this key is resolved.
     pub resolves: bool,
     /// A person has to act now.
     pub pages: bool,
@@ -390,7 +390,7 @@ impl Action {
 
 impl Plan {
     /// Whether the step watches or drains clients. The service counts as moved before such a step ends, and the step
-    /// never holds a run.
+    /// never blocks a run.
     pub fn is_post_move(&self, step: &Step) -> bool {
         step.action.role() == StepRole::Drain || self.is_drain(step)
     }
@@ -434,7 +434,7 @@ impl Plan {
     /// Returns why this plan may not be committed, for example: too many steps, an unknown or later predecessor, or a
     /// duplicate id.
     pub fn check(&self) -> Result<(), String> {
-        // A region with a dead-man fence needs no step, only the proof that it is closed.
+        // A region with a dead-man fence needs no step, only the proof that it is fenced.
         if self.steps.is_empty() && self.kind != PlanKind::Fence {
             return Err("a plan needs at least one step".to_owned());
         }

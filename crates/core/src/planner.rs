@@ -58,7 +58,7 @@ impl LossEvidence {
     }
 }
 
-/// Why no plan can be made. Each message says what to do.
+/// Why no plan can be made. Each message states what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     #[error("{service} has no region {region}: its regions are {known}")]
@@ -147,8 +147,8 @@ fn built_in_steps(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Result
     Builder { manifest, from, to, target_is_new: true, steps: Vec::new() }.fail_over()
 }
 
-/// The steps that close `region` after a person has named another region as the writer. Its state is unknown, so a
-/// replica is left unchanged. `None` if no step can close it.
+/// The steps that fence `region` after a person has named another region as the writer. Its state is unknown, so a
+/// replica is left unchanged. `None` if no step can fence it.
 pub fn plan_fence(service: &Service, region: &RegionId) -> Option<Plan> {
     let manifest = &service.manifest;
     // A resource with one writer for all regions, such as Aurora, is handed over to the named region.
@@ -280,7 +280,7 @@ impl Builder<'_> {
         let throttles = manifest.throttles().filter_map(|throttle| throttle.stop_requests(self.from));
         let mut stopped = self.add_steps(throttles, self.from, preflight, policy.fence_timeout)?;
         stopped.extend(self.stop_resources(preflight)?);
-        // If no step closes the region, the grant waits for the checks as well, not only for the throttle.
+        // If no step fences the region, the grant waits for the checks as well, not only for the throttle.
         if fenced.is_empty() {
             fenced.clone_from(preflight);
         }
@@ -315,7 +315,7 @@ impl Builder<'_> {
         Ok(PromotionSteps { writable, followups })
     }
 
-    /// The grant's timeout. With leases, the grant waits for the proof that the old region is closed: up to two leases
+    /// The grant's timeout. With leases, the grant waits for the proof that the old region is fenced: up to two leases
     /// (the last one, and the promises that extend it) plus the dead-man fence.
     fn grant_timeout(&self) -> Duration {
         let fencing = &self.manifest.fence;
@@ -364,7 +364,7 @@ impl Builder<'_> {
 
     fn notify(&mut self, after: &BTreeSet<StepId>) -> Result<(), PlanError> {
         for notification in &self.manifest.notifications {
-            // Other channels are notified outside of the run.
+            // Other receivers are notified outside of the run.
             let Some(topics) = notification.topics().filter(|_| notification.severity == Severity::Info) else {
                 continue;
             };

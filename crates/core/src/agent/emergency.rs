@@ -1,9 +1,9 @@
 //! One failover without coordinators: two people have signed it, and an agent of the target region carries it out.
 //!
-//! That agent keeps a state of its own, with this service and this run alone. [`crate::controller::engine`] decides in it does for a
-//! leader: looks come first, every intent is on disk before it is carried out, and a call of unknown outcome is looked up. What a
-//! quorum guarantees otherwise is replaced: nobody hears a leader any more, every lease of the old region that can be alive has
-//! ended, and two enrolled keys accept the rest for exactly this plan.
+//! That agent keeps its own state, with only this service and this run. [`crate::controller::engine`] drives it as it
+//! does for a leader: preflight checks come first, every intent is on disk before it is carried out, and a call of
+//! unknown outcome is looked up. Three conditions replace the quorum: no agent has contact with a leader, every lease
+//! of the old region has expired, and two enrolled keys approve the remaining risk for exactly this plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,8 +26,8 @@ use crate::state::{
 
 /// Long enough for a person to review a plan, wake a second person and sign. An older plan may be out of date.
 pub const PLAN_AGE_MAX: Duration = Duration::from_secs(3600);
-/// No leader may have been heard within this time. An election takes 1.5 s, and a restart of all coordinators takes
-/// less than this.
+/// No leader may have been seen within this time. An election takes 1.5 s, and a restart of all coordinators takes less
+/// than this.
 pub const LEADERLESS_MIN: Duration = Duration::from_secs(30);
 /// Intents of emergency runs are numbered from this value plus the time. No mesh reaches these numbers, and no two
 /// attempts share one.
@@ -56,7 +56,7 @@ pub struct EmergencyOrder {
     pub abandoned_regions: BTreeSet<RegionId>,
 }
 
-/// Why an order is refused. Each message says what to do.
+/// Why an order is refused. Each message states what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EmergencyError {
     #[error("it is not a failover, and agents do nothing else without coordinators")]
@@ -125,7 +125,8 @@ impl EmergencyOrder {
     }
 }
 
-/// The failover to `to`, at a generation beyond all that the coordinators can have given out since this was heard.
+/// The failover to `to`, at a generation higher than any that the coordinators can have issued since `state` was
+/// received.
 pub fn plan(state: &LastKnownState, to: &RegionId, now: Timestamp) -> Result<Plan, EmergencyError> {
     let generation = Generation(state.generation.0.saturating_add(GENERATION_MARGIN));
     let cluster = standalone_state("", state, generation, now)?;
@@ -198,7 +199,8 @@ pub fn check_third_regions(
     unreachable.map_or(Ok(()), |region| Err(EmergencyError::UnreachableRegion(region.clone())))
 }
 
-/// Checks that an agent of `region`, with these signals of its own, sees no writer there that the order would leave open.
+/// Checks that an agent of `region`, with these signals of its own, sees no writer there that the order would leave
+/// unfenced.
 pub fn check_own_region(
     manifest: &Manifest,
     order: &EmergencyOrder,
@@ -286,7 +288,7 @@ pub fn leases_end_after(manifest: &Manifest) -> Duration {
     fencing.terms().expiry_wait().saturating_add(plus_drift(fencing.dead_man_reaction().unwrap_or_default()))
 }
 
-/// The order's signatures as the run takes them: consent to what the fence does not prove. Given once no lease can be alive.
+/// Converts the order's signatures into the run's data-loss approvals. They are submitted once every lease has expired.
 pub fn loss_approvals(run: &Run, order: &EmergencyOrder, approvals: &[Approval], now: Timestamp) -> Vec<Command> {
     let subject = auth::loss_subject(&run.id, &run.plan_hash, &run.loss);
     let signed_subject = order.subject().unwrap_or_default();

@@ -78,7 +78,7 @@ pub enum NextAction {
 
 /// Shortest pause between observations; it grows with the time spent, to [`POLL_MAX`].
 pub const POLL_MIN: Duration = Duration::from_millis(10);
-/// A pause is the time already spent divided by this, so that a finished change is noticed at most 1 % late.
+/// A pause is the time already spent divided by this, so that a finished change is detected at most 1 % late.
 const POLL_DIVISOR: u32 = 100;
 /// A pause is at least this many times as long as the previous observation, so that a slow provider or machine is
 /// polled less often. AWS answers in 50 to 200 ms, so it is polled at most a few times a second.
@@ -87,13 +87,13 @@ const POLL_LATENCY_FACTOR: u32 = 2;
 const POLL_LATENCY_MAX: Duration = Duration::from_secs(1);
 /// RDS and Route 53 state changes take seconds to minutes: polling more often would only use up API quota.
 pub const POLL_MAX: Duration = Duration::from_secs(5);
-/// An intent that opens a region for writes makes its call within this time or not at all, so that the guard decides again
+/// An intent that unfences a region makes its call within this time or not at all, so that the guard decides again
 /// after a pause or a slow provider. It is longer than [`SETTLE`] plus one observation.
 pub const GUARD_VALID_FOR: Duration = Duration::from_secs(20);
 /// A job that only waits for permission polls at least this often.
 const UNPERMITTED_POLL_MAX: Duration = Duration::from_secs(1);
 
-/// Decides after an observation. `permitted`: mutating calls are allowed at this moment (not paused, leader heard).
+/// Decides after an observation. `permitted`: mutating calls are allowed at this moment (not paused, leader seen).
 pub fn next(job: &Job, progress: &IntentProgress, observation: &ResourceObservation, permitted: bool) -> NextAction {
     let is_timed_out = progress.elapsed >= job.time_left;
     match observation {

@@ -2,7 +2,7 @@
 //! executor and the simulator's do the observing, journalling, calling and sleeping.
 //!
 //! ```text
-//! Offered::Taken → journal → Work::new → ( give_up? → record_look → look → next → wait, or call → record_call_ended )* → finish
+//! admit → journal → new → ( abandon? → start_observation → observe → next → wait or call )* → finish
 //! ```
 
 use std::time::Duration;

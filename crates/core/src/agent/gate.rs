@@ -1,10 +1,10 @@
 //! May an agent start a mutating call now?
 //!
-//! A call may start only if the leader was heard recently, the intent was offered in the current session, its run is
-//! neither paused nor halted, and no older call of the same service is in flight. Notifications sent outside of runs neither
-//! wait for other calls nor delay them.
+//! A call may start only if the leader was seen recently, the intent was offered in the current session, its run is
+//! neither paused nor halted, and no older call of the same service is in flight. Notifications sent outside of runs
+//! neither wait for other calls nor delay them.
 //!
-//! A run that two people ordered while no coordinator answers may make calls until a leader is heard.
+//! A run that two people ordered while no coordinator answers may make calls until a leader is seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub struct CallGate {
     paused: BTreeSet<RunId>,
     /// Halted runs, with the last nonce before the halt: only a later ping's answer can lift it.
     halted: BTreeMap<RunId, u64>,
-    /// Intents offered in this session. Others may have been closed while the agent was disconnected.
+    /// Intents offered in this session. Others may have been finished while the agent was disconnected.
     offered: BTreeSet<IntentId>,
     /// Runs that two people ordered since a leader last answered.
     emergency_runs: BTreeSet<RunId>,
@@ -120,7 +120,7 @@ impl CallGate {
         self.has_seen_leader
     }
 
-    /// Two people ordered this run. Returns false if a leader is heard.
+    /// Two people ordered this run. Returns false if a leader is seen.
     pub fn permit_emergency_run(&mut self, run: &RunId, now: ClockReading) -> bool {
         if self.has_leader_contact(now) {
             return false;
@@ -138,8 +138,8 @@ impl CallGate {
         self.offered.remove(intent);
     }
 
-    /// Has the leader offered the intent in this session? None if no leader was heard a moment ago. A paused run's intents are not
-    /// offered again, so they count as offered.
+    /// Has the leader offered the intent in this session? None if no leader was seen a moment ago. A paused run's
+    /// intents are not offered again, so they count as offered.
     pub fn is_offered(&self, job: &Job, now: ClockReading) -> Option<bool> {
         if self.emergency_runs.contains(&job.run) {
             return Some(true);

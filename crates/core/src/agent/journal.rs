@@ -90,7 +90,7 @@ pub struct EmergencyRecord {
 }
 
 impl EmergencyRecord {
-    /// Whether this has a newer generation than `known`, or grants the right that `known` did not.
+    /// Whether this has a newer generation than `known`, or grants the write lease that `known` did not.
     pub fn supersedes(&self, current: Option<&Self>) -> bool {
         current.is_none_or(|current| (current.generation, current.writes) < (self.generation, self.writes))
     }

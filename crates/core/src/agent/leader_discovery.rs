@@ -1,7 +1,7 @@
 //! Chooses the coordinator that an agent tries next: the leader itself or, if that is unreachable, another coordinator
-//! that passes the session on.
+//! that forwards the session.
 //!
-//! Direct connections come first. If a leader does not answer although a coordinator names it or it was heard before,
+//! Direct connections come first. If a leader does not respond although a coordinator names it or it responded before,
 //! the agent tries via each other coordinator once, starting with that of its own region. Then it starts over.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectTarget<A> {
     pub address: A,
-    /// The leader that it is to pass the session on to.
+    /// The leader to forward the session to.
     pub forward_to: Option<A>,
 }
 
@@ -139,7 +139,7 @@ impl<A: Ord + Clone> LeaderLocator<A> {
         Reconnect::AfterBackoff
     }
 
-    /// The leader was heard at `target` and is now silent, possibly only to this agent.
+    /// The leader was seen at `target` and is now silent, possibly only to this agent.
     pub fn record_timeout(&mut self, target: &ConnectTarget<A>) -> Reconnect {
         match &target.forward_to {
             Some(_) => {
@@ -169,7 +169,7 @@ impl<A: Ord + Clone> LeaderLocator<A> {
             self.forward_to = Some(leader);
             self.tried_forwarders.clear();
         }
-        // The target was asked to pass the session on, and cannot.
+        // The target was asked to forward the session, and cannot.
         if target.forward_to.is_some() {
             self.tried_forwarders.insert(target.address.clone());
         }
@@ -192,7 +192,7 @@ impl<A: Ord + Clone> LeaderLocator<A> {
         Reconnect::AfterBackoff
     }
 
-    /// The next coordinator to ask to pass the session on.
+    /// The next coordinator to ask to forward the session.
     fn next_forwarder(&self) -> Option<A> {
         let is_candidate = |address: &&A| {
             self.forward_to.as_ref().is_some_and(|leader| leader != *address)

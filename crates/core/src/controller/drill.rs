@@ -26,8 +26,8 @@ pub fn scheduled(cluster: &ClusterState, now: Timestamp) -> Vec<(ServiceId, Dril
     due.into_iter().map(|(_, due)| due).collect()
 }
 
-/// May the mesh start another drill that moves a service? Manifests share a window, and while its databases follow, no other
-/// region could take a service over (invariant BlastCap).
+/// Whether the mesh may start another drill that moves a service. Manifests share a window, and a service has no
+/// standby while its replicas are rebuilt (invariant BlastCap).
 pub fn has_capacity(cluster: &ClusterState) -> bool {
     let moving =
         cluster.services.values().filter_map(Service::drill).filter(|drill| drill.kind == DrillKind::Switchover);

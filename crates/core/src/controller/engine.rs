@@ -46,7 +46,7 @@ pub struct LeaderView {
     pub agent_timeout: Duration,
     /// When this leader took over. It knows nothing about the agents before that time.
     pub leader_since: Timestamp,
-    /// This leader's verdict on the active region of each service whose automatic run has changed nothing yet.
+    /// This leader's health status of the active region of each service whose automatic run has changed nothing yet.
     pub active_health: BTreeMap<ServiceId, HealthStatus>,
     /// The health of the regions of each service that has a run, for the guard.
     pub health: BTreeMap<ServiceId, GuardHealth>,
@@ -174,7 +174,7 @@ pub fn job(cluster: &ClusterState, run: &RunId, step: &StepId, direction: Direct
 }
 
 /// Open intents that their agents are asked to give up. These are intents that only delay the end of their run: people
-/// consented to continue without them and all else is done, but a run ends only when none of its calls can start any
+/// approved continuing without them and all else is done, but a run ends only when none of its calls can start any
 /// more. Also included are intents that run a command or watch clients in an aborted run: they can take long, and no
 /// earlier step is undone until they end. So are commands that the guard no longer allows.
 pub fn cancellable_intents(cluster: &ClusterState) -> Vec<(ServiceId, AgentId, IntentSeq)> {
@@ -260,8 +260,8 @@ fn unreachable_at(region: &RegionId, view: &LeaderView) -> Timestamp {
 }
 
 /// Fails unanswered DNS checks if the old region is lost, since Route 53's control plane or a zone's server may be lost
-/// with it. The writer moves now, and the records can be changed later. If no region is lost, the run is held instead,
-/// so that nothing is fenced for a move that no client would see.
+/// with it. The writer moves now, and the records can be changed later. If no region is lost, the run is blocked
+/// instead, so that nothing is fenced for a move that no client would see.
 fn fail_unanswered_dns_checks(run: &Run, view: &LeaderView) -> Vec<Command> {
     if unreachable_at(&run.plan.from, view) > view.now {
         return Vec::new();
@@ -281,9 +281,9 @@ fn no_agents_reason(region: &RegionId) -> String {
     format!("no agent of {region} is connected")
 }
 
-/// Retries a run that is held because no agent of a region was connected, once one connects. The run then closes its old
-/// region, and no write is lost; or it reads its target, and reopens the old region. If another step failed as well, a person
-/// has to review that first.
+/// Retries a run that is blocked because no agent of a region was connected, once one connects. The run then fences its
+/// old region, and no write is lost; or it reads its target, and unfences the old region. If another step failed as
+/// well, a person has to review that first.
 fn retry_fence_on_reconnect(run: &Run, view: &LeaderView) -> Option<Command> {
     let RunState::Blocked { need, .. } = &run.state else { return None };
     let direction = run.direction();
@@ -372,7 +372,7 @@ fn due_step(
             !timing::has_timer(run, step) && ready_at(run, step, direction, work).plus(*duration) <= view.now;
         return has_elapsed.then(|| Command::FinishWait { run: run.id.clone(), step: step.id.clone() });
     }
-    // Nothing to propose: the commit that makes a question due holds the run, and the leader starts other runs
+    // Nothing to propose: the commit that makes a question due blocks the run, and the leader starts other runs
     // separately.
     if step.action.role() == StepRole::Pause {
         return None;
@@ -481,21 +481,21 @@ pub(crate) fn fails_without_agents(service: &Service, run: &Run, step: &Step, di
     region_may_be_lost(run, step, direction) && !is_self_fencing(service, run)
 }
 
-/// Whether the old region's write authority is ending and its fences need no agent, so that waiting proves it closed.
+/// Whether the old region's write authority is ending and its fences need no agent, so that waiting proves it fenced.
 fn is_self_fencing(service: &Service, run: &Run) -> bool {
     let authority = service.authority.get(&run.plan.from);
     let is_revoking = authority.is_some_and(|old| matches!(old.state, AuthorityState::Revoking { .. }));
     is_revoking && service.manifest.fence.is_self_fencing()
 }
 
-/// The region that is being left may be dead: waiting out its fence's whole timeout would only prolong the outage,
-/// since without its agents nothing but consent can close it. The same holds for the target that an aborted run reads again.
+/// The source region may be down. Without its agents only a data-loss approval lets the run continue, so waiting for
+/// the fence's whole timeout would prolong the outage. The same applies to the target that an aborted run reads again.
 fn region_may_be_lost(run: &Run, step: &Step, direction: Direction) -> bool {
     let leaves = run.plan.from != run.plan.to && run.plan.kind != PlanKind::Procedure;
     (direction == Direction::Forward && step.region == run.plan.from && leaves) || step.is_recheck(direction)
 }
 
-/// The least loaded agent of the region that was heard recently. After an unknown outcome, prefers a different agent.
+/// The least loaded agent of the region that was seen recently. After an unknown outcome, prefers a different agent.
 fn choose_agent(
     step: &Step,
     work: &StepExecution,
@@ -515,18 +515,18 @@ fn choose_agent(
         .map(|(id, _)| id.clone())
 }
 
-/// Until when calls of an older generation bar the step in this direction.
+/// Until when calls of an older generation block the step in this direction.
 pub(crate) fn blocked_until(service: &Service, run: &Run, step: &Step, direction: Direction) -> Option<Timestamp> {
     let action = step.action_in(direction)?;
     late_calls_expire_at(service, action, &step.region, service.intent_generation(run, direction))
 }
 
-/// Until when the step waits because older calls bar another step of the write pause.
+/// Until when the step waits because older calls block another step of the write pause.
 fn postponed_until(service: &Service, run: &Run, step: &Step, now: Timestamp) -> Option<Timestamp> {
     write_pause::awaited_by(service, run, step, now).map(|call| call.until)
 }
 
-/// When a ready step times out, which holds its run.
+/// When a ready step times out, which blocks its run.
 pub(crate) fn deadline(
     cluster: &ClusterState,
     service: &Service,

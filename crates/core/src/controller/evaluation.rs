@@ -1,4 +1,5 @@
-//! The decision to act: replicated state, verdicts and evidence in; an evaluation, rule by rule, and commands out.
+//! The decision to act: replicated state, health statuses and evidence in; an evaluation, rule by rule, and commands
+//! out.
 //!
 //! Every rule is evaluated every time, even while nothing is wrong, so that `why` can report what would block a
 //! failover. A leader's decision is checked again when it is committed ([`crate::apply`]), as far as the replicated
@@ -35,7 +36,7 @@ pub use crate::state::evaluation::{Conclusion, FailoverEvaluation, RuleResult, R
 pub use next::{commands, may_command, next};
 pub use target::{recommended, suggest_target};
 
-/// Decides what to do about one service, based on its current verdicts. Pure.
+/// Decides what to do about one service, based on its current health statuses. Pure.
 pub fn evaluate(
     cluster: &ClusterState,
     service: &ServiceId,
@@ -45,7 +46,7 @@ pub fn evaluate(
     evaluate_target(cluster, service, None, region_health, evidence)
 }
 
-/// As [`judge`], for a given target.
+/// Like [`evaluate`], for a given target.
 pub fn evaluate_target(
     cluster: &ClusterState,
     id: &ServiceId,
@@ -141,7 +142,7 @@ impl<'a> Evaluator<'a> {
         let detection_rules = ["verdict", "quorum", "most-regions"];
         if let Some(rule) = rules.iter().filter(|rule| detection_rules.contains(&rule.rule)).find(is_blocking) {
             let text = rule.text.clone();
-            // A "down" verdict that cannot be trusted is reported as blocked, not as healthy.
+            // A "down" health status that cannot be trusted is reported as blocked, not as healthy.
             let down = self.active.is_some_and(|active| active.health == HealthStatus::Down);
             return if down { Conclusion::Blocked { text } } else { Conclusion::NoAction { text } };
         }

@@ -1,8 +1,8 @@
 //! Calls that can still arrive at a provider, timed by a coordinator's own monotonic clock (invariant FencedGeneration).
 //!
-//! The state says until when a call can arrive, in the mesh's time. A leader whose clock was minutes ahead at its start would
-//! think that this time has passed. So every coordinator notes how much time a call had left when it first saw the call. As the
-//! leader, it opens no conflicting intent until that much time has passed on its own clock.
+//! The state records until when a call can arrive, in the mesh's time. A leader whose clock was minutes ahead at its
+//! start would think that this time has passed. So every coordinator notes how much time a call had left when it first
+//! saw the call. As the leader, it opens no conflicting intent until that much time has passed on its own clock.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ impl LateCalls {
         }
     }
 
-    /// Must this command wait for a call that can still arrive, whatever the state says?
+    /// Must this command wait for a call that can still arrive, regardless of the state?
     pub fn blocks(&self, cluster: &ClusterState, command: &Command, now: MonotonicTime) -> bool {
         let Command::OpenIntent { run, step, direction, .. } = command else { return false };
         let Some(run) = cluster.runs.get(run).filter(|run| !run.retries_forever(*direction)) else { return false };
@@ -98,7 +98,7 @@ mod tests {
     fn a_node_that_starts_with_its_clock_ahead_waits_as_long_as_was_left() {
         let (mut calls, start, mut cluster) = (LateCalls::default(), MonotonicTime::ZERO, cluster());
         calls.update(&cluster, start);
-        // The leader's clock is an hour ahead, and the state now says that the call is long past.
+        // The leader's clock is an hour ahead, and the state now shows that the call is long past.
         cluster.now = at(160);
         calls.update(&cluster, start + MINUTE);
         assert_eq!(remaining(&calls, start + MINUTE), [9]);

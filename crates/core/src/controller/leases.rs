@@ -1,7 +1,7 @@
-//! The leader's memory of leases: when it last answered one for each region, and what the agents acknowledged.
+//! The leader's memory of leases: when it last issued one for each region, and what the agents acknowledged.
 //!
-//! The ledger starts empty with each election. Every lease is assumed to have been renewed at the election, since the
-//! previous leader answered no request that was sent later.
+//! The lease table starts empty with each election. Every lease is assumed to have been renewed at the election, since
+//! the previous leader answered no request that was sent later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub mod fence_proof;
 pub mod writer_designation;
 
 /// Higher than any generation that a mesh gives out, including after restores. An agent that reports a higher one is
-/// broken, and its report ends no rights.
+/// broken, and its report ends no write leases.
 const GENERATION_MAX: Generation = Generation(1 << 48);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -40,7 +40,7 @@ pub struct AckRecord {
     pub ack: LeaseAck,
     /// When its promises have certainly run out.
     pub promises_expire_at: MonotonicTime,
-    /// When the agent began to acknowledge this floor and lost every older right to write.
+    /// When the agent began to acknowledge this minimum generation and lost every older write lease.
     pub since: MonotonicTime,
 }
 
@@ -56,8 +56,8 @@ impl LeaseTable {
         }
     }
 
-    /// The leader has read the state with its quorum: leases of what was granted by then may have been answered. Call it before
-    /// anything is proposed that follows from the ledger.
+    /// The leader has read the state with its quorum: leases of what was granted by then may have been issued. Call it
+    /// before anything is proposed that follows from the lease table.
     pub fn take_over<'a>(&mut self, services: impl Iterator<Item = (&'a ServiceId, &'a Service)>) {
         for (id, service) in services {
             if !self.inherited.contains_key(id) {
@@ -66,8 +66,8 @@ impl LeaseTable {
         }
     }
 
-    /// May an agent of the region have got a lease since the region was closed last? A right that was granted after the election and
-    /// that this leader answered to nobody was never used.
+    /// Whether an agent of the region may have received a lease since the region was last fenced. A grant made after
+    /// the election, for which this leader issued no lease, was never used.
     pub fn may_have_lease(&self, service: &ServiceId, region: &RegionId) -> bool {
         self.inherited.get(service).is_none_or(|regions| regions.contains(region))
             || self.renewed_at.get(service).is_some_and(|regions| regions.contains_key(region))
@@ -98,8 +98,8 @@ impl LeaseTable {
         writes || have_reported || granted_since
     }
 
-    /// The answer to an agent's nonce. Call it after a ReadIndex that began when the nonce was here, with the state that
-    /// is read then; that a lease is answered is noted before the state is used, so no revocation can miss it.
+    /// The answer to an agent's nonce. Call it after a ReadIndex that began when the nonce was here, with the state
+    /// that is read then; that a lease is issued is noted before the state is used, so no revocation can miss it.
     pub fn lease_update(
         &mut self,
         id: &ServiceId,
@@ -196,8 +196,8 @@ impl LeaseTable {
         let writes_older = |ack: &LeaseAck| ack.writes.is_some_and(|writes| writes < ack.min_generation);
         let previous = acks.get(agent).filter(|previous| previous.ack.min_generation == ack.min_generation);
         let since = previous.filter(|previous| !writes_older(&previous.ack)).map_or(now, |previous| previous.since);
-        // An agent gives no more promises below its floor. So its earlier report about them stays true, even if they
-        // run in full again after a restart.
+        // An agent gives no more promises below its minimum generation. So its earlier report about them stays true,
+        // even if they run in full again after a restart.
         let promises_expire_at =
             now.saturating_add(plus_drift(ack.promise_remaining)).saturating_sub(minus_drift(ack.promise_expired_for));
         let promises_expire_at =
@@ -222,7 +222,7 @@ impl LeaseTable {
         self.acks.get(service)?.get(agent)
     }
 
-    /// When the last lease that anyone can have answered for the region has certainly ended.
+    /// When the last lease that anyone can have issued for the region has certainly ended.
     pub fn lease_expires_at(&self, service: &ServiceId, region: &RegionId, terms: LeaseTerms) -> MonotonicTime {
         let renewed_at =
             self.renewed_at.get(service).and_then(|regions| regions.get(region)).copied().unwrap_or_default();
@@ -246,7 +246,7 @@ fn service_entry<'a, K, V>(map: &'a mut BTreeMap<ServiceId, BTreeMap<K, V>>, id:
     map.get_mut(id).expect("the entry was just inserted")
 }
 
-/// The regions that may write or were not proven closed. If the writing region is unknown, all of them.
+/// The regions that may write or were not confirmed fenced. If the writing region is unknown, all of them.
 fn possible_lease_regions(service: &Service) -> BTreeSet<RegionId> {
     let unfenced = service
         .authority
@@ -268,7 +268,7 @@ pub fn min_generation(service: &Service) -> Generation {
     generations.max().unwrap_or_default()
 }
 
-/// The members of a list that agents of `region` ask: all of other regions.
+/// The lease peers that agents of `region` request promises from: those of other regions.
 pub fn remote_peers(
     list: &LeasePeers,
     region: &RegionId,

@@ -1,8 +1,9 @@
 //! Alerts people if clients fail where the mesh sends them, whether or not the mesh can decide anything (invariant
 //! NoSilentOutage).
 //!
-//! A verdict needs a quorum, and concerns the active region. This module needs neither: it times the failure of every
-//! region that serves, and raises an alert after `policy.sustained`, unless another page already reports the outage.
+//! A health status needs a quorum, and concerns the active region. This module needs neither: it times the failure of
+//! every region that serves, and raises an alert after `policy.sustained`, unless another page already reports the
+//! outage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,7 +23,7 @@ mod shares;
 
 pub use serving::serving_regions;
 
-/// Added to `policy.sustained`, so that a verdict's more specific page usually comes first and is the only one.
+/// Added to `policy.sustained`, so that a health status's more specific page usually comes first and is the only one.
 const GRACE: Duration = Duration::from_secs(2);
 /// A rollback that is due normally starts within one commit.
 const ROLLBACK_GRACE: Duration = Duration::from_secs(3);
@@ -51,7 +52,7 @@ struct RegionTimer {
 }
 
 impl OutageMonitor {
-    /// The commands that are due for the service that was just judged by `evidence`. Call it at least once a second.
+    /// The commands that are due for the service that was just evaluated by `evidence`. Call it at least once a second.
     pub fn due(
         &mut self,
         cluster: &ClusterState,

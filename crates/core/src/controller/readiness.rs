@@ -1,10 +1,10 @@
 //! Could a standby take over now? The leader asks this every few minutes, so that people learn it before an outage.
 //!
-//! Agents of each region that a service could move to run the checks with which a failover would begin. One region that
-//! could take over protects the service. What could not be checked is unknown: it neither protects nor alarms
-//! (invariant UnknownIsNotEmpty). A single bad result raises no alarm either: [`ReadinessTracker`] counts them. Only the beginning
-//! and the end of "not protected" are committed, as alerts of [`crate::alerts::notification`], so a new leader keeps the time and
-//! notifies nobody again.
+//! Agents of each possible target region run the preflight checks of a failover. A service is ready if one region could
+//! take over. A check that could not run is unknown: it neither shows readiness nor raises an alert (invariant
+//! UnknownIsNotEmpty). A single failure raises no alert either: [`ReadinessTracker`] counts them. Only the start and
+//! the end of "not ready" are committed, as alerts of [`crate::alerts::notification`], so a new leader keeps the time
+//! and notifies nobody again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub use crate::state::readiness::{NotReadyCause, ReadinessBlocker, ReadinessChec
 pub use reprotect::{ReprotectDecision, overdue, reprotect_decision};
 pub use tracker::{FAILURE_THRESHOLD, ReadinessTracker, due};
 
-/// CloudWatch publishes the lag of a replica once a minute. A lag that is older than this says nothing about now.
+/// CloudWatch publishes the lag of a replica once a minute. A lag that is older than this proves nothing about now.
 const LAG_AGE_MAX: Duration = Duration::from_secs(900);
 
 /// The result of one check of a failover's plan.
@@ -50,7 +50,7 @@ pub enum ServiceReadiness {
     Ready { standby: RegionId },
     /// No region could take over. `to` is the first region that `cause` and `text` describe.
     NotReady { to: RegionId, cause: NotReadyCause, text: String },
-    /// No region is known to be fit, and not all are known to be unfit.
+    /// No region is known to be ready, and the readiness of at least one is unknown.
     Unknown { text: String },
 }
 
@@ -142,7 +142,7 @@ fn check_lag(
     (lagging, unmeasured)
 }
 
-/// Has the service been unprotected for longer than its manifest allows?
+/// Has the service been not ready for longer than its manifest allows?
 pub fn is_overdue(service: &Service, since: Timestamp, now: Timestamp) -> bool {
     service.manifest.objectives.max_time_without_standby.is_some_and(|limit| now.since(since) >= limit)
 }

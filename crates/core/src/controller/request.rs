@@ -139,7 +139,7 @@ pub fn refusal(error: &PlanError) -> Refusal {
 }
 
 /// The command that fits the active region better, and a warning if the target fails. A move to such a target is not
-/// refused: a fenced or idle region may fail its checks until the move opens it.
+/// refused: a fenced or idle region may fail its checks until the move unfences it.
 fn advice(service: &Service, plan: &Plan, evidence: &health::Evidence) -> Result<Vec<String>, String> {
     let region_health = health::assess(service, evidence);
     let active = region_health.get(&service.active).map(|active| active.health);

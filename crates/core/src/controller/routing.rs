@@ -1,7 +1,7 @@
 //! The agents' answers to Route 53's health checks, for names that those checks move.
 //!
-//! Each region has a record set and a health check that asks its agents. The first region's set is the PRIMARY, the other's
-//! the SECONDARY. Route 53 answers the PRIMARY while that is healthy, and also while neither is:
+//! Each region has a record set and a health check that probes its agents. The first region's set is the PRIMARY, the
+//! other's the SECONDARY. Route 53 answers the PRIMARY while that is healthy, and also while neither is:
 //!
 //! | PRIMARY | SECONDARY | answered |
 //! |---|---|---|
@@ -9,11 +9,11 @@
 //! | unhealthy | healthy | SECONDARY |
 //! | unhealthy | unhealthy | PRIMARY |
 //!
-//! So a "yes" from the PRIMARY's region overrules the other's, and must expire: otherwise an agent that is cut off from
-//! the mesh would keep the name in a region that was left. A "no" from that region is harmless while the other says
-//! "no". The SECONDARY's "yes" is the reverse: it is overruled as soon as the PRIMARY says "yes", and its expiry would
-//! send clients back to a region that was left. So it lasts until a leader reports another target, through any loss of
-//! quorum.
+//! So "healthy" from the PRIMARY's region overrides the other's response, and must expire: otherwise a partitioned
+//! agent would keep the record in a former active region. "Unhealthy" from that region is harmless while the other
+//! reports the same. The SECONDARY's "healthy" is the reverse: it is overridden as soon as the PRIMARY is healthy, and
+//! its expiry would send clients back to a former active region. So it lasts until a leader reports another target,
+//! through any loss of quorum.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::plan::Action;
 use crate::state::Service;
 use crate::state::run::{ExecutionState, Run, StepExecution};
 
-/// How long the PRIMARY's region keeps saying "yes" after a leader's last report, for a service without leases. It
+/// How long the PRIMARY's region keeps reporting healthy after a leader's last report, for a service without leases. It
 /// equals the usual length of a lease.
 pub const UPDATE_VALID_FOR: Duration = Duration::from_secs(15);
 
@@ -43,7 +43,7 @@ pub struct RoutingUpdate {
 pub enum LeaseValidity {
     /// The service has no leases.
     NotNeeded,
-    /// By a lease or a hold: no other region can have been given the service.
+    /// By a lease or its extension: no other region can have been given the service.
     Valid,
     Expired,
 }
@@ -62,9 +62,9 @@ pub enum UnhealthyReason {
     /// No leader has reported anything of the service since the agent started.
     NoUpdate,
     NotTarget,
-    /// The region has neither lease nor hold.
+    /// The region has neither a lease nor an extension.
     NoLease,
-    /// No leader has been heard for [`UPDATE_VALID_FOR`].
+    /// No leader has been seen for [`UPDATE_VALID_FOR`].
     LeaderTimeout,
 }
 
@@ -79,7 +79,7 @@ impl UnhealthyReason {
     }
 }
 
-/// What an agent of `own` answers. `heard`: the last report, and its age.
+/// An agent's response to a health check, given the last routing update and its age.
 pub fn health_check_response(
     own_region: &RegionId,
     last_update: Option<(&RoutingUpdate, Duration)>,
@@ -144,9 +144,8 @@ pub fn needs_agents(service: &Service, run: Option<&Run>) -> Option<String> {
     })
 }
 
-/// Where the committed state sends clients. `run`: the service's current one. A move changes it with the first intent of a
-/// step that steers, which the plan opens only after grant and promotion; an unwinding run with the first intent that undoes
-/// one.
+/// Where the committed state routes clients. `run`: the service's current one. A move changes it with the first intent
+/// of a routing step, which comes after grant and promotion; a rollback with the first intent that undoes one.
 pub(crate) fn target<'a>(service: &'a Service, run: Option<&'a Run>) -> &'a RegionId {
     let Some(run) = run.filter(|run| run.plan.kind.moves()) else { return &service.active };
     let routing_steps =
@@ -159,8 +158,8 @@ pub(crate) fn target<'a>(service: &'a Service, run: Option<&'a Run>) -> &'a Regi
     if forward && !undone { &run.plan.to } else { &run.plan.from }
 }
 
-/// A name with `steer: mesh-dns`, as agents answer it. Without record sets: nobody knows where the service writes, and
-/// the previous answer stays in effect.
+/// A `mesh-dns` name, as agents serve it. Without record sets, the writing region is unknown and the previous answer
+/// stays in effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServedName {
     pub zone: String,
@@ -170,7 +169,7 @@ pub struct ServedName {
     pub writer: Option<WriterRegion>,
 }
 
-/// The region that a name points to. Its own agents direct no clients there while it has no right to write: the service
+/// The region that a name points to. Its own agents direct no clients there while it has no write lease: the service
 /// may have left it while they were cut off from the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriterRegion {
@@ -178,8 +177,8 @@ pub struct WriterRegion {
     pub region: RegionId,
 }
 
-/// What agents answer for the service. `run`: its current one. As with health checks, the first intent of the step that steers
-/// changes it, and the first that undoes the step changes it back.
+/// What agents answer for the service. `run`: its current one. As with health checks, the first intent of the routing
+/// step changes it, and the first that undoes the step changes it back.
 pub fn served_names(service: &Service, run: Option<&Run>) -> Vec<ServedName> {
     let service = &*service.with_effective_ttls();
     let names =

@@ -1,4 +1,4 @@
-//! Lowers the TTLs of a service's names before a scheduled switchover, and restores them after it.
+//! Lowers the TTLs of a service's DNS names before a scheduled switchover, and restores them after it.
 
 use std::time::Duration;
 

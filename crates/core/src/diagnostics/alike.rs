@@ -28,8 +28,8 @@ const LOCATION_WORDS: [&str; 21] = [
     "reader",
 ];
 
-/// Words that say what kind of thing it is, or that it is the real one. Not among them: words that may tell two services apart
-/// (`data`, `store`, `live`, `backup`).
+/// Words that describe what kind of thing it is, or that it is the real one. Not among them: words that may tell two
+/// services apart (`data`, `store`, `live`, `backup`).
 const GENERIC_WORDS: [&str; 24] = [
     "alb",
     "aurora",
@@ -75,7 +75,7 @@ fn tokenize(name: &str) -> impl Iterator<Item = String> {
     split.filter(|word| !word.is_empty()).map(str::to_ascii_lowercase)
 }
 
-/// The words of a name that say what it is.
+/// The words of a name that describe what it is.
 fn name_tokens(name: &str) -> Vec<String> {
     tokenize(name)
         .filter(|word| !LOCATION_WORDS.contains(&word.as_str()) && !is_region_code(word) && !is_number(word))
@@ -110,7 +110,7 @@ pub fn score(first: &str, other: &str) -> u32 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NameMatch {
     None,
-    /// It holds the service's words among others: `billing-api` of `api`.
+    /// It contains the service's words among others: `billing-api` of `api`.
     Contains,
     /// It begins with the service's name and has more words: `shop-orders` of `shop`, which may be another service's.
     Prefix,
@@ -171,8 +171,8 @@ pub enum Ownership {
     Other,
 }
 
-/// `named`: resources that a person has named as the service's. A tag that says the owner counts for more than a name, and
-/// other tags never prove anything: `team: shop` keeps the databases of several services.
+/// `named`: resources that a person has named as the service's. A tag that names the owner counts for more than a name,
+/// and other tags never prove anything: `team: shop` keeps the databases of several services.
 pub fn ownership(service: &str, explicit: &BTreeSet<String>, name: &str, tags: &BTreeMap<String, String>) -> Ownership {
     if explicit.contains(name) {
         return Ownership::Owned("`--resource`".to_owned());

@@ -1,5 +1,5 @@
-//! Which part of the requests each destination really gets. A resolver sends all its clients where one answer leads, so with
-//! few of them it is far from what the weights say.
+//! Which part of the requests each destination really gets. A resolver sends all its clients where one answer leads, so
+//! with few of them it is far from what the weights specify.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ pub struct MeasureParams {
 /// region whose CloudWatch has their metrics.
 pub type Destinations = BTreeMap<String, BTreeMap<String, RegionId>>;
 
-/// `Err` says why the distribution of this name's clients cannot be measured.
+/// `Err` explains why the distribution of this name's clients cannot be measured.
 pub fn destinations(manifest: &Manifest, record: &TrafficRecord) -> Result<Destinations, String> {
     let mut by_name = Destinations::new();
     let names = record.active.keys().map(RegionId::as_str).chain(record.variants.keys().map(String::as_str));

@@ -10,14 +10,14 @@ use crate::lease::ClockReading;
 
 /// If an observer's timers are late by this much, its timeouts are no evidence about other regions.
 pub const TIMER_DELAY_MAX: Duration = Duration::from_secs(1);
-/// The fewest regions needed for a comparison. With fewer, a region that looks dead may really be dead.
+/// The fewest regions needed for a comparison. With fewer, a region that appears down may really be dead.
 pub const PEERS_MIN: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "doubt")]
 pub enum Degradation {
     TimersLate,
-    /// `dead` of the `of` regions that the observer probes look dead.
+    /// `dead` of the `of` regions that the observer probes appear down.
     PeersUnreachable {
         unreachable: usize,
         total: usize,
@@ -60,7 +60,7 @@ impl SelfReport {
     }
 }
 
-/// When most regions last looked dead to an observer. The observer itself may have been isolated, so failures count
+/// When most regions last appeared down to an observer. The observer itself may have been isolated, so failures count
 /// only from the end of that period. Otherwise, as soon as one region answered again, its old failures would count
 /// against all others.
 #[derive(Clone, Copy, Debug, Default)]
@@ -70,8 +70,8 @@ pub struct Isolation {
 }
 
 impl Isolation {
-    /// Records whether the isolation lasts, as of the newest answer at `at`. A probe that could not be sent has the
-    /// time of the previous answer.
+    /// Records whether the isolation lasts, as of the newest result at `at`. A probe that could not be sent has the
+    /// time of the previous result.
     pub fn record(&mut self, is_isolated: bool, at: ClockReading) {
         if self.is_isolated || is_isolated {
             let later = self.last_isolated_at.filter(|previous| previous.monotonic > at.monotonic);

@@ -1,4 +1,4 @@
-//! Turns single answers into a reading: one failed probe is not an outage, and one pass is not a recovery.
+//! Turns single probe results into a reading: one failed probe is not an outage, and one pass is not a recovery.
 //!
 //! Besides the reading, the leader gets what it decides by: the current series of failures, which any pass ends, timed
 //! by the agent's monotonic clock. A flapping reading needs more passes to recover, and the flapping is reported to the
@@ -52,7 +52,7 @@ impl SignalTiming {
 pub struct Hysteresis {
     failure_threshold: u32,
     success_threshold: u32,
-    /// A longer gap between two answers ends a series of failures, since the state during the gap is unknown.
+    /// A longer gap between two results ends a series of failures, since the state during the gap is unknown.
     gap_max: Duration,
     passes: u32,
     failures: u32,
@@ -60,9 +60,9 @@ pub struct Hysteresis {
     results: u64,
     /// The first of the current consecutive failures.
     streak_start: Option<ClockReading>,
-    /// When the last answer that counts arrived.
+    /// When the last result that counts arrived.
     last_result_at: Option<ClockReading>,
-    /// The sequence numbers of the answers at which the reading began to fail.
+    /// The sequence numbers of the results at which the reading began to fail.
     flaps: VecDeque<u64>,
     reading: Reading,
 }
@@ -104,7 +104,7 @@ impl Hysteresis {
         self.reading.clone()
     }
 
-    /// Whether the reading and its last answer both pass, so that a further pass changes only counters.
+    /// Whether the reading and its last result both pass, so that a further pass changes only counters.
     pub fn is_steady(&self) -> bool {
         matches!(self.reading, Reading::Passing { .. }) && self.failures == 0 && self.unknowns == 0
     }
@@ -235,7 +235,7 @@ mod tests {
         replay(&mut Hysteresis::new(3, 2, GAP), results)
     }
 
-    /// Second at which the unbroken row began.
+    /// Second at which the streak began.
     fn streak_start(hysteresis: &Hysteresis) -> Option<u64> {
         hysteresis.timing(at(0)).failing_since.map(|stamp| stamp.monotonic.as_secs())
     }

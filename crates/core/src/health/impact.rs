@@ -36,7 +36,7 @@ pub fn impact(service: &Service, region: &RegionId, evidence: &Evidence) -> Impa
     if results.is_empty() && !checks.is_empty() {
         results.push(unobserved(service, region, &checks, by_check.values().flatten(), evidence));
     }
-    // As for a verdict, one critical check is enough; where none is critical it takes all.
+    // As for a health status, one critical check is enough; where none is critical it takes all.
     if !checks.iter().any(|check| check.critical) && results.contains(&Impact::None) {
         results.clear();
     }
@@ -69,7 +69,7 @@ fn check_impact(check: &Check, votes: &[Vote<'_>]) -> Option<Impact> {
     if !is_majority(&failing) {
         return Some(Impact::None);
     }
-    // Only a degraded observer reports a failure without its duration; for any other, the last answer was a pass.
+    // Only a degraded observer reports a failure without its duration; for any other, the last result was a pass.
     failing.retain(|vote| vote.observation.failing_since.is_some() || !vote.is_eligible());
     if !is_majority(&failing) {
         return Some(Impact::Pending);
@@ -83,7 +83,7 @@ fn check_impact(check: &Check, votes: &[Vote<'_>]) -> Option<Impact> {
 }
 
 /// When the check began to fail, in the leader's clock, and why. [`Vote::since`] leaves out the time in which most
-/// regions looked dead to the observer, so the duration is also taken from the observer's own clock.
+/// regions appeared down to the observer, so the duration is also taken from the observer's own clock.
 fn failure<'a>(vote: &Vote<'a>) -> Option<(Timestamp, &'a str)> {
     let observation = vote.observation;
     let Reading::Failing { reason, since } = &observation.signal.reading else { return None };

@@ -25,7 +25,7 @@ const AGE_MAX: Duration = Duration::from_millis(u64::MAX);
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SignalAge {
     pub observed: Duration,
-    /// The time since the first of the current consecutive failures; zero if the last answer was a pass.
+    /// The time since the first of the current consecutive failures; zero if the last result was a pass.
     pub failing: Option<Duration>,
     pub flaps: u32,
 }
@@ -73,8 +73,8 @@ impl LatestSignal {
         self.newest.failing_since.map_or(Duration::ZERO, |since| self.newest.observed.since(since))
     }
 
-    /// Stores a new signal. Returns true if it may change a verdict at once, that is, unless it just repeats a recent
-    /// pass.
+    /// Stores a new signal. Returns true if it may change a health status at once, that is, unless it just repeats a
+    /// recent pass.
     pub fn update(&mut self, signal: Arc<Signal>, age: SignalAge, now: MonotonicTime) -> bool {
         if is_lag(&signal) && is_lag(self.signal()) {
             self.record_lag(report(signal, age, now, None));
@@ -157,7 +157,7 @@ fn is_lag(signal: &Signal) -> bool {
     matches!(signal.reading, Reading::ReplicaLag { .. })
 }
 
-/// Whether the check passes, or at least its last answer did.
+/// Whether the check passes, or at least its last result did.
 fn last_probe_passed(signal: &Signal, age: SignalAge) -> bool {
     match signal.reading {
         Reading::Passing { .. } => true,

@@ -69,7 +69,7 @@ pub fn samples(service: &Service, evidence: &Evidence, onset: Onset) -> Vec<LagS
             continue;
         }
         let subject = &observation.signal.subject;
-        // Sights of one region come together, and in it those of one database.
+        // Observations of one region come together, and in it those of one database.
         let existing =
             samples.last_mut().filter(|last| last.region == observation.signal.region && *last.resource == **subject);
         match existing {

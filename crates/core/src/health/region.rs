@@ -1,4 +1,4 @@
-//! Derives a region's verdict from its checks, and distrusts the verdicts if most regions look dead.
+//! Derives a region's health from its checks, and distrusts the result if most regions appear down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,8 +39,9 @@ pub fn assess_region<'a>(
     health
 }
 
-/// If most regions of a service look dead at once, the observers are more likely wrong, and no region counts as down. A
-/// region that answers does not look dead, however unhealthy it is: a standby may fail its checks because it is idle.
+/// If most regions of a service appear down at once, the observers are more likely wrong, and no region counts as down.
+/// A region that answers does not appear down, however unhealthy it is: a standby may fail its checks because it is
+/// idle.
 pub fn suppress_majority_outage(
     region_health: &mut BTreeMap<RegionId, RegionHealth>,
     service: &Service,
@@ -82,7 +83,7 @@ fn is_responding(service: &Service, target: &RegionId, evidence: &Evidence) -> b
     observers(true).len() * 2 > observers(false).len()
 }
 
-/// The votes on the region, by check. Sights of a removed check have no vote and are not shown.
+/// The votes on the region, by check. Observations of a removed check have no vote and are not shown.
 pub(super) fn votes<'a>(
     service: &'a Service,
     target: &RegionId,
@@ -109,7 +110,7 @@ pub(super) fn votes<'a>(
     votes
 }
 
-/// One sight of each observer: a second one gives it no second vote. They come in the order of their observers.
+/// One observation of each observer: a second one gives it no second vote. They come in the order of their observers.
 fn newest(observations: &[Observation]) -> impl Iterator<Item = &Observation> {
     let newer = |latest: &'_ Observation, observation: &Observation| {
         (latest.observed_at, latest.received_at) < (observation.observed_at, observation.received_at)
@@ -181,7 +182,7 @@ fn requester_failure(failing: &CheckResult<'_>, target: &RegionId) -> RegionHeal
     }
 }
 
-/// The verdict when a non-critical check fails. `alone`: no other check passes.
+/// The health status when a non-critical check fails. `alone`: no other check passes.
 fn partial_failure(failing: &CheckResult<'_>, all_fail: bool, target: &RegionId) -> RegionHealth {
     let mut health = health_from_check(
         failing,

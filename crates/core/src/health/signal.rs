@@ -8,10 +8,10 @@ use crate::model::ids::{AgentId, RegionId, ServiceId};
 use crate::model::time::Timestamp;
 
 /// Prefix of the subject of a DNS record check; the name of the traffic entry follows. No health check has such a name,
-/// and these signals do not count for a verdict.
+/// and these signals do not count for a health status.
 pub const RECORDS_PREFIX: &str = "records/";
 
-/// Prefix of the subject of a fence's state; the id of the step that closes the fence follows.
+/// Prefix of the subject of a fence's state; the id of the step that applies the fence follows.
 pub const FENCE_PREFIX: &str = "fence/";
 
 /// One agent's present view of one subject.

@@ -1,4 +1,4 @@
-//! Looks up many sorted names in a sorted map, as in a roll call.
+//! Looks up many sorted keys in a sorted map, as in a merge join.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Range;

@@ -17,7 +17,7 @@ use crate::state::Service;
 /// A check is flapping once it has changed to failing this many times.
 const FLAP_THRESHOLD: u32 = 2;
 
-/// Whether to produce text for people. The verdict itself does not need it.
+/// Whether to produce text for people. The health status itself does not need it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     Full,
@@ -66,7 +66,7 @@ pub struct Tally<'v, 'a> {
     pub requester_failing: RequesterVotes<'a>,
     /// The observers that are assumed to have a vote.
     pub electorate: usize,
-    /// Why some observers may not have been heard yet, and for how much longer that is so.
+    /// Why some observers may not have reported yet, and for how much longer that is so.
     pub warmup: Option<(WarmupCause, Duration)>,
     pub needed: usize,
 }
@@ -264,14 +264,14 @@ fn warmup(check: &Check, service: &Service, evidence: &Evidence) -> Option<(Warm
         .find(|(_, remaining)| !remaining.is_zero())
 }
 
-/// Agents that are registered in the regions from which the check is asked, other than the one that it is about.
+/// Agents that are registered in the regions from which the check is run, other than the one that it is about.
 fn registered_voters(check: &Check, target: &RegionId, evidence: &Evidence) -> usize {
     let regions = evidence.observers.0.by_region.iter();
     let outside = regions.filter(|(region, _)| *region != target && check.runs_from(region, target));
     outside.map(|(_, agents)| agents).sum()
 }
 
-/// Like [`registered`], but only agents that this leader hears and that do not doubt themselves.
+/// Like [`registered_voters`], but only agents that are connected to this leader and that are not degraded.
 fn connected_voters(check: &Check, target: &RegionId, evidence: &Evidence) -> usize {
     let has_vote = |observer: &&Observer| {
         let is_connected =

@@ -72,9 +72,9 @@ impl Scenario {
         Self::new().and(EAST, "api", script)
     }
 
-    /// Words like `w1-30@2~3!`: observer, what it sees (`+` passes, `-30` has failed for 30 s, `/` fails, though it passed a
-    /// moment ago, `?` cannot find out), how many seconds ago, alternations, and `!` doubts itself, `z` is silent,
-    /// `a` got an answer though it fails.
+    /// Words like `w1-30@2~3!`: observer, what it sees (`+` passes, `-30` has failed for 30 s, `/` fails, though it
+    /// passed a moment ago, `?` cannot find out), how many seconds ago, alternations, and `!` is degraded, `z` is
+    /// silent, `a` got an answer though it fails.
     fn and(mut self, target: &str, check: &str, script: &str) -> Self {
         for token in script.split_whitespace() {
             self.add_observation(target, check, token);
@@ -117,7 +117,7 @@ impl Scenario {
         self.observers.insert(fixtures::agent(observer), Observer { region, last_seen_at, degradation });
     }
 
-    /// Registered and never heard of.
+    /// Registered and never seen.
     fn with_unseen(mut self, observers: &str) -> Self {
         for observer in observers.split_whitespace() {
             let observer_of =
@@ -152,7 +152,7 @@ impl Scenario {
     }
 
     fn health_of(&self, region: &str) -> RegionHealth {
-        self.region_health().remove(&fixtures::region(region)).expect("every region of the service has a verdict")
+        self.region_health().remove(&fixtures::region(region)).expect("every region of the service is assessed")
     }
 
     /// `down outage`.

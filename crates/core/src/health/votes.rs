@@ -1,4 +1,4 @@
-//! Whether and how one sight counts as a vote.
+//! Whether and how one observation counts as a vote.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ const FLAP_FACTOR_MAX: u32 = 4;
 pub struct Vote<'a> {
     pub observation: &'a Observation,
     pub region: &'a RegionId,
-    /// The observer is outside the region that is judged.
+    /// The observer is outside the region that is evaluated.
     pub outside: bool,
     pub eligibility: Eligibility<'a>,
-    /// The observer is heard and its answer is not overdue, so a pass reflects the current state.
+    /// The observer is connected and its result is not overdue, so a pass reflects the current state.
     pub current: bool,
 }
 
@@ -33,14 +33,14 @@ pub enum Eligibility<'a> {
     Silent(Option<Duration>),
     Degraded(&'a Degradation),
     Stale(Duration),
-    /// The sight predates a change of the check.
+    /// The observation predates a change of the check.
     Superseded,
     /// The observer could not determine a result.
     NoResult,
 }
 
 impl<'a> Vote<'a> {
-    /// Returns `None` if the sight is not the result of a health check.
+    /// Returns `None` if the observation is not the result of a health check.
     pub fn from_observation(
         observation: &'a Observation,
         observer: Option<&'a Observer>,

@@ -1,4 +1,4 @@
-//! One agent's side of one service: its lease, its hold, the promises it gave, and its floor.
+//! One agent's side of one service: its lease, its lease extension, the promises it gave, and its minimum generation.
 //!
 //! Every method that changes the record reports that. The caller must write the record to disk before it sends or does
 //! anything that depends on the change. One lock covers all of it, so that giving a promise and starting a call each
@@ -53,7 +53,7 @@ struct ExtensionRound {
     missing: BTreeSet<AgentId>,
 }
 
-/// The right to write that an agent has now.
+/// The write lease that an agent has now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveLease {
     pub generation: Generation,
@@ -65,7 +65,7 @@ pub struct ActiveLease {
 pub enum LeaseSource {
     Leader,
     Extension,
-    /// Two people ordered the right while no coordinator answered. It lasts until the agent learns of a newer
+    /// Two people ordered the write lease while no coordinator answered. It lasts until the agent learns of a newer
     /// generation.
     EmergencyOrder,
 }
@@ -75,8 +75,8 @@ pub enum LeaseSource {
 pub enum PromiseRefusal {
     #[error("generation {0} is already known")]
     Newer(Generation),
-    /// No leader has reported this generation yet. The asker must not raise the floor, because a floor that is too high
-    /// ends every right permanently.
+    /// No leader has reported this generation yet. The requester must not raise the minimum generation, because a
+    /// minimum generation that is too high ends every write lease permanently.
     #[error("no leader has reported generation {0}")]
     Unreported(Generation),
     #[error("no leader has reported that this service has leases")]
@@ -101,7 +101,7 @@ pub enum LeaseError {
 }
 
 impl LeaseHolder {
-    /// The state after a restart: the agent has no right to write, and its recorded promise runs again in full.
+    /// The state after a restart: the agent has no write lease, and its recorded promise runs again in full.
     pub fn restarted(record: LeaseRecord, now: ClockReading) -> Self {
         Self { record, promised_at: now, ..Self::default() }
     }
@@ -122,7 +122,7 @@ impl LeaseHolder {
             return raised;
         }
         let raised = self.raise_min_generation(lease.generation) || raised;
-        // Answers may arrive out of order. The answer to the later nonce gives the longer right.
+        // Answers may arrive out of order. The answer to the later nonce gives the longer write lease.
         let older = self.lease.as_ref().is_none_or(|current| {
             current.generation < lease.generation || sent_at.min_elapsed_since(current.from) > Duration::ZERO
         });
@@ -135,7 +135,7 @@ impl LeaseHolder {
         raised
     }
 
-    /// Handles a revocation: gives up every right older than `wanted`. Returns true if the record changed.
+    /// Handles a revocation: gives up every write lease older than `wanted`. Returns true if the record changed.
     pub fn revoke(&mut self, next_generation: Generation) -> bool {
         self.raise_min_generation(next_generation)
     }
@@ -163,14 +163,14 @@ impl LeaseHolder {
         Ok(())
     }
 
-    /// Would [`Self::ask`] ask anybody?
+    /// Whether [`Self::request_extension`] would send a request.
     pub fn can_request_extension(&self) -> bool {
         let has_lease = self.lease.as_ref().is_some_and(|lease| lease.generation >= self.record.min_generation);
         has_lease && !self.peers.members.is_empty()
     }
 
-    /// Begins a round of asking for the generation that this agent last had a lease on. `None`: there is nothing to ask
-    /// for, or nobody to ask.
+    /// Begins a round of promise requests for the generation of this agent's last lease. `None` without such a lease,
+    /// or without peers.
     pub fn request_extension(&mut self, now: ClockReading) -> Option<(PromiseRequest, BTreeSet<AgentId>)> {
         let lease = self.lease.as_ref().filter(|lease| lease.generation >= self.record.min_generation)?;
         if self.peers.members.is_empty() {
@@ -184,13 +184,13 @@ impl LeaseHolder {
     }
 
     /// The round that began less than `within` ago, and the agents that have not promised yet. They can be asked again;
-    /// the hold still counts from the start of the round.
+    /// the extension still counts from the start of the round.
     pub fn pending_promises(&self, within: Duration, now: ClockReading) -> Option<(PromiseRequest, BTreeSet<AgentId>)> {
         let pending_round = self.pending_round.as_ref().filter(|pending_round| now.since(pending_round.at) < within)?;
         Some((pending_round.request.clone(), pending_round.missing.clone()))
     }
 
-    /// Records the promise of `giver`. Returns true once all have promised; the hold counts from the start of the
+    /// Records the promise of `giver`. Returns true once all have promised; the extension counts from the start of the
     /// round.
     pub fn record_promise(&mut self, peer: &AgentId, round: u64, now: ClockReading) -> bool {
         let Some(pending_round) =
@@ -210,7 +210,7 @@ impl LeaseHolder {
         true
     }
 
-    /// The generation at which the agent may write now, and for how long: the longer of lease and hold.
+    /// The generation at which the agent may write now, and for how long: the longer of lease and extension.
     pub fn active_lease(&self, now: ClockReading) -> Option<ActiveLease> {
         let active_lease = |window: &Option<LeaseWindow>, kind| {
             let window = window.as_ref().filter(|window| window.generation >= self.record.min_generation)?;
@@ -276,13 +276,13 @@ impl LeaseHolder {
         }
     }
 
-    /// Raises the floor to `generation` and ends all older rights.
+    /// Raises the minimum generation to `generation` and ends all older write leases.
     fn raise_min_generation(&mut self, generation: Generation) -> bool {
         if generation <= self.record.min_generation {
             return false;
         }
         self.record.min_generation = generation;
-        // An ask list is valid for one generation. The next lease brings its own, whose version may be lower: a
+        // A lease peer list is valid for one generation. The next lease brings its own, whose version may be lower: a
         // restored mesh restarts the numbering.
         self.peers = LeasePeers::default();
         let ended = |window: &LeaseWindow| window.generation < generation;
@@ -292,7 +292,7 @@ impl LeaseHolder {
         true
     }
 
-    /// Whether a right at `generation` must be refused now.
+    /// Whether a write lease at `generation` must be refused now.
     fn rejects(&self, generation: Generation, now: ClockReading) -> bool {
         self.record.min_generation > generation || self.promised_below(generation, now).is_some()
     }

@@ -32,7 +32,7 @@ fn leased(generation: u64, sent: u64) -> LeaseHolder {
     holder
 }
 
-/// An agent that gives promises, and that a leader has told of this generation.
+/// An agent that gives promises, and that a leader has informed of this generation.
 fn peer_at(generation: u64) -> LeaseHolder {
     let mut holder = LeaseHolder::default();
     holder.revoke(Generation(generation));

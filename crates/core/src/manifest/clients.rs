@@ -1,4 +1,4 @@
-//! What a manifest says about the clients of its service.
+//! What a manifest specifies about the clients of its service.
 
 use std::time::Duration;
 

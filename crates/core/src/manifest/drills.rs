@@ -1,4 +1,4 @@
-//! What a manifest says about drills.
+//! What a manifest specifies about drills.
 
 use std::time::Duration;
 

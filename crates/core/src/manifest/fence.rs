@@ -10,7 +10,7 @@ use crate::lease::{LEASE_DEFAULT, LeaseTerms, MARGIN_DEFAULT};
 use crate::model::ids::RegionId;
 
 /// The `fence` list of a manifest and the terms of the leases. A service without fences has no leases: its old region
-/// is closed by the fence steps of a run, or by the consent of two people.
+/// is fenced by the steps of a run, or by a two-person data-loss approval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fencing {
     pub fences: Vec<Fence>,
@@ -38,9 +38,9 @@ pub enum Fence {
     /// Active: an operation that the operator allowed the agents to run.
     Hook { name: String },
     /// Active, but not a proof: API Gateway documents its limits as best effort. It stops requests in addition to the
-    /// fence that closes the region.
+    /// fence that stops the region's writes.
     ApiGatewayThrottle { name: String, stages: BTreeMap<RegionId, ApiStage> },
-    /// Explicitly no fence: a region that cannot be fenced counts as closed.
+    /// Explicitly no fence: a failover proceeds even if the old region cannot be fenced.
     Unfenced,
 }
 
@@ -54,13 +54,13 @@ impl Fencing {
         LeaseTerms { length: self.length, margin: self.margin }
     }
 
-    /// The time that the slowest dead-man fence needs, counted from the end of the right to write.
+    /// The time that the slowest dead-man fence needs, counted from the end of the write lease.
     pub fn dead_man_reaction(&self) -> Option<Duration> {
         self.fences.iter().filter_map(Fence::dead_man_reaction).max()
     }
 
-    /// Whether the region closes without an agent once its leases have ended. This needs a dead-man fence, and no fence
-    /// that depends on an agent.
+    /// Whether the region is fenced without an agent once its leases have ended. This needs a dead-man fence, and no
+    /// fence that depends on an agent.
     pub fn is_self_fencing(&self) -> bool {
         self.dead_man_reaction().is_some() && !self.fences.iter().any(Fence::needs_agent)
     }
@@ -101,7 +101,7 @@ impl Fence {
         }
     }
 
-    /// Whether only a step of a run can close the region with this fence.
+    /// Whether only a step of a run can apply this fence.
     const fn needs_agent(&self) -> bool {
         match self {
             Self::PostgresqlReadOnly | Self::Hook { .. } => true,
@@ -111,7 +111,7 @@ impl Fence {
         }
     }
 
-    /// Whether this fence counts in deciding that the region is closed.
+    /// Whether this fence counts in deciding that the region is fenced.
     const fn requires_lease(&self) -> bool {
         !matches!(self, Self::ApiGatewayThrottle { .. })
     }

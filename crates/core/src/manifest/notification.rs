@@ -1,4 +1,4 @@
-//! Who is notified, by which channel, and of what.
+//! Who is notified, by which receiver, and of what.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub enum Channel {
     Receiver(Receiver),
 }
 
-/// A channel that an agent of any region can reach.
+/// A receiver that an agent of any region can reach.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "kind")]
 pub enum Receiver {
@@ -47,7 +47,7 @@ pub enum Receiver {
     Email {
         from: String,
         to: Vec<String>,
-        /// File in the agents' `credentials_dir` with the server's URL, which may hold a password.
+        /// File in the agents' `credentials_dir` with the server's URL, which may contain a password.
         server: String,
     },
 }
@@ -92,7 +92,7 @@ impl Notification {
         StepId::new(format!("{action}-{}", self.name)).ok()
     }
 
-    /// The channel's name for people, shown where a topic would show its ARN: `chat (slack)`.
+    /// The receiver's name for people, shown where a topic would show its ARN: `chat (slack)`.
     pub fn label(&self) -> String {
         let kind = self.receiver().map_or("sns", Receiver::name);
         format!("{} ({kind})", self.name)
@@ -116,7 +116,7 @@ impl Receiver {
         }
     }
 
-    /// Whether the receiver detects a repeat by its key, and can close an alert.
+    /// Whether the receiver detects a repeat by its key, and can resolve an alert.
     pub const fn supports_dedup_key(&self) -> bool {
         match self {
             Self::Webhook { payload: Payload::Pagerduty | Payload::Opsgenie, .. } => true,

@@ -1,7 +1,7 @@
 //! Health checks: what is probed, from where, and what passes.
 //!
-//! Most kinds ask the service itself. The requester-side kinds ask somebody who sees the service's requests
-//! (CloudWatch, Prometheus): second-hand, but of real traffic, so that a failure which no probe meets is seen too.
+//! Most kinds probe the service itself. The requester-side kinds query a monitoring system (CloudWatch, Prometheus).
+//! That is indirect, but covers real traffic, so it detects failures that probes miss.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -285,7 +285,7 @@ impl Probe {
         }
     }
 
-    /// The resource of the manifest that it asks about.
+    /// The resource of the manifest that it checks.
     pub fn resource(&self) -> Option<&str> {
         match self {
             Self::Postgresql { resource, .. } | Self::AwsStatus { resource } => Some(resource),
@@ -331,7 +331,7 @@ impl Check {
         }
     }
 
-    /// Do the agents of `observer` ask about `region`?
+    /// Do the agents of `observer` check `region`?
     pub fn runs_from(&self, observer: &RegionId, region: &RegionId) -> bool {
         match self.from {
             Vantage::Own => observer == region,

@@ -1,4 +1,4 @@
-//! Safety rules: predicates that must hold when a run is committed, and while it is in progress. Two people can
+//! Safety rules: predicates that must pass when a run is committed, and while it is in progress. Two people can
 //! override a rule only by its name.
 
 use std::fmt;

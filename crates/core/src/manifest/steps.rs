@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{Name, RegionId};
 
-/// How long a command may take if its step does not say.
+/// How long a command may take if its step sets no timeout.
 pub const STEP_TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);
 
 /// A command at one point of every failover plan.

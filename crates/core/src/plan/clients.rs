@@ -234,7 +234,7 @@ pub fn drops_packets(manifest: &Manifest) -> bool {
     manifest.writer == WriterMode::Single && manifest.databases().any(|database| database.fence_drops_packets)
 }
 
-/// How long resolvers may cache the answers for the service's names.
+/// How long resolvers may cache the answers for the service's DNS names.
 pub fn ttl(manifest: &Manifest) -> Duration {
     longest_ttl(manifest.traffic.iter())
 }

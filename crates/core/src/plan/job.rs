@@ -42,9 +42,9 @@ pub struct Job {
 }
 
 impl Job {
-    /// The job as passed to a provider: with the current mesh time, and with this intent's own doubtful call, which
-    /// only this agent knows about. That call was dated by the wall clock, so the time of the offer is used if it is
-    /// earlier.
+    /// The job as passed to a provider: with the current mesh time, and with this intent's own call of unknown outcome,
+    /// which only this agent knows about. That call was dated by the wall clock, so the time of the offer is used if it
+    /// is earlier.
     pub fn for_provider(&self, unknown_since: Option<Timestamp>, mesh_now: Option<Timestamp>) -> Self {
         let own = unknown_since.map(|at| self.mesh_time.map_or(at, |offered| offered.min(at)));
         Self { maybe_sent_since: self.maybe_sent_since.or(own), mesh_time: mesh_now, ..self.clone() }
@@ -76,7 +76,7 @@ pub enum ResourceObservation {
     Standalone { reason: Problem },
     /// A newer mutation has already been applied.
     Superseded { current: String },
-    /// An earlier call may or may not have been applied, the provider cannot tell, and repeating is not safe.
+    /// An earlier call may or may not have been applied, the provider cannot determine, and repeating is not safe.
     Ambiguous { reason: String },
     /// The provider did not answer.
     Unreadable { reason: String },

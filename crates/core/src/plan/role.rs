@@ -1,5 +1,5 @@
 //! The role of each action, and the system that carries it out. All rules about steps derive from these two: which
-//! steps prove a region closed, need write authority, cannot be undone, or wait for older calls.
+//! steps prove a region fenced, need write authority, cannot be undone, or wait for older calls.
 //!
 //! A new action that is missing here does not compile.
 

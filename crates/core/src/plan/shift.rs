@@ -2,7 +2,7 @@
 //! region.
 //!
 //! What a name answers during a shift is a mixture of what it would answer if all clients went to one destination. So a
-//! manifest says once what each region answers, whatever the weights.
+//! manifest specifies once what each region answers, whatever the weights.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,8 +19,8 @@ pub const WEIGHT_MAX: u32 = 255;
 /// Destinations of one shift: a bound on the products of their weights.
 pub const DESTINATIONS_MAX: usize = 8;
 
-/// Weights of the destinations, none of them 0. Empty: the service has no shift, and its names answer what the manifest says
-/// for the active region.
+/// Weights of the destinations, none of them 0. Empty: the service has no shift, and its names answer what the manifest
+/// specifies for the active region.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Shares(BTreeMap<String, u32>);
 
@@ -138,7 +138,7 @@ impl Manifest {
     }
 }
 
-/// May these be the shares of a service that is active in `active`? Says why not, and what to do.
+/// May these be the shares of a service that is active in `active`? Explains why not, and what to do.
 pub fn check(manifest: &Manifest, active: &RegionId, shares: &Shares) -> Result<(), String> {
     let id = &manifest.service;
     let is_shared = *shares != Shares::all_to(active.as_str());
@@ -185,8 +185,8 @@ struct WeightedSet {
     part: u128,
 }
 
-/// All record sets of the name with these shares. One destination alone has exactly what the manifest says for it, without
-/// weights.
+/// All record sets of the name with these shares. One destination alone has exactly what the manifest specifies for it,
+/// without weights.
 pub fn answers(manifest: &Manifest, record: &TrafficRecord, shares: &Shares) -> Result<Vec<RecordSet>, String> {
     let mut destinations: Vec<(&str, u32, &[RecordSet])> = Vec::new();
     for (name, weight) in &shares.0 {

@@ -31,7 +31,7 @@ pub enum Workflow {
     Rollout {
         name: String,
     },
-    /// A switchover and back, or a rehearsal. Neither starts after `until`.
+    /// A switchover and back, or a preflight drill. Neither starts after `until`.
     Drill {
         kind: drills::DrillKind,
         until: Timestamp,
@@ -42,7 +42,7 @@ pub enum Workflow {
     /// Makes the primary region a standby now, and switches over to it at `at`, or as soon as possible.
     Failback {
         at: Option<Timestamp>,
-        /// The entries of lost writes that the requester has confirmed. Any other entry holds the failback before it
+        /// The entries of lost writes that the requester has confirmed. Any other entry blocks the failback before it
         /// rebuilds the databases that have those writes.
         confirmed: BTreeSet<RunId>,
         /// The requester has confirmed all entries in advance (`--yes`).

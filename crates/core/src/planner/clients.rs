@@ -1,4 +1,4 @@
-//! Steps that watch clients leave the old region, and names that move before the old writer is closed.
+//! Steps that watch clients leave the old region, and names that move before the old writer is fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,14 +38,14 @@ impl Builder<'_> {
                 self.add_step(writer.name(), watch, &to, after.clone(), drain.timeout)?;
             }
         }
-        // The old region may be dead: only a switchover asks there.
+        // The old region may be dead: only a switchover queries there.
         for region in self.manifest.regions.keys().filter(|region| **region != from) {
             self.check_resolvers(region, after.clone())?;
         }
         Ok(())
     }
 
-    /// Asks the resolvers of the old region, as [`Self::watch_clients`] does in the others.
+    /// Queries the resolvers of the old region, as [`Self::watch_clients`] does in the others.
     pub(super) fn check_source_resolvers(&mut self) -> Result<(), PlanError> {
         let resolver_step = self.steps.iter().find(|step| matches!(step.action, Action::AwaitDnsPropagation { .. }));
         let Some(after) = resolver_step.map(|step| step.after.clone()) else { return Ok(()) };
@@ -101,7 +101,7 @@ impl Builder<'_> {
     }
 
     /// If the new region can serve while the old one still writes, moves the names first and waits for resolvers to
-    /// forget the old answers. Few clients then connect to a database that was just closed. `None` if the names must
+    /// forget the old answers. Few clients then connect to a database that was just fenced. `None` if the names must
     /// follow the promotion.
     pub(super) fn move_traffic_early(
         &mut self,
@@ -122,7 +122,7 @@ impl Builder<'_> {
     }
 }
 
-/// How long a plan waits for resolvers to forget the old answers of the service's names.
+/// How long a plan waits for resolvers to forget the old answers of the service's DNS names.
 pub(super) fn ttl_wait(manifest: &Manifest) -> Duration {
     ttl(manifest).min(TTL_WAIT_MAX)
 }

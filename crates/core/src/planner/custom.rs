@@ -1,4 +1,4 @@
-//! User-defined steps: inserted into a move where the manifest says, or run in sequence as a procedure.
+//! User-defined steps: inserted into a move where the manifest specifies, or run in sequence as a procedure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -172,8 +172,8 @@ fn insert_one(
     sort_topologically(steps)
 }
 
-/// The commands that drain the old region, one after another at the end of a switchover. They wait until resolvers have forgotten
-/// that region: a client that loses its connection earlier connects there again.
+/// The commands that drain the old region, one after another at the end of a switchover. They wait until resolvers no
+/// longer cache that region: a client that loses its connection earlier connects there again.
 pub(super) fn append_drains(
     manifest: &Manifest,
     from: &RegionId,
@@ -274,7 +274,7 @@ fn neighbours(
         Some(_) => ids(&|step| step.action.role().kind() == Some(anchor)),
         None => ids(&|step| step.id.as_str() == anchor),
     };
-    // If only its lease closes a region, the grant is the proof that it is closed. No lease is ended until all
+    // If only its lease fences a region, the grant is the proof that it is fenced. No lease is ended until all
     // predecessors of the grant are done.
     let anchors = match anchor {
         "fence" if anchors.is_empty() => ids(&|step| step.action.role() == StepRole::Grant),

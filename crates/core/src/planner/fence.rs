@@ -1,4 +1,4 @@
-//! The plan that closes a region which returns after a failover without its fence.
+//! The plan that fences a region which returns after a failover without its fence.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,14 +9,14 @@ use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Plan, PlanKind, PredictedLoss, RetryPolicy, Reversibility, Step, StepRole};
 use crate::policy::progress::fence::isolates_source;
 
-/// How often a silent region is asked. After the region returns, its writer stays open for at most this pause plus the
-/// time that the provider needs.
+/// How often a silent region is polled. After the region returns, its writer stays unfenced for at most this pause plus
+/// the time that the provider needs.
 pub(crate) const RETRY_FENCE: RetryPolicy =
     RetryPolicy { attempts_max: 8, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(1) };
 /// A snapshot of a large database can take this long.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 
-/// The steps that close the old region, and that keep a copy of the data that only it has.
+/// The steps that fence the old region, and that keep a copy of the data that only it has.
 pub(crate) fn deferred_fence_plan(failover: &Plan) -> Plan {
     let isolates = |step: &&Step| isolates_source(failover, step) && step.region == failover.from;
     let mut steps = detached(failover.steps.iter().filter(isolates).cloned().collect());

@@ -14,7 +14,7 @@ impl Builder<'_> {
         self.add_step(hook, draft, self.from, after.clone(), self.manifest.policy.fence_timeout)
     }
 
-    /// Opens the target by a hook. An earlier failover may have closed it, or it was closed from the start.
+    /// Unfences the target by a hook. An earlier failover may have fenced it, or it was fenced from the start.
     pub(super) fn unfence_by_hook(&mut self, hook: &str, after: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
         let (undo, action) = hook_actions(hook);
         let draft = StepDraft { title: format!("unfence {} with the hook {hook}", self.to), action, undo: Some(undo) };

@@ -22,7 +22,7 @@ impl Builder<'_> {
         Ok(preflight.iter().cloned().chain(added).collect())
     }
 
-    /// The waits before the old writer is closed. `nth` distinguishes a second wait from the first.
+    /// The waits before the old writer is fenced. `nth` distinguishes a second wait from the first.
     pub(super) fn await_resource_lag(
         &mut self,
         after: &BTreeSet<StepId>,
@@ -101,7 +101,8 @@ impl Builder<'_> {
         Ok(added)
     }
 
-    /// Capacity is restored to what the look at the same object recorded. Data may be as far behind as the objective allows.
+    /// Capacity is restored to what the preflight check of the same object recorded. Data may be as far behind as the
+    /// objective allows.
     fn draft(&self, step: &dyn TemplateStep, name: &str, spec: &ResourceSpec) -> Result<StepDraft, PlanError> {
         let StepInfo { role, scope, .. } = *step.info();
         let mut checks = spec.checks(self.from, self.to).into_iter();

@@ -1,4 +1,4 @@
-//! A region that was left becomes a standby again: each of its databases follows the active region's.
+//! Makes a former active region a standby again: each of its databases replicates from the active region's.
 
 use super::{Builder, PlanError, finish};
 use crate::kinds::writer::RegionHistory;
@@ -117,7 +117,7 @@ fn previous_primary(service: &Service) -> Result<&RegionId, PlanError> {
 }
 
 /// The generation at which the previous writer began to write. It is the same for every attempt and higher after each
-/// move, so an instance that was set aside is found again and its name never collides.
+/// move, so an instance that was renamed is found again and its name never collides.
 fn previous_writer_generation(service: &Service) -> Generation {
     let others = service.authority.iter().filter(|(region, _)| **region != service.active);
     others.map(|(_, authority)| authority.generation).max().unwrap_or_default()

@@ -1,5 +1,5 @@
 //! The planned move. Capacity is added first, and writes stop only as long as the replica needs. Until the promotion,
-//! the old region can be reopened.
+//! the old region can be unfenced.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::policy::progress::fence::fences_source;
 use crate::state::Service;
 use crate::state::health::HealthStatus;
 
-/// The old writer is closed only when its replica is at most this far behind.
+/// The old writer is fenced only when its replica is at most this far behind.
 pub const LAG_MAX: Duration = Duration::from_millis(999);
 
 /// Clients go to the old region for as long as resolvers keep its answer.
@@ -71,8 +71,8 @@ pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanErr
     Ok(plan)
 }
 
-/// How long after the first step that closes the old region it is opened again, if nothing was promoted. None: the plan
-/// closes nothing.
+/// How long after the first step that fences the old region it is unfenced, if nothing was promoted. None: the plan
+/// fences nothing.
 pub fn rollback_timeout(plan: &Plan) -> Option<Duration> {
     let fence_steps = || plan.steps.iter().filter(|step| fences_source(plan, step));
     let longest = |is_fence: bool| {

@@ -12,7 +12,7 @@ use crate::plan::{Plan, PlanKind, PredictedLoss, Step, StepRole};
 use crate::state::Service;
 
 /// A DNS control plane answers in less than a second. If it is silent for this long, it has an outage: then people
-/// decide whether to close a writer for a move that no client would see.
+/// decide whether to fence a writer for a move that no client would see.
 const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The plan that prepares each name for moves, without changing its answers.

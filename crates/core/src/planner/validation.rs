@@ -227,7 +227,7 @@ fn check_notification(manifest: &Manifest, notification: &Notification, path: &s
     }
 }
 
-/// The shortest interval between reminders. People mute a channel that gets them more often.
+/// The shortest interval between reminders. People mute a receiver that gets them more often.
 const REPEAT_MIN: Duration = Duration::from_secs(60);
 const REPEAT_MAX: Duration = Duration::from_secs(24 * 3600);
 const ADDRESS_HINT: &str = "like oncall@example.com, without a name";

@@ -6,7 +6,7 @@ use mesh_core::model::ids::{Name, RegionId};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// The TTL of the names that RDS gives its instances. A longer one would make clients dial a closed writer for longer.
+/// The TTL of the names that RDS gives its instances. A longer one would make clients dial a fenced writer for longer.
 const WRITER_TTL_SECONDS: u32 = 5;
 
 #[derive(Deserialize, JsonSchema)]

@@ -14,7 +14,7 @@ use crate::suggest::nearest;
 /// What is wrong, and what to do.
 type Refusal = (String, String);
 
-/// Reads a scalar of a kind, or says what is wrong and what to do.
+/// Reads a scalar of a kind, or reports what is wrong and what to do.
 pub(super) fn scalar(schema: Schema, text: &str, plain: bool) -> Result<Value, Refusal> {
     if is_placeholder(text) {
         let hint = format!("replace it with {}; see the comment beside it", describe(schema));

@@ -1,4 +1,4 @@
-//! Every example is a complete, accepted manifest, and the schema says the same of it as the reader.
+//! Every example is a complete, valid manifest, and the schema and the reader agree on it.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Every kind of health question is read as it is written.
+//! Every kind of health check is parsed as it is written.
 
 use std::time::Duration;
 

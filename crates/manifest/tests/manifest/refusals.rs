@@ -1,4 +1,4 @@
-//! Bad manifests and exactly what is said of them. `MESH_BLESS=1 cargo test -p mesh-manifest` writes the expectations
+//! Bad manifests and exactly their diagnostics. `MESH_BLESS=1 cargo test -p mesh-manifest` writes the expectations
 //! anew; read the difference before you commit it.
 
 use mesh_manifest::parse;

@@ -6,7 +6,7 @@ use crate::plan::Direction;
 use crate::state::run::{Outcome, OutcomeResult};
 
 const NOW: u64 = 1_000_000;
-/// As an agent and a person have it when they look at each other: nobody waits for longer than this in a test.
+/// Bounds how long a test waits for a run.
 const ROUNDS_MAX: u64 = 3_000;
 
 fn last_known() -> LastKnownState {
@@ -42,7 +42,8 @@ fn signed(order: &EmergencyOrder, key_ids: &[&str]) -> Vec<Approval> {
     key_ids.iter().map(approval).collect()
 }
 
-/// Lets the agents of `regions` carry the run out until nothing is left to do. Consent is given from second `consent_at`.
+/// Lets the agents of `regions` carry the run out until nothing is left to do. The data loss is approved from the given
+/// second.
 fn run_order(
     order: &EmergencyOrder,
     state: &LastKnownState,

@@ -14,7 +14,7 @@ use crate::model::time::Timestamp;
 const REPEAT_WITHIN: Duration = Duration::from_secs(240);
 /// The same by clocks that may run at half speed, as the mesh's time does while it waits for a leader's clock.
 const REPEAT_WITHIN_BY_CLOCKS: Duration = Duration::from_secs(120);
-/// Two clocks that differ by more than this say nothing of ages.
+/// Two clocks that differ by more than this prove nothing about ages.
 const SKEW_MAX: Duration = Duration::from_secs(30);
 
 /// Returns whether the call is a repeat, or an error if the provider might not drop the duplicate. `sent_ago`: how long

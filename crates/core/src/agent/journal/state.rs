@@ -1,4 +1,5 @@
-//! What the journal's records add up to: the floor of each service and the intents that are not forgotten yet.
+//! What the journal's records add up to: the minimum generation of each service and the intents that are not forgotten
+//! yet.
 
 use std::collections::btree_map::Entry::Vacant;
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,7 +102,8 @@ impl JournalState {
         self.min_generations.get(service).copied().unwrap_or_default()
     }
 
-    /// The part of the lease state that must survive a restart: floor, promise, and any open call that enables writes.
+    /// The part of the lease state that must survive a restart: minimum generation, promise, and any open call that
+    /// enables writes.
     pub fn lease_record(&self, service: &ServiceId) -> lease::LeaseRecord {
         let writes = |entry: &&JournalEntry| {
             let undecided = entry.outcome.is_none() && entry.progress.calls > 0;
@@ -124,7 +126,7 @@ impl JournalState {
         self.emergency_orders.get(service).filter(|order| order.generation >= self.min_generation(service)).cloned()
     }
 
-    /// The services that have a floor.
+    /// The services that have a minimum generation.
     pub fn services(&self) -> impl Iterator<Item = &ServiceId> {
         self.min_generations.keys()
     }
@@ -154,10 +156,10 @@ impl JournalState {
         self.entries.values().any(|entry| entry.job.key == job.key && entry.job.token > job.token)
     }
 
-    /// Records about an intent that is not in the book (acknowledged already) change nothing.
+    /// Records about an intent that is not in the journal state (acknowledged already) change nothing.
     pub fn apply(&mut self, record: JournalRecord) {
         match &record.event {
-            // The id belongs to the journal and is not part of the book.
+            // The id belongs to the journal and is not part of the journal state.
             JournalEvent::Identity(_) => {}
             JournalEvent::Accepted(job) => {
                 if !notification::is_standalone(job) {
@@ -214,7 +216,7 @@ impl JournalState {
         *min_generation = generation.max(*min_generation);
     }
 
-    /// The fewest records that make an equal book: what compaction writes.
+    /// The fewest records that make an equal journal state: what compaction writes.
     pub fn records(&self, now: Timestamp) -> Vec<JournalRecord> {
         let min_generations = self.min_generations.iter().map(|(service, generation)| JournalRecord {
             at: now,

@@ -1,6 +1,6 @@
-//! A fence that is open outside the region that writes: page, and close it again.
+//! A fence that is open outside the region that writes: page, and reapply it.
 //!
-//! The mesh closes it only after it has seen the same resource of the writing region open at a later time. Otherwise
+//! The mesh reapplies it only after it has seen the same resource of the writing region open at a later time. Otherwise
 //! somebody may have moved the writer by hand, and the fence would stop the only one.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ enum DriftResponse {
     /// The next reading of the writing region decides.
     Wait,
     Fence,
-    /// This run is closing it.
+    /// This run is reapplying it.
     Fencing(RunId),
     Blocked(String),
     NoWriter,
@@ -115,10 +115,10 @@ pub(super) fn writers(cluster: &ClusterState, service: &Service, evidence: &Evid
 }
 
 impl FenceMonitor<'_> {
-    /// The fences of `region` that have to be closed.
+    /// The fences that must be applied in `region`.
     fn fences_of(&self, region: &RegionId) -> Vec<Step> {
         let service = self.service;
-        // The mesh closes hooks and stages only in a region that it leaves.
+        // The mesh fences hooks and stages only in a region that it leaves.
         let was_active = service.authority.contains_key(region);
         let is_desired = |fence: &Step| {
             let (system, stops_all) = (fence.action.system(), fence.action.properties().stops_all_requests);

@@ -61,7 +61,7 @@ pub(super) fn latest(
     Some(FenceReading { state, since: since.unwrap_or(newest.at), ..newest })
 }
 
-/// Whether the last run that closed the fence again was ended before the steps that complete it. Sessions outlive a
+/// Whether the last run that reapplied the fence was ended before the steps that complete it. Sessions outlive a
 /// security group until the reboot, and no reading shows them.
 pub(super) fn is_incomplete(cluster: &ClusterState, service: &Service, fence: &Step) -> bool {
     let resource = &fence.action.resource(&fence.region);

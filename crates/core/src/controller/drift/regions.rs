@@ -13,10 +13,11 @@ pub(super) fn writer<'f>(cluster: &'f ClusterState, service: &'f Service) -> &'f
     cluster.moving_run(service).filter(|run| has_promoted(run)).map_or(&service.active, |run| &run.plan.to)
 }
 
-/// The run that may open or rebuild `region`. Until its promotions are done, a move can end in either of its regions.
+/// The run that may unfence or rebuild `region`. Until its promotions are done, a move can end in either of its
+/// regions.
 pub(super) fn claimed_by<'f>(cluster: &'f ClusterState, service: &Service, region: &RegionId) -> Option<&'f Run> {
     cluster.mutating_run(service).filter(|run| {
-        // A rebuild is often held because the database is open.
+        // A rebuild is often blocked because the database is unfenced.
         let is_blocked = matches!(run.state, RunState::Blocked { .. });
         let rebuilds = matches!(run.plan.kind, PlanKind::Reprotect | PlanKind::Rejoin) && run.plan.to == *region;
         let is_involved = run.plan.from == *region || run.plan.to == *region;
@@ -73,7 +74,7 @@ fn awaits_older_call(cluster: &ClusterState, service: &Service, run: &Run) -> bo
 }
 
 fn has_promoted(run: &Run) -> bool {
-    // Without a database, the steps that open the target take the place of its promotion.
+    // Without a database, the steps that unfence the target take the place of its promotion.
     let has_database = run.plan.steps.iter().any(|step| step.action.is_promotion());
     let enables_writes =
         |step: &&Step| if has_database { step.action.is_promotion() } else { step.action.enables_writes() };

@@ -20,7 +20,8 @@ use crate::state::{ClusterState, Command, Service};
 /// How long a step of a drill or a failback may be blocked, for example by a freeze. After that, nobody expects the
 /// service to move.
 pub const BLOCKED_MAX: Duration = Duration::from_secs(30 * 60);
-/// Temporary refusals end within this time: a new leader's missing signals, a pending verdict, a lag that is falling.
+/// Temporary refusals end within this time: a new leader's missing signals, a pending health status, a lag that is
+/// falling.
 const REFUSED_MAX: Duration = Duration::from_secs(60);
 /// Each attempt can add a record to the audit.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -143,7 +144,7 @@ pub fn startable(cluster: &ClusterState, now: Timestamp) -> Vec<ChildRunRequest>
     starts.collect()
 }
 
-/// The next rehearsal. Each takes some seconds, in which people may abort the others.
+/// The next preflight drill. Each takes some seconds, in which people may abort the others.
 pub fn next_preflight_drill(cluster: &ClusterState, now: Timestamp) -> Option<(&Service, &Run, &Step)> {
     procedures(cluster).find_map(|(service, run)| {
         let (step, _) = progress::due_steps(run).find(|(step, _)| step.action == Action::Preflight)?;
@@ -201,8 +202,8 @@ fn deadline(run: &Run, step: &Step) -> Option<Timestamp> {
     }
 }
 
-/// Why the switchover of a failback needs a new decision: whoever continues its `protect` much later expects no move.
-/// A scheduled failback has its window instead. A drill fails for the same reason, whichever of its runs has stopped.
+/// Why the switchover of a failback needs a new decision: whoever continues its reprotect much later expects no move. A
+/// scheduled failback has its window instead. A drill fails for the same reason, whichever of its runs has stopped.
 fn stalled_reprotect(cluster: &ClusterState, run: &Run, step: &Step, now: Timestamp) -> Option<String> {
     if !matches!(run.plan.workflow, Some(Workflow::Failback { at: None, .. } | Workflow::Drill { .. }))
         || run.paused.is_some()

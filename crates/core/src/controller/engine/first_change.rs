@@ -10,7 +10,8 @@ use crate::state::health::HealthStatus;
 use crate::state::run::{BY_MESH, ExecutionState, Run, RunCause, RunState, StepExecution};
 use crate::state::{AuthorityState, Command, Service};
 
-/// How long a run waits while the verdict is neither down nor healthy. A new leader hears its observers within seconds.
+/// How long a run waits while the health status is neither down nor healthy. A new leader gets reports from its
+/// observers within seconds.
 const HEALTH_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Has an automatic run changed nothing yet, and has no person taken part in it?

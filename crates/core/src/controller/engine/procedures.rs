@@ -73,8 +73,8 @@ fn shift(cluster: &ClusterState, service: &Service, run: &Run, hash: &dyn Fn(&Pl
     }
 }
 
-/// Only time in which all gates pass counts, so they are also evaluated while the procedure is held, paused or frozen.
-/// A failing gate restarts the soak time of a workflow, and holds any other procedure.
+/// Only time in which all gates pass counts, so they are also evaluated while the procedure is blocked, paused or
+/// frozen. A failing gate restarts the soak time of a workflow, and blocks any other procedure.
 fn evaluate(cluster: &ClusterState, service: &Service, run: &Run, step: &Step, evidence: &Evidence) -> Option<Command> {
     let Soak { duration, gates } = timing::soak(&service.manifest, run, step)?;
     let (work, now) = (run.work(&step.id, Direction::Forward)?, evidence.now);

@@ -27,15 +27,15 @@ pub(crate) fn has_other_writer(run: &Run) -> bool {
     has_started && was_promoted_manually(run)
 }
 
-/// When the old region is opened again, if nothing is promoted by then.
+/// When the old region is unfenced, if nothing is promoted by then.
 pub fn deadline(run: &Run) -> Option<Timestamp> {
     let fence_steps = run.plan.steps.iter().filter(|step| fences_source(&run.plan, step));
     let started_at = fence_steps.filter_map(|step| run.steps.get(&step.id)?.forward.first_attempt_at()).min()?;
     Some(started_at.plus(rollback_timeout(&run.plan)?)).filter(|_| is_allowed(run))
 }
 
-/// The abort that is due, if any. A held run is aborted at once, since it would keep the writer closed until a person
-/// acts.
+/// The abort that is due, if any. A blocked run is aborted at once, since it would keep the writer fenced until a
+/// person acts.
 pub fn due(run: &Run, now: Timestamp) -> Option<Command> {
     if !is_allowed(run) || run.paused.is_some() {
         return None;

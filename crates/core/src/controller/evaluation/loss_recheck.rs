@@ -1,9 +1,10 @@
-//! The leader measures the expected loss once more before it commits that an unfenced region is closed (invariant RpoGate).
+//! The leader measures the expected loss once more before it commits that an unfenced region is fenced (invariant
+//! RpoGate).
 //!
 //! That commit gives up the region's last writes without approval if the run's loss is within the objective. The run's
-//! figure can be hours old by then, if the run was paused or held while its region kept writing. So the proof is
+//! figure can be hours old by then, if the run was paused or blocked while its region kept writing. So the proof is
 //! proposed only while the loss is still within the objective. Otherwise the greater loss is committed first, and the
-//! proof then holds the run for the consent of two people.
+//! proof then blocks the run for a two-person data-loss approval.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

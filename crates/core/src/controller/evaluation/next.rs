@@ -1,5 +1,5 @@
 //! The commands that follow from evaluations: starts of runs (as many as fit in the wave, out of one region at a time),
-//! notes of what a person should do, and updates to held runs that people need before they approve.
+//! notes of what a person should do, and updates to blocked runs that people need before they approve.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub fn next(cluster: &ClusterState, evidence: &Evidence, hash: &dyn Fn(&Plan) ->
     commands(cluster, &evaluations.iter().collect::<Vec<_>>(), evidence, hash)
 }
 
-/// Whether judging the service can result in a command.
+/// Whether evaluating the service can result in a command.
 pub fn needs_evaluation(cluster: &ClusterState, service: &Service) -> bool {
     match service.current_run.as_ref().and_then(|run| cluster.runs.get(run)) {
         // No run starts while another is in progress, but that run's loss may still matter, and its target may fail.
@@ -239,8 +239,9 @@ pub(crate) fn is_loss_relevant(run: &Run, now: Timestamp) -> bool {
     awaits_approval(run) || may_lose_without_approval(run, now)
 }
 
-/// Whether the run may still give up writes without approval: the old region is not closed yet, and if its lease ends
-/// before the fence is done, the expected loss decides whether people are asked. Leases also end while a run is held.
+/// Whether the run may still give up writes without approval: the old region is not fenced yet, and if its lease ends
+/// before the fence is done, the expected loss decides whether people are asked. Leases also end while a run is
+/// blocked.
 pub(super) fn may_lose_without_approval(run: &Run, now: Timestamp) -> bool {
     let accepted = run.promotion_approval.is_some() || was_fence_skipped(run) || loss_approvals_missing(run, now) == 0;
     let moves = run.plan.kind == PlanKind::Failover && run.loss != PredictedLoss::Nothing;

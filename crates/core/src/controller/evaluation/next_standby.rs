@@ -18,8 +18,8 @@ use crate::state::readiness::NotReadyCause;
 use crate::state::run::{RequiredAction, Run, RunState};
 use crate::state::{ClusterState, Command, Service};
 
-/// A target whose agents are silent for this long is given up, and the run cannot come back to it. An agent restarts, or finds a new
-/// leader, within this time; the grant is held back for longer.
+/// A target whose agents are silent for this long is given up, and the run cannot come back to it. An agent restarts,
+/// or finds a new leader, within this time; the grant is delayed for longer.
 const TARGET_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn due(
@@ -75,7 +75,7 @@ fn require_preflight_before_grant(plan: &mut Plan) {
     }
 }
 
-/// How long this leader has not heard any agent of the region.
+/// How long this leader has not seen any agent of the region.
 fn silence(region: &RegionId, evidence: &Evidence) -> Duration {
     let observers = evidence.observers.values().filter(|observer| observer.region == *region);
     let last = observers.filter_map(|observer| observer.last_seen_at).max().unwrap_or_default();

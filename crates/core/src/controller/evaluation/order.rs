@@ -7,8 +7,8 @@ use crate::model::ids::{RegionId, RunId, ServiceId};
 use crate::state::run::{Run, RunCause, RunState};
 use crate::state::{ClusterState, Service, WAVE_SIZE};
 
-/// Automatic runs that are moving something now. One that is held or paused waits for a person, and one that has moved its
-/// service waits for clients: neither may keep others from being moved.
+/// Automatic runs that are moving something now. One that is blocked or paused waits for a person, and one that has
+/// moved its service waits for clients: neither may keep others from being moved.
 pub fn moving_runs(cluster: &ClusterState) -> Vec<&Run> {
     let current = cluster.services.values().filter_map(|service| cluster.runs.get(service.current_run.as_ref()?));
     current

@@ -328,7 +328,8 @@ pub(super) fn dependencies(
     )
 }
 
-/// Why `dependency` is not known to work in `region`, where the service that depends on it has the verdict `dependent`.
+/// Why `dependency` is not known to work in `region`, where the service that depends on it has the health status
+/// `dependent`.
 fn may_have_failed(
     dependency: &Service,
     region: &RegionId,

@@ -14,7 +14,7 @@ use crate::state::health::{HealthStatus, RegionHealth};
 use crate::state::readiness::ReadinessBlocker;
 use crate::state::{ClusterState, Service};
 
-/// The reasons why a region is unfit as the target.
+/// The reasons why a region is not ready as the target.
 pub(super) fn blockers(
     cluster: &ClusterState,
     service: &Service,
@@ -114,8 +114,8 @@ pub(super) fn choose<'r>(
         .cloned()
 }
 
-/// The target to suggest from verdicts alone: preferably a healthy region that does not share its fate with the active
-/// one, then by the rank in the manifest. `None` if every other region is down.
+/// The target to suggest from health statuses alone: preferably a healthy region that does not share its fate with the
+/// active one, then by the rank in the manifest. `None` if every other region is down.
 pub fn suggest_target<'s>(
     service: &'s Service,
     region_health: &BTreeMap<RegionId, RegionHealth>,
@@ -129,7 +129,7 @@ pub fn suggest_target<'s>(
     })
 }
 
-/// The target of a manual failover that names no region. The error says why no region can be recommended.
+/// The target of a manual failover that names no region. The error explains why no region can be recommended.
 pub fn recommended(cluster: &ClusterState, service: &Service, evidence: &Evidence) -> Result<RegionId, String> {
     let region_health = health::assess(service, evidence);
     let is_down =

@@ -1,4 +1,4 @@
-//! One table for the rules: each is broken alone, and then it alone is in the way.
+//! Table test: each rule is violated alone, and must then be the only blocking rule.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn a_down_region_fails_over_when_every_rule_passes() {
 
 type Mutation = fn(&mut Harness);
 
-/// Rule, what breaks it, its state then, and a word that its text must hold.
+/// Rule, the mutation that violates it, its resulting state, and text that its message must contain.
 const VIOLATIONS: &[(&str, Mutation, RuleState, &str)] = &[
     ("armed", |harness| harness.shop().enabled = false, RuleState::Blocking, "meshctl service enable shop"),
     (

@@ -1,13 +1,13 @@
 //! Whether an emergency order may have moved a service without the leader's knowledge.
 //!
-//! The right from an order has no end, and only agents know of it. So after an outage of the coordinators that was long
-//! enough for an order, a region gets no lease until one of these rules the order out:
+//! The write lease from an order has no end, and only agents know of it. So after an outage of the coordinators that
+//! was long enough for an order, a region gets no lease until one of these rules the order out:
 //!
 //! - every agent of the other regions that could have carried it out has reported, and knows nothing newer;
 //! - the region that has write authority still writes, which an order would have ended;
 //! - a person has confirmed the writer, with proof or with a second person.
 //!
-//! A new leader cannot tell how long the outage was. The agents report when a leader last ruled out all orders.
+//! A new leader cannot determine how long the outage was. The agents report when a leader last ruled out all orders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,8 +40,8 @@ pub struct ContinuityLimits {
 }
 
 impl ContinuityTracker {
-    /// Records an agent's ping, once the ledger has its standings. `ruled_out_ago`: the age of the last answer that the
-    /// agent received from a leader for which [`Self::has_ruled_out_all`] was true.
+    /// Records an agent's ping, once the lease table has its lease reports. `ruled_out_ago`: the age of the last answer
+    /// that the agent received from a leader for which [`Self::has_ruled_out_all`] was true.
     pub fn record_report(
         &mut self,
         agent: &AgentId,
@@ -55,7 +55,7 @@ impl ContinuityTracker {
         }
     }
 
-    /// Call this after each ReadIndex, before any lease is answered.
+    /// Call this after each ReadIndex, before any lease is issued.
     pub fn update(
         &mut self,
         cluster: &ClusterState,

@@ -1,5 +1,5 @@
-//! What the leader proposes about leases: the end of a right, the proof that it has ended, whom to ask for promises.
-//! As with the engine, every command is checked again when it is applied.
+//! The leader's proposals about leases: revocations, fence proofs and lease peers. As with the engine, every command is
+//! checked again when it is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,8 +22,8 @@ use crate::policy::progress::write_pause;
 use crate::state::run::{ExecutionState, RequiredAction, Run, RunCause, RunState};
 use crate::state::{AgentRecord, AuthorityState, ClusterState, Command, Service};
 
-/// An agent that has been silent for this long is removed from the ask lists, so that the others can get a hold without
-/// it. It gets no lease until it is back on them.
+/// An agent that has been silent for this long is removed from the lease peer lists, so that the others can get a lease
+/// extension without it. It gets no lease until it is back on them.
 pub const LEASE_PEER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The commands that are due, and the time until more may be due.
@@ -31,11 +31,12 @@ pub const LEASE_PEER_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct LeaseCommands {
     pub commands: Vec<Command>,
     pub recheck_in: Option<Duration>,
-    /// What the proof of a closed region still lacks, for people.
+    /// What the proof of a fenced region still lacks, for people.
     pub missing: Vec<(ServiceId, RegionId, String)>,
 }
 
-/// The leader passes the result through [`crate::controller::evaluation::last_look::check`] before it proposes anything.
+/// The leader passes the result through [`crate::controller::evaluation::loss_recheck::check`] before it proposes
+/// anything.
 pub fn due(cluster: &ClusterState, view: &LeaderView, lease_table: &LeaseTable, now: MonotonicTime) -> LeaseCommands {
     let mut due = LeaseCommands::default();
     for (id, service) in &cluster.services {
@@ -97,7 +98,8 @@ impl LeaseCommands {
         let stuck = !can_be_fenced(run, region, view);
         let abandon_at = fence_abandoned_at(run, region, input.terms, view);
         match prove_fenced(&input, lease_table, now) {
-            // While its agents carry out the fence, nothing is skipped. One that gets no answer is not carried out.
+            // Nothing is skipped while the region's agents carry out the fence. A fence that gets no response does not
+            // count as in progress.
             ProofStatus::Proven(FenceProof::LeaseExpired { .. })
                 if input.fence == FenceStepStatus::Unfenced
                     && !stuck
@@ -150,8 +152,8 @@ impl LeaseCommands {
         }
     }
 
-    /// Confirms the writer, and closes the databases of the other regions unless they are proven closed: the person who
-    /// named the writer may not have reached them.
+    /// Confirms the writer, and fences the databases of the other regions unless they are confirmed fenced: the person
+    /// who named the writer may not have reached them.
     fn confirm(&mut self, id: &ServiceId, service: &Service, fenced: BTreeMap<RegionId, FenceProof>) {
         if !service.is_writer_designated() {
             return;
@@ -163,7 +165,7 @@ impl LeaseCommands {
         self.commands.push(Command::ConfirmWriter { service: id.clone(), fence_proofs: fenced, fence_plans });
     }
 
-    /// A region that was given up by consent, and that only its own fence closes.
+    /// A region that was abandoned with a data-loss approval, and that only its own fence stops.
     fn prove_deferred_fences(
         &mut self,
         cluster: &ClusterState,
@@ -232,8 +234,8 @@ impl LeaseCommands {
     }
 }
 
-/// Whether the agent may still use the ask list of this version, which includes it. It may not once it has received a
-/// newer list with its current right.
+/// Whether the agent may still use the lease peer list of this version, which includes it. It may not once it has
+/// received a newer list with its current write lease.
 fn may_use(
     cluster: &ClusterState,
     lease_table: &LeaseTable,
@@ -249,7 +251,7 @@ fn may_use(
     !lease_table.last_ack(id, agent).is_some_and(|acked| knows_newer(&acked.ack))
 }
 
-/// The region that the run has to close, as the leader knows it.
+/// The region that the run has to fence, as the leader knows it.
 pub fn proof_input<'a>(
     cluster: &ClusterState,
     lease_table: &LeaseTable,
@@ -290,8 +292,8 @@ pub fn proof_input<'a>(
     }
 }
 
-/// A region that was given up by consent. The ask lists of that time are gone, so that every agent that may have held or
-/// prolonged a lease there has to say that it has ended.
+/// The proof input for a region that was abandoned with a data-loss approval. The lease peers of that time are no
+/// longer known, so every agent that may have held or extended a lease there must confirm its expiry.
 pub fn deferred_proof_input<'a>(
     service: &'a ServiceId,
     region: &'a RegionId,
@@ -314,7 +316,7 @@ pub fn deferred_proof_input<'a>(
     }
 }
 
-/// The fence state of a target that the run opened and has to close again.
+/// The fence state of a target that the run unfenced and has to fence again.
 fn rollback_fence_status(run: &Run) -> FenceStepStatus {
     let mut steps = run.plan.steps.iter().filter(|step| unfences_target_hook(&run.plan, step)).peekable();
     if steps.peek().is_none() {
@@ -340,7 +342,8 @@ fn holders(cluster: &ClusterState, service: &Service, region: &RegionId) -> BTre
     service.lease_peers.iter().flat_map(|list| &list.members).chain(&merged.members).filter(is_local).cloned().collect()
 }
 
-/// Sets of agents such that, once one agent of each set refuses its promise, no ask list of `region` can give a hold.
+/// Sets of agents such that, once one agent of each set refuses its promise, no lease peer list of `region` can give a
+/// lease extension.
 pub fn promiser_sets(
     service: &Service,
     region: &RegionId,
@@ -365,7 +368,7 @@ pub fn promiser_sets(
     promiser_sets
 }
 
-/// Can the steps that close the region still be carried out there, or are they done?
+/// Can the steps that fence the region still be carried out there, or are they done?
 fn can_be_fenced(run: &Run, region: &RegionId, view: &LeaderView) -> bool {
     if matches!(&run.state, RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. }) {
         return false;
@@ -375,7 +378,7 @@ fn can_be_fenced(run: &Run, region: &RegionId, view: &LeaderView) -> bool {
     agents.any(|agent| is_recent(agent.last_seen)) || view.now.since(view.leader_since) < view.agent_timeout
 }
 
-/// When the fence counts as abandoned, unless an agent of the region is heard before then. An automatic failover leaves
+/// When the fence counts as abandoned, unless an agent of the region is seen before then. An automatic failover leaves
 /// a region that was seen down, so it waits for a silent agent no longer than a lease lasts.
 fn fence_abandoned_at(run: &Run, region: &RegionId, terms: LeaseTerms, view: &LeaderView) -> Timestamp {
     let silence = match run.cause {

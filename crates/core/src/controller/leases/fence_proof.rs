@@ -1,5 +1,5 @@
-//! Decides whether a region that lost its right is closed. That takes either the acknowledgement of all agents that
-//! could write, or the certain end of every lease and promise that could let them.
+//! Decides whether a region that lost its write lease is fenced. That takes either the acknowledgement of all agents
+//! that could write, or the certain end of every lease and promise that could let them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,27 +17,27 @@ pub struct ProofInput<'a> {
     pub next_generation: Generation,
     /// The agents of the region that may have had a lease.
     pub holders: BTreeSet<AgentId>,
-    /// Every ask list that they may still use, without their own region's agents.
+    /// Every lease peer list that they may still use, without their own region's agents.
     pub peer_lists: Vec<BTreeSet<AgentId>>,
-    /// With the longest lease that was answered since the region was granted.
+    /// With the longest lease that was issued since the region was granted.
     pub terms: LeaseTerms,
     /// Time that the slowest dead-man fence needs; `None`: there is none.
     pub dead_man: Option<Duration>,
     pub fence: FenceStepStatus,
-    /// A declared fence that only an agent can close was not seen closed: the end of the leases proves nothing of it.
+    /// A declared fence that only an agent can apply was not confirmed: the end of the leases proves nothing of it.
     pub needs_agent: bool,
     /// May an agent of the region have got a lease at all? Without one nobody there can write, or ask for a promise.
     pub may_have_lease: bool,
 }
 
-/// What the steps that close the region have shown.
+/// What the steps that fence the region have shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FenceStepStatus {
     /// All are done and were read back.
     Fenced,
     /// Not all are done.
     Unfenced,
-    /// There are none: only a dead-man fence closes it.
+    /// There are none: only a dead-man fence stops its writes.
     NoSteps,
 }
 
@@ -51,7 +51,7 @@ pub enum ProofStatus {
     },
 }
 
-/// `now` and what the ledger has are of the same leader's clock.
+/// `now` and what the lease table has are of the same leader's clock.
 pub fn prove_fenced(input: &ProofInput<'_>, lease_table: &LeaseTable, now: MonotonicTime) -> ProofStatus {
     let released = prove_released(input, lease_table, now);
     if let ProofStatus::Proven(_) = released {
@@ -66,8 +66,9 @@ pub fn prove_fenced(input: &ProofInput<'_>, lease_table: &LeaseTable, now: Monot
     }
 }
 
-/// No agent of the region has a right left, the steps that close the region were read back, and the dead-man fence has had its
-/// time since. An agent that is gone and never acknowledges has a right until its lease and all promises to it have ended.
+/// No agent of the region has a write lease left, the steps that fence the region were read back, and the dead-man
+/// fence has had its time since. An agent that is gone and never acknowledges has a write lease until its lease and all
+/// promises to it have ended.
 fn prove_released(input: &ProofInput<'_>, lease_table: &LeaseTable, now: MonotonicTime) -> ProofStatus {
     let mut expires_at = MonotonicTime::ZERO;
     let mut agents = BTreeSet::new();
@@ -134,14 +135,14 @@ fn prove_expired(input: &ProofInput<'_>, lease_table: &LeaseTable, now: Monotoni
 }
 
 /// When every lease of the region and every promise that prolongs one has certainly ended, and the agents that have
-/// stopped promising. `None` if all agents of some ask list may still promise.
+/// stopped promising. `None` if all agents of some lease peer list may still promise.
 fn leases_expire_at(input: &ProofInput<'_>, lease_table: &LeaseTable) -> Option<(MonotonicTime, BTreeSet<AgentId>)> {
     if !input.may_have_lease {
         return Some((MonotonicTime::ZERO, BTreeSet::new()));
     }
     let mut expires_at = lease_table.lease_expires_at(input.service, input.region, input.terms);
     let mut promises = BTreeSet::new();
-    // Nobody is asked for a promise by a list without members, and without a promise there is no hold.
+    // An empty peer list yields no promise, and so no lease extension.
     for list in input.peer_lists.iter().filter(|list| !list.is_empty()) {
         let promise_expiry = |agent: &AgentId| {
             let acked = lease_table

@@ -1,9 +1,9 @@
-//! A person has named the writing region, after a restore or because somebody else changed the service. Its agents
-//! get leases once no other region can have a right to write.
+//! A person has named the writing region, after a restore or because somebody else changed the service. Its agents get
+//! leases once no other region can have a write lease.
 //!
-//! Earlier rights continue without any coordinator, as long as other agents give promises. So every right that another
-//! region may have is ended first. If the named region already writes, its right continues and its clients notification
-//! nothing.
+//! Earlier write leases continue without any coordinator, as long as other agents give promises. So every write lease
+//! that another region may have is ended first. If the named region already writes, its write lease continues and its
+//! clients are unaffected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use crate::state::{AgentRecord, Service};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DesignationStatus {
-    /// No other region can have a right any more, by these proofs.
+    /// No other region can have a write lease any more, by these proofs.
     Fenced(BTreeMap<RegionId, FenceProof>),
-    /// Every right that is older has to end.
+    /// Every write lease that is older has to end.
     RevokeOthers { next_generation: Generation },
     /// `until`: when time alone may change the answer.
     Waiting { until: Option<MonotonicTime>, missing: Vec<(RegionId, String)> },
@@ -39,12 +39,12 @@ pub fn designation_status(
     let Some(next_generation) =
         service.others_revoked_at().filter(|revoked_at| *revoked_at == service.generation || *revoked_at >= newest)
     else {
-        // This generation was granted only after all other regions were closed.
+        // This generation was granted only after all other regions were fenced.
         let next_generation = lease_table.writing_generation(id, &service.active, agents).unwrap_or(service.generation);
         return DesignationStatus::RevokeOthers { next_generation };
     };
     let terms = LeaseTerms { length: longest_lease, margin: fencing.margin };
-    // Fence steps come after this proof, and the region's agents would need a right to reopen a database.
+    // Fence steps come after this proof, and the region's agents would need a write lease to unfence a database.
     let fence = if fencing.dead_man_reaction().is_some() { FenceStepStatus::NoSteps } else { FenceStepStatus::Fenced };
     let (mut fenced, mut missing, mut until) = (BTreeMap::new(), Vec::new(), None);
     for region in service.other_regions() {

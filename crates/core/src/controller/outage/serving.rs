@@ -66,7 +66,7 @@ pub(super) fn halted_fence_impact(
     Some(Impact::Failing { since, reason: format!("its fence has begun, and the move has stopped ({halted})") })
 }
 
-/// The failure of an active region whose fence is closed: by hand, or by a run whose undo was given up.
+/// The failure of an active region whose fence is applied: by hand, or by a run whose undo was given up.
 pub(super) fn observed_fence_impact(
     service: &Service,
     region: &RegionId,

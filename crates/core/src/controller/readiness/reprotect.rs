@@ -1,5 +1,5 @@
-//! `policy.protect: automatic`: the region that a service has left becomes its standby again without a person, as soon as it is
-//! back and closed.
+//! `policy.protect: automatic`: the region that a service has left becomes its standby again without a person, as soon
+//! as it is back and fenced.
 //!
 //! It is the run of `meshctl service reprotect`, once after each move: if it fails or is aborted, people take over. An RDS
 //! instance is kept under another name. A PostgreSQL server is rebuilt in its place, so one that is known to have writes
@@ -25,7 +25,7 @@ pub enum ReprotectDecision {
 }
 
 impl ServiceReadiness {
-    /// Adds to an "unprotected" report why the mesh leaves the repair to people.
+    /// Adds to a "not ready" report why the mesh does not reprotect automatically.
     #[must_use]
     pub fn with_reprotect(self, decision: Option<&ReprotectDecision>) -> Self {
         match (self, decision) {
@@ -37,7 +37,7 @@ impl ServiceReadiness {
     }
 }
 
-/// `None` if there is nothing to do now. `looks`: the last checks, made while no run of the service was in progress.
+/// `None` if there is nothing to do now. `checks`: the last checks, made while no run of the service was in progress.
 pub fn reprotect_decision(
     cluster: &ClusterState,
     id: &ServiceId,
@@ -48,7 +48,7 @@ pub fn reprotect_decision(
     let (region, former) = previous_primary(service)?;
     let is_fenced =
         !former.state.may_write() && !former.state.is_unproven() && !service.fence_runs.contains_key(region);
-    // The checks say nothing about a region that is not back yet.
+    // The checks prove nothing about a region that is not back yet.
     let lacks_replica = checks.blocker(service, region).is_some_and(|blocker| blocker.cause == NotReadyCause::Replica);
     let move_run = last_move(cluster, service);
     if !is_fenced || !lacks_replica || was_tried(cluster, service, region, move_run) {

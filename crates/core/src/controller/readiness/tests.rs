@@ -1,4 +1,4 @@
-//! When a service counts as protected, and when people are notified.
+//! When a service counts as ready, and when people are notified.
 
 use std::sync::Arc;
 
@@ -29,7 +29,8 @@ fn lag(seconds: u64, measured: u64) -> LagSample {
     }
 }
 
-/// The looks of a failover to the west, each with the same answer but those whose action begins so.
+/// Readiness of the west. All preflight checks have the same result, except those whose action has a prefix in
+/// `overrides`.
 fn west_readiness(service: &Service, overrides: &[(&str, PreflightResult)], lags: &[LagSample]) -> StandbyReadiness {
     let plan = planner::plan_failover(service, &region(WEST), &LossEvidence::default()).expect("a plan");
     let result_of = |step: &Step| {
@@ -252,7 +253,7 @@ fn whoever_was_notified_is_notified_of_the_end_and_nobody_else() {
     assert_eq!(rounds.notified(), [AlertKind::ReadinessRestored]);
     let text = &rounds.cluster.services[&service("shop")].alerts[&AlertKind::ReadinessRestored].text;
     assert!(text.ends_with("None could for 10 min."), "{text}");
-    // Mended before anybody could be notified of it.
+    // Recovered before anybody could be notified of it.
     assert!(
         !rounds.observe(not_ready(NotReadyCause::Replica))
             && rounds.observe(not_ready(NotReadyCause::Replica))

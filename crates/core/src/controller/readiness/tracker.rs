@@ -19,7 +19,7 @@ pub struct ReadinessTracker {
     streak: Option<FailureStreak>,
 }
 
-/// Checks that found no protection, with no successful check between them.
+/// Checks that found the service not ready, with no successful check between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FailureStreak {
     since: Timestamp,

@@ -1,4 +1,4 @@
-//! What the agents' answers to a check say about the next stage of a rollout: it passes, it fails, or nobody knows.
+//! Evaluates a rollout's gate from the agents' check results: passing, failing or unknown.
 
 use super::RolloutSpec;
 use crate::health::{Eligibility, Evidence, LEADER_WARMUP, Vote};
@@ -82,8 +82,7 @@ fn evaluate(service: &Service, region: Option<&RegionId>, name: &str, evidence: 
     }
 }
 
-/// The agents' current results, without those of agents that doubt themselves. An observe-only check still works as a
-/// gate.
+/// The agents' current results, without those of agents that are degraded. An observe-only check still works as a gate.
 fn observed_results(service: &Service, check: &Check, region: &RegionId, evidence: &Evidence) -> Vec<ObservedResult> {
     let observations = evidence.for_service(&service.manifest.service).iter();
     let relevant = observations

@@ -9,11 +9,11 @@ use crate::state::{ClusterState, Command, Reply};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Agents {
     Gone,
-    /// Started, and no leader heard yet.
+    /// Started, and no leader seen yet.
     Restarted,
-    /// They hear the leader.
+    /// Connected to the leader.
     Fresh,
-    /// Cut off for less than [`UPDATE_VALID_FOR`], with what they last heard.
+    /// Cut off for less than [`UPDATE_VALID_FOR`], with what they last received.
     JustPartitioned {
         to: Site,
     },
@@ -65,15 +65,15 @@ fn answered(primary: bool, secondary: bool) -> Site {
     if !primary && secondary { Site::Secondary } else { Site::Primary }
 }
 
-/// Every state of both regions' agents, with and without leases. The only ones in which the name is not answered by the region
-/// that the committed state says are those that `docs/failure-model.md` lists.
+/// Every state of both regions' agents, with and without leases. DNS differs from the committed target only in the
+/// cases that `docs/failure-model.md` lists.
 #[test]
 fn the_name_points_to_the_target_except_in_the_documented_states() {
     let mut cases = 0;
     for target in [Site::Primary, Site::Secondary] {
         for (east, west) in AGENTS.iter().flat_map(|east| AGENTS.iter().map(move |west| (*east, *west))) {
             for lease in [LeaseValidity::NotNeeded, LeaseValidity::Valid, LeaseValidity::Expired] {
-                // Nobody else can hold a right while the target does; while it moves, nobody does.
+                // Nobody else can hold a write lease while the target does; while it moves, nobody does.
                 let lease_of = |site| match lease {
                     LeaseValidity::Valid if site != target => LeaseValidity::Expired,
                     other => other,
@@ -86,7 +86,7 @@ fn the_name_points_to_the_target_except_in_the_documented_states() {
                     Agents::Gone | Agents::Restarted => false,
                 };
                 let documented = match target {
-                    // Nobody in the target says that it is the target.
+                    // Nobody in the target reports that it is the target.
                     Site::Secondary if !believes(west, Site::Secondary) => true,
                     // Without leases, for 15 s after it was cut off.
                     Site::Secondary => {
@@ -157,7 +157,8 @@ fn done() -> Outcome {
     }
 }
 
-/// Carries out what is due until `stop` says so, or the run ends. Returns the steps in the order in which they were begun.
+/// Carries out what is due until `stop` returns true, or the run ends. Returns the steps in the order in which they
+/// were begun.
 fn run_until(cluster: &mut ClusterState, stop: impl Fn(&ClusterState) -> bool) -> Vec<String> {
     let mut started = Vec::new();
     for second in 1..200 {

@@ -47,7 +47,7 @@ fn two_kinds_of_observers_that_agree_complete_a_quorum() {
         ("w1-29 w2-29 x1+ x2+", "w1-30 w2-30 x1-30 x2-30", "suspect asymmetric"),
         // In one region only.
         ("w1-30 w2+", "w1-30 w2-30", "suspect grey"),
-        // The region's own agents see it well.
+        // The region's own agents see it healthy.
         ("e1+ e2+ w1-30 w2+ x1+ x2+", "w1-30 w2-30 x1-30 x2-30", "suspect outside-only"),
     ]);
 }

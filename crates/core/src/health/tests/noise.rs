@@ -1,5 +1,5 @@
-//! Random histories of links, observers and messages, judged every second. An oracle that looks at what was really
-//! answered, and shares nothing with the detector, says when `down` is false.
+//! Random histories of links, observers and messages, evaluated every second. An independent oracle uses the actual
+//! probe results to detect a false `down`.
 
 use super::*;
 
@@ -9,7 +9,7 @@ const OUTAGE: u64 = 200;
 const SEEDS: u64 = 60;
 const OBSERVERS: [&str; 6] = ["e1", "e2", "w1", "w2", "x1", "x2"];
 const SUSTAINED: u64 = 30;
-/// A message that is on its way makes what it says look younger by as much.
+/// A delayed message makes its observation appear more recent by the delay.
 const DELAY_MAX: u64 = 3;
 const FRESH: u64 = 4;
 
@@ -42,11 +42,11 @@ struct SimObserver {
     loses_one_in: u64,
     silent_until: u64,
     is_degraded: bool,
-    /// Every answer: second and whether it passed.
+    /// Every result: second and whether it passed.
     results: Vec<(u64, bool)>,
     failing: bool,
     flaps: Vec<u64>,
-    /// On their way: arrival, age when sent, duration of the row when sent, failing, alternations.
+    /// On their way: arrival, age when sent, duration of the streak when sent, failing, alternations.
     in_flight: Vec<(u64, u64, Option<u64>, bool, u32)>,
     observation: Option<Observation>,
     last_seen_at: Option<u64>,
@@ -76,7 +76,7 @@ impl SimObserver {
         (self.silent_until, self.is_degraded) = (0, false);
     }
 
-    /// Seconds since the row of failures began, if the last answer was one.
+    /// Seconds since the streak of failures began, if the last result was one.
     fn streak(&self) -> Option<u64> {
         let streak = self.results.iter().rev().take_while(|(_, passed)| !passed).map(|(second, _)| *second);
         streak.last()
@@ -158,11 +158,11 @@ struct Simulation {
     rng: Rng,
     agents: Vec<SimObserver>,
     service: Service,
-    /// As the detector is told; the oracle knows better.
+    /// The region as reported to the detector; the oracle uses the real one.
     region_of: fn(&str) -> &'static str,
 }
 
-/// When it was said to be down and was not; and whether it was down at the end.
+/// The times of false `down` results, and whether the region was down at the end.
 struct SimResult {
     false_positives: Vec<u64>,
     detected: bool,
@@ -227,7 +227,7 @@ impl Simulation {
         assess(&self.service, &evidence)[&fixtures::region(EAST)].health == HealthStatus::Down
     }
 
-    /// Two regions, and more than see it well, have had nothing but failures for the whole time.
+    /// Whether a majority of observers, in two regions, had only failures for the whole period.
     fn is_really_down(&self, second: u64) -> bool {
         let votes = || self.agents.iter().filter(|agent| region_of(agent.id) != EAST && !agent.is_degraded);
         let failing: Vec<&SimObserver> = votes().filter(|agent| agent.really_fails(second)).collect();
@@ -300,7 +300,7 @@ fn flapping(half: u64, seed: u64) -> Vec<u64> {
         let up = (second / half).is_multiple_of(2);
         for agent in &mut simulation.agents {
             agent.probe(second, up, &mut simulation.rng);
-            // The region's own word does not help it.
+            // The region's own observations do not keep it healthy.
             if region_of(agent.id) != EAST {
                 agent.send(second, &mut simulation.rng);
             }

@@ -51,7 +51,7 @@ fn a_failure_shorter_than_the_period_is_not_sustained() {
         ("w1-31@1 x1-31@1", "down outage"),
         // The last failure was seen 29 s after the first; that more time has passed shows nothing.
         ("w1-31@2 x1-31@2", "suspect outage"),
-        // A pass has broken the row.
+        // A pass has broken the streak.
         ("w1/ w2/ x1/ x2/", "suspect outage"),
         ("w1-30 w2/ x1-30 x2/", "suspect outage"),
     ]);
@@ -73,7 +73,7 @@ fn a_failure_that_the_region_does_not_see_is_suspect() {
         ("e1+ e2+ w1-90 w2-90 x1-90 x2-90", "suspect outside-only"),
         ("e1+ e2-90 w1-90 x1-90", "down outage"),
         ("e1+ e2+ e3-90 w1-90 x1-90", "suspect outside-only"),
-        // The region's word is as old as its observers: what they saw before says nothing about now.
+        // The region's own observations expire like any others.
         ("e1+@4 e2+@4 w1-30 x1-30", "suspect outside-only"),
         ("e1+@5 e2+@5 w1-30 x1-30", "down outage"),
         ("e1+z e2+z w1-30 x1-30", "down outage"),
@@ -142,7 +142,7 @@ fn a_failing_region_that_responds_does_not_count_as_unreachable() {
 #[test]
 fn losing_an_observer_region_leaves_the_decision_to_the_others() {
     cases(&[
-        // Those of x fell silent: they say nothing, and one region is left.
+        // The observers of x are silent and have no vote, so one region is left.
         ("w1+ w2+ x1-90z x2-90z", "healthy well"),
         ("w1-90 w2-90 x1-90z x2-90z", "suspect outage"),
         ("w1-90 w2-90 x1+z x2+z y1-90 y2-90", "down outage"),
@@ -325,7 +325,7 @@ fn missing_evidence_is_described() {
 
 #[test]
 fn an_outage_is_dated_by_the_quorum_that_saw_it() {
-    // One has had trouble for an hour; the outage is of half a minute ago.
+    // One has had errors for an hour; the outage is of half a minute ago.
     let health = Scenario::east("w1-900 w2-31 x1-33 x2-32").health_of(EAST);
     assert_eq!(health.since, Some(ago(32)));
     assert_eq!(

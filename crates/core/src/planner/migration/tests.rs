@@ -142,7 +142,7 @@ fn an_invalid_migration_is_refused_when_the_manifest_is_applied() {
     });
     let long = with(|migration| migration.test = soaks.collect());
     assert!(problems(long)[0].contains("at most 64 are allowed"));
-    // A region that closes by its lease alone may be written again as soon as it has closed.
+    // A region that is fenced only by its lease may be written again as soon as it is fenced.
     let fences = vec![Fence::LeaseEndpoint { reaction: Duration::from_secs(5) }];
     let fence = Fencing { fences, ..Fencing::default() };
     let lease_only = Manifest { fence, resources: Vec::new(), ..with(|_| {}) };

@@ -16,7 +16,7 @@ use crate::model::time::Timestamp;
 use crate::plan::PredictedLoss;
 use crate::state::{ClusterState, Command, Service};
 
-/// When the outage began, and when it is looked at.
+/// When the outage began, and when it is evaluated.
 pub const OUTAGE_START: u64 = 1_000;
 pub const NOW: u64 = 1_060;
 
@@ -160,7 +160,7 @@ impl Harness {
         matches!(self.evaluate().conclusion, Conclusion::Failover { .. })
     }
 
-    /// What is due, of all services, by the verdicts of the stand.
+    /// The commands that are due for all services, given the harness's region health.
     pub fn due(&self) -> Vec<Command> {
         let evaluations: Vec<FailoverEvaluation> =
             self.cluster.services.keys().map(|id: &ServiceId| self.evaluate_service(id.as_str())).collect();

@@ -66,7 +66,7 @@ fn a_region_that_shares_fate_with_the_active_one_is_never_chosen() {
     }
 }
 
-/// After a move from A to C, the replica in B goes on following A.
+/// After a move from A to C, the replica in B keeps replicating from A.
 #[test]
 fn a_region_that_replicates_from_another_instance_is_tried_last() {
     let mut harness = harness();
