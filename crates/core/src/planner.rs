@@ -58,7 +58,7 @@ impl LossEvidence {
     }
 }
 
-/// Why no plan can be made. Each message says what to do.
+/// Why no plan can be made. Each message states what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     #[error("{service} has no region {region}: its regions are {known}")]
@@ -67,7 +67,7 @@ pub enum PlanError {
     AlreadyActive { service: ServiceId, region: RegionId },
     #[error("{service} has no traffic record and no database: there is nothing to move")]
     NothingToMove { service: ServiceId },
-    #[error("{service} has no database that needs a replica: there is nothing to protect")]
+    #[error("{service} has no database that needs a replica: there is nothing to reprotect")]
     NothingToReprotect { service: ServiceId },
     #[error("{service} has no procedure {name}: its procedures: {known}")]
     NoProcedure { service: ServiceId, name: String, known: String },
@@ -75,7 +75,7 @@ pub enum PlanError {
     NoMigration { service: ServiceId },
     #[error("{service} has no traffic record: there is nothing to set up")]
     NoTraffic { service: ServiceId },
-    #[error("the services {services} depend on each other in a circle: remove one `depends-on`")]
+    #[error("the services {services} depend on each other in a cycle: remove one `depends-on`")]
     DependencyCycle { services: String },
     #[error("the plan cannot be made: {reason}")]
     Invalid { reason: String },
@@ -147,8 +147,8 @@ fn built_in_steps(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Result
     Builder { manifest, from, to, target_is_new: true, steps: Vec::new() }.fail_over()
 }
 
-/// The steps that close `region` after a person has named another region as the writer. Its state is unknown, so a
-/// replica is left unchanged. `None` if no step can close it.
+/// The steps that fence `region` after a person has named another region as the writer. Its state is unknown, so a
+/// replica is left unchanged. `None` if no step can fence it.
 pub fn plan_fence(service: &Service, region: &RegionId) -> Option<Plan> {
     let manifest = &service.manifest;
     // A resource with one writer for all regions, such as Aurora, is handed over to the named region.
@@ -280,7 +280,7 @@ impl Builder<'_> {
         let throttles = manifest.throttles().filter_map(|throttle| throttle.stop_requests(self.from));
         let mut stopped = self.add_steps(throttles, self.from, preflight, policy.fence_timeout)?;
         stopped.extend(self.stop_resources(preflight)?);
-        // If no step closes the region, the grant waits for the checks as well, not only for the throttle.
+        // If no step fences the region, the grant waits for the checks as well, not only for the throttle.
         if fenced.is_empty() {
             fenced.clone_from(preflight);
         }
@@ -315,7 +315,7 @@ impl Builder<'_> {
         Ok(PromotionSteps { writable, followups })
     }
 
-    /// The grant's timeout. With leases, the grant waits for the proof that the old region is closed: up to two leases
+    /// The grant's timeout. With leases, the grant waits for the proof that the old region is fenced: up to two leases
     /// (the last one, and the promises that extend it) plus the dead-man fence.
     fn grant_timeout(&self) -> Duration {
         let fencing = &self.manifest.fence;
@@ -354,7 +354,8 @@ impl Builder<'_> {
                 body_contains: verification.body_contains.as_deref().map(fill),
                 consecutive: verification.consecutive,
             };
-            let draft = StepDraft::new(format!("see {} answer from {}", fill(&verification.url), self.to), action);
+            let draft =
+                StepDraft::new(format!("verify that {} responds from {}", fill(&verification.url), self.to), action);
             let timeout = self.manifest.policy.verify_timeout;
             verified.insert(self.add_step(&verification.name, draft, self.to, after.clone(), timeout)?);
         }
@@ -363,7 +364,7 @@ impl Builder<'_> {
 
     fn notify(&mut self, after: &BTreeSet<StepId>) -> Result<(), PlanError> {
         for notification in &self.manifest.notifications {
-            // Other channels are notified outside of the run.
+            // Other receivers are notified outside of the run.
             let Some(topics) = notification.topics().filter(|_| notification.severity == Severity::Info) else {
                 continue;
             };
@@ -379,7 +380,7 @@ impl Builder<'_> {
             };
             self.push(
                 step_id(action.name(), &notification.name)?,
-                format!("tell {}", notification.name),
+                format!("notify {}", notification.name),
                 self.to.clone(),
                 action,
                 after.clone(),

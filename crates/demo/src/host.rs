@@ -201,7 +201,7 @@ impl Host {
         self.validate_region(first)?;
         self.validate_region(second)?;
         if first == second {
-            return Err(Failure::refused(format!("{first} cannot be cut off from itself")));
+            return Err(Failure::refused(format!("{first} cannot be partitioned from itself")));
         }
         self.partitioned.insert((first.min(second).to_owned(), first.max(second).to_owned()));
         self.set_links().await

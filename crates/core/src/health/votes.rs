@@ -1,4 +1,4 @@
-//! Whether and how one sight counts as a vote.
+//! Whether and how one observation counts as a vote.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ const FLAP_FACTOR_MAX: u32 = 4;
 pub struct Vote<'a> {
     pub observation: &'a Observation,
     pub region: &'a RegionId,
-    /// The observer is outside the region that is judged.
+    /// The observer is outside the region that is evaluated.
     pub outside: bool,
     pub eligibility: Eligibility<'a>,
-    /// The observer is heard and its answer is not overdue, so a pass reflects the current state.
+    /// The observer is connected and its result is not overdue, so a pass reflects the current state.
     pub current: bool,
 }
 
@@ -33,14 +33,14 @@ pub enum Eligibility<'a> {
     Silent(Option<Duration>),
     Degraded(&'a Degradation),
     Stale(Duration),
-    /// The sight predates a change of the check.
+    /// The observation predates a change of the check.
     Superseded,
     /// The observer could not determine a result.
     NoResult,
 }
 
 impl<'a> Vote<'a> {
-    /// Returns `None` if the sight is not the result of a health check.
+    /// Returns `None` if the observation is not the result of a health check.
     pub fn from_observation(
         observation: &'a Observation,
         observer: Option<&'a Observer>,
@@ -150,7 +150,7 @@ impl<'a> Vote<'a> {
             Eligibility::Silent(Some(silence)) => {
                 format!("the observer has been silent for {}", format_seconds(silence))
             }
-            Eligibility::Silent(None) => "this leader has not heard from the observer".to_owned(),
+            Eligibility::Silent(None) => "the observer has not reported to this leader".to_owned(),
             Eligibility::Degraded(degradation) => format!("{}: {degradation}", ObserverReport::DEGRADED),
             Eligibility::Stale(age) => format!("seen {} ago, too old", format_seconds(age)),
             Eligibility::Superseded => "seen before the checks were changed".to_owned(),

@@ -1,4 +1,4 @@
-//! A region that was left becomes a standby again: each of its databases follows the active region's.
+//! Makes a former active region a standby again: each of its databases replicates from the active region's.
 
 use super::{Builder, PlanError, finish};
 use crate::kinds::writer::RegionHistory;
@@ -20,8 +20,9 @@ pub fn plan_reprotect(service: &Service, region: Option<&RegionId>) -> Result<Pl
     if let Some(unproven) = service.authority.get(region).filter(|authority| authority.state.is_unproven()) {
         return Err(PlanError::Invalid {
             reason: format!(
-                "{region} is not proven closed since generation {}: it may still accept writes; `meshctl status {}` shows \
-                 what closes it. If {region} is gone permanently, `--in` names another region of the manifest",
+                "{region} is not confirmed fenced since generation {}: it may still accept writes; `meshctl \
+                 status {}` shows how to fence it. If {region} is gone permanently, `--in` names another region \
+                 of the manifest",
                 unproven.generation, manifest.service
             ),
         });
@@ -116,7 +117,7 @@ fn previous_primary(service: &Service) -> Result<&RegionId, PlanError> {
 }
 
 /// The generation at which the previous writer began to write. It is the same for every attempt and higher after each
-/// move, so an instance that was set aside is found again and its name never collides.
+/// move, so an instance that was renamed is found again and its name never collides.
 fn previous_writer_generation(service: &Service) -> Generation {
     let others = service.authority.iter().filter(|(region, _)| **region != service.active);
     others.map(|(_, authority)| authority.generation).max().unwrap_or_default()

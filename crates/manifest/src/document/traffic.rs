@@ -6,7 +6,7 @@ use mesh_core::model::ids::{Name, RegionId};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// The TTL of the names that RDS gives its instances. A longer one would make clients dial a closed writer for longer.
+/// The TTL of the names that RDS gives its instances. A longer one would make clients dial a fenced writer for longer.
 const WRITER_TTL_SECONDS: u32 = 5;
 
 #[derive(Deserialize, JsonSchema)]
@@ -86,7 +86,7 @@ enum RecordDataKeys {
         zone_id: String,
         /// DNS name of the target.
         dns_name: String,
-        /// Whether Route 53 looks at the target's health.
+        /// Whether Route 53 evaluates the target's health.
         evaluate_target_health: bool,
     },
     /// Addresses, or one host name.

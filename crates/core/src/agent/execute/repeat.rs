@@ -14,7 +14,7 @@ use crate::model::time::Timestamp;
 const REPEAT_WITHIN: Duration = Duration::from_secs(240);
 /// The same by clocks that may run at half speed, as the mesh's time does while it waits for a leader's clock.
 const REPEAT_WITHIN_BY_CLOCKS: Duration = Duration::from_secs(120);
-/// Two clocks that differ by more than this say nothing of ages.
+/// Two clocks that differ by more than this prove nothing about ages.
 const SKEW_MAX: Duration = Duration::from_secs(30);
 
 /// Returns whether the call is a repeat, or an error if the provider might not drop the duplicate. `sent_ago`: how long
@@ -28,7 +28,7 @@ pub fn check_dedup_window(job: &Job, sent_ago: Option<Duration>, wall: Timestamp
         let skew = wall.since(mesh).max(mesh.since(wall));
         if skew > SKEW_MAX {
             let skew = skew.as_secs();
-            return Err(format!("cannot tell the age of the call: agent and leader clocks differ by {skew} s"));
+            return Err(format!("cannot determine the age of the call: agent and leader clocks differ by {skew} s"));
         }
     }
     if since.is_some_and(|since| since.since(wall) > SKEW_MAX) {

@@ -10,7 +10,8 @@ use crate::state::health::HealthStatus;
 use crate::state::run::{BY_MESH, ExecutionState, Run, RunCause, RunState, StepExecution};
 use crate::state::{AuthorityState, Command, Service};
 
-/// How long a run waits while the verdict is neither down nor healthy. A new leader hears its observers within seconds.
+/// How long a run waits while the health status is neither down nor healthy. A new leader gets reports from its
+/// observers within seconds.
 const HEALTH_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Has an automatic run changed nothing yet, and has no person taken part in it?
@@ -51,7 +52,7 @@ pub fn abort_if_recovered(service: &Service, run: &Run, view: &LeaderView) -> Op
     let status = match view.active_health.get(&run.plan.service) {
         Some(HealthStatus::Healthy) => "is healthy again",
         Some(HealthStatus::Suspect | HealthStatus::Unknown | HealthStatus::Down) | None if waits => return None,
-        Some(HealthStatus::Suspect | HealthStatus::Unknown | HealthStatus::Down) | None => "is no longer seen down",
+        Some(HealthStatus::Suspect | HealthStatus::Unknown | HealthStatus::Down) | None => "is no longer reported down",
     };
     Some(Command::Abort {
         run: run.id.clone(),

@@ -66,14 +66,14 @@ pub(super) fn halted_fence_impact(
     Some(Impact::Failing { since, reason: format!("its fence has begun, and the move has stopped ({halted})") })
 }
 
-/// The failure of an active region whose fence is closed: by hand, or by a run whose undo was given up.
+/// The failure of an active region whose fence is applied: by hand, or by a run whose undo was given up.
 pub(super) fn observed_fence_impact(
     service: &Service,
     region: &RegionId,
     evaluation: &FailoverEvaluation,
 ) -> Option<Impact> {
     let resource = evaluation.readings.fenced.as_ref().filter(|_| *region == service.active && service.is_managed())?;
-    let reason = format!("{resource} accepts no writes: it is fenced, or a replica. Open it, or move the service");
+    let reason = format!("{resource} accepts no writes: it is fenced, or a replica. Unfence it, or move the service");
     Some(Impact::Failing { since: evaluation.at, reason })
 }
 

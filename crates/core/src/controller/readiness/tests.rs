@@ -1,4 +1,4 @@
-//! When a service counts as protected, and when people are notified.
+//! When a service counts as ready, and when people are notified.
 
 use std::sync::Arc;
 
@@ -29,7 +29,8 @@ fn lag(seconds: u64, measured: u64) -> LagSample {
     }
 }
 
-/// The looks of a failover to the west, each with the same answer but those whose action begins so.
+/// Readiness of the west. All preflight checks have the same result, except those whose action has a prefix in
+/// `overrides`.
 fn west_readiness(service: &Service, overrides: &[(&str, PreflightResult)], lags: &[LagSample]) -> StandbyReadiness {
     let plan = planner::plan_failover(service, &region(WEST), &LossEvidence::default()).expect("a plan");
     let result_of = |step: &Step| {
@@ -221,7 +222,7 @@ fn an_alert_needs_two_failed_checks() {
     assert!(rounds.observe(not_ready(NotReadyCause::Replica)));
     let [item] = <[_; 1]>::try_from(rounds.items()).expect("one thing needs a person");
     assert_eq!((item.kind, item.since), (AlertKind::NotReady, at(3 * ROUND)), "since the first of the two looks");
-    assert!(item.text.starts_with("NOT PROTECTED since 1970-01-01 00:15:00Z: "), "{}", item.text);
+    assert!(item.text.starts_with("NOT READY since 1970-01-01 00:15:00Z: "), "{}", item.text);
     assert_eq!(item.remediations[0].command, "meshctl service reprotect shop");
     assert_eq!(rounds.notified(), [AlertKind::NotReady]);
     for _ in 0..20 {
@@ -252,7 +253,7 @@ fn whoever_was_notified_is_notified_of_the_end_and_nobody_else() {
     assert_eq!(rounds.notified(), [AlertKind::ReadinessRestored]);
     let text = &rounds.cluster.services[&service("shop")].alerts[&AlertKind::ReadinessRestored].text;
     assert!(text.ends_with("None could for 10 min."), "{text}");
-    // Mended before anybody could be notified of it.
+    // Recovered before anybody could be notified of it.
     assert!(
         !rounds.observe(not_ready(NotReadyCause::Replica))
             && rounds.observe(not_ready(NotReadyCause::Replica))
@@ -298,8 +299,7 @@ fn exceeding_max_time_without_standby_notifies_a_second_time() {
     let [item] = <[_; 1]>::try_from(rounds.items()).expect("it is said once");
     assert_eq!(item.kind, AlertKind::StandbyOverdue);
     assert!(
-        item.text.contains("NOT PROTECTED since 1970-01-01 00:05:00Z")
-            && item.text.contains("max-time-without-standby")
+        item.text.contains("NOT READY since 1970-01-01 00:05:00Z") && item.text.contains("max-time-without-standby")
     );
     assert!(!rounds.observe(not_ready(NotReadyCause::Replica)));
     assert!(rounds.observe(ready()));
