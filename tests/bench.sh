@@ -43,7 +43,7 @@ python_with_boto3() {
 false_failovers() {
   cargo build --locked --release -p mesh-sim
   local options=(--episodes "${EPISODES:-1000000}")
-  [ "${PROFILE:-}" != fastest ] || options+=(--fastest)
+  [ "${PRESET:-}" != fastest ] || options+=(--fastest)
   "$target/release/mesh-sim" noise "${options[@]}"
 }
 
