@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Is there a closure in the programs, or in a crate that they use, that rustc 1.95 miscompiles in a release build?
-# docs/decisions/0007 says what it is about. Compiles nothing to machine code; some minutes on two cores.
+# docs/decisions/0007 says what it is about. Compiles nothing to machine code; 45 minutes of processor time.
 #   tests/closures.sh [PACKAGE...]        default: the three programs and the AWS double
 set -euo pipefail
 if [ "${CLOSURES_OUT:-}" ] && [ $# -gt 0 ]; then
@@ -33,11 +33,15 @@ status=0
 python3 - "$target/mir" <<'PY' || status=$?
 import collections, pathlib, re, sys
 
-# Looked at, each: of no size or passed in a register, and without a destructor. What is shared there no callee can change.
-harmless = re.compile(
-    r"\(\)$|\((\(\)|&.*|Option<&.*|(.*::)?(AccessError|BudgetExhausted|CriticalSection<'_>|DecodeError|InvalidDnsNameError"
-    r"|InvalidHeaderValue"
-    r"|OutputLengthError|ParseBoolError|ParseLevelError|PatternID|ProtocolVersion|TryFromIntError|Unspecified)),\)$")
+# Reviewed types that are passed in registers and have no destructor, so that a callee cannot change a shared value.
+# KV is a table entry of unicode-normalization, of at most 8 bytes.
+REVIEWED = """AccessError AccessRole AlertKind BudgetExhausted Bug ClockId CriticalSection<'_> DecodeError Direction HealthStatus
+    Indicator InvalidDnsNameError InvalidHeaderValue KV NaiveDate OutputLengthError ParseBoolError ParseLevelError PatternID
+    ProtocolVersion RecordType RegionRole ReplicaDefect ResponseCode SpecialLiteralKind StateID StepRole StreamViewType
+    SyntaxViolation TryFromIntError Unspecified""".split()
+scalar = rf"(\(\)|&[^,]*|bool|char|[iu](8|16|32|64|size)|(\w+::)*({'|'.join(REVIEWED)}))"
+# Each element of the tuple is passed separately.
+harmless = re.compile(rf"\((Option<)?&.*,\)$|\((({scalar}|(\w+::)*Option<{scalar}>),? ?)*\)$")
 found, crates, calls, lines = collections.Counter(), 0, 0, 0
 for file in sorted(pathlib.Path(sys.argv[1]).glob("*.calls")):
     crates += 1
@@ -48,11 +52,11 @@ for file in sorted(pathlib.Path(sys.argv[1]).glob("*.calls")):
         # The closure itself comes first; a constant one may hold commas.
         last = re.match(r"(?:copy|move) [^,]*, (.*)$", arguments)
         last = last[1] if last else arguments[arguments.rfind(", ") + 2:]
-        if not last.startswith("move _") and not harmless.match(types):
+        if not re.search(r"(^|, )move _\d+$", last) and not last.startswith("move _") and not harmless.match(types):
             found[f"{crate}: {types} of {last}"] += 1
 for what, count in sorted(found.items()):
     print(f"closures: {what}: the argument is not moved ({count} times)", file=sys.stderr)
-print(f"closures: {calls} calls in {lines} lines of MIR of {crates} crates, {len(found)} in doubt")
+print(f"closures: {calls} calls in {lines} lines of MIR of {crates} crates, {len(found)} to review")
 sys.exit(bool(found))
 PY
 rm -rf "$target"
