@@ -9,7 +9,7 @@ use crate::plan::shift::Shares;
 use crate::plan::{Action, Direction, PlanKind, Program, Step, StepRole};
 use crate::policy::migration::{self, BUILD, CLEANUP};
 use crate::policy::progress::fence::{before_grant, isolates_source, was_fence_skipped};
-use crate::state::Service;
+use crate::state::{AuthorityState, Service};
 use crate::state::run::{ExecutionState, Run};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +61,13 @@ pub fn effects(service: &Service, run: &Run, step: &Step, direction: Direction) 
         StepRole::Fence if plan.kind.moves() && action.properties().managed_switchover => {
             vec![StepEffect::TransfersWriter(plan.to.clone())]
         }
+        // A deferred fence of this kind also promotes the target of its failover, if that is still a replica.
+        StepRole::Fence if plan.kind == PlanKind::Fence && action.properties().managed_switchover => service
+            .authority
+            .iter()
+            .filter(|(region, authority)| authority.state == AuthorityState::Granted && **region != service.active)
+            .map(|(region, _)| StepEffect::TransfersWriter(region.clone()))
+            .collect(),
         StepRole::Rebuild if matches!(plan.kind, PlanKind::Reprotect | PlanKind::Rejoin) && step.region == plan.to => {
             vec![StepEffect::Modifies(plan.to.clone())]
         }
