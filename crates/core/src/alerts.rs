@@ -1,9 +1,9 @@
-//! What needs a person now, most urgent first: the one source of what `status`, `watch`, `why`, `doctor` and
-//! notifications say about it.
+//! The conditions that need a person now, most urgent first: the one source for `status`, `watch`, `why`, `doctor` and
+//! notifications.
 //!
-//! Every item follows from the replicated state, so all coordinators and each new leader name the same ones. What only a
-//! leader can see (a verdict, a lag) is committed first, as an [`crate::state::alert::Alert`], and shown from there. A new kind is
-//! one variant of [`AlertKind`] and one function that finds it.
+//! Every condition is derived from the replicated state, so all coordinators and each new leader report the same ones.
+//! What only a leader can observe (health, lag) is committed first, as an [`crate::state::alert::Alert`], and shown
+//! from there. A new kind is one variant of [`AlertKind`] and one function that detects it.
 
 use serde::{Deserialize, Serialize};
 
@@ -74,7 +74,7 @@ pub(crate) fn full_text(text: &str, remediations: &[Remediation]) -> String {
     std::iter::once(text.to_owned()).chain(remediations).collect()
 }
 
-/// The items of all services, by urgency and then by age.
+/// The conditions of all services, by urgency and then by age.
 pub fn conditions(cluster: &ClusterState, now: Timestamp) -> Vec<AlertCondition> {
     let mut conditions: Vec<AlertCondition> =
         cluster.services.keys().flat_map(|service| service_conditions(cluster, service, now)).collect();
@@ -82,7 +82,7 @@ pub fn conditions(cluster: &ClusterState, now: Timestamp) -> Vec<AlertCondition>
     conditions
 }
 
-/// The items of one service, most urgent first.
+/// The conditions of one service, most urgent first.
 pub fn service_conditions(cluster: &ClusterState, id: &ServiceId, now: Timestamp) -> Vec<AlertCondition> {
     let Some(service) = cluster.services.get(id) else { return Vec::new() };
     let mut conditions = derived_conditions(cluster, service, now);
@@ -99,7 +99,7 @@ pub fn service_conditions(cluster: &ClusterState, id: &ServiceId, now: Timestamp
             });
         }
     }
-    // `StandbyOverdue` includes what `NotReady` says, plus its duration.
+    // `StandbyOverdue` includes the text of `NotReady`, plus its duration.
     if conditions.iter().any(|condition| condition.kind == AlertKind::StandbyOverdue) {
         conditions.retain(|condition| condition.kind != AlertKind::NotReady);
     }
@@ -107,11 +107,11 @@ pub fn service_conditions(cluster: &ClusterState, id: &ServiceId, now: Timestamp
     conditions
 }
 
-/// The items that are derived from the replicated state alone.
+/// The conditions that are derived from the replicated state alone.
 pub(crate) fn derived_conditions(cluster: &ClusterState, service: &Service, now: Timestamp) -> Vec<AlertCondition> {
-    // An abort reopens what was closed when a region returned. That run can be held, too.
+    // An abort rolls back a deferred fence. That run can be blocked, too.
     let fence_runs = service.fence_runs.values().map(|fence_run| &fence_run.run);
-    // A missed switchover has an item of its own.
+    // A missed switchover has a condition of its own.
     let workflows = service.workflows.iter().filter(|run| !service.has_missed(run));
     let runs = service.current_run.iter().chain(fence_runs).chain(&service.procedure).chain(workflows);
     let runs = runs.filter_map(|run| cluster.runs.get(run));
@@ -128,7 +128,7 @@ pub(crate) fn derived_conditions(cluster: &ClusterState, service: &Service, now:
     conditions
 }
 
-/// The remedies for the kinds of alert that are committed with their text.
+/// The remediations for the kinds of alert that are committed with their text.
 pub(crate) fn recorded_remediations(kind: AlertKind, state: &Service, alert: &Alert) -> Vec<Remediation> {
     let (service, to) = (&state.manifest.service, &alert.to);
     let explain = || Remediation::new("See which rule blocks it", format!("meshctl why {service}"));
@@ -179,7 +179,7 @@ pub(crate) fn recorded_remediations(kind: AlertKind, state: &Service, alert: &Al
     }
 }
 
-/// The items of run `id` that need a person.
+/// The conditions of run `id` that need a person.
 pub fn run_conditions(cluster: &ClusterState, id: &RunId, now: Timestamp) -> Vec<AlertCondition> {
     let service = cluster.runs.get(id).and_then(|run: &Run| cluster.services.get(&run.plan.service));
     let conditions = service.map(|service| derived_conditions(cluster, service, now)).unwrap_or_default();

@@ -59,7 +59,7 @@ impl FromStr for AccessRole {
     }
 }
 
-/// `spiffe://<mesh>/region/<region>/<role>/<name>`: what a certificate's URI SAN says.
+/// `spiffe://<mesh>/region/<region>/<role>/<name>`: a certificate's URI SAN.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity {
     pub mesh: String,
@@ -99,9 +99,9 @@ impl FromStr for Identity {
 
 const AGENT_SESSION: &str = "/mesh.v1.AgentSession/Open";
 
-/// Every RPC of the mesh, as `/mesh.v1.SERVICE/METHOD`, and the roles that may call it. A coordinator passes on
-/// people's requests and agents' sessions with the rights of the original caller. Its own certificate grants none of
-/// these calls, and it may act for others in nothing else ([`may_forward`]). Health and reflection are open to every
+/// Every RPC of the mesh, as `/mesh.v1.SERVICE/METHOD`, and the roles that may call it. A coordinator forwards people's
+/// requests and agents' sessions with the rights of the original caller. Its own certificate grants none of these
+/// calls, and it may act for others in nothing else ([`may_forward`]). Health and reflection are open to every
 /// certificate of the mesh.
 pub const PERMISSIONS: &[(&str, &[AccessRole])] = {
     use AccessRole::{Admin, Agent, Approver, Coordinator, Operator, Viewer};
@@ -230,28 +230,28 @@ impl ApprovalKind {
     }
 }
 
-/// What two people sign to accept that a run's old region is not proven closed and may lose its last writes. It holds
-/// for a loss up to this one.
+/// What two people sign to accept that a run's old region is not proven fenced and may lose its last writes. It is
+/// valid for a loss up to this one.
 pub fn loss_subject(run: &RunId, plan_hash: &Hash32, loss: &PredictedLoss) -> String {
     format!("{} {run} {plan_hash} {}", ApprovalKind::Loss.keyword(), loss.bound())
 }
 
-/// What is signed to let a run of mode `fence` take its first one-way step. It holds for a loss up to this one.
+/// What is signed to let a run of mode `fence` take its first one-way step. It is valid for a loss up to this one.
 pub fn proceed_subject(run: &RunId, plan_hash: &Hash32, loss: &PredictedLoss) -> String {
     format!("{} {run} {plan_hash} {}", ApprovalKind::Proceed.keyword(), loss.bound())
 }
 
-/// What two people sign to start exactly this plan although the safety rule of this name does not hold.
+/// What two people sign to start exactly this plan although the named safety rule does not pass.
 pub fn override_subject(rule: &str, service: &ServiceId, plan_hash: &Hash32) -> String {
     format!("override-rule {rule} {service} {plan_hash}")
 }
 
-/// What two people sign to let a held run continue without one of its steps.
+/// What two people sign to let a blocked run continue without one of its steps.
 pub fn skip_subject(run: &RunId, step: &StepId, plan_hash: &Hash32) -> String {
     format!("{} {run} {step} {plan_hash}", ApprovalKind::Skip.keyword())
 }
 
-/// What two people sign to give up the writes that only `region` has had since the failover at `since`.
+/// What two people sign to discard the writes that only `region` has had since the failover at `since`.
 pub fn discard_subject(run: &RunId, plan_hash: &Hash32, region: &RegionId, since: Timestamp) -> String {
     format!("{} {run} {plan_hash} {region} {}", ApprovalKind::Discard.keyword(), since.as_millis())
 }
@@ -294,7 +294,7 @@ pub fn signing_time(own: Timestamp, mesh: Timestamp) -> Timestamp {
     mesh.clamp(own.minus(SIGNER_SKEW_MAX), own.plus(SIGNER_SKEW_MAX))
 }
 
-/// What two people sign to have an agent carry out exactly this failover while no coordinator answers.
+/// What two people sign to have an agent execute exactly this failover while no coordinator answers.
 pub fn emergency_subject(run: &RunId, plan_hash: &Hash32, made_at: Timestamp) -> String {
     format!("emergency {run} {plan_hash} {}", made_at.as_millis())
 }

@@ -1,7 +1,8 @@
 //! The replicated state: services, runs, agents, keys; and the commands that change it.
 //!
-//! `apply` is a pure function of state and command. It either changes the state by a rule of docs/invariants.md or refuses
-//! and changes nothing but the time. Every replica that applies the same commands holds the same state.
+//! `apply` is a pure function of state and command. It either changes the state by a rule of
+//! docs/internals/invariants.md or refuses and changes nothing but the time. Every replica that applies the same
+//! commands holds the same state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -75,7 +76,7 @@ pub struct ClusterState {
     pub freeze: Option<Freeze>,
     /// The version, generation and intent numbers of a new service start from these values.
     pub removed: RemovedWatermarks,
-    /// The feature level that every coordinator of the mesh can apply (see [`level`]).
+    /// The version that every coordinator of the mesh can apply (see [`cluster_version`]).
     pub cluster_version: u32,
     pub erased: ErasedHistory,
     pub spent: SpentApprovals,
@@ -110,9 +111,9 @@ pub struct Service {
     pub applied_at: Timestamp,
     /// When the current health checks took effect. Earlier observations do not count for them.
     pub checks_since: Timestamp,
-    /// Highest generation given out.
+    /// Highest generation issued.
     pub generation: Generation,
-    /// Highest intent given out.
+    /// Highest intent issued.
     pub intent: IntentSeq,
     /// The region that serves.
     pub active: RegionId,
@@ -120,18 +121,18 @@ pub struct Service {
     pub authority: BTreeMap<RegionId, Authority>,
     /// The run that has not ended, if any (invariant BlastCap).
     pub current_run: Option<RunId>,
-    /// The procedure that has not ended, if any. It runs alongside the current run; a move of the service holds it.
+    /// The procedure that has not ended, if any. It runs alongside the current run; a move of the service blocks it.
     pub procedure: Option<RunId>,
     /// The workflows that have not ended: at most a rollout, a drill and a planned move. They run alongside all other runs.
     /// A move of the service ends those that do not wait for it.
     pub workflows: BTreeSet<RunId>,
     /// Regions that lost their authority without proof that they accept no more writes (invariant FenceOnReturn).
     pub fence_runs: BTreeMap<RegionId, FenceRun>,
-    /// Writes that closed regions accepted and their successors lack, oldest first. Kept until a person has reviewed
+    /// Writes that fenced regions accepted and their successors lack, oldest first. Kept until a person has reviewed
     /// them.
     pub lost_writes: Vec<LostWrites>,
     /// Regions that a failover left without a last copy of their data, each with the time of that failover. Nothing is
-    /// overwritten or removed there until two people give those writes up (invariant NothingDestroyed).
+    /// overwritten or removed there until two people discard those writes (invariant NothingDestroyed).
     pub unreplicated: BTreeMap<RegionId, Timestamp>,
     /// Former writers whose databases were seen as replicas since. If one accepts writes, somebody has promoted it, and a
     /// failover can adopt it. Any other former writer has outdated data.
@@ -139,8 +140,8 @@ pub struct Service {
     /// The service may have moved, and the writing region is not confirmed: the state was restored from a backup, or an
     /// agent knows a newer generation. No region gets a lease, and agents keep answering health checks as before.
     pub unconfirmed: bool,
-    /// For an unconfirmed service: a person has named the active region as the writer. That region gets leases once all
-    /// others are closed.
+    /// For an unconfirmed service: a person has designated the active region as the writer. That region gets leases
+    /// once all others are fenced.
     pub writer_designated: bool,
     /// Why the service is unconfirmed, if the cause was not a restore.
     pub newer_generation: Option<NewerGeneration>,
@@ -148,12 +149,13 @@ pub struct Service {
     pub missing_reports: Option<MissingReports>,
     /// Calls of ended runs that may still arrive at a provider which cannot refuse them.
     pub open_calls: Vec<OpenCall>,
-    /// Whether the mesh may change external resources of the service. A new service is only observed until it is armed.
+    /// Whether the mesh may change external resources of the service. A new service is only observed until it is
+    /// enabled.
     pub enabled: bool,
-    /// The ask lists that a region with write authority can still use, oldest first. Empty for a service without
+    /// The lease peer lists that a region with write authority can still use, oldest first. Empty for a service without
     /// leases.
     pub lease_peers: Vec<LeasePeers>,
-    /// Older ask lists, merged into one entry. The region can still use them, too.
+    /// Older lease peer lists, merged into one entry. The region can still use them, too.
     pub merged_lease_peers: Option<MergedLeasePeers>,
     /// Longest lease that can have been answered since the last grant.
     pub longest_lease: Duration,
@@ -175,16 +177,16 @@ pub struct Service {
     pub drills: Vec<Drill>,
 }
 
-/// An agent knows a generation of the service that this mesh never gave out.
+/// An agent knows a generation of the service that this mesh never issued.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewerGeneration {
     pub agent: AgentId,
     pub generation: Generation,
-    /// The highest generation that this mesh has given out.
+    /// The highest generation that this mesh has issued.
     pub local_generation: Generation,
 }
 
-/// Agents that may have carried out an emergency order, and have not reported since the coordinators returned
+/// Agents that may have executed an emergency order, and have not reported since the coordinators returned
 /// ([`crate::controller::leases::continuity`]).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissingReports {
@@ -214,25 +216,25 @@ pub struct Authority {
 pub enum AuthorityState {
     /// The region may write.
     Granted,
-    /// Revoked: generation `wanted` writes next, but not before this region is closed.
+    /// Revoked: `next_generation` writes next, but not before this region is fenced.
     Revoking { next_generation: Generation },
     /// `proof` shows that the region can no longer write.
     Proven { run: RunId, proof: FenceProof },
-    /// The fence steps of `run` proved that the region is closed.
+    /// The fence steps of `run` proved that the region is fenced.
     Fenced { run: RunId },
-    /// Two people accepted that the region is not proven closed.
+    /// Two people accepted that the region is not proven fenced.
     AssumedFenced { run: RunId, keys: Vec<KeyId> },
 }
 
-/// Tracks the closing of a region that may still accept writes.
+/// Tracks the fencing of a region that may still accept writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FenceRun {
-    /// The run that closes it.
+    /// The run that fences it.
     pub run: RunId,
     /// When another region got the authority.
     pub since: Timestamp,
-    /// The run closes a fence that agents saw open (invariant FenceStays). Unlike the fence of a region that was given
-    /// up, it ends when people stop the mesh or another run needs the region.
+    /// The run restores a fence that agents saw open (invariant FenceStays). Unlike the fence of a region that was
+    /// abandoned, it ends when people stop the mesh or another run needs the region.
     pub is_refence: bool,
 }
 
@@ -255,7 +257,7 @@ pub struct LostWrites {
     pub resolution: Option<LostWritesResolution>,
 }
 
-/// A person's confirmation that the writes left behind were dealt with.
+/// A person's confirmation that the lost writes are resolved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostWritesResolution {
     pub by: String,
@@ -285,7 +287,7 @@ impl OpenCall {
 pub struct AgentRecord {
     pub region: RegionId,
     pub registered_at: Timestamp,
-    /// The address at which other agents ask this agent for promises, if it gives any.
+    /// The address at which this agent receives promise requests, if it gives promises.
     pub address: Option<String>,
     /// The journal that is bound to the agent's name. `None` until the agent has reported it, or after a person has
     /// allowed another journal to replace it.
@@ -334,7 +336,7 @@ pub enum Command {
         agent: AgentId,
         region: RegionId,
     },
-    /// Leader: an agent knows a newer generation than this mesh has given out.
+    /// Leader: an agent knows a newer generation than this mesh has issued.
     RecordNewerGeneration {
         service: ServiceId,
         agent: AgentId,
@@ -352,17 +354,18 @@ pub enum Command {
         approvals: Vec<Approval>,
         by: String,
     },
-    /// Leader: revokes all write authority older than `wanted`, except in the region that a person has named.
+    /// Leader: revokes all write authority older than `next_generation`, except in the region that a person has
+    /// designated.
     RevokeOthers {
         service: ServiceId,
         next_generation: Generation,
     },
-    /// Leader: the region that a person has named may write.
+    /// Leader: the region that a person has designated may write.
     ConfirmWriter {
         service: ServiceId,
         /// The proof that each other region can no longer write. Empty for a service without leases.
         fence_proofs: BTreeMap<RegionId, FenceProof>,
-        /// The plans that close the databases of other regions, where only fence steps can close them.
+        /// The plans that fence the databases of other regions, where only fence steps can fence them.
         fence_plans: Vec<Plan>,
     },
     /// Binds the agent's name to this journal. No agent with another journal gets a session under that name.
@@ -466,28 +469,29 @@ pub enum Command {
         step: StepId,
         direction: Direction,
     },
-    /// Leader: the old region's write authority ends, and this run's generation is wanted.
+    /// Leader: revokes the old region's write authority in favour of this run's generation.
     Revoke {
         run: RunId,
     },
-    /// Leader: `region` can no longer write. If the run is unwinding, this returns write authority to its old region.
+    /// Leader: `region` can no longer write. If the run is rolling back, this returns write authority to its old
+    /// region.
     ProveFenced {
         run: RunId,
         region: RegionId,
         proof: FenceProof,
     },
-    /// Leader: sets the agents that lease holders ask for promises from now on.
+    /// Leader: sets the agents from which lease holders request promises from now on.
     SetLeasePeers {
         service: ServiceId,
         members: BTreeSet<AgentId>,
     },
-    /// Leader: retires the ask list of this version, or the older lists merged up to it, since no agent uses them any
-    /// more.
+    /// Leader: retires the lease peer list of this version, or the older lists merged up to it, since no agent uses
+    /// them any more.
     RetireLeasePeers {
         service: ServiceId,
         version: u64,
     },
-    /// Records the address at which an agent is asked for promises.
+    /// Records the address at which an agent receives promise requests.
     RecordAddress {
         agent: AgentId,
         address: Option<String>,
@@ -505,7 +509,7 @@ pub enum Command {
         by: String,
         reason: String,
     },
-    /// Retries every failed step of a held run.
+    /// Retries every failed step of a blocked run.
     Retry {
         run: RunId,
         by: String,
@@ -557,12 +561,13 @@ pub enum Command {
         service: ServiceId,
         by: String,
     },
-    /// Leader: lowers the TTLs of the service's names before a scheduled switchover, or raises them some time after it.
+    /// Leader: lowers the TTLs of the service's DNS names before a scheduled switchover, or raises them some time after
+    /// it.
     SetTtls {
         service: ServiceId,
         short: bool,
     },
-    /// Leader: the gates of a step that waits have this result, or a rehearsal has passed.
+    /// Leader: the gates of a step that waits have this result, or a preflight drill has passed.
     RecordGates {
         run: RunId,
         step: StepId,
@@ -608,7 +613,7 @@ pub enum Command {
         phase: DriftPhase,
         text: String,
     },
-    /// Leader: agents saw these fences of `region` open at this generation. Starts a run that closes them.
+    /// Leader: agents saw these fences of `region` open at this generation. Starts a run that restores them.
     Refence {
         service: ServiceId,
         region: RegionId,
@@ -658,7 +663,7 @@ pub enum Command {
         topic: String,
         agent: AgentId,
     },
-    /// A person requests a test notification through each channel.
+    /// A person requests a test notification through each receiver.
     TestNotifications {
         service: ServiceId,
         by: String,
@@ -674,7 +679,7 @@ pub enum Command {
         seq: IntentSeq,
         outcome: DeliveryState,
     },
-    /// A person has dealt with what `run` left behind in its old region.
+    /// A person has resolved the lost writes of `run` in its old region.
     ResolveLostWrites {
         run: RunId,
         note: String,
@@ -685,11 +690,11 @@ pub enum Command {
         run: RunId,
         loss: PredictedLoss,
     },
-    /// Leader: every coordinator runs a version that supports this level.
+    /// Leader: every coordinator supports this cluster version.
     RaiseClusterVersion {
         cluster_version: u32,
     },
-    /// The first command of a group that was founded from a backup. Everything that happened after the backup is
+    /// The first command of a group that was bootstrapped from a backup. Everything that happened after the backup is
     /// unknown.
     Restored {
         /// Checksum of the backup.
@@ -714,7 +719,8 @@ impl ClusterState {
         self.agents.values().chain(self.retired.values()).map(|record| record.registered_at).min()
     }
 
-    /// Every run that has not ended, with its service: the one that moves it, those that close a region, and a procedure.
+    /// Every run that has not ended, with its service: the one that moves it, those that fence a region, and a
+    /// procedure.
     pub fn live_runs(&self) -> impl Iterator<Item = (&Service, &Run)> {
         self.services.values().flat_map(|service| {
             let ids = service.current_run.iter().chain(service.fence_runs.values().map(|fence_run| &fence_run.run));
@@ -782,7 +788,7 @@ pub enum RefusalCode {
     Invalid,
     /// The request names something that does not exist.
     NotFound,
-    /// The state changed since the request was made, or a run is in the way.
+    /// The state changed since the request was made, or a run blocks it.
     Conflict,
     /// A rule forbids the request at this time.
     Precondition,

@@ -16,7 +16,7 @@ pub const NAME_PATTERN: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";
 /// The schema of a `String` that follows the rules of a name.
 pub type Name = StepId;
 
-/// A name was refused. The text says which rule it broke.
+/// An invalid name, with the rule that it violates.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{kind} {input:?}: {rule}")]
 pub struct NameError {

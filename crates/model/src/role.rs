@@ -7,7 +7,7 @@ pub enum StepRole {
     TargetPreflight,
     /// Checks another precondition of the plan.
     Preflight,
-    /// Closes a region to writes, and proves it.
+    /// Fences a region, and proves it.
     Fence,
     /// Keeps requests out of a region as well as its system can; it proves nothing.
     StopRequests,
@@ -21,7 +21,7 @@ pub enum StepRole {
     Promote,
     /// Lets a region accept writes again, or for the first time.
     Unfence,
-    /// Makes room for the load, or takes it back.
+    /// Scales capacity up or down.
     Capacity,
     /// Keeps, moves or rebuilds data of a region that does not serve.
     Rebuild,
@@ -29,7 +29,7 @@ pub enum StepRole {
     Traffic,
     /// Verifies that the service answers.
     Verify,
-    /// Watches which clients still use the old region. Nothing waits for it, and no run is held for it.
+    /// Watches which clients still use the old region. Nothing waits for it, and no run is blocked on it.
     Drain,
     /// Notifies people. It cannot be taken back.
     Notify,
@@ -37,7 +37,7 @@ pub enum StepRole {
     Custom,
     /// Runs a user-defined check.
     CustomCheck,
-    /// Lets time pass, asks a person, or waits for another run.
+    /// Waits for a time, an approval or another run.
     Pause,
 }
 
@@ -129,8 +129,8 @@ impl StepRole {
         }
     }
 
-    /// Whether the step ensures that there is only one writer, so that no consent can skip it. (The fence has its own
-    /// consent.)
+    /// Whether the step ensures that there is only one writer, so that no approval can skip it. (The fence has its own
+    /// data-loss approval.)
     pub const fn ensures_one_writer(self) -> bool {
         match self {
             Self::TargetPreflight | Self::Grant | Self::Promote => true,
@@ -152,7 +152,7 @@ impl StepRole {
         }
     }
 
-    /// Without an undo it leaves something behind that nothing can restore.
+    /// Without an undo, its effect is irreversible.
     pub const fn is_one_way(self) -> bool {
         match self {
             Self::Promote | Self::Notify => true,

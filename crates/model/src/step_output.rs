@@ -30,13 +30,13 @@ pub struct StepOutput {
     /// From a PostgreSQL rejoin: the copies of the data directory that it kept, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retained_directories: Vec<String>,
-    /// From a fence: the snapshot of the closed region's data that the provider kept.
+    /// From a fence: the snapshot of the fenced region's data that the provider kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
-    /// From a PostgreSQL fence: the timeline of the closed server.
+    /// From a PostgreSQL fence: the timeline of the fenced server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeline: Option<u32>,
-    /// From a PostgreSQL fence: the end of the closed server's log.
+    /// From a PostgreSQL fence: the end of the fenced server's log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_lsn: Option<u64>,
     /// From a PostgreSQL promotion: the timeline that the server left.

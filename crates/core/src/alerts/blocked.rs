@@ -1,4 +1,4 @@
-//! Runs that wait for people, or will soon: the sentence, and the commands that the mesh would accept now.
+//! Runs that are blocked, or will be soon: the message, and the commands that the mesh would accept now.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::state::{ClusterState, Service};
 
 /// Pods, nodes and records need some time in every failover.
 const STALL_GRACE_PERIOD: Duration = Duration::from_secs(60);
-/// The most concurrent questions of a run whose commands are shown. `status` of a migration shows all.
+/// The most pending approvals of a run whose commands are shown. `status` of a migration shows all.
 const APPROVAL_COMMANDS_MAX: usize = 3;
 
 pub(super) fn condition(
@@ -58,7 +58,7 @@ pub(super) fn condition(
     ))
 }
 
-/// A held migration whose service is not in the region that it expects. Neither a retry nor an approval would help.
+/// A blocked migration whose service is not in the region that it expects. Neither a retry nor an approval would help.
 pub fn migration_region_mismatch(service: &Service, run: &Run, now: Timestamp) -> Option<AlertCondition> {
     let RunState::Blocked { need: RequiredAction::Decision { step } | RequiredAction::Approval { step, .. }, .. } =
         &run.state
@@ -109,7 +109,7 @@ fn stalled_after_promotion(run: &Run, now: Timestamp) -> Option<AlertCondition> 
     Some(run_condition(run, AlertKind::Decision, format!("{}/{}", run.id, step.id), text, remediations, now))
 }
 
-/// The item for a held run, or `None` if the run is not held.
+/// The condition for a blocked run, or `None` if the run is not blocked.
 pub fn blocked_run(run: &Run, now: Timestamp) -> Option<AlertCondition> {
     let RunState::Blocked { reason, need } = &run.state else { return None };
     let (id, service, to) = (&run.id, &run.plan.service, &run.plan.to);
@@ -274,7 +274,7 @@ fn run_condition(
     AlertCondition { kind, service, subject, to, since: now, text, remediations }
 }
 
-/// The run still tries to close the old region. The consent of two people would end the wait.
+/// The run still tries to fence the old region. The approval of two people would end the wait.
 fn upcoming_approval_message(
     cluster: &ClusterState,
     service: &Service,

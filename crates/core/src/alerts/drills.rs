@@ -13,7 +13,7 @@ use crate::state::{ClusterState, Service};
 /// A window opens at least once a week, and the drill needs time to finish.
 const WINDOW_WAIT: Duration = Duration::from_secs(8 * 24 * 3600);
 
-/// The action that a person has to take: bring the service home, or start a drill.
+/// The action that a person has to take: fail the service back, or start a drill.
 pub(crate) fn condition(service: &Service, now: Timestamp) -> Option<AlertCondition> {
     failback_pending(service, now).or_else(|| overdue(service, now))
 }

@@ -1,14 +1,15 @@
-//! Notifications of what needs a person, and of runs: one for each alert, beside every run and never before one. As with a
-//! step the intent is committed first, an agent acts and looks, and its outcome is committed.
+//! Notifications of alerts and runs. They are sent alongside a run and never delay it. As with a step, the intent is
+//! committed first, an agent executes it, and its outcome is committed.
 //!
-//! An alert begins when an item of [`crate::alerts`] appears, ends when it is gone, and is replicated: so a new leader, a
-//! restart or another check of the same problem notifies nobody again.
+//! An alert begins when a condition of [`crate::alerts`] appears, ends when it is gone, and is replicated: so a new
+//! leader, a restart or another check of the same problem notifies nobody again.
 //!
-//! A channel that knows its alerts by a key (PagerDuty, Opsgenie) is sent a notification again when nobody knows whether it
-//! arrived, and is sent its end. Others are never sent a notification that may have arrived. A channel with `repeat` gets reminders
-//! until somebody acknowledges the alert: each is a notification of its own, with its own number and key.
+//! A receiver that deduplicates by key (PagerDuty, Opsgenie) is sent a notification again if its delivery is unknown,
+//! and is sent its resolution. Others are never sent a notification that may have arrived. A receiver with `repeat`
+//! gets reminders until somebody acknowledges the alert: each is a separate notification, with its own number and key.
 //!
-//! An event of AWS Health is shown nowhere else for long, so its notification is sent again if it is in doubt, and says so.
+//! An AWS Health event is shown nowhere else for long, so a notification whose delivery is unknown is sent again,
+//! marked as a possible duplicate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -41,27 +42,28 @@ const RETRY: RetryPolicy =
 const RETRY_TEST: RetryPolicy = RetryPolicy { attempts_max: 5, ..RETRY };
 /// How long to wait for the outcome from an agent that was assigned a notification. After that, the agent is assumed gone.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(180);
-/// After an hour it is given up.
+/// Delivery is abandoned after an hour.
 const ROUNDS_MAX: u64 = 12;
 
-/// Agents that try one notification of a channel other than SNS, each with its own attempts.
+/// Agents that try one notification of a receiver other than SNS, each with its own attempts.
 const AGENTS_MAX: usize = 4;
 /// Notifications that an agent has at a time. It takes 64 intents, and the steps of runs need room as well.
 const IN_FLIGHT_MAX: usize = 32;
-/// The most notifications of one channel that an agent has at a time, so that a hanging receiver delays no other channel.
+/// The most notifications of one receiver that an agent has at a time, so that a hanging receiver delays no other
+/// receiver.
 const IN_FLIGHT_PER_CHANNEL_MAX: usize = 4;
 /// A topic gets more than that while the agent has fewer notifications than this in all: SNS takes bursts, and a notification keeps its place
 /// for two commits.
 const BURST_MAX: usize = IN_FLIGHT_MAX / 2;
-/// Notifications that are asked for in the commit of their event. Others get commits of their own.
+/// Notifications that are assigned in the commit of their event. Others get separate commits.
 const INITIAL_ASSIGNMENTS_MAX: usize = 16;
-/// Alerts of earlier alerts of the same kind that are still to be closed; the oldest are left to people.
+/// The most earlier alerts of one kind that are still to be resolved at their receivers; the oldest are left to people.
 const UNRESOLVED_MAX: usize = 8;
 /// "Healthy again" is sent after this time, so that a service that flaps is not reported as healthy. Longer than
 /// [`FLAP_WINDOW`], after which a new outage is committed and withdraws it.
 const RECOVERED_AFTER: Duration = Duration::from_secs(90);
 
-/// Replaces the last alert of the same kind. Alerts that the last one left open are still closed.
+/// Replaces the last alert of the same kind. Its pending resolutions are still sent.
 pub(crate) fn raise(service: &mut Service, kind: AlertKind, mut alert: Alert) {
     let manifest = &service.manifest;
     if let Some(last) = service.alerts.get(&kind).filter(|last| last.at != alert.at) {
@@ -132,7 +134,7 @@ pub fn is_for_aws_event(job: &Job) -> bool {
     is_standalone(job) && job.key.split('/').nth(1) == Some(AlertKind::AwsHealth.name())
 }
 
-/// An alert with the service whose channels it is sent by.
+/// An alert with the service whose receivers it is sent by.
 #[derive(Clone, Copy)]
 pub struct AlertEntry<'f> {
     pub service: &'f Service,
@@ -246,7 +248,7 @@ impl AlertEntry<'_> {
             None => self.subject(),
         };
         let message = format!("{}{}", self.message(step), self.reminder_footer(notification));
-        // A manifest that was applied meanwhile may name another channel under this name, or none.
+        // A manifest that was applied meanwhile may name another receiver under this name, or none.
         let Some(receiver) = notification.and_then(Notification::receiver) else {
             return Action::SnsNotify {
                 topic_arn: topic.to_owned(),
@@ -284,7 +286,7 @@ impl AlertEntry<'_> {
         }
     }
 
-    /// Does this notification say that it may be a repeat?
+    /// Whether this notification is marked as a possible duplicate.
     pub fn is_possible_duplicate(&self, step: &StepId) -> bool {
         self.event
             .is_some_and(|(_, event)| event.details.possible_repeat || self.alert.unknown_deliveries.contains(step))
@@ -348,7 +350,7 @@ fn subject(kind: AlertKind, service: &ServiceId, alert: &Alert) -> String {
     }
 }
 
-/// How many notifications each agent has, by channel.
+/// How many notifications each agent has, by receiver.
 #[derive(Default)]
 struct InFlight(BTreeMap<AgentId, BTreeMap<String, usize>>);
 
@@ -384,8 +386,8 @@ impl InFlight {
     }
 }
 
-/// The key of a receiver, which may hang as a whole. Channels of several services can share a name and still have
-/// different receivers.
+/// The key of a receiver's endpoint, which may hang as a whole. Receivers of several services can share a name and
+/// still have different endpoints.
 fn channel(notification: Option<&Notification>, topic: &str) -> String {
     let receiver = notification.and_then(Notification::receiver);
     receiver.map_or_else(|| topic.to_owned(), |receiver| format!("{} {}", receiver.name(), receiver.secret()))
@@ -396,7 +398,8 @@ pub fn due(cluster: &ClusterState, view: &LeaderView) -> Vec<Command> {
     due_with(cluster, view, &mut InFlight::count(cluster))
 }
 
-/// Who is asked to send the notifications of an event that is not committed yet. Notifications that are due already get room first.
+/// Assigns the notifications of an event that is not committed yet. Notifications that are already due get capacity
+/// first.
 pub(crate) fn initial_assignments(
     cluster: &ClusterState,
     view: &LeaderView,
@@ -413,7 +416,7 @@ pub(crate) fn initial_assignments(
     assignments.take(INITIAL_ASSIGNMENTS_MAX).collect()
 }
 
-/// Those of `asks` whose agents have room. Events that are reported together choose their agents without knowing of each other.
+/// The assignments whose agents have capacity. Events that are reported together choose their agents independently.
 pub(crate) fn within_capacity<'a>(
     cluster: &ClusterState,
     assignments: &'a [NotificationAssignment],
@@ -496,7 +499,7 @@ fn assign(entry: AlertEntry<'_>, step: &StepId, view: &LeaderView, in_flight: &m
     // A test gets one round, since a person waits for the result.
     let rounds = if kind == AlertKind::Test { 1 } else { ROUNDS_MAX };
     let was_refused = matches!(alert.deliveries.get(step), Some(DeliveryState::Refused { .. }));
-    // An alert that stays open keeps paging people, so its closing gets its own hour of retries.
+    // An alert that stays open keeps paging people, so its resolution gets its own hour of retries.
     let due_at = alert.flap_window_end().filter(|_| parse_resolve_step(step).is_some()).unwrap_or(alert.at);
     if was_refused
         && intervals_elapsed(due_at, RETRY_ROUND, view.now) >= rounds
@@ -588,8 +591,8 @@ fn reassign(
     Some(assign_command(entry, step, topic.clone(), agent))
 }
 
-/// Chooses an agent for a channel that any region can reach. After a failure it prefers another region, since the whole
-/// region may be cut off.
+/// Chooses an agent for a receiver that any region can reach. After a failure it prefers another region, since the
+/// whole region may be cut off.
 fn select_agent(
     service: &Service,
     alert: &Alert,

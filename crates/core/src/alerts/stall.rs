@@ -1,5 +1,5 @@
 //! Agents' reports of stalled steps, and when the leader commits them. Once committed, every view shows the stall,
-//! people can consent before the step times out, and a new leader knows about it.
+//! people can approve the loss before the step times out, and a new leader knows about it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,8 +16,8 @@ pub type StallReports = BTreeMap<AgentId, BTreeMap<(ServiceId, IntentSeq), Stall
 /// How often a decrease in the remaining clients is committed.
 const DRAIN_PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// One command for each open intent whose committed state differs in kind from what its agent reports. A new wording of the
-/// same kind is not worth an entry of the log, unless it says who is still in the old region.
+/// One command for each open intent whose committed state differs in kind from what its agent reports. A new wording of
+/// the same kind is not worth a log entry, unless it lists the clients that remain in the old region.
 pub fn due(cluster: &ClusterState, reports: &StallReports, now: Timestamp) -> Vec<Command> {
     let open = cluster.live_runs().map(|(_, run)| run).flat_map(|run| run.open_intents().map(move |open| (run, open)));
     let commands = open.filter_map(|(run, (step, direction, intent))| {

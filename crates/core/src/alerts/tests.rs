@@ -1,4 +1,4 @@
-//! What people read while a run makes no progress, when they are notified, and what their early consent does.
+//! What people read while a run makes no progress, when they are notified, and what their early approval does.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ fn open(cluster: &ClusterState) -> Vec<(StepId, IntentSeq)> {
     cluster.runs[&id()].open_intents().map(|(step, _, intent)| (step.id.clone(), intent.seq)).collect()
 }
 
-/// The region's agents are connected, and nothing that they ask there answers.
+/// The region's agents are connected, but their calls get no response.
 fn fence_unreachable(step: &str) -> Option<OutcomeResult> {
     (!step.starts_with("rds-fence")).then_some(OutcomeResult::Done)
 }
@@ -230,7 +230,7 @@ fn an_unreachable_region_and_the_blocked_run_share_one_alert_and_one_notificatio
         message.contains("us-east-1 does not answer") && message.contains("meshctl run approve shop-g1"),
         "{message}"
     );
-    // The fence's time is over; the run is held for the same consent.
+    // The fence times out; the run is blocked on the same approval.
     let (step, seq) = open(&cluster).remove(0);
     let outcome = outcome(OutcomeResult::Refused { retry: false }, "out of time");
     apply(&mut cluster, 320, &Command::FinishIntent { run: id(), step, direction: Direction::Forward, seq, outcome });

@@ -1,4 +1,4 @@
-//! A service that no region may write until a person names the writer.
+//! A service that no region may write until a person designates the writer.
 
 use super::{AlertCondition, AlertKind, Remediation};
 use crate::manifest::WriterMode;

@@ -45,7 +45,7 @@ fn condition(
     }
 }
 
-/// Why a step that closes the region has to be tried again.
+/// Why a step that fences the region has to be tried again.
 fn last_failure<'a>(cluster: &'a ClusterState, fence_run: &FenceRun) -> Option<&'a str> {
     let run = cluster.runs.get(&fence_run.run)?;
     run.plan.steps.iter().find_map(|step| match &run.work(&step.id, Direction::Forward)?.state {

@@ -39,9 +39,9 @@ pub enum TimeoutAction {
     /// The step continues.
     #[default]
     Continue,
-    /// The run is held until this number of additional people consent. They can sign now.
+    /// The run is blocked until this number of additional people approve the loss. They can sign now.
     NeedsLossApproval { people: u32 },
-    /// The run is held until a person decides.
+    /// The run is blocked until a person decides.
     NeedsDecision,
 }
 
@@ -75,7 +75,7 @@ pub(super) fn approvals(people: u32) -> String {
     }
 }
 
-/// In plan order. Empty for a run that is held or has ended.
+/// In plan order. Empty for a run that is blocked or has ended.
 pub fn waits(cluster: &ClusterState, run: &Run, now: Timestamp) -> Vec<WaitingStep> {
     let direction = match run.state {
         RunState::Running => Direction::Forward,
@@ -105,14 +105,13 @@ fn wait(
     let retries_forever = run.retries_forever(direction);
     let limit = (!retries_forever).then(|| engine::deadline(cluster, service, run, step, direction));
     let people = loss_approvals_missing(run, now);
-    // If nothing answers, only people's consent can end the wait early. Otherwise the step may still succeed.
+    // If nothing answers, only people's approval can end the wait early. Otherwise the step may still succeed.
     let on_unreachable = match (direction == Direction::Forward && fences_source(&run.plan, step), people) {
         (true, 0) => TimeoutAction::Continue,
         (true, people) => TimeoutAction::NeedsLossApproval { people },
         (false, _) => TimeoutAction::NeedsDecision,
     };
-    // Nobody is asked about a closing run, which retries until the region is closed, or about clients, which hold no
-    // run.
+    // Neither a fence run, which retries until it succeeds, nor a client drain ever blocks for a decision.
     let never_blocks = retries_forever || run.plan.is_post_move(step);
     let effective_action = |on_timeout: TimeoutAction| if never_blocks { TimeoutAction::Continue } else { on_timeout };
     let (reason, since, until, on_timeout) = if let Some(halt_reason) = cluster.halt_reason(run, now) {

@@ -100,7 +100,7 @@ impl ClusterState {
 }
 
 impl Service {
-    /// Notifies every receiver that traffic goes back to `shares`. It is a page unless a person asked for it.
+    /// Notifies every receiver that traffic goes back to `shares`. It is a page unless a person requested it.
     pub(super) fn notify_traffic_reverted(&mut self, shares: &Shares, text: &str, automatic: bool, now: Timestamp) {
         let to = shares.weights().keys().find_map(|name| self.manifest.region_of(name)).unwrap_or(&self.active);
         let alert = Alert::event(AlertKind::TrafficReverted, now, "", to, text, &self.manifest);

@@ -96,7 +96,7 @@ impl ClusterState {
     }
 }
 
-/// The notifications of a new event. Every channel gets one, however many services share it.
+/// The notifications of a new event. Every receiver gets one, however many services share it.
 fn event_alerts(
     cluster: &ClusterState,
     id: &str,

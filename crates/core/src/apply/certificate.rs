@@ -14,13 +14,13 @@ use crate::state::{ClusterState, Command};
 /// How early people are warned: enough time to find the person who keeps the root key.
 const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The subject of an alert about programs. An alert about the authority has an empty subject.
+/// The subject of an alert about components. An alert about the CA has an empty subject.
 const NOT_RENEWED: &str = "not renewed";
 /// The most programs that a notification names.
 const LISTED_MAX: usize = 5;
 
-/// The command that the leader proposes if its issuing authority expires at `authority` (zero if unknown). `overdue`
-/// has the programs that should have renewed their certificates by now, like `agent use1-a`, with each one's expiry.
+/// The command that the leader proposes for the expiry of its issuing CA (zero if unknown). `overdue` has the
+/// components that should have renewed their certificates by now, like `agent use1-a`, with each one's expiry.
 pub fn certificate_due(
     cluster: &ClusterState,
     authority: Timestamp,

@@ -81,7 +81,7 @@ impl ClusterState {
         self.halt_reason(run, self.now).map_or(Ok(()), |why| Err(precondition(why)))
     }
 
-    /// Does a procedure of the service wait for this run? Then the run does not hold it.
+    /// Whether a procedure of the service waits for this run. If so, the run does not block it.
     pub(super) fn is_awaited(&self, plan: &Plan) -> bool {
         let procedure = self.services.get(&plan.service).and_then(|service| self.runs.get(service.procedure.as_ref()?));
         procedure.is_some_and(|run| awaits(run, plan, self.now))
@@ -123,7 +123,7 @@ impl ClusterState {
     }
 
     fn child_run_event(&self, service: &Service, procedure: &Run, child: &ChildRunStep<'_>) -> Option<ChildRunEvent> {
-        // A drill passes only if each of its runs was carried out to its end, including the drain of clients.
+        // A drill passes only if each of its runs was executed to its end, including the drain of clients.
         let is_drill = procedure.plan.is_drill();
         if *child.state != ExecutionState::Open {
             return match self.mutating_run(service) {

@@ -1,4 +1,4 @@
-//! The level that every coordinator supports is committed.
+//! The cluster version that every coordinator supports is committed.
 
 use crate::apply::{ApplyResult, StateChange, conflict};
 use crate::state::{ClusterState, Reply};

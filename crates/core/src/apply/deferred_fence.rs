@@ -1,8 +1,8 @@
-//! Closes a region that lost its write authority without proof (invariant FenceOnReturn).
+//! Fences a region that lost its write authority without proof (invariant FenceOnReturn).
 //!
-//! With the consent of two people, another region is promoted although the old one may accept writes when it returns.
+//! With the approval of two people, another region is promoted although the old one may accept writes when it returns.
 //! So the grant starts a second run, which repeats the skipped fence. That run has no time limit, and a freeze, a pause
-//! or the end of the first run does not stop it. It ends only when the providers show the region closed, or two people
+//! or the end of the first run does not stop it. It ends only when the providers show the region fenced, or two people
 //! state that a database is gone.
 
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl ClusterState {
         self.start_fence_run(&id, &plan, hash)
     }
 
-    /// The run continues until the region is seen closed.
+    /// The run continues until the region is seen fenced.
     pub(super) fn start_fence_run(&mut self, id: &RunId, plan: &Plan, hash: Hash32) -> Vec<Entity> {
         let (region, service) = (plan.from.clone(), plan.service.clone());
         let mut fence_run = Run::new(id.clone(), plan, hash, "mesh", &RunCause::Manual, self.now);
@@ -56,8 +56,8 @@ impl ClusterState {
         vec![Entity::Run(id.clone()), Entity::Service(service)]
     }
 
-    /// `failover` was aborted, and its old region has write authority again at `generation`. Reopens everything that
-    /// was closed there since the grant.
+    /// `failover` was aborted, and its old region has write authority again at `generation`. Unfences everything that
+    /// was fenced there since the grant.
     pub(super) fn roll_back_deferred_fence(&mut self, failover: &RunId, generation: Generation) -> Vec<Entity> {
         let now = self.now;
         let Some(id) = fence_run_id(failover) else { return Vec::new() };
@@ -65,7 +65,7 @@ impl ClusterState {
         let checks: Vec<Step> = planned.filter(|step| step.action.checks_replica()).cloned().collect();
         let Some(id) = self.run_to_roll_back(id) else { return Vec::new() };
         let Some(run) = self.runs.get_mut(&id) else { return Vec::new() };
-        // The guard reads the failover's target with these steps before it reopens anything.
+        // The guard reads the failover's target with these steps before it unfences anything.
         for check in checks {
             run.steps.entry(check.id.clone()).or_default();
             run.plan.steps.push(Step { after: Default::default(), ..check });
@@ -86,7 +86,7 @@ impl ClusterState {
         touched
     }
 
-    /// The closing run itself while it is in progress. A finished run never changes (invariant Truthful), so a new run
+    /// The fence run itself while it is in progress. A finished run never changes (invariant Truthful), so a new run
     /// takes over the results of its steps.
     fn run_to_roll_back(&mut self, fence_run: RunId) -> Option<RunId> {
         let run = self.runs.get(&fence_run).filter(|run| run.rollback.is_none())?;
@@ -101,7 +101,7 @@ impl ClusterState {
         Some(id)
     }
 
-    /// Agents see `region` open, so the failures that its closing run backs off from may be over. Returns that run.
+    /// Agents see `region` open, so the failures that its fence run backs off from may be over. Returns that run.
     pub(super) fn end_backoff(&mut self, service: &ServiceId, region: &RegionId) -> Option<Entity> {
         let run = self.runs.get_mut(&self.services.get(service)?.fence_runs.get(region)?.run)?;
         for step in run.steps.values_mut() {
@@ -112,7 +112,7 @@ impl ClusterState {
         Some(Entity::Run(run.id.clone()))
     }
 
-    /// If the fence shows that the region is closed, records that.
+    /// If the fence shows that the region is fenced, records that.
     pub(super) fn record_fenced(&mut self, id: &RunId) {
         let now = self.now;
         let Some(run) = self.runs.get_mut(id) else { return };
@@ -130,7 +130,7 @@ impl ClusterState {
         log_event(run, now, None, format!("{region} is fenced: confirmed by the provider"));
     }
 
-    /// Records the proof that the leases of a region with a dead-man fence have ended. Its closing run has no step.
+    /// Records the proof that the leases of a region with a dead-man fence have ended. Its fence run has no step.
     pub(super) fn prove_deferred_fence(&mut self, id: &RunId, region: &RegionId, proof: &FenceProof) -> ApplyResult {
         let run = self.live_run(id)?;
         let (service_id, awaits_proof) =
@@ -149,7 +149,7 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched, text })
     }
 
-    /// Refuses a run that involves a region which is being closed or reopened: a rebuild, which would overwrite data
+    /// Refuses a run that involves a region which is being fenced or unfenced: a rebuild, which would overwrite data
     /// that only this region has, or a failover to or from it.
     pub(super) fn check_no_pending_fence(&self, service: &Service, plan: &Plan) -> Result<(), Refusal> {
         let fence_run_of = |region: &RegionId| {
@@ -188,7 +188,7 @@ impl ClusterState {
     }
 }
 
-/// Whether all steps that close the region are done, and at least one is a proof. A throttle alone proves nothing.
+/// Whether all steps that fence the region are done, and at least one is a proof. A throttle alone proves nothing.
 pub(super) fn confirms_fenced(run: &Run) -> bool {
     let mut fence_steps = run.plan.steps.iter().filter(|step| isolates_source(&run.plan, step));
     let done =
@@ -200,13 +200,13 @@ pub(super) fn fence_run_id(failover: &RunId) -> Option<RunId> {
     RunId::new(format!("{failover}-fence")).ok()
 }
 
-/// The failover whose consent began the closing run `id`.
+/// The failover whose approval began the fence run `id`.
 pub fn parent_failover(id: &RunId) -> Option<RunId> {
     RunId::new(id.as_str().strip_suffix("-fence")?).ok()
 }
 
-/// The state of a step after an attempt. Steps that close the region are retried without limit; a snapshot is not.
-/// `begun` is the generation at which the region lost its authority: no call since then opens it.
+/// The state of a step after an attempt. Fence steps are retried without limit; a snapshot is not. No call since the
+/// generation at which the region lost its authority unfences it.
 pub(super) fn state_after(
     work: &StepExecution,
     step: &Step,
@@ -234,10 +234,10 @@ pub(super) fn state_after(
     };
     let resource = step.action.resource(&step.region);
     let pending_unfence = blocking_call(&service.open_calls, &resource, revoked_at, now);
-    // Agents keep reading a fence that is closed again, so its reboot need not wait for the older call.
+    // Agents keep reading a fence that is restored, so its reboot need not wait for the older call.
     let is_watched = service.fence_runs.get(&step.region).is_some_and(|fence_run| fence_run.is_refence);
     match (outcome.result, pending_unfence.filter(|_| !is_watched)) {
-        // An older call that opens the region again may still arrive: check once more after that.
+        // An older call that unfences the region may still arrive: check once more after that.
         (OutcomeResult::Done, Some(call)) if step.action.mutates() => ExecutionState::Backoff {
             until: call.until,
             reason: format!("an older call to {resource} may still arrive until {}", call.until),

@@ -1,5 +1,5 @@
-//! Invariant FenceStays: the alerts about drift, and the runs that close a fence again. [`crate::controller::drift`] decides what is
-//! due.
+//! Invariant FenceStays: the alerts about drift, and the runs that restore a fence. [`crate::controller::drift`]
+//! decides what is due.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::state::alert::{Alert, AlertKind, DriftPhase};
 use crate::state::run::{BY_MESH, ExecutionState, Run, RunCause, RunState};
 use crate::state::{ClusterState, Entity, FenceRun, LostWrites, Refusal, Reply, Service};
 
-/// A fence that a program keeps reopening pages people at most this often.
+/// A fence that a program keeps removing pages people at most this often.
 const PAGE_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 impl ClusterState {
@@ -77,7 +77,8 @@ impl ClusterState {
         }
     }
 
-    /// Repeats these fence steps, and those that follow them. If a run is already closing the region, it gets the steps.
+    /// Repeats these fence steps, and those that follow them. If a run is already fencing the region, it gets the
+    /// steps.
     pub(super) fn refence(
         &mut self,
         id: &ServiceId,
@@ -111,7 +112,7 @@ impl ClusterState {
         }
         let text = format!("agents found a fence of {region} open: the mesh fences it again");
         log_event(run, now, None, text.clone());
-        // The fence of a region that was given up records its writes itself.
+        // The fence of a region that was abandoned records its writes itself.
         if has_data && !is_unproven {
             self.service_mut(id)?.record_fence_drift(&run_id, region, None);
         }
@@ -162,8 +163,8 @@ impl ClusterState {
         }
     }
 
-    /// Ends the runs that close a fence again and may no longer do so. A run that only waited would act on an old
-    /// reading later. The leader starts a new one if the fence is still open then.
+    /// Ends the runs that restore a fence and may no longer do so. A run that only waited would act on an old reading
+    /// later. The leader starts a new one if the fence is still open then.
     pub(super) fn end_blocked_fences(&mut self, id: &ServiceId) -> Vec<Entity> {
         let now = self.now;
         let Some(service) = self.services.get(id) else { return Vec::new() };
@@ -198,7 +199,7 @@ fn guards_data(service: &Service, fence: &Step) -> bool {
         || (fence.action.system() == TargetSystem::Hook && service.manifest.copies_data())
 }
 
-/// A run without steps that closes `region`. It takes no generation, so its id has the number of an intent.
+/// A run without steps that fences `region`. It takes no generation, so its id has the number of an intent.
 fn new_run(service: &mut Service, region: &RegionId, now: Timestamp) -> Result<Run, Refusal> {
     let number = IntentSeq(service.intent.0.saturating_add(1));
     let id = RunId::new(format!("{}-refence-{number}", service.manifest.service))

@@ -1,4 +1,4 @@
-//! A resource that a move fences belongs to one service. With two owners, each would open what the other has fenced.
+//! A resource that a move fences belongs to one service. With two owners, each would unfence what the other has fenced.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! What the decisions of [`crate::policy::guard`] change in the state: repeated reads, runs that wait for two people to give up
-//! writes, and the record of which region has writes of its own.
+//! How the decisions of [`crate::policy::guard`] change the state: rechecks, runs that wait for an approval to discard
+//! writes, and the record of unreplicated writes.
 
 use super::run_control::prune_intents;
 use super::runs::log_event;
@@ -47,7 +47,7 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text })
     }
 
-    /// If the run is held because a step would destroy the only copy of writes, asks two people for them.
+    /// If the run is blocked because a step would destroy the only copy of writes, requests the approval of two people.
     pub(super) fn request_discard_approval(&mut self, id: &RunId) {
         let Some(run) = self.runs.get(id) else { return };
         let RunState::Blocked { need: RequiredAction::Decision { step }, .. } = &run.state else { return };
@@ -62,7 +62,7 @@ impl ClusterState {
         }
     }
 
-    /// Gives up the writes that the run waits for, if two people have approved that. Returns the changed entities.
+    /// Discards the writes that block the run, if two people have approved that. Returns the changed entities.
     pub(super) fn discard_if_approved(&mut self, id: &RunId) -> Vec<Entity> {
         let now = self.now;
         let Some(run) = self.runs.get_mut(id) else { return Vec::new() };
@@ -110,7 +110,7 @@ impl ClusterState {
 }
 
 impl Service {
-    /// `leaves_writes`: the region that served until now may have writes that `region` lacks.
+    /// `may_lose_writes`: the region that served until now may have writes that `region` lacks.
     pub(super) fn activate(&mut self, region: &RegionId, may_lose_writes: bool, now: Timestamp) {
         self.shares = Shares::default();
         if self.active == *region {
@@ -125,7 +125,7 @@ impl Service {
     }
 }
 
-/// Acts on the result of a repeated read. Call it when an intent of `step` has been closed.
+/// Acts on the result of a recheck. Call it when an intent of `step` has finished.
 pub(super) fn after_recheck(run: &mut Run, step: &Step, direction: Direction, now: Timestamp) {
     match direction {
         Direction::Forward if guard::writer::is_fence(run, step) => repeat_catch_up(run, step, now),
@@ -135,7 +135,7 @@ pub(super) fn after_recheck(run: &mut Run, step: &Step, direction: Direction, no
     }
 }
 
-/// A fence that had to be closed again may have let writes in. The steps that bring them to the target are repeated.
+/// A fence that had to be restored may have let writes in. The steps that bring them to the target are repeated.
 fn repeat_catch_up(run: &mut Run, fence: &Step, now: Timestamp) {
     if !run.work(&fence.id, Direction::Forward).is_some_and(was_refenced) {
         return;

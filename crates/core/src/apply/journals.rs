@@ -67,7 +67,7 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Agent(agent.clone())], text })
     }
 
-    /// A service whose regions may ask this agent for promises. A region that was given up may use an older list than
+    /// A service whose regions may ask this agent for promises. A region that was abandoned may use an older list than
     /// those in the state.
     fn service_with_lease_peer(&self, agent: &AgentId) -> Option<&ServiceId> {
         let listed = |id: &&ServiceId| {

@@ -80,7 +80,7 @@ impl ClusterState {
         touched
     }
 
-    /// Withdraws the releases that the key signed, unless a released step has already started.
+    /// Withdraws the promotion approvals that the key signed, unless an approved step has already started.
     fn withdraw_promotion_approvals(&mut self, key: &KeyId) -> Vec<Entity> {
         let by_key = |run: &&mut crate::state::run::Run| {
             run.promotion_approval.as_ref().is_some_and(|existing| existing.keys.contains(key))

@@ -1,4 +1,4 @@
-//! Write authority that is held by leases: revoking it, proving that it has ended, and maintaining the ask lists.
+//! Lease-based write authority: revoking it, proving that it has ended, and maintaining the lease peers.
 
 use std::collections::BTreeSet;
 
@@ -51,8 +51,8 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Run(id.clone()), Entity::Service(service_id)], text })
     }
 
-    /// Records that the region is closed. The run's target may then be granted authority or, if the run is unwinding,
-    /// the old region gets it back.
+    /// Records that the region is fenced. The run's target may then be granted authority or, if the run is rolling
+    /// back, the old region gets it back.
     pub(super) fn prove_fenced(&mut self, id: &RunId, region: &RegionId, proof: &FenceProof) -> ApplyResult {
         let now = self.now;
         let run = self.live_run(id)?;
@@ -86,7 +86,7 @@ impl ClusterState {
         if is_rolling_back {
             let regained = Authority { generation: next_generation, state: AuthorityState::Granted };
             match service.authority.insert(plan.from.clone(), regained) {
-                // Its agents may have kept writing, using ask lists that the grant to the other region dropped.
+                // Its agents may have kept writing, using lease peer lists that the grant to the other region dropped.
                 Some(old) if old.state.is_unproven() => service.mark_lease_peers_unknown(),
                 Some(_) | None => service.reset_leases(),
             }
@@ -160,7 +160,8 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Agent(id.clone())], text })
     }
 
-    /// Refuses a move if no agent in the target can get a lease, so that the old region's right is not ended in vain.
+    /// Refuses a move if no agent in the target can get a lease, so that the old region's write lease is not revoked
+    /// needlessly.
     pub(super) fn check_target(&self, service: &Service, plan: &Plan) -> Result<(), Refusal> {
         let mut target_agents = self.agents.iter().filter(|(_, record)| record.region == plan.to);
         let moves = plan.kind.moves() && service.manifest.fence.is_leased();
@@ -191,8 +192,8 @@ impl ClusterState {
 }
 
 impl Service {
-    /// Called once all older regions are closed: from now on, the writer uses the newest ask list and the current
-    /// terms.
+    /// Called once all older regions are fenced: from now on, the writer uses the newest lease peer list and the
+    /// current terms.
     pub(super) fn reset_leases(&mut self) {
         let older = self.lease_peers.len().saturating_sub(1);
         self.lease_peers.drain(..older);
@@ -200,7 +201,7 @@ impl Service {
         self.longest_lease = self.manifest.fence.length;
     }
 
-    /// Records that agents of the writing region may use unknown ask lists until they receive the newest one.
+    /// Records that agents of the writing region may use unknown lease peer lists until they receive the newest one.
     pub(super) fn mark_lease_peers_unknown(&mut self) {
         let version = self.next_lease_peers_version();
         let newest = self.lease_peers.pop().map(|list| LeasePeers { version: version.saturating_add(1), ..list });
@@ -208,7 +209,7 @@ impl Service {
         self.merged_lease_peers = Some(MergedLeasePeers::unknown(version));
     }
 
-    /// A version higher than that of any earlier ask list.
+    /// A version higher than that of any earlier lease peer list.
     pub(super) fn next_lease_peers_version(&self) -> u64 {
         let merged = self.merged_lease_peers.as_ref().map_or(0, |merged| merged.version);
         self.lease_peers.last().map_or(0, |list| list.version).max(merged).saturating_add(1)

@@ -117,7 +117,7 @@ impl Service {
         let existing = self.lost_writes.iter_mut().find(|lost| lost.run == *failover);
         match (existing, computed) {
             (Some(existing), Some(computed)) => {
-                // A person who closed the entry before the region was fenced has not seen its last writes.
+                // A person who resolved the entry before the region was fenced has not seen its last writes.
                 let resolution =
                     existing.resolution.take().filter(|done| computed.fenced_at.is_none_or(|at| at <= done.at));
                 let data_directories = std::mem::take(&mut existing.data_directories);
@@ -154,7 +154,7 @@ impl Service {
         }
     }
 
-    /// If the list is full, drops the oldest reconciled entry, or else the oldest.
+    /// If the list is full, drops the oldest resolved entry, or else the oldest.
     fn add_lost_writes(&mut self, lost: LostWrites) {
         if self.lost_writes.len() >= LOST_WRITES_MAX {
             let oldest = self.lost_writes.iter().position(|old| old.resolution.is_some()).unwrap_or_default();
@@ -177,8 +177,8 @@ const fn unmeasured(run: RunId, region: RegionId) -> LostWrites {
     }
 }
 
-/// The writes that `failover` may have lost. `closing` is the run that fences its old region afterwards. `None` if the
-/// failover has not moved the writer, or if the target is proven to have every write.
+/// The writes that `failover` may have lost. `fence_run` is the run that fences its old region afterwards. `None` if
+/// the failover has not moved the writer, or if the target is proven to have every write.
 fn compute_lost_writes(service: &Service, failover: &Run, fence_run: Option<&Run>) -> Option<LostWrites> {
     let fenced = fence_run.filter(|fence_run| confirms_fenced(fence_run));
     let writes_again = service.authority.get(&failover.plan.from).is_none_or(|old| old.state.may_write());
@@ -218,7 +218,7 @@ fn fenced_at(run: &Run) -> Option<Timestamp> {
     ended.collect::<Option<Vec<Timestamp>>>()?.into_iter().max()
 }
 
-/// The snapshots of a closing run, or the reason why one does not exist.
+/// The snapshots of a fence run, or the reason why one does not exist.
 fn snapshots(run: &Run) -> Vec<String> {
     let describe = |step: &Step| match step.action.snapshot() {
         Some(snapshot) => match &run.steps.get(&step.id)?.forward.state {

@@ -87,7 +87,7 @@ impl ClusterState {
             ..service
         };
         if !had_leases && !service.unconfirmed {
-            // Agents that have carried out a run refuse a lease of an older generation.
+            // Agents that have executed a run refuse a lease of an older generation.
             service.advance_writer_generation(service.generation);
         }
         let draining_run = service.current_run.clone();
@@ -297,8 +297,8 @@ fn new_service(manifest: &Manifest, removed: RemovedWatermarks) -> Result<Servic
     })
 }
 
-/// A held run may need a fix that only a new manifest can bring. Its plan does not change, so the resources that it
-/// closes and promotes must not change either.
+/// A blocked run may need a fix that only a new manifest can bring. Its plan does not change, so the resources that it
+/// fences and promotes must not change either.
 fn updated_service(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<Service, Refusal> {
     let (id, previous) = (&manifest.service, &service.manifest);
     let is_blocked = run.is_some_and(|run| matches!(run.state, RunState::Blocked { .. }));

@@ -164,7 +164,7 @@ impl ClusterState {
         notification::raise(service, kind, alert);
     }
 
-    /// Sends a test notification through every channel of a service.
+    /// Sends a test notification through every receiver of a service.
     pub(super) fn test_notifications(&mut self, id: &ServiceId, by: &str) -> ApplyResult {
         let now = self.now;
         let service = self.service_mut(id)?;

@@ -179,7 +179,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// The safety rules, and the names of those that two people set aside for this plan.
+    /// The safety rules, and the names of those that two people overrode for this plan.
     pub(super) fn check_safety(
         &self,
         service: &Service,

@@ -1,5 +1,5 @@
-//! Which runs end to make way for a new one. A failover out of a lost region waits for no other work on the service:
-//! not for a gradual traffic shift, a new standby, or a planned move that is stuck in the lost region.
+//! Which runs a new one preempts. A failover out of a lost region waits for no other work on the service: not for a
+//! gradual traffic shift, a new standby, or a planned move that is stuck in the lost region.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl ClusterState {
         let calls = self.services.get_mut(service).into_iter().flat_map(|service| &mut service.open_calls);
         for call in calls.filter(|call| call.generation == forward || call.generation == newest) {
             call.until = call.until.plus(STOPS_WITHIN);
-            // An undo call may reopen the old region, so it is always waited out.
+            // An undo call may unfence the old region, so it is always waited out.
             if call.generation == forward && !blocking_resources.contains(&call.resource) {
                 call.generation = plan.generation;
             }
@@ -59,7 +59,7 @@ impl ClusterState {
     }
 
     /// The steps that this run must undo on behalf of the moves that it ended, even if it never started them itself.
-    /// Those moves closed or redirected a region that now keeps the writer after all.
+    /// Those moves fenced or redirected a region that now keeps the writer after all.
     pub(super) fn inherited_undo_steps(&self, id: &RunId) -> BTreeSet<StepId> {
         let Some(run) = self.runs.get(id) else { return BTreeSet::new() };
         let pending = self.pending_undo_before(run);

@@ -1,7 +1,7 @@
 //! Procedures, and the steps that only they have: waits and approvals.
 //!
 //! A procedure may wait for days, so it never blocks a failover and runs alongside other runs. A run that moves the
-//! service holds it, because its remaining commands were written for the service's previous region.
+//! service blocks it, because its remaining commands were written for the service's previous region.
 
 use super::runs::log_event;
 use super::steps::{check_can_open, work_mut};
@@ -93,7 +93,7 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched: self.advance_run(id), text: format!("{step_id}: {text}") })
     }
 
-    /// Holds the procedure of a service that moves, so that a person decides whether the remaining steps still make
+    /// Blocks the procedure of a service that moves, so that a person decides whether the remaining steps still make
     /// sense.
     pub(super) fn block_procedure(&mut self, service: &ServiceId, by: &RunId) -> Option<RunId> {
         let now = self.now;
@@ -175,7 +175,7 @@ pub(super) fn update_repeats(run: &mut Run, now: Timestamp) {
     }
 }
 
-/// Holds a procedure for an approval, once all steps that need no approval have started.
+/// Blocks a procedure for an approval, once all steps that need no approval have started.
 pub(super) fn request_approval(run: &mut Run, now: Timestamp) {
     // A repeating step continues while people decide.
     let is_runnable = |(step, _): (&Step, &ExecutionState)| {
@@ -193,7 +193,7 @@ pub(super) fn request_approval(run: &mut Run, now: Timestamp) {
     run.state = RunState::Blocked { reason: text, need: RequiredAction::Approval { step, people } };
 }
 
-/// Checks that this person may answer the step's question now.
+/// Checks that this person may approve the step now.
 pub(super) fn check_approver(run: &Run, id: &StepId, owner: &str) -> Result<(), Refusal> {
     let Some((_, question)) = pending_prompts(run).find(|(step, _)| *step == id) else {
         return Err(precondition(format!(
@@ -211,7 +211,7 @@ pub(super) fn check_approver(run: &Run, id: &StepId, owner: &str) -> Result<(), 
     Ok(())
 }
 
-/// Records a person's answer. The run continues once enough people have answered.
+/// Records a person's approval. The run continues once it has enough approvals.
 pub(super) fn record_approval(run: &mut Run, id: &StepId, owner: &str, now: Timestamp) {
     let Some((_, question)) = pending_prompts(run).find(|(step, _)| *step == id) else { return };
     let required = usize::try_from(question.people).unwrap_or(usize::MAX);

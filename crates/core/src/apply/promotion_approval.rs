@@ -1,5 +1,5 @@
-//! Approvals that determine how far a run may go, and with what loss: consent to an unproven fence, the release of a
-//! run in mode `fence`, and the skipping of a step.
+//! Approvals that determine how far a run may go, and with what loss: the data-loss approval for an unproven fence, the
+//! promotion approval in mode `fence`, and the skipping of a step.
 
 use super::policy::approvals_required;
 use super::run_control::restart_timeouts;
@@ -15,8 +15,7 @@ use crate::plan::Direction;
 use crate::policy::progress::approvals::{ApprovalScope, approving_keys};
 use crate::policy::progress::predecessors_settled;
 
-/// Keys that let a run of mode `fence` continue, if they are enough. Two people who accepted the loss have released it
-/// too.
+/// Keys that let a run of mode `fence` continue, if they are enough. A data-loss approval by two people also counts.
 fn sufficient_keys(run: &Run, people: usize, now: Timestamp) -> Option<Vec<KeyId>> {
     let proceed =
         approving_keys(run, now, |scope| matches!(scope, ApprovalScope::Proceed { bound } if run.covers(Some(bound))));
@@ -27,7 +26,7 @@ fn sufficient_keys(run: &Run, people: usize, now: Timestamp) -> Option<Vec<KeyId
         .map(|(keys, _)| keys)
 }
 
-/// Holds a running run of mode `fence` before its first one-way step, once no other step can run.
+/// Blocks a running run of mode `fence` before its first one-way step, once no other step can run.
 pub(super) fn block_for_approval(run: &mut Run, service: Option<&Service>, now: Timestamp) {
     let Some((service, step)) = service.zip(step_awaiting_approval(run)).filter(|_| run.state == RunState::Running)
     else {
@@ -52,7 +51,7 @@ pub(super) fn block_for_approval(run: &mut Run, service: Option<&Service>, now: 
     log_event(run, now, Some(step), format!("held: {reason}"));
 }
 
-/// Resumes a run that was held for approval, if it now has enough approvals.
+/// Resumes a run that was blocked on approval, if it now has enough approvals.
 pub(super) fn resume_if_approved(run: &mut Run, service: Option<&Service>, now: Timestamp) {
     let blocked = matches!(&run.state, RunState::Blocked { need: RequiredAction::Approval { .. }, .. });
     let Some(service) = service.filter(|_| blocked) else { return };

@@ -1,4 +1,4 @@
-//! Records when a service becomes unprotected, and when it is protected again.
+//! Records when a service loses its readiness, and when it is ready again.
 
 use super::notifications::changed;
 use super::{ApplyResult, conflict, precondition};
@@ -14,7 +14,7 @@ use crate::state::run::{Run, RunState};
 use crate::state::{ClusterState, Service};
 
 impl ClusterState {
-    /// People are notified when the service becomes unprotected, and again when that has lasted longer than the
+    /// People are notified when the service loses its readiness, and again when that has lasted longer than the
     /// manifest allows. A changed reason updates `status` without a notification.
     pub(super) fn record_not_ready(
         &mut self,
@@ -37,7 +37,7 @@ impl ClusterState {
             return Err(conflict(format!("{id} is already recorded as not ready")));
         }
         if existing.is_none() {
-            // The "protected again" notification has not been sent yet, and is no longer true.
+            // The "ready again" notification has not been sent yet, and is no longer true.
             if service.alerts.get(&AlertKind::ReadinessRestored).is_some_and(Alert::is_unsent) {
                 service.alerts.remove(&AlertKind::ReadinessRestored);
             }
@@ -54,7 +54,7 @@ impl ClusterState {
 
 impl Service {
     /// A run that has made a standby makes the recorded obstacle obsolete. Only a check can show that the service is
-    /// protected, so the alerts stay open at their receivers until then.
+    /// ready, so the alerts stay open at their receivers until then.
     pub(super) fn recheck_readiness_after(&mut self, run: &Run) {
         if run.state != RunState::Done || !matches!(run.plan.kind, PlanKind::Reprotect | PlanKind::Rejoin) {
             return;
@@ -90,7 +90,7 @@ fn upsert_alert(
     notification::raise(service, kind, alert);
 }
 
-/// The service is protected again. If people were notified that it was not, they are notified of this, too.
+/// The service is ready again. If people were notified that it was not, they are notified of this, too.
 pub(super) fn notify_readiness_restored(service: &mut Service, now: Timestamp) -> String {
     if let Some(overdue) =
         service.alerts.get_mut(&AlertKind::StandbyOverdue).filter(|alert| alert.resolved_at.is_none())

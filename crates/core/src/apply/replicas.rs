@@ -1,7 +1,7 @@
 //! Coordinators whose state differed from that of the others: people are notified once.
 //!
-//! The condition concerns the whole mesh, but channels belong to services. So an alert is attached to each service
-//! that has a channel which no earlier service has, and every channel gets one notification.
+//! The condition concerns the whole mesh, but receivers belong to services. So an alert is attached to each service
+//! that has a receiver which no earlier service has, and every receiver gets one notification.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::model::ids::{ServiceId, StepId};
 use crate::model::time::Timestamp;
 use crate::state::{ClusterState, Command, Entity, Reply, alert};
 
-/// What the leader proposes when `differing` are the coordinators whose state differs, or did a moment ago.
+/// The command that the leader proposes for the coordinators whose state diverges, or did a moment ago.
 pub fn divergence_due(
     cluster: &ClusterState,
     diverged: &BTreeSet<u64>,
@@ -60,7 +60,7 @@ impl ClusterState {
     }
 }
 
-/// The services that carry the notification, each with the notifications that send it.
+/// The services that carry the alert, each with its deliveries.
 pub(super) fn notifying_services(cluster: &ClusterState, kind: AlertKind) -> BTreeMap<ServiceId, BTreeSet<StepId>> {
     let mut notifying_services: BTreeMap<ServiceId, BTreeSet<StepId>> = BTreeMap::new();
     for (manifest, notification) in alert::channels(cluster.services.values().map(|service| &service.manifest), kind) {
@@ -76,7 +76,7 @@ pub(super) fn services_with_open_alert(cluster: &ClusterState, kind: AlertKind) 
     services.filter(|(_, service)| service.alerts.get(&kind).is_some_and(is_open)).map(|(id, _)| id.clone()).collect()
 }
 
-/// Whether a lasting alert already covers all of `differing`.
+/// Whether an active alert already covers all of `diverged`.
 fn is_recorded(cluster: &ClusterState, diverged: &BTreeSet<u64>, now: Timestamp) -> bool {
     cluster.services.values().filter_map(|service| service.alerts.get(&AlertKind::StateDivergence)).any(|alert| {
         let existing: BTreeSet<u64> = alert.subject.split(", ").filter_map(|id| id.parse().ok()).collect();

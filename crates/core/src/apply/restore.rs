@@ -1,7 +1,7 @@
 //! Restoring from a backup. The new group must assume that the old one kept working after the backup was made.
 //!
-//! Later runs, grants and calls are unknown. So no run continues, no service is armed, and the generation and intent
-//! numbers jump beyond any that can have been given out.
+//! Later runs, grants and calls are unknown. So no run continues, no service is enabled, and the generation and intent
+//! numbers jump beyond any that can have been issued.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub const GENERATION_MARGIN: u64 = 1_000;
 /// each.
 pub const INTENT_MARGIN: u64 = 1_000_000;
 /// The margins grow with the backup's age, because the same backup may be restored twice. Agents remember the numbers
-/// that the first restored group gave out, and do not carry out an intent whose number they know as settled.
+/// that the first restored group issued, and do not execute an intent whose number they know as settled.
 const GENERATIONS_PER_SECOND: u64 = 1;
 const INTENTS_PER_SECOND: u64 = 1_000;
 /// The alerts that follow from current readings.
@@ -45,7 +45,8 @@ impl ClusterState {
         for (id, service) in &mut self.services {
             ended.extend(service.mark_unconfirmed());
             service.newer_generation = None;
-            // These may have been resolved at the receivers since the backup. The leader raises them again if they hold.
+            // These may have been resolved at the receivers since the backup. The leader raises them again if they
+            // persist.
             service.alerts.retain(|kind, _| !OBSERVED_ALERTS.contains(kind) && !AlertKind::REGION_DOWN.contains(kind));
             (service.generation, service.intent) = add_margin(service.generation, service.intent);
             // One wildcard entry covers all calls that the old group may have sent, known or not.
@@ -87,8 +88,8 @@ impl ClusterState {
 }
 
 impl ClusterState {
-    /// Records that an agent knows a generation that this mesh never gave out. Until a person names the writing region,
-    /// no region gets a lease and nothing is changed. Unfinished runs end, since they started from a stale state.
+    /// Records that an agent knows a generation that this mesh never issued. Until a person designates the writer, no
+    /// region gets a lease and nothing is changed. Unfinished runs end, since they started from a stale state.
     pub(super) fn record_newer_generation(
         &mut self,
         id: &ServiceId,
@@ -127,7 +128,7 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched, text })
     }
 
-    /// A person names the region that writes. It may write once all others are closed ([`Self::confirm_writer`]).
+    /// A person designates the writer. It may write once all others are fenced ([`Self::confirm_writer`]).
     pub(super) fn designate_writer(&mut self, id: &ServiceId, writer: Option<&RegionId>) -> ApplyResult {
         let service = self.services.get_mut(id).ok_or_else(|| not_found(format!("no service {id}")))?;
         let Some(writer) = writer else {
@@ -169,8 +170,8 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
-    /// Revokes any right to write of the regions other than the named one. `wanted` is the generation at which the
-    /// named region writes, or is newer than all that were given out.
+    /// Revokes the write leases of all regions but the designated writer. `next_generation` is the generation at which
+    /// that region writes, or is newer than all that were issued.
     pub(super) fn revoke_others(&mut self, id: &ServiceId, next_generation: Generation) -> ApplyResult {
         let service = self.leased_service_mut(id)?;
         if !service.is_writer_designated()
@@ -192,7 +193,7 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
-    /// Gives the named region write authority, and starts the runs that close other regions where only steps can.
+    /// Gives the designated region write authority, and starts the runs that fence other regions where only steps can.
     pub(super) fn confirm_writer(
         &mut self,
         id: &ServiceId,
@@ -258,7 +259,7 @@ impl Service {
         let mut ended: Vec<RunId> = self.current_run.take().into_iter().chain(self.procedure.take()).collect();
         // A workflow may have advanced or been cancelled since.
         ended.extend(std::mem::take(&mut self.workflows));
-        // A region that was being closed may have become the writer again.
+        // A region that was being fenced may have become the writer again.
         ended.extend(std::mem::take(&mut self.fence_runs).into_values().map(|fence_run| fence_run.run));
         ended
     }
@@ -269,7 +270,7 @@ fn is_proven(fence_proofs: &BTreeMap<RegionId, FenceProof>, region: &RegionId) -
     fence_proofs.get(region).is_some_and(|proof| *proof != FenceProof::Accepted)
 }
 
-/// The id of a closing run. It cannot collide with that of a move, since this generation has no move.
+/// The id of a fence run. It cannot collide with that of a move, since this generation has no move.
 fn fence_run_id(service: &ServiceId, generation: Generation, nth: usize) -> Result<RunId, NameError> {
     match nth {
         0 => RunId::new(format!("{service}-g{generation}-fence")),

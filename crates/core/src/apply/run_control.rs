@@ -1,4 +1,4 @@
-//! The orders that people give to a run: pause, resume, abort, retry, approve.
+//! Operator commands for a run: pause, resume, abort, retry, approve.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ impl ClusterState {
         self.apply_to_children(id, |child| child.paused == pause, |cluster, child| cluster.resume(child, by))
     }
 
-    /// Passes an order for a procedure on to the runs that it waits for. Returns the changes of those that accept it.
+    /// Forwards a command for a procedure to its child runs. Returns the changes of those that accept it.
     fn apply_to_children(
         &mut self,
         id: &RunId,
@@ -136,9 +136,9 @@ impl ClusterState {
             match granted {
                 // Its agents may hold leases: the old region gets its authority back once they are proven to have ended.
                 Some(authority) if leased => authority.state = AuthorityState::Revoking { next_generation: generation },
-                // This run has not promoted the target; the guard reads that nobody else has before it reopens anything.
-                // The old region gets its authority back at the new generation. A state of `to` that an earlier run left
-                // is not changed.
+                // This run has not promoted the target; the guard reads that nobody else has before it unfences
+                // anything. The old region gets its authority back at the new generation. A state of `to` that an
+                // earlier run left is not changed.
                 granted => {
                     if let Some(authority) = granted {
                         authority.state = AuthorityState::Fenced { run: id.clone() };
@@ -239,8 +239,9 @@ impl ClusterState {
         self.end_refused(id, None, reason)
     }
 
-    /// Lets a person give up an undo that cannot succeed (its resource is gone, say), so that it does not hold the
-    /// service forever. The old region got its authority back with the abort, and the new one never had a writer.
+    /// Lets a person abandon a rollback that cannot succeed (for example, its resource is gone), so that it does not
+    /// block the service forever. The old region regained its authority with the abort, and the new one never had a
+    /// writer.
     pub(super) fn abandon_rollback(&mut self, id: &RunId, by: &str, reason: &str) -> ApplyResult {
         let run = self.live_run(id)?;
         if !matches!(run.state, RunState::Blocked { .. }) || run.open_intents().next().is_some() {
@@ -444,7 +445,7 @@ impl ClusterState {
     }
 }
 
-/// The read of the target that an aborted run is held for, unless it has shown that the target accepts writes.
+/// The read of the target that an aborted run is blocked on, unless it has shown that the target accepts writes.
 fn unanswered_recheck(run: &Run) -> Option<&Step> {
     let RunState::Blocked { need: RequiredAction::Decision { step }, .. } = &run.state else { return None };
     let check = run.plan.step(step).filter(|step| step.is_recheck(Direction::Undo))?;
@@ -452,13 +453,13 @@ fn unanswered_recheck(run: &Run) -> Option<&Step> {
 }
 
 /// Whether the last attempt was lost and no agent has since reported that the command may have run. A person who
-/// retries now is unaware of that, so the doubt is kept: the next attempt resolves it or asks.
+/// retries now is unaware of that, so the outcome stays unknown: the next attempt resolves it or blocks the run.
 fn has_unreported_unknown_outcome(work: &StepExecution) -> bool {
     let last = work.intents.last().and_then(|intent| intent.outcome.as_ref());
     last.is_some_and(|outcome| outcome.result == OutcomeResult::Unknown && outcome.calls == 0)
 }
 
-/// Skips a failed step once two people have approved that, so that the run that it held continues.
+/// Skips a failed step once two people have approved that, so that the run that it blocked continues.
 fn skip_step(run: &mut Run, id: &StepId, now: Timestamp) {
     let retries_forever = run.retries_forever(Direction::Forward) && run.state == RunState::Running;
     let is_waiting = retries_forever || current_stall(run, id).is_some();
@@ -477,7 +478,7 @@ fn skip_step(run: &mut Run, id: &StepId, now: Timestamp) {
     let reason = format!("skipped with the approval of {}", keys.join(" and "));
     let direction = run.direction();
     let Ok(work) = super::steps::work_mut(run, id, direction) else { return };
-    // The agent of a step that is still being carried out is asked to give it up when all other steps are done.
+    // A step that is still running is cancelled when all other steps are done.
     if work.open_intent().is_some() && !is_waiting {
         return;
     }
@@ -516,8 +517,8 @@ pub(super) fn restart_timeouts(run: &mut Run, now: Timestamp) {
 }
 
 /// Drops attempts that no longer matter, so that a retry always has room. Keeps the first attempt (for
-/// [`StepExecution::first_attempt_at`]), the latest ones, the first doubtful one (it shows since when a call may have been sent), and
-/// all whose calls may still arrive.
+/// [`StepExecution::first_attempt_at`]), the latest ones, the first one with an unknown outcome (it shows since when a
+/// call may have been sent), and all whose calls may still arrive.
 pub(super) fn prune_intents(work: &mut StepExecution, now: Timestamp) {
     let has_unknown_outcome =
         |intent: &Intent| intent.outcome.as_ref().is_none_or(|outcome| outcome.result == OutcomeResult::Unknown);
@@ -531,7 +532,7 @@ pub(super) fn prune_intents(work: &mut StepExecution, now: Timestamp) {
     });
 }
 
-/// Refuses to pause or abort a run that closes a region which may still accept writes.
+/// Refuses to pause or abort a run that fences a region which may still accept writes.
 fn check_stoppable(run: &Run) -> Result<(), Refusal> {
     if run.retries_forever(Direction::Forward) {
         return Err(precondition(format!(
@@ -567,8 +568,8 @@ pub(super) fn prepare_undo(run: &mut Run, now: Timestamp) {
     }
 }
 
-/// After the grant, a person may have opened the target in the run's place. Without a database that the guard could read,
-/// its hooks are closed before the old region is reopened.
+/// After the grant, a person may have unfenced the target in the run's place. Without a database that the guard could
+/// read, its hooks are fenced before the old region is unfenced.
 fn fence_target_hooks(run: &mut Run) {
     let is_granted = |step: &Step| {
         step.action == Action::Grant

@@ -154,9 +154,10 @@ impl ClusterState {
     /// Takes the oldest ended runs of the service of `started` out of the state.
     pub(super) fn retire_runs(&mut self, started: &RunId) -> Vec<Run> {
         let Some(started) = self.runs.get(started) else { return Vec::new() };
-        // Workflows are counted apart: daily rehearsals must not displace the last move, which automatic `protect` reads.
+        // Workflows are counted apart: daily preflight drills must not displace the last move, which automatic
+        // `reprotect` reads.
         let (service, is_workflow) = (started.plan.service.clone(), started.plan.workflow.is_some());
-        // Keep the failovers of regions that are still closing: the writes left behind are measured against them.
+        // Keep the failovers of regions that are still fencing: the lost writes are measured against them.
         let fencing_failovers: Vec<RunId> = self
             .services
             .get(&service)
@@ -367,7 +368,8 @@ fn advance_forward(run: &mut Run, unproven: bool, now: Timestamp) -> bool {
         block(run, &step, &reason, unproven, now);
         return false;
     }
-    // A step skipped by consent may still have an open intent. If the run ended now, its call could arrive at any time.
+    // A step skipped by approval may still have an open intent. If the run ended now, its call could arrive at any
+    // time.
     let all_done = run.steps.values().all(|step| {
         matches!(step.forward.state, ExecutionState::Done | ExecutionState::Skipped { .. })
             && step.forward.open_intent().is_none()
@@ -407,7 +409,7 @@ fn advance_undo(run: &mut Run, now: Timestamp) -> bool {
     all_undone
 }
 
-/// Holds a running run on a failed step, unless two people have already consented to continue without it.
+/// Blocks a running run on a failed step, unless two people have already approved continuing without it.
 pub(super) fn block(run: &mut Run, step: &StepId, reason: &str, unproven: bool, now: Timestamp) {
     let approval_expired = was_fence_skipped(run) && loss_approvals_missing(run, now) > 0;
     let is_grant =
@@ -429,8 +431,8 @@ pub(super) fn block(run: &mut Run, step: &StepId, reason: &str, unproven: bool, 
     log_event(run, now, Some(step.clone()), format!("held: {reason}"));
 }
 
-/// Continues without the proof if two people have accepted that, and the run waits for it: it is held for their
-/// consent, or its fence gets no answer. A fence that works is never skipped.
+/// Continues without the proof if two people have accepted that, and the run waits for it: it is blocked on their
+/// approval, or its fence gets no answer. A fence that works is never skipped.
 pub(super) fn continue_if_loss_approved(run: &mut Run, now: Timestamp) {
     let is_waiting = match &run.state {
         RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. } => true,

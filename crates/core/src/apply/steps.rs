@@ -54,7 +54,7 @@ impl ClusterState {
             return Err(precondition(format!("{} has no write authority at generation {generation}", step.region)));
         }
         let resource = action.resource(&step.region);
-        // A region that may still accept writes is closed at once, and checked again after the older call has expired.
+        // A region that may still accept writes is fenced at once, and checked again after the older call has expired.
         let must_wait = action.mutates() && !retries_forever;
         if let Some(open) = blocking_call(&service.open_calls, &resource, generation, now).filter(|_| must_wait) {
             return Err(precondition(format!("a call to {resource} may still arrive until {}", open.until)));
@@ -126,8 +126,8 @@ impl ClusterState {
             .iter_mut()
             .find(|intent| intent.seq == seq)
             .ok_or_else(|| not_found(format!("step {step_id} of {id} has no intent {seq}")))?;
-        // A leader that lost the agent closed the intent as unknown. The agent's report replaces that, unless a newer
-        // intent exists.
+        // A leader that lost the agent finished the intent as unknown. The agent's report replaces that, unless a
+        // newer intent exists.
         let supersedes = intent.outcome.as_ref().is_some_and(|old| {
             old.result == OutcomeResult::Unknown && outcome.result != OutcomeResult::Unknown && last == Some(seq)
         });
@@ -185,7 +185,7 @@ impl ClusterState {
             touched.push(Entity::Service(service.clone()));
         }
         if is_aborted {
-            // The call that was in doubt at the abort now has a known result, so the undo need not wait for it.
+            // The call whose outcome was unknown at the abort now has a result, so the undo need not wait for it.
             self.end_open_call(&service, &resource, intent.generation, &late);
             self.track_open_calls(&service, late);
             touched.push(Entity::Service(service));
@@ -197,7 +197,7 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched, text })
     }
 
-    /// Records a stall. A fence that gets no answer will need the consent of two people; if they have already signed,
+    /// Records a stall. A fence that gets no answer will need the approval of two people; if they have already signed,
     /// the run continues.
     pub(super) fn record_stall(
         &mut self,
@@ -319,7 +319,7 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched, text: format!("{step_id}: {label}: {reason}") })
     }
 
-    /// Invariant OneWriter: the target gets authority once every other region that had it is closed.
+    /// Invariant OneWriter: the target gets authority once every other region that had it is fenced.
     pub(super) fn grant(&mut self, id: &RunId, step_id: &StepId) -> ApplyResult {
         let now = self.now;
         self.check_not_gated(id, step_id, Direction::Forward)?;
@@ -372,8 +372,8 @@ impl ClusterState {
     }
 }
 
-/// Requires that all fence steps are done, or skipped by a consent of two people that is still valid. A region with
-/// leases must be proven closed by this run, or accepted by two people.
+/// Requires that all fence steps are done, or skipped by a data-loss approval of two people that is still valid. A
+/// region with leases must be proven fenced by this run, or accepted by two people.
 fn fence_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Result<AuthorityState, Refusal> {
     let mut unproven = leased.is_some_and(|old| old.state.may_write());
     let mut needs_approval = unproven;
@@ -382,7 +382,7 @@ fn fence_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Result<
             Some(ExecutionState::Done) => {}
             Some(ExecutionState::Skipped { .. }) => {
                 needs_approval = true;
-                // The old region is closed even if the wait for its last writes in the new region was skipped.
+                // The old region is fenced even if the wait for its last writes in the new region was skipped.
                 unproven |= step.region == run.plan.from;
             }
             Some(
@@ -502,7 +502,7 @@ pub(super) fn outstanding_calls(run: &Run, direction: Direction, now: Timestamp)
         if !action.mutates() || action.is_provider_checked() {
             continue;
         }
-        // A repeated call leaves its first sending in doubt even when the step is done.
+        // After a repeated call, the outcome of the first one stays unknown even when the step is done.
         let unknown_outcomes = work.intents.iter().filter(|intent| {
             intent.outcome.as_ref().is_none_or(|outcome| outcome.result == OutcomeResult::Unknown || outcome.calls > 1)
         });

@@ -1,7 +1,8 @@
 //! A failover switches to another region because its target cannot take over.
 //!
-//! It stays the same run at the same generation, so whatever has closed the old region counts for the new target too. Only a
-//! run whose target has no write authority yet may do this: no second region can have been made a writer (invariant OneWriter).
+//! It stays the same run at the same generation, so whatever has fenced the old region counts for the new target too.
+//! Only a run whose target has no write authority yet may do this: no second region can have been made a writer
+//! (invariant OneWriter).
 
 use std::collections::BTreeMap;
 
@@ -58,7 +59,7 @@ impl ClusterState {
         let text = format!("{} cannot take over ({reason}): the run switches to {}", run.plan.to, plan.to);
         run.former_targets.insert(run.plan.to.clone(), reason.to_owned());
         (run.plan, run.plan_hash, run.loss, run.steps) = (plan.clone(), plan_hash, plan.loss.clone(), steps);
-        // People approved the release and the overrides only for the previous plan.
+        // The promotion approval and the overrides apply only to the previous plan.
         run.promotion_approval = None;
         run.overrides.clear();
         run.state = RunState::Running;
@@ -146,8 +147,8 @@ fn has_preflight_before_grant(plan: &Plan) -> bool {
     plan.steps.iter().filter(|step| step.action.role() == StepRole::TargetPreflight).all(is_awaited)
 }
 
-/// The progress of the steps that both plans have. A consent applies only to the plan that people saw, so steps skipped
-/// by consent are retried. A proof that the old region is closed is valid for every target.
+/// The progress of the steps that both plans have. A data-loss approval applies only to the plan that people saw, so
+/// steps skipped by approval are retried. A proof that the old region is fenced is valid for every target.
 fn carried_over(run: &Run, plan: &Plan, is_proven: bool, now: Timestamp) -> BTreeMap<StepId, StepRun> {
     let work = |step: &Step| {
         let mut work = run.steps.get(&step.id).filter(|_| contains_step(&run.plan, step)).cloned().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Orders, keys and ends of runs where people meet failures that do not go away.
+//! Run control, keys and the end of runs under permanent failures.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ fn outcome(result: OutcomeResult) -> Outcome {
     }
 }
 
-/// One round of the leader and of the agents that `answer` gives a word for.
+/// One round of the leader and of the agents that respond.
 fn tick(
     cluster: &mut ClusterState,
     second: u64,
@@ -143,7 +143,7 @@ fn a_loss_approval_given_with_a_key_that_was_revoked_since_does_not_count() {
     let mut cluster = started();
     assert_accepted(&mut cluster, 1, &enroll("k1", "ann", 1, Vec::new()));
     assert_accepted(&mut cluster, 1, &enroll("k2", "bob", 2, Vec::new()));
-    // Both consented before the fence had failed; then one key is revoked.
+    // Both approved the loss before the fence had failed; then one key is revoked.
     assert_accepted(&mut cluster, 2, &approve_loss("k1"));
     assert_accepted(&mut cluster, 2, &approve_loss("k2"));
     let key = KeyId::new("k2").expect("a valid name");
@@ -168,7 +168,7 @@ fn a_run_does_not_end_while_a_skipped_step_is_still_in_flight() {
             matches!(step.action, Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { .. })))
         })
     });
-    // As when another database's fence has failed while this one is being carried out.
+    // As when another database's fence has failed while this one is being executed.
     let run = cluster.runs.get_mut(&id()).expect("the run");
     run.state = RunState::Blocked {
         reason: "another fence".to_owned(),
@@ -292,7 +292,7 @@ fn an_abort_in_the_middle_of_a_call_unfences_the_old_region_as_soon_as_the_call_
         run.open_intents()
             .any(|(step, _, _)| matches!(step.action, Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. }))))
     };
-    // Waiting for the call is not the undo's own time.
+    // Waiting for the call does not count against the undo's timeout.
     for duration in [1, 500, 3_600] {
         let mut cluster = started();
         let now = run_until(&mut cluster, 2, &[], &reboot_pending, &reboots);

@@ -1,4 +1,4 @@
-//! The TTLs of a service's names around a scheduled switchover.
+//! The TTLs of a service's DNS names around a scheduled switchover.
 
 use super::notifications::changed;
 use super::{ApplyResult, conflict, not_found};

@@ -100,9 +100,9 @@ impl ClusterState {
         Ok(())
     }
 
-    /// A rollout is rolled back. A planned move aborts its switchover, or refuses if that can only go forward. A failback
-    /// also aborts its own `protect`, if that is still possible. So does a paused drill with its switchover. Any other
-    /// run in progress continues.
+    /// A rollout is rolled back. A planned move aborts its switchover, or refuses if that can only go forward. A
+    /// failback also aborts its own `reprotect`, if that is still possible. So does a paused drill with its switchover.
+    /// Any other run in progress continues.
     pub(super) fn abort_workflow(&mut self, id: &RunId, by: &str, reason: &str) -> ApplyResult {
         let child_move =
             self.child_move(id).filter(|child| self.runs.get(child).is_some_and(|it| it.rollback.is_none()));
@@ -131,7 +131,7 @@ impl ClusterState {
         Ok(StateChange { reply: Reply::Ok, touched, text })
     }
 
-    /// The `protect` that a failback waits for, unless it is older or somebody else has requested it.
+    /// The `reprotect` that a failback waits for, unless it is older or somebody else has requested it.
     fn child_reprotect(&self, id: &RunId) -> Option<RunId> {
         let run = self.runs.get(id).filter(|run| matches!(run.plan.workflow, Some(Workflow::Failback { .. })))?;
         let child = self.runs.get(run.children().next()?)?;

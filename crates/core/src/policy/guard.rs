@@ -38,7 +38,7 @@ pub enum GuardDecision {
     Unhealthy {
         reason: String,
     },
-    /// The effect would destroy writes that only `region` has had since `since`. Two people can give them up.
+    /// The effect would destroy writes that only `region` has had since `since`. Two people can discard them.
     OnlyCopy {
         reason: String,
         region: RegionId,
@@ -76,7 +76,7 @@ impl GuardDecision {
     }
 }
 
-/// Decides whether `step` may be carried out in `direction` at `now`.
+/// Decides whether `step` may be executed in `direction` at `now`.
 ///
 /// `health` is what only the leader knows. It is `None` when a replica checks the leader's proposal again.
 pub fn check(
@@ -130,12 +130,12 @@ pub fn check(
     effects(service, run, step, direction).iter().map(decide).max().unwrap_or(GuardDecision::Allow)
 }
 
-/// The decision about the question of a migration that lets its cleanup begin.
+/// The decision about the approval step that starts a migration's cleanup.
 pub(crate) fn check_finish(service: &Service, run: &Run) -> GuardDecision {
     data::require_active_in_target(service, run)
 }
 
-/// Such a region may fail its checks until the abort that is in progress has reopened it.
+/// Such a region may fail its checks until the abort that is in progress has unfenced it.
 fn has_deferred_fence(cluster: &ClusterState, service: &Service, region: &RegionId) -> bool {
     let fence_run = service.fence_runs.get(region).and_then(|fence_run| cluster.runs.get(&fence_run.run));
     fence_run.is_some_and(|run| {

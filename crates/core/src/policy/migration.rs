@@ -12,11 +12,11 @@ use crate::plan::{Action, Direction, Step, StepRole};
 use crate::policy::progress::pending_prompts;
 use crate::state::run::{ExecutionState, Run};
 
-/// The question whose answer begins the cutover.
+/// The approval step that starts the cutover.
 pub const CUTOVER: &str = "cutover.go";
 /// The switchover of the service.
 pub const MOVE: &str = "cutover.move";
-/// The question after whose answer nothing can be taken back.
+/// The approval step after which no rollback is possible.
 pub const FINISH: &str = "finish.approval";
 /// The prefix of a switchover's steps that begin a copy back. Only these steps run while both sides are equal and nobody
 /// writes, so no other step may begin one.
@@ -33,14 +33,14 @@ pub struct MigrationPhase<'r> {
     pub name: &'r str,
     pub steps: usize,
     pub done: usize,
-    /// Those that are being carried out, by their names within the phase.
+    /// Those that are being executed, by their names within the phase.
     pub open: Vec<&'r str>,
     pub failed: Vec<(&'r StepId, &'r str)>,
     /// When the last of its steps ended, if all have; else the earliest time at which that can be.
     pub ends_at: Timestamp,
 }
 
-/// A question that the migration waits for people to answer.
+/// An approval that the migration waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingApproval<'r> {
     pub step: &'r StepId,
@@ -102,12 +102,12 @@ fn failure(state: &ExecutionState) -> Option<&str> {
     if let ExecutionState::Failed { reason } = state { Some(reason.as_str()) } else { None }
 }
 
-/// The questions that people can answer now.
+/// The steps that people can approve now.
 pub fn pending_approvals(run: &Run) -> Vec<PendingApproval<'_>> {
     pending_prompts(run).map(|(step, question)| PendingApproval { step, question }).collect()
 }
 
-/// The command with which a person answers a question of a procedure.
+/// The command that approves a step of a procedure.
 pub fn approval_command(run: &Run, step: &StepId) -> String {
     let (id, service) = (&run.id, &run.plan.service);
     match step.as_str() {
@@ -150,13 +150,14 @@ pub fn child_run<'r>(run: &'r Run, step: &str) -> Option<&'r RunId> {
     work.undo.as_ref().and_then(|undo| undo.runs.last()).or(work.forward.runs.last())
 }
 
-/// How long nobody could write in a planned move: from the first step that closed the old region to the last that let
+/// How long nobody could write in a planned move: from the first step that fenced the old region to the last that let
 /// the new one write. `None` if the move has not got that far.
 pub fn write_downtime(run: &Run) -> Option<Duration> {
     write_downtime_window(run).map(|(fenced_at, unfenced_at)| unfenced_at.since(fenced_at))
 }
 
-/// The steps that ran during the [`pause`], in the order of their start, each with the time that it took. Steps can overlap.
+/// The steps that ran during the [`write_downtime`], in the order of their start, each with the time that it took.
+/// Steps can overlap.
 pub fn write_downtime_steps(run: &Run) -> Vec<(&StepId, Duration)> {
     let Some((fenced_at, unfenced_at)) = write_downtime_window(run) else { return Vec::new() };
     let times = run.steps.iter().filter_map(|(id, work)| {

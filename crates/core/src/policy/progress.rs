@@ -1,5 +1,5 @@
-//! How far a run has got, and what may still be done with it. These rules only read; [`crate::apply`] and the modules that
-//! decide what is due ask the same ones.
+//! The progress of a run, and the operations that it still allows. These rules only read; [`crate::apply`] and the
+//! controllers share them.
 
 use self::fence::fences_source;
 use crate::manifest::steps::ApprovalPrompt;
@@ -19,7 +19,7 @@ pub mod standby;
 pub mod timing;
 pub(crate) mod write_pause;
 
-/// Does a person's approval that is still wanted, or a safety rule, hold the step back?
+/// Whether a pending approval or a safety rule blocks the step.
 pub(crate) fn is_gated(cluster: &ClusterState, run: &Run, step: &Step, direction: Direction) -> bool {
     direction == Direction::Forward
         && (run.awaits_promotion_approval(step) || safety::gate(cluster, run, step).is_some())
@@ -59,7 +59,7 @@ pub(crate) fn successors(run: &Run, id: &StepId) -> Vec<StepId> {
     successors
 }
 
-/// Whether `abort` would be accepted for this held run, as far as the run itself shows.
+/// Whether `abort` would be accepted for this blocked run, as far as the run itself shows.
 pub(crate) fn can_abort(run: &Run) -> bool {
     let busy = run.open_intents().next().is_some();
     match (&run.rollback, one_way_step_taken(run)) {
@@ -79,14 +79,15 @@ pub(crate) fn has_essential_steps_left(run: &Run) -> bool {
 }
 
 /// Whether two people may skip the step. They cannot skip the steps that ensure one writer: the check of the replica,
-/// the fence (which has its own consent), the grant and the promotion. Nor can they skip a question, the move of a
-/// migration, the copy of a fenced region's last writes, or the purpose of a rebuild. Check this before suggesting a skip.
+/// the fence (which has its own data-loss approval), the grant and the promotion. Nor can they skip an approval step,
+/// the move of a migration, the copy of a fenced region's last writes, or the purpose of a rebuild. Check this before
+/// suggesting a skip.
 pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
     // Without one of its steps, the result of a workflow would be untrue.
     if run.plan.workflow.is_some() {
         return false;
     }
-    // In a closing run, people state that the resource to be closed is gone.
+    // In a fence run, people state that the resource to be fenced is gone.
     if run.retries_forever(Direction::Forward) {
         return run.plan.step(id).is_some();
     }
@@ -126,7 +127,7 @@ pub fn current_stall<'a>(run: &'a Run, id: &StepId) -> Option<&'a Stall> {
     work.stall.as_ref().filter(|_| run.state == RunState::Running && work.state == ExecutionState::Open)
 }
 
-/// A one-way step that is done or may have been sent; or the answer after which nothing is taken back.
+/// A one-way step that is done or may have been sent, or the approval after which no rollback is possible.
 pub(crate) fn one_way_step_taken(run: &Run) -> Option<String> {
     run.plan.steps.iter().find_map(|step| {
         let is_approval = matches!(step.action, Action::Approve { .. });
@@ -147,7 +148,7 @@ pub(crate) fn one_way_step_taken(run: &Run) -> Option<String> {
     })
 }
 
-/// The questions that are due. They can be answered in any order.
+/// The approval prompts that are due. They can be approved in any order.
 pub fn pending_prompts(run: &Run) -> impl Iterator<Item = (&StepId, &ApprovalPrompt)> {
     due_steps(run).filter_map(|(step, _)| {
         let Action::Approve { question } = &step.action else { return None };

@@ -147,8 +147,7 @@ fn items_equal(service: &Service, to: &RegionId, evidence: &Evidence, rule: &Pre
     )
 }
 
-/// The ordering rules that this plan cannot obey, because the step that is held back precedes the step that it waits
-/// for.
+/// The ordering rules that this plan cannot obey, because the blocked step precedes the step that it waits for.
 pub fn conflicting_rules<'f>(
     cluster: &'f ClusterState,
     service: &'f Service,
@@ -182,7 +181,7 @@ fn waits_for(plan: &Plan, step: &Step, id: &StepId) -> bool {
     before.contains(id)
 }
 
-/// The rule that holds a step of the run back now, with what it waits for.
+/// The rule that blocks a step of the run now, with what it waits for.
 pub fn gate<'f>(cluster: &'f ClusterState, run: &'f Run, step: &Step) -> Option<(&'f SafetyRule, &'f Step)> {
     let service: &ServiceId = &run.plan.service;
     let rules = rules_of(cluster, cluster.services.get(service)?);

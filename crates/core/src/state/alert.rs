@@ -25,7 +25,7 @@ const REASSIGN_WITHIN: Duration = Duration::from_secs(100);
 pub(crate) const RETRY_ROUND: Duration = Duration::from_secs(300);
 /// A problem that returns within this time after its end is the same alert, so a flapping link pages only once.
 const FLAP_WINDOW: Duration = Duration::from_secs(60);
-/// The most reminders of one notification. If this many go unanswered, nobody reads the channel.
+/// The most reminders of one notification. If this many go unanswered, nobody reads the receiver.
 const REMINDERS_MAX: u64 = 100;
 
 /// In the order of urgency.
@@ -34,9 +34,9 @@ const REMINDERS_MAX: u64 = 100;
 pub enum AlertKind {
     /// A database accepts writes outside the region that has write authority.
     SecondWriter,
-    /// No region may write until a person names the writer.
+    /// No region may write until a person designates the writer.
     WriterUnconfirmed,
-    /// The old region is not proven closed, and the run needs two people for it: now, or soon.
+    /// The old region is not proven fenced, and the run needs two people for it: now, or soon.
     LossApproval,
     /// A run of mode `fence` waits before its first step that cannot be undone.
     Approval,
@@ -44,7 +44,7 @@ pub enum AlertKind {
     Decision,
     /// A region that lost its write authority without proof may still accept writes.
     Unfenced,
-    /// Clients fail in a region that serves, whatever its verdict.
+    /// Clients fail in a region that serves, whatever its health.
     Outage,
     /// A rollout's rollback is due, and does not happen.
     RollbackBlocked,
@@ -72,7 +72,7 @@ pub enum AlertKind {
     Started,
     /// A run has moved the service. People are notified; nobody has to act.
     Moved,
-    /// A run was given up, and its reversible steps were undone. People are notified; nobody has to act.
+    /// A run was abandoned, and its reversible steps were undone. People are notified; nobody has to act.
     RolledBack,
     /// Traffic is being moved back, by a rollout's rollback or out of a region that is down. Nobody has to act.
     TrafficReverted,
@@ -82,7 +82,7 @@ pub enum AlertKind {
     ReadinessRestored,
     /// The service is healthy again in the region that was down, and was not moved. Nobody has to act.
     Recovered,
-    /// A coordinator held a different state from the others. It concerns no service: `status` shows it with the
+    /// A coordinator had a different state from the others. It concerns no service: `status` shows it with the
     /// coordinators.
     StateDivergence,
     /// The mesh's certificate authority expires soon, or a program's certificate was not renewed. It concerns no
@@ -90,7 +90,7 @@ pub enum AlertKind {
     Certificate,
     /// AWS Health has an event. People are notified; nobody has to act.
     AwsHealth,
-    /// A person tests every channel.
+    /// A person tests every receiver.
     Test,
 }
 
@@ -127,7 +127,7 @@ impl AlertKind {
         Self::Test,
     ];
 
-    /// The alerts about an active region whose verdict is "down", one for each `policy.automatic`.
+    /// The alerts about an active region whose health is "down", one for each `policy.automatic`.
     pub const REGION_DOWN: [Self; 3] = [Self::FailoverBlocked, Self::FailoverRecommended, Self::Down];
 
     pub const fn name(self) -> &'static str {
@@ -239,7 +239,7 @@ impl AlertKind {
         self.is_actionable() && !matches!(self, Self::Drill)
     }
 
-    /// Whether this kind is also sent to notifications that take only urgent matters.
+    /// Whether this kind is also sent to receivers that accept only pages.
     pub const fn pages(self) -> bool {
         self.is_urgent() || matches!(self, Self::StateDivergence | Self::Certificate | Self::Test)
     }
@@ -253,11 +253,11 @@ pub type Alerts = BTreeMap<AlertKind, Alert>;
 pub struct Alert {
     pub at: Timestamp,
     pub subject: String,
-    /// The region that the service moves to, or should move to. Its agents are asked first.
+    /// The region that the service moves to, or should move to. Its agents are preferred.
     pub to: RegionId,
     /// What is wrong, and the consequence.
     pub text: String,
-    /// The notification, for each notification of the manifest, as steps of a run would be named.
+    /// The delivery state for each receiver of the manifest, keyed like the steps of a run.
     pub deliveries: BTreeMap<StepId, DeliveryState>,
     /// The attempts of the latest round that were refused.
     pub refused: BTreeSet<RefusedAttempt>,
@@ -380,7 +380,7 @@ impl Alert {
         });
     }
 
-    /// The notification `step`, if this agent may be asked now to send it there.
+    /// The delivery `step`, if it may be assigned to this agent and destination now.
     pub(crate) fn due_delivery(
         &mut self,
         kind: AlertKind,
@@ -492,7 +492,7 @@ impl Alert {
         attempts.map(|attempt| &attempt.agent)
     }
 
-    /// The alerts of this alert that are still open at their receivers although it has ended.
+    /// The resolutions that receivers have yet to be sent after the alert has ended.
     pub(crate) fn resolutions_due<'a>(
         &'a self,
         manifest: &'a Manifest,
@@ -556,7 +556,7 @@ impl Alert {
     }
 }
 
-/// The channels that subscribe to this kind, each once, however many services share it. A channel that also reaches
+/// The receivers that subscribe to this kind, each once, however many services share it. A receiver that also reaches
 /// other people counts as a different one: some people may be notified twice, but nobody is left out.
 pub(crate) fn channels<'m>(
     manifests: impl Iterator<Item = &'m Manifest>,
@@ -585,18 +585,18 @@ pub(crate) fn is_settled(delivery: &DeliveryState) -> bool {
     matches!(delivery, DeliveryState::Published { .. } | DeliveryState::Failed { .. })
 }
 
-/// The step that closes the alert of an alert that began at `of`.
+/// The step that resolves, at its receiver, the alert raised at `raised_at`.
 fn resolve_step(notification: &str, raised_at: Timestamp) -> Option<StepId> {
     StepId::new(format!("close-{:013}-{notification}", raised_at.as_millis())).ok()
 }
 
-/// When the alert began whose alert `step` closes, and the name of the notification.
+/// When the alert that `step` resolves was raised, and the name of the receiver.
 pub(crate) fn parse_resolve_step(step: &StepId) -> Option<(Timestamp, &str)> {
     let (raised_at, notification) = step.as_str().strip_prefix("close-")?.split_once('-')?;
     Some((Timestamp::from_millis(raised_at.parse().ok()?), notification))
 }
 
-/// How many times `every` has passed since `began`.
+/// How many times `every` has passed since `start`.
 pub(crate) fn intervals_elapsed(start: Timestamp, every: Duration, now: Timestamp) -> u64 {
     duration_millis(now.since(start)).checked_div(duration_millis(every)).unwrap_or_default()
 }
@@ -611,12 +611,12 @@ pub(crate) fn parse_reminder_step(step: &StepId) -> Option<(u64, &str)> {
     Some((nth.parse().ok()?, notification))
 }
 
-/// Does `step` only close an alert?
+/// Whether `step` only resolves an alert.
 pub fn is_resolve_step(step: &StepId) -> bool {
     parse_resolve_step(step).is_some()
 }
 
-/// The notification of the manifest that `step` sends or closes.
+/// The notification of the manifest that `step` sends or resolves.
 pub fn notification_for<'m>(manifest: &'m Manifest, step: &StepId) -> Option<&'m Notification> {
     if let Some((_, name)) = parse_reminder_step(step) {
         return manifest.notifications.iter().find(|notification| notification.name == name);

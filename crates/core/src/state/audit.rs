@@ -7,7 +7,7 @@ use crate::model::ids::{RunId, ServiceId};
 /// One line of the audit. `apply` creates it, and the store adds it to the chain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditSummary {
-    /// Who asked: a SPIFFE id, or `mesh` for the leader's own decisions.
+    /// The requester: a SPIFFE id, or `mesh` for the leader's own decisions.
     pub actor: String,
     /// The command's name, kebab-case.
     pub kind: String,

@@ -9,7 +9,7 @@ use crate::state::run::Run;
 use crate::state::{AuthorityState, FenceRun, LostWrites, Service};
 
 impl AuthorityState {
-    /// Is the region not closed?
+    /// Is the region not fenced?
     pub const fn may_write(&self) -> bool {
         match self {
             Self::Granted | Self::Revoking { .. } => true,
@@ -40,7 +40,7 @@ impl Service {
             })
     }
 
-    /// A region whose right to write was revoked, but is not yet proven to have ended.
+    /// A region whose write lease was revoked, but is not yet proven to have ended.
     pub(crate) fn revoking_region(&self) -> Option<&RegionId> {
         let mut revoking =
             self.authority.iter().filter(|(_, authority)| matches!(authority.state, AuthorityState::Revoking { .. }));
@@ -68,7 +68,7 @@ impl Service {
         self.fence_runs.iter().filter(move |(region, fence_run)| !fence_run.is_refence && unproven(region))
     }
 
-    /// Writes that a failover left behind, and that no person has resolved yet.
+    /// Lost writes that no person has resolved yet.
     pub fn unresolved_lost_writes(&self) -> impl Iterator<Item = &LostWrites> {
         self.lost_writes.iter().filter(|lost| lost.resolution.is_none())
     }
@@ -87,7 +87,7 @@ impl Service {
 }
 
 impl Service {
-    /// Whether a person has named the active region as the writer, and it may not write yet.
+    /// Whether a person has designated the active region as the writer, and it may not write yet.
     pub fn is_writer_designated(&self) -> bool {
         self.unconfirmed && self.writer_designated
     }
@@ -103,7 +103,7 @@ impl Service {
         regions.filter(|region| **region != self.active).cloned().collect()
     }
 
-    /// The generation for which the rights of all other regions are ending, if it is the same for all.
+    /// The generation for which the write leases of all other regions are being revoked, if it is the same for all.
     pub fn others_revoked_at(&self) -> Option<Generation> {
         let revoking = |region: &RegionId| match self.authority.get(region)?.state {
             AuthorityState::Revoking { next_generation } => Some(next_generation),

@@ -29,7 +29,7 @@ pub const TEXT_LEN_MAX: usize = 2_000;
 /// The first line of a notification that another agent may have sent, too.
 pub const REPEAT_WARNING: &str = "You may get this twice: the mesh could not check whether another agent has already \
                         notified you.";
-/// The most channels in [`DirectDelivery::missed`].
+/// The most receivers in [`DirectDelivery::missed`].
 pub const MISSED_MAX: usize = 64;
 /// How long an event is remembered. SQS keeps a message for four days by default, so none is redelivered after this.
 pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -38,7 +38,7 @@ pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 pub const EVENTS_MAX: usize = 2_000;
 /// After this time, the second region has also reported the event, or it receives no events.
 const SECOND_REPORT_WITHIN: Duration = Duration::from_secs(3600);
-/// The most services whose channels carry one event. More do not fit in its record.
+/// The most services whose receivers carry one event. More do not fit in its record.
 pub const NOTIFYING_SERVICES_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ pub struct AwsEvent {
     pub details: AwsEventDetails,
     /// An agent notified people itself, while there was no quorum.
     pub sent_by: Option<DirectDelivery>,
-    /// Keyed by the service whose channels carry the event.
+    /// Keyed by the service whose receivers carry the event.
     pub alerts: BTreeMap<ServiceId, Alert>,
 }
 
@@ -58,10 +58,10 @@ pub struct AwsEvent {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectDelivery {
     pub agent: String,
-    /// The channels that did not confirm the notification. The mesh sends to those when it has a quorum again.
+    /// The receivers that did not confirm the notification. The mesh sends to those when it has a quorum again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missed: Vec<MissedChannel>,
-    /// More than [`MISSED_MAX`] channels did not confirm it, so the mesh sends to all.
+    /// More than [`MISSED_MAX`] receivers did not confirm it, so the mesh sends to all.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missed_all: bool,
 }
@@ -73,7 +73,7 @@ pub struct MissedChannel {
 }
 
 impl DirectDelivery {
-    /// Every channel confirmed the notification.
+    /// Every receiver confirmed the notification.
     pub fn complete(agent: &str) -> Self {
         Self { agent: agent.to_owned(), ..Self::default() }
     }
@@ -108,7 +108,7 @@ pub struct AwsEventDetails {
     pub text: String,
     /// AWS reports one event several times, each time under another `communicationId` and with this ARN.
     pub arn: String,
-    /// Another agent may have notified people already. Every notification then says so.
+    /// Another agent may have notified people already. Every notification is then marked as a possible repeat.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub possible_repeat: bool,
 }
@@ -171,8 +171,8 @@ impl AwsEvent {
     }
 }
 
-/// The notifications that an agent sends itself when there is no quorum: one to each channel, with SNS in its own region.
-/// `repeated`: another agent may be sending them, too.
+/// The notifications that an agent sends itself when there is no quorum: one to each receiver, with SNS in its own
+/// region. `repeated`: another agent may be sending them, too.
 pub fn direct_jobs<'m>(
     manifests: impl Iterator<Item = &'m Manifest>,
     region: &RegionId,
@@ -184,7 +184,7 @@ pub fn direct_jobs<'m>(
     channels.filter_map(|(manifest, notification)| job(manifest, notification, region, id, &details)).collect()
 }
 
-/// `accepted`: the jobs of [`alone`] that were confirmed.
+/// `accepted`: the jobs of [`direct_jobs`] that were confirmed.
 pub fn direct_delivery<'m>(
     agent: &str,
     manifests: impl Iterator<Item = &'m Manifest>,

@@ -1,7 +1,7 @@
 //! What replicas must agree on: the state without its wording.
 //!
-//! `apply` composes sentences for people (why a run is held, its timeline). Two versions may word them differently, and
-//! still hold the same state. Text from people and agents is part of the commands, which are compared separately.
+//! `apply` composes sentences for people (why a run is blocked, its timeline). Two versions may word them differently,
+//! and still hold the same state. Text from people and agents is part of the commands, which are compared separately.
 
 use super::Service;
 use crate::state::alert::DeliveryState;

@@ -1,18 +1,18 @@
 //! Versions N and N+1 in one mesh.
 //!
-//! Each version that can apply more than the previous one has a new level. The mesh commits a level once every
-//! coordinator supports it, and nobody proposes a command of a higher one: an upgrade can be done one coordinator at a
-//! time, and be taken back until the last has it.
+//! Each release that can apply more than the previous one has a new cluster version. The mesh commits a cluster version
+//! once every coordinator supports it, and no command of a higher one is proposed: an upgrade can be done one
+//! coordinator at a time, and be rolled back until the last has it.
 
 use std::cmp::Ordering;
 
 use super::Command;
 
-/// The level that this version supports. A new command, a new field or a changed meaning needs the next level.
+/// The cluster version that this build supports. A new command, a new field or a changed meaning needs the next one.
 pub const CLUSTER_VERSION: u32 = if cfg!(feature = "next-level") { CURRENT + 1 } else { CURRENT };
 const CURRENT: u32 = 0;
 
-/// Refuses a level above the one that this version supports, since this version may misread its data.
+/// Refuses a cluster version above the supported one, since this build may misread its data.
 pub fn check(version: u32) -> Result<(), String> {
     match version.cmp(&CLUSTER_VERSION) {
         Ordering::Less | Ordering::Equal => Ok(()),
@@ -22,15 +22,15 @@ pub fn check(version: u32) -> Result<(), String> {
     }
 }
 
-/// The next level to commit, if every coordinator supports it. `own` is the leader's level; an entry of `others` is
-/// `None` if that coordinator has not answered.
+/// The next cluster version to commit, if every coordinator supports it. `own` is the leader's cluster version; an
+/// entry of `others` is `None` if that coordinator has not answered.
 pub fn next(current: u32, own: u32, others: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {
     let lowest = others.into_iter().try_fold(own, |lowest, version| Some(lowest.min(version?)))?;
     (lowest > current).then_some(lowest)
 }
 
 impl Command {
-    /// The level that a mesh must have before this is proposed.
+    /// The cluster version that a mesh must have before this is proposed.
     pub fn min_cluster_version(&self) -> u32 {
         match self {
             Self::NameMesh { .. }

@@ -25,7 +25,7 @@ pub struct Drill {
     /// The SPIFFE id of the person who started the drill, or `mesh`. Its runs are started in that name.
     pub by: String,
     pub started_at: Timestamp,
-    /// It does not leave `home` after this.
+    /// The drill does not leave its source region after this.
     pub until: Timestamp,
     pub stage: DrillStage,
     /// Oldest first.
@@ -37,17 +37,17 @@ pub struct Drill {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DrillStage {
-    /// The only stage of a rehearsal.
+    /// The only stage of a preflight drill.
     Preflight,
     /// The service moves to the other region.
     Switchover,
-    /// The databases of `home` follow the other region.
+    /// The databases of the source region replicate from the other region.
     ReprotectSource,
     /// The service stays in the other region until its clients have moved, and its checks have passed under their load.
     Soak,
     /// The service moves back.
     Failback,
-    /// The databases of the other region follow `home` again, as before the drill.
+    /// The databases of the other region replicate from the source region again, as before the drill.
     ReprotectTarget,
 }
 
@@ -103,13 +103,13 @@ impl Service {
         }
     }
 
-    /// The newest drill that proves as much as the manifest wants, however it ended.
+    /// The newest drill that proves as much as the manifest requires, however it ended.
     pub(crate) fn last_required_drill(&self) -> Option<&Drill> {
         let min_kind = self.manifest.drills.as_ref().map_or(DrillKind::Preflight, |policy| policy.kind);
         self.drills.iter().rev().find(|drill| drill.kind >= min_kind)
     }
 
-    /// When a drill of the kind that the manifest wants last passed.
+    /// When a drill of the kind that the manifest requires last passed.
     pub fn drill_passed_at(&self) -> Option<Timestamp> {
         let min_kind = self.manifest.drills.as_ref().map_or(DrillKind::Preflight, |policy| policy.kind);
         self.drills.iter().filter(|drill| drill.kind >= min_kind).filter_map(Drill::passed_at).max()

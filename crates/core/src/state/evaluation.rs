@@ -26,7 +26,7 @@ pub struct FailoverEvaluation {
     pub next_evaluation_at: Option<Timestamp>,
 }
 
-/// What agents have read of fences and names.
+/// What agents have read of fences and DNS names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DriftReadings {
     /// The resource that is fenced, although no run moves the service. Health checks can miss that.
@@ -60,7 +60,7 @@ pub struct RuleResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RuleState {
-    /// The rule holds and blocks nothing.
+    /// The rule blocks nothing.
     Passed,
     Blocking,
     /// The rule could not be evaluated, and blocks until it can.

@@ -1,4 +1,4 @@
-//! Freezes and pauses: what halts a run or holds a service back.
+//! Freezes and pauses, which halt runs and block new ones.
 
 use crate::model::ids::ServiceId;
 use crate::model::time::Timestamp;
@@ -31,7 +31,7 @@ impl ClusterState {
 
     /// Why no mutating call of the run may be sent now: it is paused, or its service is frozen (invariant HumanWins).
     ///
-    /// What closes a region that may still accept writes is never halted (invariant FenceOnReturn).
+    /// What fences a region that may still accept writes is never halted (invariant FenceOnReturn).
     pub fn halt_reason(&self, run: &Run, now: Timestamp) -> Option<String> {
         if run.retries_forever(Direction::Forward) && run.rollback.is_none() {
             return None;

@@ -1,4 +1,4 @@
-//! The health of a region of a service, and the observers' views behind it. [`crate::health`] finds that out.
+//! The health of a region of a service, and the observers' reports behind it. [`crate::health`] evaluates it.
 
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub enum FailurePattern {
     Flapping,
     /// No outside observer has a result.
     NoData,
-    /// Most regions of the service look dead, which suggests a fault of the observers. No region counts as down.
+    /// Most regions of the service appear dead, which suggests a fault of the observers. No region counts as down.
     MostRegionsDown,
 }
 
@@ -110,7 +110,7 @@ pub struct ObserverReport {
     pub reason: String,
 }
 
-/// The wire has only the text of `because`, so a replay recovers two facts from its first words.
+/// The wire has only the text of `reason`, so a replay recovers two facts from its first words.
 impl ObserverReport {
     pub(crate) const DEGRADED: &str = "the observer is degraded";
     pub(crate) const RECOVERING: &str = "fresh; its last answer was a pass";

@@ -14,7 +14,7 @@ impl Service {
         AlertKind::REGION_DOWN.into_iter().chain([AlertKind::Outage]).any(|kind| self.open_alert(kind).is_some())
     }
 
-    /// Whether the mesh sends the service's clients anywhere. Its names stay as they are if it is disarmed.
+    /// Whether the mesh sends the service's clients anywhere. Its DNS names stay as they are if it is disabled.
     pub(crate) fn is_managed(&self) -> bool {
         self.enabled || self.generation > Generation::default()
     }

@@ -1,4 +1,4 @@
-//! Whether a standby could take over, and what prevents it. [`crate::controller::readiness`] finds that out.
+//! Whether a standby could take over, and what prevents it. [`crate::controller::readiness`] evaluates it.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,14 @@ use crate::model::ids::RegionId;
 use crate::plan::Action;
 use crate::state::health::HealthStatus;
 
-/// The subject of a "not protected" alert after a run has made a standby, until a check has a result.
+/// The subject of a "not ready" alert after a run has made a standby, until a check has a result.
 pub const RECHECK: &str = "recheck";
 
 /// The kind of obstacle, which decides the recommended command. The variants are in reporting order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NotReadyCause {
-    /// The region lost its write authority without proof, and has not been closed since.
+    /// The region lost its write authority without proof, and has not been fenced since.
     Unfenced,
     /// There is no replica of the database, or it does not replicate.
     Replica,
@@ -85,7 +85,7 @@ pub struct ReadinessChecks {
 }
 
 impl StandbyReadiness {
-    /// A lost region cannot be checked, so the observers' verdict counts there. A standby whose checks pass may be down
+    /// A lost region cannot be checked, so its observed health counts there. A standby whose checks pass may be down
     /// only because it is idle.
     #[must_use]
     pub fn with_health(self, region: &RegionId, health: Option<HealthStatus>) -> Self {

@@ -15,11 +15,11 @@ use crate::state::evaluation::Conclusion;
 use crate::state::evaluation::record::EvaluationRecord;
 use crate::state::soak::{GateReport, SoakTimer};
 
-/// Most intents one direction of one step may use, whatever its retry says: a bound on the log.
+/// The most intents that one direction of one step may use, regardless of its retry policy: a bound on the log.
 pub const INTENTS_MAX: usize = 64;
 /// Most lines a run's timeline keeps.
 pub const TIMELINE_MAX: usize = 1024;
-/// Nobody can write while an aborted run reads its target again, so people are asked after this time.
+/// No region can write while an aborted run rechecks its target, so the run blocks for a decision after this time.
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// A timeline that is full keeps this many of its first lines, and its newest ones.
 pub const TIMELINE_FIRST_KEPT: usize = 256;
@@ -51,7 +51,7 @@ pub struct Run {
     pub measured_loss: Option<MeasuredLoss>,
     /// In mode `fence`, no one-way step is opened until this is set.
     pub promotion_approval: Option<PromotionApproval>,
-    /// Safety rules that two people set aside for exactly this plan, by name.
+    /// The names of the safety rules that two people have overridden for exactly this plan.
     pub overrides: BTreeSet<String>,
     /// The run's earlier targets, and why each could not take over.
     pub former_targets: BTreeMap<RegionId, String>,
@@ -60,7 +60,7 @@ pub struct Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "cause")]
 pub enum RunCause {
-    /// A person asked for it.
+    /// A person requested it.
     #[default]
     Manual,
     /// A person requested the run despite a freeze of its service, for this reason. A later freeze halts the run.
@@ -127,17 +127,18 @@ pub enum RunState {
     },
 }
 
-/// The decision that a held run waits for.
+/// The decision that a blocked run waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "kind")]
 pub enum RequiredAction {
-    /// Two enrolled keys accept that `region` is not proven closed and that its last writes may be lost.
+    /// Two enrolled keys accept that `region` is not proven fenced and that its last writes may be lost.
     LossApproval { region: RegionId },
     /// A person reviews `step`, then retries or aborts.
     Decision { step: StepId },
     /// `people` enrolled keys must approve before the run continues with `step`, which cannot be undone.
     Approval { step: StepId, people: u32 },
-    /// Two enrolled keys give up the writes that only `region` has had since `since`, because `step` could destroy them.
+    /// Two enrolled keys discard the writes that only `region` has had since `since`, because `step` could destroy
+    /// them.
     Discard { step: StepId, region: RegionId, since: Timestamp },
 }
 
@@ -170,7 +171,7 @@ pub struct Approval {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepRun {
     pub forward: StepExecution,
-    /// Set once the run unwinds, if the step has something to undo.
+    /// Set once the run rolls back, if the step has something to undo.
     pub undo: Option<StepExecution>,
 }
 
@@ -192,7 +193,7 @@ pub struct StepExecution {
     /// For a wait with gates: for how long they have passed.
     #[serde(default, skip_serializing_if = "SoakTimer::is_unused")]
     pub soak: SoakTimer,
-    /// The last committed result of those gates, or of a rehearsal.
+    /// The last committed result of those gates, or of a preflight drill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gates: Option<GateReport>,
 }
@@ -211,7 +212,7 @@ pub struct Stall {
 pub enum StallKind {
     /// The provider does not answer: nothing can be read or changed there.
     Unanswered,
-    /// The provider has taken the change and is still carrying it out.
+    /// The provider has taken the change and is still executing it.
     Pending,
 }
 
@@ -220,7 +221,7 @@ pub enum StallKind {
 pub enum ExecutionState {
     #[default]
     Waiting,
-    /// An intent is open: an agent may be carrying it out.
+    /// An intent is open: an agent may be executing it.
     Open,
     /// The last intent ended without success; the next may be opened from `until`.
     Backoff {
@@ -237,7 +238,7 @@ pub enum ExecutionState {
     },
 }
 
-/// The committed permission for one agent to carry out one direction of one step.
+/// The committed permission for one agent to execute one direction of one step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intent {
     pub seq: IntentSeq,
@@ -505,8 +506,8 @@ impl Run {
 }
 
 impl Step {
-    /// The action in this direction, if there is one. The check of a replica has nothing to undo, but an aborted run repeats
-    /// it before it reopens the old region.
+    /// The action in this direction, if there is one. The check of a replica has nothing to undo, but an aborted run
+    /// repeats it before it unfences the old region.
     pub fn action_in(&self, direction: Direction) -> Option<&Action> {
         match direction {
             Direction::Forward => Some(&self.action),

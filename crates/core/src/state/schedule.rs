@@ -1,4 +1,4 @@
-//! The summary of a service's scheduled move, and the TTLs of its names.
+//! The summary of a service's scheduled move, and the TTLs of its DNS names.
 
 use std::borrow::Cow;
 
@@ -22,12 +22,12 @@ pub struct ScheduledMove {
     pub missed: Option<String>,
 }
 
-/// How long resolvers may cache the answers for a service's names.
+/// How long resolvers may cache the answers for a service's DNS names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TtlState {
-    /// At most `policy.ttl-before-move`, whatever the records of the manifest say.
+    /// At most `policy.ttl-before-move`, regardless of the TTLs in the manifest's records.
     pub short: bool,
-    /// No run has written the names since that changed.
+    /// No run has written the DNS names since that changed.
     pub unwritten: bool,
 }
 
@@ -42,12 +42,12 @@ impl Service {
         self.workflows.iter().find(|run| !summarized.contains(&Some(*run)))
     }
 
-    /// Whether this workflow is held before its scheduled switchover has started.
+    /// Whether this workflow is blocked before its scheduled switchover has started.
     pub(crate) fn has_missed(&self, run: &RunId) -> bool {
         self.scheduled.as_ref().is_some_and(|scheduled| scheduled.run == *run && scheduled.missed.is_some())
     }
 
-    /// The service with the TTLs that its names are published with now.
+    /// The service with the TTLs that its DNS names are published with now.
     pub fn with_effective_ttls(&self) -> Cow<'_, Self> {
         let Some(max_ttl) = self.manifest.policy.ttl_before_move.filter(|_| self.ttls.short) else {
             return Cow::Borrowed(self);
@@ -65,7 +65,7 @@ impl Service {
         Cow::Owned(service)
     }
 
-    /// A run of this kind writes the names, as they are to be published.
+    /// A run of this kind writes the DNS names, as they are to be published.
     pub(crate) fn record_dns_written(&mut self, kind: PlanKind) {
         self.ttls.unwritten &= match kind {
             PlanKind::Failover | PlanKind::Switchover | PlanKind::TrafficRepair | PlanKind::Shift => false,

@@ -18,8 +18,8 @@ pub const SPENT_MAX: usize = 512;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpentApprovals {
     pub approvals: BTreeSet<SpentApproval>,
-    /// The subject of the latest change of membership. Raft carries that change out after the decision, and may fail
-    /// to. So it can be requested again with the same approvals, until another change is decided.
+    /// The subject of the latest change of membership. Raft executes that change after the decision, and may fail to.
+    /// So it can be requested again with the same approvals, until another change is decided.
     pub last_membership: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The rules of the replicated state, each by its name. [`walk`] breaks them at random.
+//! The rules of the replicated state, one test each. [`random_walk`] checks them with random commands.
 
 use std::time::Duration;
 
@@ -308,7 +308,7 @@ fn an_abort_after_the_promotion_may_have_been_sent_is_refused() {
                 promotions += 1;
                 Some(outcome(result))
             }
-            // What follows the promotion is refused permanently, so that the run is held there.
+            // What follows the promotion is refused permanently, so that the run is blocked there.
             Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. }))
             | Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. }))
             | Action::Resource(ResourceStep::Rds(RdsStep::SetBackupRetention { .. })) => {
@@ -374,7 +374,7 @@ fn last_seen_times_from_an_earlier_term_time_out_no_agent() {
     for command in engine::next(&cluster, &view(&cluster, at(102), &[])) {
         assert_accepted(&mut cluster, at(102), &command);
     }
-    // It led until 10, and again from 103 on. The agents are on their way from the leader in between.
+    // It led until 10, and again from 103 on. The agents are still reconnecting from the interim leader.
     let commands_at = |now| {
         let mut view = view(&cluster, at(now), &[]);
         view.agents.values_mut().for_each(|agent| agent.last_seen = at(10));
@@ -531,7 +531,7 @@ fn a_grant_needs_the_proof_whatever_order_the_plan_has() {
     assert_eq!(writers(&cluster.services[&service("shop")].authority), vec![&region(EAST)]);
 }
 
-/// The looks at the target are begun, and end well.
+/// Starts and passes the target's preflight checks.
 fn pass_preflight(cluster: &mut ClusterState, second: u64) {
     for command in engine::next(cluster, &view(cluster, at(second), &[])) {
         assert_accepted(cluster, at(second), &command);
@@ -583,7 +583,7 @@ fn a_step_that_waited_for_an_older_call_has_its_full_timeout() {
     let call = crate::state::OpenCall { resource, generation: Generation(0), until: at(1000) };
     cluster.services.get_mut(&service("shop")).expect("there").open_calls.push(call);
     pass_preflight(&mut cluster, 2);
-    // A person's word begins a new window, for the step that waits too.
+    // An operator command restarts the timeout, also of the waiting step.
     assert_accepted(&mut cluster, at(50), &Command::Pause { run: run_id(), by: "ann".to_owned() });
     assert_accepted(&mut cluster, at(60), &Command::Resume { run: run_id(), by: "ann".to_owned() });
     for command in engine::next(&cluster, &view(&cluster, at(1000), &[])) {
@@ -612,7 +612,7 @@ fn an_abort_does_not_wait_for_a_check_in_flight() {
     );
 }
 
-/// Plays until the gate that waits for the replica has its intent out.
+/// Runs until the catch-up step has an open intent.
 fn run_until_catch_up(cluster: &mut ClusterState) -> u64 {
     for second in 2..100 {
         for command in engine::next(cluster, &view(cluster, at(second), &[])) {

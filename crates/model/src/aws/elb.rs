@@ -66,7 +66,7 @@ fn parse(dns_name: &str) -> Option<LoadBalancer<'_>> {
     }
 }
 
-/// The load balancer's own name, as its DNS name holds it: followed by a number, which AWS adds.
+/// The load balancer's own name, as its DNS name blocks it: followed by a number, which AWS adds.
 pub fn name_of(dns_name: &str) -> Option<&str> {
     parse(dns_name).map(|parsed| parsed.name.strip_prefix("internal-").unwrap_or(parsed.name))
 }

@@ -64,7 +64,7 @@ const EKS_ISSUE: [(&str, Availability); 36] = [
     ("Unknown", Stuck),
 ];
 
-/// `NodegroupStatus` of Amazon EKS. A degraded group has nodes; its issues say what is wrong.
+/// `NodegroupStatus` of Amazon EKS. A degraded group has nodes; its issues show what is wrong.
 const EKS_NODEGROUP: [(&str, Availability); 7] = [
     ("ACTIVE", Serving),
     ("CREATE_FAILED", Stuck),

@@ -68,8 +68,8 @@ fn require_no_clients(cluster: &ClusterState, service: &Service, region: &Region
     GuardDecision::Deny { reason: format!("{cause}, and this step would remove that region") }
 }
 
-/// Lost writes of a database count too: their copy is kept in the same region. One person's `run resolve` does not give
-/// them up.
+/// Lost writes of a database count too: their copy is kept in the same region. One person's `run resolve` does not
+/// discard them.
 pub(super) fn require_no_lost_writes(cluster: &ClusterState, service: &Service, region: &RegionId) -> GuardDecision {
     match (require_replicated(service, region), service.lost_writes.iter().find(|lost| lost.region == *region)) {
         (GuardDecision::Allow, Some(lost)) => {

@@ -21,7 +21,7 @@ pub enum StepEffect {
     /// Deletes the region's resources, with their data.
     Removes(RegionId),
     EnablesWrites(RegionId),
-    /// Fences the writer and opens this region in one call, before the grant.
+    /// Fences the writer and unfences this region in one call, before the grant.
     TransfersWriter(RegionId),
     /// Sends clients to the region that has the writer, or is about to get it. They have no other region to use, and its
     /// checks may fail until it is open.
@@ -122,7 +122,7 @@ fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<StepEffect
             let diverts = others.map(|from| StepEffect::DivertsClients { from: from.clone(), to: to.clone() });
             diverts.chain([StepEffect::MovesClients(to.clone())]).collect()
         }
-        // A setup keeps the answers of its names, and the other plans have no step on names.
+        // A setup keeps the answers of its DNS names, and the other plans have no step on names.
         (
             PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Reprotect | PlanKind::Fence | PlanKind::Procedure,
             _,
@@ -150,7 +150,7 @@ fn gaining_regions<'m>(manifest: &'m Manifest, before: &Shares, after: &Shares) 
     manifest.regions.keys().filter(gains).collect()
 }
 
-/// Whether the old region may fail its checks because this run has closed it.
+/// Whether the old region may fail its checks because this run has fenced it.
 fn has_fenced_source(run: &Run) -> bool {
     // A region still serves its clients after its event sources or its cache have moved.
     let stops_clients =

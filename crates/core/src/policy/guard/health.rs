@@ -14,11 +14,12 @@ use crate::state::evaluation::{DnsSyncState, DriftReadings, FailoverEvaluation};
 use crate::state::health::{FailurePattern, HealthStatus, RegionHealth};
 use crate::state::run::Run;
 
-/// How long a step waits for a region to pass its checks before its run is held. New capacity, and a new leader's first
-/// signals, need a few check intervals.
+/// How long a step waits for a region to pass its checks before its run is blocked. New capacity, and a new leader's
+/// first signals, need a few check intervals.
 pub const WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// How long a removal waits for readings of the names. Agents read a name every 30 s, and less often if they have many.
+/// How long a removal waits for readings of the DNS names. Agents read a name every 30 s, and less often if they have
+/// many.
 pub const READING_WAIT_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -112,8 +113,8 @@ impl GuardHealth {
             .unwrap_or(GuardDecision::Allow)
     }
 
-    /// Requires that agents have read the names since people ordered the removal of a region, and found the committed
-    /// answers.
+    /// Requires that agents have read the DNS names since people ordered the removal of a region, and found the
+    /// committed answers.
     pub(super) fn require_dns_in_sync(&self, service: &Service, run: &Run) -> GuardDecision {
         let approved = || run.steps.iter().find(|(id, _)| id.as_str() == migration::FINISH)?.1.forward.ended_at;
         let requested_at = match run.direction() {

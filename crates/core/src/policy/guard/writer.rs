@@ -1,9 +1,9 @@
 //! Invariant OneWriter at the moment of the call: a region is opened for writes only if the other region of the run was
 //! just seen unable to write.
 //!
-//! Before a promotion, the fences of the old region are read again. Before the old region is reopened, the databases of the
-//! target are read again, and must still be replicas. Each read is the plan's own step, carried out once more by an agent of
-//! that region. A read without an answer holds the run.
+//! Before a promotion, the fences of the old region are read again. Before the old region is unfenced, the databases of
+//! the target are read again, and must still be replicas. Each read is the plan's own step, executed once more by an
+//! agent of that region. A read without an answer blocks the run.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ pub(crate) fn third_writer(service: &Service, first: &RegionId, second: &RegionI
 
 fn require_still_fenced(service: &Service, run: &Run, now: Timestamp) -> GuardDecision {
     let fencing = &service.manifest.fence;
-    // A dead-man fence stays closed because its leases have ended, and nobody can renew them.
+    // A dead-man fence stays engaged because its leases have ended, and nobody can renew them.
     if (fencing.is_leased() && fencing.is_self_fencing()) || is_promoted(run) {
         return GuardDecision::Allow;
     }

@@ -18,11 +18,11 @@ pub(crate) enum ApprovalScope<'s> {
     Skip {
         step: StepId,
     },
-    /// What an approval step asks.
+    /// An approval step.
     Step {
         step: StepId,
     },
-    /// The loss of the writes that the run is held for.
+    /// The loss of the writes that the run is blocked on.
     Discard,
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn approval_scope<'s>(run: &Run, subject: &'s str) -> Option<Approval
     }
 }
 
-/// Keys of approvals that hold now, one for each owner: `Approve` has replaced older ones and checked the owners.
+/// Keys of approvals that are valid now, one for each owner: `Approve` has replaced older ones and checked the owners.
 pub(crate) fn approving_keys(run: &Run, now: Timestamp, predicate: impl Fn(&ApprovalScope<'_>) -> bool) -> Vec<KeyId> {
     run.approvals
         .iter()
@@ -81,17 +81,17 @@ pub(crate) fn approving_keys(run: &Run, now: Timestamp, predicate: impl Fn(&Appr
         .collect()
 }
 
-/// Keys of valid consents, one for each owner. `Approve` has replaced expired ones and checked the owners.
+/// Keys of valid data-loss approvals, one for each owner. `Approve` has replaced expired ones and checked the owners.
 pub(crate) fn loss_approval_keys(run: &Run, now: Timestamp) -> Vec<crate::model::ids::KeyId> {
     approving_keys(run, now, |scope| matches!(scope, ApprovalScope::Loss { bound } if run.covers(*bound)))
 }
 
-/// How many more people must consent before the run continues without a proof that its old region is closed.
+/// How many more people must approve the loss before the run continues without a proof that its old region is fenced.
 pub fn loss_approvals_missing(run: &Run, now: Timestamp) -> u32 {
     u32::try_from(auth::APPROVALS_NEEDED.saturating_sub(loss_approval_keys(run, now).len())).unwrap_or(u32::MAX)
 }
 
-/// Have two people accepted that the old region is not proven closed?
+/// Have two people accepted that the old region is not proven fenced?
 pub(crate) fn is_loss_approved(run: &Run, now: crate::model::time::Timestamp) -> bool {
     loss_approval_keys(run, now).len() >= crate::auth::APPROVALS_NEEDED
 }

@@ -19,7 +19,7 @@ pub(crate) struct ChildRunStep<'r> {
 }
 
 impl ChildRunStep<'_> {
-    /// Whether a run of this plan carries the step out.
+    /// Whether a run of this plan executes the step.
     pub fn matches(&self, plan: &Plan) -> bool {
         self.kind == plan.kind
             && if self.kind == PlanKind::Shift { *self.shares == plan.shares } else { *self.to == plan.to }

@@ -1,4 +1,4 @@
-//! The steps of a run that close the old region, and what they have shown.
+//! The steps of a run that fence the old region, and what they have shown.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub fn fences_source(plan: &Plan, step: &crate::plan::Step) -> bool {
     (plan.kind.moves() || plan.kind == PlanKind::Fence) && step.action.role().is_fence_proof()
 }
 
-/// Is it carried out to close the old region, whether or not that is a proof? With the region it is given up.
+/// Whether the step isolates the old region, with or without proof. It is skipped if the region is abandoned.
 pub(crate) fn isolates_source(plan: &Plan, step: &crate::plan::Step) -> bool {
     fences_source(plan, step) || stops_requests(plan, step)
 }
@@ -29,7 +29,7 @@ pub(crate) fn stops_requests(plan: &Plan, step: &crate::plan::Step) -> bool {
     (plan.kind.moves() || plan.kind == PlanKind::Fence) && step.action.role() == StepRole::StopRequests
 }
 
-/// Whether the step opens a hook in the target of a move. Its undo closes the hook, and reads it back.
+/// Whether the step unfences a hook in the target of a move. Its undo fences the hook, and reads it back.
 pub(crate) fn unfences_target_hook(plan: &Plan, step: &Step) -> bool {
     plan.kind.moves()
         && step.region == plan.to
@@ -37,7 +37,7 @@ pub(crate) fn unfences_target_hook(plan: &Plan, step: &Step) -> bool {
 }
 
 /// A failover's fence step that gets no answer from the old region, and so cannot succeed before the region is back.
-/// Steps of a closing run do not count, since no consent ends those.
+/// Steps of a fence run do not count, since no approval ends those.
 pub fn unanswered_fence(run: &Run) -> Option<(&Step, &Stall)> {
     let fences = run.plan.steps.iter().filter(|step| step.region == run.plan.from && fences_source(&run.plan, step));
     let fences = fences.filter(|_| run.plan.kind == PlanKind::Failover);
@@ -60,13 +60,13 @@ pub(crate) fn before_grant(plan: &Plan) -> BTreeSet<&StepId> {
     before
 }
 
-/// Whether all steps before the fence and the grant are done. No right is revoked for a target that cannot serve.
+/// Whether all steps before the fence and the grant are done. No write lease is revoked for a target that cannot serve.
 pub(crate) fn is_preflight_done(run: &Run) -> bool {
     if run.plan.steps.iter().all(|step| step.action != Action::Grant) {
         return false;
     }
     let before = before_grant(&run.plan);
-    // Steps after a fence do not count as checks: the right is revoked while the fence is in progress.
+    // Steps after a fence do not count as checks: the write lease is revoked while the fence is in progress.
     let mut fences = BTreeSet::new();
     for step in &run.plan.steps {
         if isolates_source(&run.plan, step) || step.after.iter().any(|id| fences.contains(id)) {
@@ -77,14 +77,14 @@ pub(crate) fn is_preflight_done(run: &Run) -> bool {
     preflights.into_iter().all(|step| is_finished(run, &step.id))
 }
 
-/// Is every step that closes the old region there done, and read back? Without such steps nothing was seen.
+/// Is every step that fences the old region there done, and read back? Without such steps nothing was seen.
 pub(crate) fn is_fence_confirmed(run: &Run) -> bool {
     source_fence_steps(&run.plan)
         .all(|(id, _)| run.work(&id, Direction::Forward).is_some_and(|work| work.state == ExecutionState::Done))
 }
 
-/// Whether every fence in the manifest's list that needs an agent is closed. Database steps that the list does not name
-/// are ignored, because the dead-man fence is in front of the database.
+/// Whether every fence in the manifest's list that needs an agent is confirmed. Database steps that the list does not
+/// name are ignored, because the dead-man fence is in front of the database.
 pub(crate) fn are_declared_fences_confirmed(run: &Run, fencing: &Fencing) -> bool {
     let is_listed = |step: &Step| {
         step.action.system() == TargetSystem::Hook
@@ -95,7 +95,7 @@ pub(crate) fn are_declared_fences_confirmed(run: &Run, fencing: &Fencing) -> boo
     steps.all(|step| run.work(&step.id, Direction::Forward).is_some_and(|work| work.state == ExecutionState::Done))
 }
 
-/// The steps that close the old region, carried out there.
+/// The steps that fence the old region, executed there.
 pub(crate) fn source_fence_steps(plan: &Plan) -> impl Iterator<Item = (StepId, RegionId)> + '_ {
     plan.steps
         .iter()
@@ -108,7 +108,8 @@ fn is_finished(run: &Run, id: &StepId) -> bool {
     matches!(state, Some(ExecutionState::Done | ExecutionState::Skipped { .. }))
 }
 
-/// Has the closing run no step that could show the region closed? Then only the end of its leases does: a throttle proves nothing.
+/// Has the fence run no step that could show the region fenced? Then only the end of its leases does: a throttle proves
+/// nothing.
 pub(crate) fn needs_lease_expiry_proof(plan: &Plan) -> bool {
     plan.kind == PlanKind::Fence && source_fence_steps(plan).next().is_none()
 }

@@ -87,7 +87,7 @@ fn estimate_loss(run: &Run, promotions: &[&Step], service: Option<&Service>, now
     let outage = outage_start(run);
     let last_alive_at =
         outage.unwrap_or(run.started_at).minus(service.map(|it| loss::detection_gap(&it.manifest)).unwrap_or_default());
-    // The expectation is that of the database which is farthest behind, so it holds for each of them.
+    // The expectation is that of the database which is farthest behind, so It is valid for each of them.
     let expected = run.loss.replicated_through().map(|through| (through, prediction_source(&run.loss)));
     let reached = promotions
         .iter()
@@ -148,8 +148,9 @@ fn fenced_at(run: &Run, service: Option<&Service>, now: Timestamp) -> Option<Tim
     run.steps.get(&grant.id)?.forward.ended_at
 }
 
-/// What the fenced PostgreSQL servers of `closing` have in their logs beyond the point at which the servers that
-/// `failover` promoted left the common history. None: a server of another kind is among them, or one cannot be compared.
+/// What the fenced PostgreSQL servers of `fence_run` have in their logs beyond the point at which the servers that
+/// `failover` promoted left the common history. None: a server of another kind is among them, or one cannot be
+/// compared.
 pub(crate) fn diverged_bytes(fence_run: &Run, failover: &Run) -> Option<u64> {
     let fences = fence_run.plan.steps.iter().filter(|step| step.action.mutates() && step.region == fence_run.plan.from);
     let mut total = None;
@@ -170,7 +171,7 @@ pub(crate) fn diverged_bytes(fence_run: &Run, failover: &Run) -> Option<u64> {
     total
 }
 
-/// The copy that the provider kept of what a closed region had.
+/// The copy that the provider kept of what a fenced region had.
 pub(crate) fn retained_snapshot(run: &Run, step: &Step) -> Option<String> {
     step_output(run, step)?.snapshot
 }

@@ -1,4 +1,4 @@
-//! Which runs give way to a failover, and what is given up then.
+//! Which runs a failover preempts, and what is abandoned then.
 
 use crate::model::ids::{RegionId, RunId};
 use crate::model::time::Timestamp;
@@ -14,7 +14,7 @@ impl Run {
         self.rollback.is_none() && self.plan.kind == kind && to.map_or(!self.has_moved(), |to| self.plan.to == *to)
     }
 
-    /// The region that it makes a standby, as long as the databases there do not follow the writer.
+    /// The region that it makes a standby, as long as the databases there do not replicate from the writer.
     pub fn rebuilding_region(&self) -> Option<&RegionId> {
         let confirms_standby = |step: &&Step| super::confirms_standby(self, step);
         let is_open = |step: &Step| {
@@ -103,7 +103,7 @@ impl Service {
         }
     }
 
-    /// Has the run not closed its old region permanently, and promoted nothing? Otherwise only that run can continue.
+    /// Has the run not fenced its old region permanently, and promoted nothing? Otherwise only that run can continue.
     fn is_writer_unchanged(&self, run: &Run) -> bool {
         let may_write = |region: &RegionId| self.authority.get(region).map(|authority| authority.state.may_write());
         one_way_step_taken(run).is_none()
@@ -111,8 +111,8 @@ impl Service {
             && may_write(&run.plan.from) != Some(false)
     }
 
-    /// As [`Self::is_preemptible`], for a failover that the mesh begins. A planned move makes its old region look down when it closes the
-    /// writer there. So it is left alone, unless that region could not be opened again.
+    /// As [`Self::is_preemptible`], for an automatic failover. A planned move makes its old region appear down when it
+    /// fences the writer there. So it is not preempted, unless that region could not be unfenced.
     pub fn is_automatically_preemptible(&self, run: &Run) -> bool {
         let is_stuck = matches!(&run.state, RunState::Blocked { need, .. } if run.rollback.is_some() || matches!(need, RequiredAction::Discard { .. }));
         let is_allowed = match run.plan.kind {
@@ -128,8 +128,8 @@ impl Service {
         is_allowed && self.is_preemptible(run, PlanKind::Failover)
     }
 
-    /// Does `run` do what a person asks for? A switchover that has closed the old region has only the steps left that a failover
-    /// to the same region would have.
+    /// Does `run` do what a person asks for? A switchover that has fenced the old region has only the steps left that a
+    /// failover to the same region would have.
     pub fn satisfies_request(&self, run: &Run, kind: PlanKind, to: Option<&RegionId>) -> bool {
         let is_equivalent = kind == PlanKind::Failover
             && run.plan.kind == PlanKind::Switchover

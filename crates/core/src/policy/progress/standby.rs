@@ -33,7 +33,7 @@ pub(crate) fn was_promoted_manually(run: &Run) -> bool {
         .any(|step| super::was_observed_promoted(run, &step.id, Direction::Forward))
 }
 
-/// May the run lose this much without asking anybody again? In mode `fence` people are asked before the promotion.
+/// Whether the run may lose this much without a new approval. Mode `fence` requires an approval before the promotion.
 pub(crate) fn is_loss_acceptable(service: &Service, run: &Run, loss: &PredictedLoss) -> bool {
     let manifest = &service.manifest;
     run.cause.mode() == Some(AutomaticMode::Fence)

@@ -1,7 +1,7 @@
 //! The events that the mesh remembers: up to [`EVENTS_MAX`]. Usually only a few have a notification that is still open.
 //!
-//! The leader looks for due notifications after every commit. Two indexes keep that from growing with the number of events. They follow
-//! from the events, so they are neither stored nor hashed.
+//! The leader checks for due notifications after every commit. Two indexes keep that from growing with the number of
+//! events. They follow from the events, so they are neither stored nor hashed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;

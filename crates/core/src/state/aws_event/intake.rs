@@ -1,13 +1,13 @@
 //! What an agent does with one message of the queue of AWS Health events, step by step. Pure; a task of the agent is
 //! its shell.
 //!
-//! The mesh decides who notifies people. If it does not answer, the table does: the agent that claims the event there notifies
-//! people itself, and confirms it. If neither answers, each agent that has the event notifies them, and says that this may be a
-//! repeat; so does one that finds a claim which nobody confirmed.
+//! The mesh decides who notifies people. If it does not answer, the table does: the agent that claims the event there
+//! notifies people itself, and confirms it. If neither answers, each agent that has the event notifies them, marked as
+//! a possible repeat; so does one that finds a claim which nobody confirmed.
 //!
 //! The quorum and the table can also fail one after the other, so that neither knows what was sent via the other. The
-//! event's age shows whether that is possible, and the notification is then marked as a possible repeat. In each channel, at
-//! most one notification of an event is unmarked.
+//! event's age shows whether that is possible, and the notification is then marked as a possible repeat. In each
+//! receiver, at most one notification of an event is unmarked.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ pub const ABANDONED_AFTER: Duration = Duration::from_secs(110);
 pub const BACKFILL_INTERVAL: Duration = Duration::from_secs(5);
 /// No agent has sent a younger event without the mesh. The rest of [`DIRECT_DELIVERY_AFTER`] allows for a clock that is behind.
 const LOOKUP_AGE_MIN: Duration = Duration::from_secs(20);
-/// A leader may take events for this long after an agent last heard one: the agent needs some seconds to find a new leader.
+/// A leader may accept events for this long after an agent's last contact with one: the agent needs some seconds to
+/// find a new leader.
 const LEADER_DISCOVERY_TIME: Duration = Duration::from_secs(10);
 
 /// The processing state of one message.
@@ -75,7 +76,7 @@ pub enum ClaimState {
 /// What the agent does next. Its result is a [`IntakeResult`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IntakeAction {
-    /// Ask the table who notified people without the mesh.
+    /// Query the table for who notified people without the mesh.
     Lookup,
     /// Report the event to the mesh, and wait for its answer. `repeated`: people may know of it.
     Report { sent_by: Option<DirectDelivery>, repeated: bool },
@@ -101,11 +102,11 @@ pub enum IntakeResult {
     Lookup(Option<ClaimState>),
     /// The mesh has committed the event.
     Committed,
-    /// The agent has found a leader, and another one may have notified people since the table was asked.
+    /// The agent has found a leader, and another one may have notified people since the table was queried.
     Outdated,
     /// A newer message of the same event has replaced this one, or the mesh has no room for it yet.
     Replaced,
-    /// The mesh did not answer in time. After a restart without a quorum an agent knows no channels.
+    /// The mesh did not answer in time. After a restart without a quorum an agent knows no receivers.
     Timeout { has_channels: bool },
     /// Whether the table has the event.
     Inserted(bool),
@@ -178,7 +179,7 @@ impl Intake {
             Some(agent) if self.has_table => IntakeAction::Confirm { sent_by: agent.clone() },
             None if has_channels && self.has_table && !self.is_abandoned => IntakeAction::Claim,
             None if has_channels => IntakeAction::Notify { repeated: true },
-            // The message may be redelivered to an agent that knows the channels.
+            // The message may be redelivered to an agent that knows the receivers.
             Some(_) | None => IntakeAction::Requeue { claimed: false },
         }
     }

@@ -1,5 +1,5 @@
-//! Automatic runs, through the one way in which the state changes: what a leader may have overlooked is refused when it
-//! is committed, and what blocks is in the state and ends.
+//! Automatic runs: a proposal from stale state is refused at commit, and everything that blocks a run is replicated and
+//! expires.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -33,7 +33,7 @@ fn refusal(cluster: &mut ClusterState, second: u64, command: &Command) -> String
     }
 }
 
-/// The stand of the first failover is left, and the region that it went to is lost in its turn.
+/// After the first failover, its target region is lost too.
 fn reverse_failover(harness: &mut Harness, second: u64) -> Command {
     harness.now = at(second);
     let east = harness.region_health[&region(EAST)].clone();
@@ -100,7 +100,7 @@ fn a_new_leader_finishes_the_run_of_a_leader_that_died_with_the_primary() {
     let mut harness = Harness::outage();
     let start_command = single(harness.starts());
     assert_accepted(&mut harness.cluster, at(NOW), &start_command);
-    // The old leader had just handed out the first look.
+    // The old leader had just assigned the first preflight check.
     let leader_view = view(&harness.cluster, at(NOW), &[]);
     for command in engine::next(&harness.cluster, &leader_view) {
         harness.cluster.apply(at(NOW), &command);
@@ -108,7 +108,8 @@ fn a_new_leader_finishes_the_run_of_a_leader_that_died_with_the_primary() {
     let evaluation = harness.evaluate();
     assert!(evaluation.rules.iter().any(|rule| rule.rule == "idle" && rule.state == RuleState::Blocking));
     assert!(harness.starts().is_empty(), "one run is enough");
-    // The next leader knows no agent of the east. The fence is not proven, so two people consent; nothing else is asked.
+    // The next leader knows no agent of the east. The fence is not proven, so two people approve the loss; nothing
+    // else is asked.
     enroll(&mut harness.cluster);
     let idle_at = run_until_idle(&mut harness.cluster, NOW + 10, &[EAST], &mut |_, _, job| {
         (job.region.as_str() != EAST).then(|| outcome(OutcomeResult::Done))
@@ -178,7 +179,7 @@ fn a_freeze_without_end_or_reason_is_refused() {
     assert_accepted(&mut harness.cluster, at(NOW), &freeze(NOW + 60, "a migration"));
 }
 
-/// Invariant HumanWins: nothing is sent while it lasts, and the time is no step's own.
+/// Invariant HumanWins: no call is sent meanwhile, and the time does not count against step timeouts.
 #[test]
 fn a_freeze_halts_a_running_run_and_causes_no_step_timeout() {
     let mut harness = Harness::outage();
@@ -206,7 +207,7 @@ fn a_freeze_halts_a_running_run_and_causes_no_step_timeout() {
     let revoke = Command::Revoke { run: RunId::new("shop-g1").expect("a run") };
     assert!(
         refusal(&mut harness.cluster, NOW + 3, &revoke).contains("frozen"),
-        "nor does anybody lose the right to write"
+        "nor does anybody lose the write lease"
     );
     let wakeup = engine::next_wakeup(&harness.cluster, &view(&harness.cluster, at(NOW + 3), &[]));
     assert_eq!(wakeup, Some(at(until)), "the engine wakes when it ends");
@@ -232,7 +233,7 @@ fn the_loss_of_a_region_moves_its_services_in_waves() {
     let fifth = stale_leader.starts().into_iter().find(|start| started(std::slice::from_ref(start)) == ["e"]);
     let fifth = fifth.expect("e would be started alone");
     assert!(refusal(&mut harness.cluster, NOW + 1, &fifth).starts_with("wave: "));
-    // One that is held for a person has given its place up.
+    // A blocked run frees its slot.
     let preflight = run(&harness.cluster, "a-g1").plan.steps[0].id.clone();
     let fail = Command::FailStep {
         run: RunId::new("a-g1").expect("a run"),
@@ -271,7 +272,7 @@ fn dependencies_leave_the_lost_region_first() {
         harness.starts().into_iter().find(|start| started(std::slice::from_ref(start)) == [name])
     };
     assert!(start_of(&harness, "shop").is_none(), "both are due, and db first");
-    // As a leader would that does not look at db.
+    // As a leader that ignores db would propose it.
     let needs = std::mem::take(&mut harness.shop().manifest.depends_on);
     let early = single(next::commands(&harness.cluster, &[&harness.evaluate()], &harness.evidence(), &|_| HASH));
     harness.shop().manifest.depends_on = needs;
@@ -484,7 +485,7 @@ fn revoking_a_key_withdraws_its_promotion_approval() {
     assert_eq!(need(&harness.cluster), approval_of(1));
 }
 
-/// What a leader notes of a held run, from what it sees.
+/// What a leader records about a blocked run from its observations.
 #[test]
 fn a_leader_records_that_more_is_expected_to_be_lost_before_anybody_approves() {
     let mut harness = in_fence_mode();
@@ -503,7 +504,7 @@ fn a_leader_records_that_more_is_expected_to_be_lost_before_anybody_approves() {
 
 // ---- a decision that is committed late ----
 
-/// Automatic, and every look has been taken.
+/// An automatic run whose preflight checks have all passed.
 fn before_first_change() -> Harness {
     let mut harness = Harness::outage();
     let start_command = single(harness.starts());
@@ -516,7 +517,7 @@ fn view_with_health(cluster: &ClusterState, second: u64, health: Option<HealthSt
     engine::LeaderView { active_health, ..view(cluster, at(second), &[]) }
 }
 
-/// Plays all that is due while the leader sees this, and says which steps it opened that change something.
+/// Runs everything that is due under this health, and reports the mutating steps that were started.
 fn count_mutations(cluster: &mut ClusterState, seconds: Range<u64>, health: Option<HealthStatus>) -> usize {
     let mut changed = 0;
     for second in seconds {
@@ -721,7 +722,8 @@ fn a_target_that_somebody_promoted_before_the_run_is_never_reported_to_have_ever
     assert_eq!(loss_bounds(&measured).0[0], Some(OUTAGE_START * 1000 - 3_000), "as it was expected: {measured:?}");
 }
 
-/// The run of an outage whose old region is beyond reach: two people consent, and every step answers with `read_back`.
+/// The run of an outage whose old region is beyond reach: two people approve the loss, and every step answers with
+/// `read_back`.
 fn lost_region(harness: &mut Harness, read_back: &str) -> MeasuredLoss {
     harness.shop().manifest.policy.loss = LossPolicy::Accept;
     enroll(&mut harness.cluster);
@@ -767,7 +769,7 @@ fn an_uncountable_loss_is_reported_by_the_last_replicated_time() {
     // By what was measured before the outage: a lag of two seconds, a second before it.
     let measured = lost_region(&mut Harness::outage(), "{}");
     let (bounds, source) = loss_bounds(&measured);
-    assert_eq!(bounds, [Some(outage_start - 3_000), Some(outage_start), None, None], "consent proves nothing closed");
+    assert_eq!(bounds, [Some(outage_start - 3_000), Some(outage_start), None, None], "an approval proves no fence");
     assert!(source.contains("ReplicaLag of database") && source.contains("west-a"), "{source}");
 
     // By the WAL position at which the target was promoted.

@@ -243,7 +243,7 @@ fn ten_thousand_events_at_once_wait_for_capacity_and_are_a_notification_each() {
     /// Messages that each region's agents take in a second.
     const RECEIVE_RATE: usize = 100;
     let mut cluster = cluster();
-    // The regions hear of them in another order.
+    // The regions receive them in different orders.
     let mut queues = [(EAST, 1), (WEST, 7)].map(|(region_name, stride)| {
         let order: VecDeque<usize> = (0..EVENTS).map(|nth| nth * stride % EVENTS).collect();
         (region_name, order)

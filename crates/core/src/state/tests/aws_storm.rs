@@ -1,14 +1,14 @@
-//! Every event of AWS Health reaches people once, while agents, leader, table and channels fail at random.
+//! Every event of AWS Health reaches people once, while agents, leader, table and receivers fail at random.
 //!
 //! The replicated state, the leader's decisions, the agents' executor and their way with a message are the real ones. Clock, queues,
 //! table and receivers are played here from a seed, a second a step. The table is one for both regions, as a global table is after
 //! a second. One queue is behind the FIFO topics of both regions.
 //!
-//! PagerDuty shows each event exactly once. So does the queue behind the topics, unless all of this happens: the record of the
-//! first notification is missing (the table missed the event, or the sender or its answer was lost), the quorum is lost after that notification,
-//! and the repeat comes after the five minutes for which the queue drops it.
-//! Chat shows it once, unless a notification was not recorded. In every channel at most one
-//! notification of an event has no mark, and one that is missing is shown as UNKNOWN.
+//! PagerDuty shows each event exactly once. So does the queue behind the topics, unless all of this happens: the record
+//! of the first notification is missing (the table missed the event, or the sender or its answer was lost), the quorum
+//! is lost after that notification, and the repeat comes after the five minutes for which the queue drops it. Chat
+//! shows it once, unless a notification was not recorded. In every receiver at most one notification of an event has no
+//! mark, and one that is missing is shown as UNKNOWN.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -55,15 +55,15 @@ enum PlantedBug {
     Nothing,
     /// An agent sends a notification again though nobody knows whether the first one arrived.
     RepeatsBlindly,
-    /// An agent does not ask the table before it reports an event.
+    /// An agent does not query the table before it reports an event.
     IgnoresTheTable,
     /// An agent that claims an event does not consider that the mesh may have sent it.
     TrustsItsClaim,
-    /// An agent that notifies people itself does not record which channels it missed.
+    /// An agent that notifies people itself does not record which receivers it missed.
     ForgetsChannels,
 }
 
-/// What one person saw of one event in one channel: for each notification its time, and whether it said that it may be a repeat.
+/// The notifications of one event at one receiver: the time of each, and whether it was marked as a possible repeat.
 type ReceivedNotifications = BTreeMap<(String, String), Vec<(u64, bool)>>;
 
 #[derive(Default)]
@@ -73,11 +73,11 @@ struct Tally {
     violations: Vec<String>,
 }
 
-/// Events, by how often one channel showed them.
+/// Events, by how often one receiver showed them.
 #[derive(Debug, Default, PartialEq)]
 struct Counts {
     once: u64,
-    /// More than once, and all notifications but one said so.
+    /// More than once, and all notifications but one were marked as repeats.
     marked: u64,
     /// Not at all, and `meshctl alert list` shows it as UNKNOWN.
     unknown: u64,
@@ -98,7 +98,7 @@ struct Agent {
     journal: BTreeMap<IntentSeq, Work>,
 }
 
-/// The way of one message.
+/// The processing of one message.
 struct MessageTask {
     event: String,
     intake: Intake,
@@ -144,7 +144,8 @@ struct Storm {
     table_missed: BTreeSet<String>,
     /// Events that an agent sent without the mesh.
     sent_directly: BTreeSet<String>,
-    /// Events and channels with a notification whose answer was lost, or whose agent was lost before it recorded the answer.
+    /// Events and receivers with a notification whose answer was lost, or whose agent was lost before it recorded the
+    /// answer.
     unrecorded: BTreeSet<(String, String)>,
     /// What happened to each event, for the message of a failure.
     traces: BTreeMap<String, Vec<String>>,
@@ -160,7 +161,7 @@ fn details() -> AwsEventDetails {
     AwsEventDetails { region: word(EAST), service: word("RDS"), category: word("issue"), ..AwsEventDetails::default() }
 }
 
-/// The last part of its key is the event, the one before it the channel.
+/// The last part of its key is the event, the one before it the receiver.
 fn event_and_channel(job: &Job) -> (String, String) {
     let mut parts = job.key.rsplit('/').map(str::to_owned);
     let event = parts.next().unwrap_or_default();
@@ -538,7 +539,7 @@ impl Storm {
         Some(Some(sent_by))
     }
 
-    /// None: the agent is lost before it hears of the outcome.
+    /// None: the agent is lost before it receives the outcome.
     fn deliver(&mut self, agent: &mut Agent, job: &Job) -> Option<CallResult> {
         let ((event, channel), result) = (event_and_channel(job), self.attempt(agent, job));
         self.record(&event, &format!("{} sends intent {} to {channel}: {result:?}", agent.region, job.token.intent));

@@ -12,7 +12,7 @@ pub fn check(cluster: &ClusterState) {
     assert!(composed.is_empty(), "`apply` composed these sentences, and they enter the state hash: {composed:?}");
 }
 
-/// Sentences among the facts that came in no command. The plan of a closing run is the only one that `apply` makes.
+/// Sentences among the facts that came in no command. The plan of a fence run is the only one that `apply` makes.
 fn composed(cluster: &ClusterState) -> Vec<String> {
     let planned = cluster.runs.values().filter(|run| run.plan.kind != PlanKind::Fence);
     let mut inputs: Vec<String> =

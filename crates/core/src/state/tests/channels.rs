@@ -1,4 +1,4 @@
-//! Channels other than SNS: who sends, what is repeated, and which alerts are closed.
+//! Receivers other than SNS: which agent sends, what is repeated, and which alerts are resolved.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn webhook(name: &str, payload: Payload, severity: Severity) -> Notification {
     }
 }
 
-/// A mesh whose service `shop` has only these channels.
+/// A mesh whose service `shop` has only these receivers.
 fn with_channels(notifications: &[Notification]) -> ClusterState {
     let mut cluster = cluster();
     let shop = cluster.services.get_mut(&service("shop")).expect("the fixture has it");
@@ -52,7 +52,7 @@ fn resolve_outage(cluster: &mut ClusterState, second: u64) {
     );
 }
 
-/// The leader asks; returns whom, and what is to be sent.
+/// Assigns the due notifications; returns the agents and what they send.
 fn assign_due(
     cluster: &mut ClusterState,
     second: u64,
@@ -214,7 +214,7 @@ fn an_alert_is_resolved_although_the_next_one_has_started() {
     let (agent, seq, first) = assign_due(&mut cluster, OUTAGE_START, &[]).remove(0);
     finish(&mut cluster, OUTAGE_START + 1, seq, sent(&agent));
     resolve_outage(&mut cluster, OUTAGE_START + 2);
-    // The leader was busy, and did not close it before.
+    // The leader was busy, and did not resolve it earlier.
     raise_outage(&mut cluster, OUTAGE_START + 100);
     let alerts: Vec<AlertPayload> =
         assign_due(&mut cluster, OUTAGE_START + 101, &[]).into_iter().map(|(_, _, alert)| alert).collect();

@@ -1,4 +1,4 @@
-//! A run that only watches clients has moved the service: nothing waits for it, and it is never held for them.
+//! A run that only watches clients has moved the service: nothing waits for it, and it is never blocked on them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -34,7 +34,7 @@ fn started() -> ClusterState {
     cluster
 }
 
-/// Each second all that is due begins, and every step ends that `answers`.
+/// Each second, all due steps start, and those that `completes` selects finish.
 fn advance(cluster: &mut ClusterState, seconds: Range<u64>, completes: fn(&Step) -> bool) {
     for second in seconds {
         for command in engine::next(cluster, &view(cluster, at(second), &[])) {

@@ -120,7 +120,7 @@ fn block(cluster: &mut ClusterState, need: RequiredAction) {
     run.state = RunState::Blocked { reason: "no answer".to_owned(), need };
 }
 
-/// Subject and message of each notification of this kind that agents are asked to send.
+/// Subject and message of each notification of this kind that agents are assigned to send.
 fn sent(cluster: &mut ClusterState, kind: AlertKind) -> Vec<(String, String)> {
     for assignment in notification::due(cluster, &view(cluster, at(NOW), &[])) {
         cluster.apply(at(NOW), &assignment);

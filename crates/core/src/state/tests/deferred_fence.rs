@@ -1,4 +1,4 @@
-//! Invariant FenceOnReturn: consent promotes the target, it does not close the old region.
+//! Invariant FenceOnReturn: approval promotes the target, it does not fence the old region.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ fn unfenced(cluster: &ClusterState) -> Vec<&str> {
     shop(cluster).unfenced_regions().map(|(region, _)| region.as_str()).collect()
 }
 
-/// Moved to the west by two people's consent while the east was dead. Returns the second.
+/// Moved to the west by two people's approval while the east was dead. Returns the second.
 pub(super) fn fail_over_unfenced(cluster: &mut ClusterState) -> u64 {
     enroll(cluster);
     let start_command = start(cluster, WEST);
@@ -47,7 +47,7 @@ pub(super) fn fail_over_unfenced(cluster: &mut ClusterState) -> u64 {
     now
 }
 
-/// What is carried out from `second` on, each with its generation.
+/// What is executed from `second` on, each with its generation.
 fn executed_actions(cluster: &mut ClusterState, second: u64) -> (u64, Vec<(&'static str, u64)>) {
     let mut actions = Vec::new();
     let now = run_until_idle(cluster, second, &[], &mut |_, _, job| {
@@ -173,7 +173,7 @@ fn an_old_call_that_would_unfence_the_region_is_waited_for_after_the_fence_not_b
     assert_eq!(unfenced(&cluster), [""; 0]);
 }
 
-/// The west got the authority by consent, the east came back and was fenced, and then the run is aborted.
+/// The west got the authority by approval, the east came back and was fenced, and then the run is aborted.
 #[test]
 fn an_abort_rolls_back_the_deferred_fence() {
     let mut cluster = cluster();

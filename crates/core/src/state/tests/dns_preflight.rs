@@ -1,4 +1,4 @@
-//! The look at the service's names, while Route 53 does not answer.
+//! The DNS preflight check while Route 53 does not respond.
 
 use crate::controller::engine;
 use crate::fixtures::{EAST, WEST, at, cluster, start, view};
@@ -8,7 +8,7 @@ use crate::state::{ClusterState, Command};
 
 use super::{assert_accepted, outcome, run, run_id};
 
-/// The looks at the target end well, but for the one at the names.
+/// All preflight checks of the target pass, except the DNS check.
 fn with_stalled_dns_preflight() -> ClusterState {
     let mut cluster = cluster();
     let start_command = start(&cluster, WEST);

@@ -1,4 +1,4 @@
-//! Invariant FenceStays: what agents read of fences and names, and what the leader makes of it.
+//! Invariant FenceStays: agents' observations of fences and DNS records, and the leader's response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -102,7 +102,7 @@ impl DriftHarness {
         assert_eq!(self.due(), Vec::new(), "the leader keeps proposing");
     }
 
-    /// Lets agents carry out every open run. Returns the actions with their regions.
+    /// Lets agents execute every open run. Returns the actions with their regions.
     fn execute(&mut self) -> Vec<String> {
         let mut done = Vec::new();
         self.now = run_until_idle(&mut self.cluster, self.now, &[], &mut |cluster, view, job| {
@@ -112,7 +112,7 @@ impl DriftHarness {
         done
     }
 
-    /// Starts a failover to the west that is held at this action.
+    /// Starts a failover to the west that is blocked at this action.
     fn blocked_at(action: &'static str) -> Self {
         let mut mesh = Self::new(|_| {});
         mesh.apply(&start(&mesh.cluster, WEST));

@@ -234,7 +234,7 @@ fn a_person_can_end_a_drill_at_any_time_and_nothing_more_is_begun() {
 fn a_preflight_drill_starts_no_run_and_does_not_pass_while_it_is_paused() {
     let mut cluster = cluster();
     drill(&mut cluster, 1, DrillKind::Preflight, WEST, 1000).expect("it starts");
-    assert_eq!(due(&cluster, at(2)), [], "no move waits for a rehearsal");
+    assert_eq!(due(&cluster, at(2)), [], "no move waits for a preflight drill");
     control(&mut cluster, 2, RunControl::Pause);
     let passed = end_command(&cluster, DrillOutcome::Passed);
     assert!(next_preflight_drill(&cluster, at(2)).is_none());
@@ -256,7 +256,7 @@ fn a_run_that_continues_after_its_drill_decides_whether_people_must_fail_back() 
     };
     assert_eq!(ended_during(0), (WEST.to_owned(), vec![AlertKind::Drill]), "on the way out");
     assert_eq!(ended_during(1), (WEST.to_owned(), vec![AlertKind::Drill]), "while the databases follow");
-    assert_eq!(ended_during(2), (EAST.to_owned(), vec![]), "on the way home");
+    assert_eq!(ended_during(2), (EAST.to_owned(), vec![]), "during the failback");
 }
 
 #[test]
@@ -268,8 +268,11 @@ fn people_must_fail_back_if_the_switchover_is_aborted_after_its_promotion() {
         let fails = matches!(job.action, Action::HttpVerify { .. });
         Some(outcome(if fails { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     });
-    let abort =
-        Command::Abort { run: last(&cluster).runs[0].clone(), by: ANN.to_owned(), reason: "a rehearsal".to_owned() };
+    let abort = Command::Abort {
+        run: last(&cluster).runs[0].clone(),
+        by: ANN.to_owned(),
+        reason: "a preflight drill".to_owned(),
+    };
     assert_accepted(&mut cluster, at(second + 1), &abort);
     assert_eq!((shop(&cluster).active.as_str(), result(&cluster)), (WEST, Some(DrillOutcome::Failed)));
     let conditions = alerts::conditions(&cluster, at(second + 2));
@@ -352,7 +355,7 @@ fn full_mode_needs_approval_before_the_promotion_unless_a_drill_has_passed_latel
     assert_eq!(mode(&cluster, 21), AutomaticMode::Full, "later failures do not push out the one that passed");
     let policy = cluster.services.get_mut(&service("shop")).and_then(|shop| shop.manifest.drills.as_mut());
     policy.expect("a policy").kind = DrillKind::Switchover;
-    assert_eq!(mode(&cluster, 21), AutomaticMode::Fence, "a rehearsal proves less than the manifest wants");
+    assert_eq!(mode(&cluster, 21), AutomaticMode::Fence, "a preflight drill proves less than the manifest wants");
 }
 
 /// 1970-01-01 was a Thursday.

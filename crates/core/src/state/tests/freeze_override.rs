@@ -1,5 +1,5 @@
-//! A freeze is meant for whoever does not know of it. A person who does may start a failover all the same, says why, and is
-//! halted by what people say later (invariant HumanWins).
+//! A person may override a freeze to start a failover, and must give a reason. Later freezes and pauses still halt the
+//! run (invariant HumanWins).
 
 use super::{all_done, assert_accepted, assert_refused, run_until_idle};
 use crate::controller::engine;

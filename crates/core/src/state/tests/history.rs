@@ -15,7 +15,7 @@ fn current(cluster: &ClusterState) -> RunId {
 }
 
 fn abort(run: RunId) -> Command {
-    Command::Abort { run, by: "ann".to_owned(), reason: "a rehearsal".to_owned() }
+    Command::Abort { run, by: "ann".to_owned(), reason: "a preflight drill".to_owned() }
 }
 
 fn restored() -> Command {

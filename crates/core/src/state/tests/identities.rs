@@ -34,7 +34,7 @@ fn a_coordinator_loses_its_certificate_with_its_vote() {
     let mut cluster = cluster();
     settle(&mut cluster, &[(1, Some("c1")), (2, Some("c2")), (3, Some("c3"))]);
     assert!(cluster.denied.is_empty());
-    // Nothing is heard of a dead member; its certificate is known from before.
+    // A dead member reports nothing; its certificate is known from before.
     settle(&mut cluster, &[(1, Some("c1")), (2, None), (3, Some("c3"))]);
     settle(&mut cluster, &[(1, Some("c1")), (3, Some("c3"))]);
     assert!(is_refused(&cluster, AccessRole::Coordinator, "c2"));

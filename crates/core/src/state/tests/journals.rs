@@ -1,4 +1,4 @@
-//! An agent's name stands for one journal.
+//! An agent's name is bound to one journal.
 
 use super::{assert_accepted, assert_refused};
 use crate::fixtures::{agent, at, cluster, region, service, start};
@@ -77,7 +77,7 @@ fn an_agent_with_an_open_step_is_not_replaced() {
         &Command::OpenIntent { run: run.clone(), step, direction, agent: agent("west-a") },
     );
     assert_eq!(assert_refused(&mut cluster, at(4), &forget("west-a")), RefusalCode::Conflict);
-    // Another run overrides it: nobody closes the step any more, and the agent may be gone permanently.
+    // Another run preempts it: the intent is never finished, and the agent may be gone permanently.
     cluster.runs.get_mut(&run).expect("the run").state =
         crate::state::run::RunState::Refused { reason: "overridden".to_owned() };
     assert_accepted(&mut cluster, at(5), &forget("west-a"));

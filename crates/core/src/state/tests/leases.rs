@@ -21,9 +21,9 @@ struct Mesh {
     cluster: ClusterState,
     lease_table: LeaseTable,
     holders: BTreeMap<AgentId, LeaseHolder>,
-    /// Regions whose agents hear nothing and are not heard.
+    /// Regions whose agents can neither send nor receive.
     partitioned: Vec<&'static str>,
-    /// Agents take work and say nothing about it.
+    /// Agents accept jobs and never report an outcome.
     unresponsive: bool,
     /// Agents that have more to do than others.
     busy: BTreeSet<AgentId>,
@@ -39,7 +39,7 @@ struct Leader {
     since: u64,
     east: Option<RegionHealth>,
     lags: Vec<Observation>,
-    /// How often its last look at the loss has stopped a proof.
+    /// How often its final check of the loss has stopped a proof.
     stopped: usize,
 }
 
@@ -118,10 +118,10 @@ impl Mesh {
         }
         let unfenced = self.cluster.services[&id].manifest.fence.accepts_unfenced();
         let writers = self.regions_with_lease();
-        assert!(writers.len() < 2 || unfenced, "two regions have a right to write: {writers:?}");
+        assert!(writers.len() < 2 || unfenced, "two regions have a write lease: {writers:?}");
     }
 
-    /// The connected agents carry out what is open. What lets somebody write waits for their own right to it.
+    /// The connected agents execute the open intents. A step that enables writes waits for its agent's write lease.
     fn work(&mut self, view: &engine::LeaderView, now: ClockReading) {
         let open: Vec<(RunId, Job, AgentId)> = self
             .cluster
@@ -138,7 +138,7 @@ impl Mesh {
             if job.action.enables_writes() && holder.permits_call(job.token.generation, 5 * SECOND, now).is_err() {
                 continue;
             }
-            // Nobody can say that a dead region's last writes are here.
+            // Nothing can confirm that a dead region's last writes have arrived.
             let source_unreachable =
                 matches!(job.action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })))
                     && self.partitioned.contains(&EAST);
@@ -359,7 +359,7 @@ fn a_leader_without_measurements_continues_if_the_region_was_down_when_the_run_s
     // No leader for longer than the objective.
     mesh.second += 40;
     mesh.leader.since = mesh.second;
-    assert_continues_immediately(mesh, "an automatic run, and a new leader that has no verdict");
+    assert_continues_immediately(mesh, "an automatic run, and a new leader that has no health data");
 }
 
 #[test]
@@ -437,7 +437,7 @@ fn an_agent_that_was_replaced_is_not_waited_for_once_its_lease_has_ended() {
     mesh.run_until(100, |_| false);
     mesh.start();
     assert!(mesh.run_until(200, has_ended), "{:#?}", run(&mesh.cluster).timeline);
-    assert_eq!(run(&mesh.cluster).state, RunState::Done, "nobody has to consent");
+    assert_eq!(run(&mesh.cluster).state, RunState::Done, "no approval is needed");
     assert!(matches!(mesh.state(EAST), AuthorityState::Proven { proof: FenceProof::Fenced { .. }, .. }));
 }
 
@@ -502,7 +502,7 @@ fn a_region_keeps_writing_and_can_be_left_however_often_its_agents_are_replaced(
     mesh.partitioned.push(EAST);
     mesh.start();
     assert!(mesh.run_until(200, has_ended), "{:#?}", run(&mesh.cluster).timeline);
-    assert_eq!(run(&mesh.cluster).state, RunState::Done, "nobody has to consent");
+    assert_eq!(run(&mesh.cluster).state, RunState::Done, "no approval is needed");
     assert_eq!(mesh.cluster.services[&service("shop")].merged_lease_peers, None);
 }
 
@@ -577,7 +577,7 @@ fn an_abort_after_the_grant_restores_the_authority_once_the_target_is_fenced() {
         authority.is_some_and(|authority| authority.state == AuthorityState::Granted)
     };
     assert!(mesh.run_until(100, granted));
-    // The promotion was given out in the same second, and nothing of it was done: its agent refuses it.
+    // The promotion was issued in the same second, and nothing of it was done: its agent refuses it.
     let run = run(&mesh.cluster).clone();
     for (step, direction, intent) in run.open_intents() {
         let outcome = outcome(OutcomeResult::Refused { retry: true });
@@ -680,7 +680,7 @@ fn an_agent_that_acts_for_a_run_that_moves_no_authority_still_gets_leases_and_gi
     let start_command =
         Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss: None, safety, approvals, parent: None };
     assert_accepted(&mut mesh.cluster, at(mesh.second), &start_command);
-    // Any of them may carry out a step of it.
+    // Any of them may execute a step of it.
     mesh.holders.values_mut().for_each(|holder| {
         holder.revoke(generation);
     });
@@ -699,7 +699,7 @@ fn an_agent_that_acts_for_a_run_that_moves_no_authority_still_gets_leases_and_gi
     }
 }
 
-/// The backup says that the east writes; nobody knows what came after it.
+/// In the backup, the east is the writer; later changes are unknown.
 fn restored() -> Mesh {
     let mut mesh = Mesh::new(fences(true), LossPolicy::Block);
     restore(&mut mesh);
@@ -712,7 +712,8 @@ fn restore(mesh: &mut Mesh) {
     assert_accepted(&mut mesh.cluster, now, &Command::Restored { backup, made_at: now, lost_at: now, by });
 }
 
-/// The backup says that the east writes. After it the old mesh moved the service to the west, whose agents have leases for a minute.
+/// The backup records that the east writes. After it the old mesh moved the service to the west, whose agents have
+/// leases for a minute.
 fn restored_though_it_moved(fences: Vec<Fence>) -> Mesh {
     let mut mesh = Mesh::new(fences, LossPolicy::Block);
     let (generation, now) = (Generation(6), mesh.stamp());
@@ -765,7 +766,7 @@ fn after_a_restore_no_region_gets_a_lease_until_the_writer_is_designated() {
     }
 }
 
-/// Two regions with a right at once fail in [`Mesh::second`].
+/// Two regions with a write lease at once fail in [`Mesh::tick`].
 #[test]
 fn the_designated_writer_waits_until_leases_from_before_the_restore_expire() {
     for fences in [fences(true), fences(false)] {
@@ -842,7 +843,7 @@ fn a_writer_is_designated_after_a_restore_only_and_another_may_be_designated_unt
     assert_eq!(mesh.regions_with_lease(), [EAST]);
 }
 
-/// An agent that was in another mesh, or in this one before it was restored, has heard of `generation`.
+/// An agent that was in another mesh, or in this one before it was restored, has seen `generation`.
 fn raise_min_generation(mesh: &mut Mesh, agent: &str, generation: u64) {
     let holder = mesh.holders.get_mut(&crate::fixtures::agent(agent)).expect("an agent");
     holder.revoke(Generation(generation));

@@ -1,5 +1,5 @@
-//! A migration lasts weeks: it waits, asks, moves the service by a run of its own, and can take everything back until two people
-//! let the old region go.
+//! A migration lasts weeks: it waits, requests approvals, moves the service by a child run, and can be rolled back
+//! until two people approve the removal of the old region.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ pub(super) fn migration() -> Migration {
     }
 }
 
-/// A mesh with a migration that has begun, and the outside as its agents leave it.
+/// A mesh with a started migration, and the external effects of its agents.
 struct Harness {
     cluster: ClusterState,
     second: u64,
@@ -230,7 +230,7 @@ impl Harness {
         run(&self.cluster).steps[&step.parse().expect("a name")].forward.state.clone()
     }
 
-    /// Up to the question about the cutover.
+    /// Runs until the cutover needs its approval.
     fn ready() -> Self {
         let mut harness = Self::new();
         harness.advance(5);

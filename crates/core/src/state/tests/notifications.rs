@@ -1,4 +1,4 @@
-//! People are told once an alert, by one agent, and no failover waits for it.
+//! People are notified once per alert, by one agent, and no failover waits for it.
 
 use super::deferred_fence::fail_over_unfenced;
 use super::{all_done, assert_accepted, assert_refused, run_until_idle};

@@ -79,7 +79,7 @@ impl Harness {
         self.probes.failing.insert(region_name, self.second);
     }
 
-    /// The leader works. No agent carries out a step.
+    /// The leader works. No agent executes a step.
     fn run_for(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.second += 1;

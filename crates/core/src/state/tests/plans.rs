@@ -37,7 +37,7 @@ fn a_manifest_changes_only_from_the_version_that_was_reviewed_and_not_under_a_ru
     assert_eq!(assert_accepted(&mut cluster, at(1), &apply(1)), Reply::ManifestApplied { version: 2 }, "a lost reply");
 }
 
-/// Somebody mends a manifest while a region is lost: what its observers have seen so far must not be forgotten.
+/// A manifest is corrected while a region is lost: the observations so far must be kept.
 #[test]
 fn observations_stay_valid_until_the_checks_change() {
     let mut cluster = cluster();

@@ -44,7 +44,7 @@ fn fail_over(cluster: &mut ClusterState, second: u64, to: &str) -> RunId {
     start_plan(cluster, second, *plan)
 }
 
-/// Leader and agents work for some seconds. What does not `work` stays with its agent.
+/// Runs leader and agents for some seconds. Steps that `completes` rejects stay open.
 fn advance(cluster: &mut ClusterState, seconds: Range<u64>, completes: impl Fn(&Job) -> bool) {
     for second in seconds {
         for command in engine::next(cluster, &view(cluster, at(second), &[])) {
@@ -65,7 +65,7 @@ fn advance(cluster: &mut ClusterState, seconds: Range<u64>, completes: impl Fn(&
     }
 }
 
-/// The service has moved west, and the east becomes its standby again: its replica is there, and does not follow yet.
+/// The service has moved west, and the east is being reprotected: its replica exists, but does not replicate yet.
 fn reprotecting() -> (ClusterState, u64) {
     let mut cluster = cluster();
     fail_over(&mut cluster, 1, WEST);
@@ -145,7 +145,7 @@ fn a_planned_move_that_has_fenced_its_old_region_is_what_a_failover_would_do() {
     assert_eq!(assert_refused(&mut cluster, at(31), &forced), RefusalCode::Conflict, "there would be two promotions");
 }
 
-/// Its fence makes the old region look down.
+/// Its fence makes the old region appear down.
 #[test]
 fn the_mesh_itself_never_preempts_a_planned_move_in_progress() {
     let mut cluster = switching();
@@ -156,7 +156,7 @@ fn the_mesh_itself_never_preempts_a_planned_move_in_progress() {
     assert!(shop(&cluster).is_preemptible(current(&cluster), PlanKind::Failover), "people may");
 }
 
-/// The run was aborted, and then its old region was lost: what would open that region may still arrive.
+/// The run was aborted, and then its old region was lost: what would unfence that region may still arrive.
 #[test]
 fn a_failover_begins_while_another_is_undone_and_waits_out_calls_that_unfence_the_old_region() {
     let mut cluster = cluster();
@@ -181,7 +181,8 @@ fn a_failover_begins_while_another_is_undone_and_waits_out_calls_that_unfence_th
     assert_eq!((attempts(&cluster), &shop(&cluster).active), (1, &region(WEST)));
 }
 
-/// The planned move has closed its old region, and the failover that ended it is aborted before it has closed anything itself.
+/// The planned move has fenced its old region, and the failover that ended it is aborted before it has fenced anything
+/// itself.
 #[test]
 fn an_aborted_failover_unfences_what_the_move_before_it_had_fenced() {
     let mut cluster = switching();

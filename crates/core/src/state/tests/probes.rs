@@ -1,4 +1,4 @@
-//! Health checks and their results, for tests that need real verdicts.
+//! Health checks and their results, for tests that need a real health evaluation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

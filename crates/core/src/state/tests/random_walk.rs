@@ -37,9 +37,9 @@ struct Coverage {
     blocked: u32,
     unknown: u32,
     loss_approvals: u32,
-    /// Regions that were given up by consent and closed when they were back.
+    /// Regions that were abandoned by approval and fenced when they were back.
     deferred_fences: u32,
-    /// Regions that were closed on their return and opened again by an abort.
+    /// Regions that were fenced on their return and unfenced by an abort.
     unfenced: u32,
 }
 
@@ -82,7 +82,7 @@ fn walk(seed: u64, coverage: &mut Coverage) {
     heal(seed, &mut cluster, &mut world, &mut rng, second, coverage);
 }
 
-/// After the faults: agents are there, nothing fails, people decide what they are asked.
+/// After the faults: agents are connected, nothing fails, and people make all pending decisions.
 fn heal(seed: u64, cluster: &mut ClusterState, world: &mut World, rng: &mut Rng, from: u64, coverage: &mut Coverage) {
     for round in 0..3_000 {
         let second = from + round;

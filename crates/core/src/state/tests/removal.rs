@@ -27,7 +27,7 @@ fn after_a_run() -> ClusterState {
     assert_accepted(
         &mut cluster,
         at(2),
-        &Command::Abort { run, by: "ann".to_owned(), reason: "a rehearsal".to_owned() },
+        &Command::Abort { run, by: "ann".to_owned(), reason: "a preflight drill".to_owned() },
     );
     cluster
 }

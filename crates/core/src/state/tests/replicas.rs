@@ -1,4 +1,4 @@
-//! People hear once of a coordinator whose state differed.
+//! People are notified once of a coordinator whose state diverged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ fn record_divergence(cluster: &mut ClusterState, second: u64, diverged: &[u64]) 
     due.inspect(|command| drop(assert_accepted(cluster, at(second), command))).is_some()
 }
 
-/// The notifications that agents are asked to publish.
+/// The notifications that agents are assigned to publish.
 fn assigned_topics(cluster: &mut ClusterState, second: u64) -> Vec<String> {
     let due = notification::due(cluster, &view(cluster, at(second), &[]));
     due.iter().for_each(|command| drop(assert_accepted(cluster, at(second), command)));
@@ -149,7 +149,7 @@ fn people_are_notified_once_before_the_issuing_authority_ends() {
 #[test]
 fn people_are_notified_once_of_components_whose_certificates_were_not_renewed() {
     const HOUR: u64 = 3600;
-    // People know already that the authority ends in some weeks.
+    // People were already notified that the CA expires in some weeks.
     let (mut cluster, authority, mut overdue) = (cluster(), at(500 * HOUR), BTreeMap::new());
     let ca_alert = certificate_due(&cluster, authority, &overdue, at(HOUR)).expect("it ends in three weeks");
     assert_accepted(&mut cluster, at(HOUR), &ca_alert);

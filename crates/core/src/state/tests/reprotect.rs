@@ -19,7 +19,7 @@ fn shop(cluster: &mut ClusterState) -> &mut Service {
     cluster.services.get_mut(&service("shop")).expect("the service")
 }
 
-/// The service has moved west, and the mesh may protect it.
+/// The service has moved west, and the mesh may reprotect it.
 fn moved() -> (ClusterState, u64) {
     let mut cluster = cluster();
     shop(&mut cluster).manifest.policy.reprotect = ReprotectPolicy::Automatic;
@@ -29,7 +29,7 @@ fn moved() -> (ClusterState, u64) {
     (cluster, second)
 }
 
-/// What the mesh does after a look at the east.
+/// What the mesh does after a readiness check of the east.
 fn decide(cluster: &ClusterState, second: u64, east: StandbyReadiness) -> Option<ReprotectDecision> {
     let shop = &cluster.services[&service("shop")];
     let regions = [(region(EAST), east)].into();

@@ -1,4 +1,5 @@
-//! A rollout goes on while its gates pass, holds while nobody knows, and goes back when a check of `rollback` fails.
+//! A rollout continues while its gates pass, waits while they have no result, and rolls back when a check of `rollback`
+//! fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,7 +101,7 @@ fn evidence(second: u64, gate: CheckState, abort: CheckState) -> Evidence {
     Evidence::new(at(second), at(0), observers, observations)
 }
 
-/// The leader looks once, and what it starts is carried out.
+/// The leader evaluates once, and the runs that it starts are executed.
 fn evaluate(cluster: &mut ClusterState, second: u64, gate: CheckState, abort: CheckState) {
     for command in procedures::due(cluster, &evidence(second, gate, abort), &|_| HASH) {
         assert_accepted(cluster, at(second), &command);
@@ -259,7 +260,7 @@ fn a_rollback_preempts_the_shift_in_progress() {
     let shift = procedures::due(&cluster, &evidence(11, Passes, Passes), &|_| HASH);
     assert_accepted(&mut cluster, at(11), &shift[0]);
     let running = cluster.services[&service("shop")].current_run.clone().expect("a shift");
-    // Nobody carries it out, and the thresholds are broken already.
+    // Nobody executes it, and the thresholds are broken already.
     for command in procedures::due(&cluster, &evidence(12, Passes, Fails), &|_| HASH) {
         assert_accepted(&mut cluster, at(12), &command);
     }

@@ -120,7 +120,7 @@ fn people_are_notified_of_a_switchover_that_could_not_start_in_time_and_it_never
     assert_eq!(alerts::conditions(&cluster, too_late), []);
 }
 
-/// Of what its name answers, as a plan writes it.
+/// The TTLs of the DNS records that the command's plan writes.
 fn ttls(command: &Command) -> Vec<u32> {
     let Command::StartRun { plan, .. } = command else { return Vec::new() };
     let sets = plan.steps.iter().filter_map(|step| {
@@ -183,7 +183,7 @@ fn ttls_go_down_a_day_before_a_scheduled_switchover_and_up_an_hour_after_it() {
     end(&mut cluster, soon);
     assert_eq!(pending_ttl_updates(&cluster, soon), []);
 
-    // Whoever has to go back is not kept waiting by the new answers either.
+    // The new records have short TTLs too, so that a failback is not delayed.
     let moves = start(&cluster, WEST);
     assert_eq!(ttls(&moves), [20]);
     assert_accepted(&mut cluster, planned, &moves);

@@ -17,7 +17,7 @@ struct Databases {
     promoted: bool,
     /// The action that the provider refuses.
     refuses: Option<&'static str>,
-    /// The actions that were carried out, oldest first.
+    /// The actions that were executed, oldest first.
     done: Vec<&'static str>,
     had_two_writers: bool,
 }
@@ -44,7 +44,7 @@ impl Databases {
     }
 }
 
-/// A failover that has fenced the old primary, and is held because `action` is refused.
+/// A failover that has fenced the old primary, and is blocked because `action` is refused.
 fn blocked_at(action: &'static str) -> (ClusterState, Databases) {
     let mut cluster = cluster();
     enroll(&mut cluster);

@@ -144,7 +144,7 @@ fn a_failover_does_not_wait_for_a_shift_that_is_running() {
     assert_eq!(shop(&mut cluster).current_run.as_ref(), Some(&run));
     assert_eq!(engine::cancellable_intents(&cluster).len(), 1, "its agent is asked to stop");
 
-    // The agent had sent a call, and cannot say what came of it.
+    // The agent had sent a call, and its outcome is unknown.
     let outcome = outcome(OutcomeResult::Unknown);
     let finish_command = Command::FinishIntent { run: shift, step, direction, seq: intent.seq, outcome };
     assert_accepted(&mut cluster, now, &finish_command);

@@ -1,4 +1,4 @@
-//! A switchover moves the service without loss, or the old region goes on writing; nobody is asked either way.
+//! A switchover moves the service without loss, or the old region remains the writer; neither needs an approval.
 
 use super::{all_done, assert_accepted, assert_refused, at, outcome, run, run_id, run_until_idle};
 use crate::apply::writers;
@@ -29,7 +29,7 @@ fn started() -> ClusterState {
     cluster
 }
 
-/// The agents do everything but what `hinders` has another outcome for.
+/// Every step succeeds, unless `fault` returns another outcome for it.
 fn run_with(fault: impl Fn(&Action) -> Option<Option<OutcomeResult>>) -> ClusterState {
     let mut cluster = started();
     let mut respond = |_: &ClusterState, _: &crate::controller::engine::LeaderView, job: &Job| -> Option<Outcome> {

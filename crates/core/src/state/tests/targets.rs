@@ -150,7 +150,7 @@ fn a_restart_of_the_target_s_agents_is_no_reason_for_another_target() {
     assert!(changes_target(15));
 }
 
-/// As [`begun`], with capacity that is made in the target.
+/// As [`started`], with capacity that is created in the target.
 fn started_with_tasks() -> Harness {
     let mut harness = Harness::outage().with_europe(Duration::from_secs(5));
     let kind = crate::fixtures::task_service("api", &[EAST, WEST, EU].map(|name| (name, name)));
@@ -318,7 +318,11 @@ fn a_fence_that_may_have_been_applied_is_undone_by_an_abort_after_the_run_switch
     assert!(matches!(state(&harness.cluster, "rds-fence-database"), ExecutionState::Skipped { .. }));
     let change = west_is_lost(&mut harness, idle_at + 1).expect("Europe is ready");
     assert_accepted(&mut harness.cluster, at(idle_at + 1), &change);
-    assert_eq!(state(&harness.cluster, "rds-fence-database"), &ExecutionState::Waiting, "the consent was for the west");
+    assert_eq!(
+        state(&harness.cluster, "rds-fence-database"),
+        &ExecutionState::Waiting,
+        "the approval was for the west"
+    );
 
     let abort = Command::Abort { run: run_id(), by: "operator".to_owned(), reason: "the east is back".to_owned() };
     assert_accepted(&mut harness.cluster, at(idle_at + 2), &abort);

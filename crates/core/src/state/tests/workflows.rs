@@ -446,7 +446,7 @@ fn finish(cluster: &mut ClusterState, mut second: u64) {
     }
 }
 
-/// Agents carry out the steps that are due, and those with these roles fail.
+/// Agents execute the steps that are due, and those with these roles fail.
 fn fail(cluster: &mut ClusterState, second: u64, roles: &[StepRole]) -> u64 {
     run_until_idle(cluster, second, &[], &mut |_, _, job| {
         let fails = roles.contains(&job.action.role());

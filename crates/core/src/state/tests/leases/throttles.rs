@@ -1,4 +1,4 @@
-//! Stopping requests proves nothing and holds nothing up: what closes the region stands beside it.
+//! Throttling requests proves nothing and blocks nothing: the region needs a separate fence.
 
 use super::*;
 use crate::kinds::api_gateway::{ApiStage, StageStep, Throttle};
@@ -17,7 +17,7 @@ fn throttle() -> Fence {
     Fence::ApiGatewayThrottle { name: "web".to_owned(), stages }
 }
 
-/// A service without a database, which a proxy closes automatically.
+/// A service without a database, which a proxy fences automatically.
 fn behind_a_proxy() -> Mesh {
     let mut fences = fences(true);
     fences.push(throttle());
@@ -134,7 +134,7 @@ fn a_throttle_that_fails_leaves_the_proof_of_the_fence_as_it_is() {
     run_until_idle(&mut cluster, now + 2, &[], &mut refuses);
     assert_eq!(run(&cluster).state, RunState::Done);
     let authority = &cluster.services[&service("shop")].authority[&region(EAST)];
-    assert!(matches!(authority.state, AuthorityState::Fenced { .. }), "nobody consented to more: {authority:?}");
+    assert!(matches!(authority.state, AuthorityState::Fenced { .. }), "nothing more was approved: {authority:?}");
 }
 
 #[test]

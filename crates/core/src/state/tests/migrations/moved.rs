@@ -28,7 +28,7 @@ impl Harness {
         self.apply(&Command::Approve { run: run_id(), approval, by: key.to_owned() })
     }
 
-    /// What two people sign to give up the writes that the migration is held for.
+    /// What two people sign to discard the writes that the migration is blocked on.
     fn discard_subject(&self, expected_region: &str) -> String {
         let RunState::Blocked { need: RequiredAction::Discard { region, since, .. }, .. } = &run(&self.cluster).state
         else {
