@@ -63,7 +63,7 @@ pub struct Environment {
     pub log: Box<dyn FnOnce(JournalLog) -> Arc<dyn Log> + Send>,
     /// Replaces the configured listener for promise requests, and the address advertised to other agents.
     pub promises: Option<(Box<dyn Listener>, String)>,
-    /// Receives the leases before any right can be held.
+    /// Receives the leases before any write lease can be held.
     pub lease_observer: LeaseObserver,
 }
 

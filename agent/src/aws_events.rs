@@ -132,7 +132,7 @@ impl Drop for PendingGuard<'_> {
 /// This process's record of events that the mesh or the table could not accept.
 #[derive(Default)]
 pub struct DirectDeliveryState {
-    /// Events that this agent is notifying people of itself. If a channel hangs, this can last until the redelivery.
+    /// Events that this agent is notifying people of itself. If a receiver hangs, this can last until the redelivery.
     notifying: BTreeSet<String>,
     /// Events that this agent has notified people of itself.
     sent: BTreeMap<String, DirectDelivery>,
@@ -177,7 +177,7 @@ impl DirectDeliveryState {
     }
 }
 
-/// Did a channel take a notification?
+/// Whether a receiver accepted a notification.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Delivery {
     Delivered,

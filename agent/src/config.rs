@@ -33,7 +33,7 @@ pub struct AgentConfig {
     pub aws: AwsConfig,
     #[serde(default)]
     pub dns: DnsConfig,
-    /// The directory with the files that manifests name: passwords, tokens, certificate authorities.
+    /// The directory with the files that manifests name: passwords, tokens, CA certificates.
     #[serde(default)]
     pub credentials_dir: Option<PathBuf>,
     #[serde(default)]
@@ -73,7 +73,7 @@ pub struct LeaseConfig {
     pub promise_advertise: Option<String>,
 }
 
-/// What this agent serves for names that follow health checks (`routing: route53-health`).
+/// The endpoint for DNS names that are routed by health checks (`route53-health`).
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TrafficConfig {
@@ -81,7 +81,7 @@ pub struct TrafficConfig {
     pub listen: Option<SocketAddr>,
 }
 
-/// The name server inside this agent (`routing: mesh-dns`).
+/// The name server inside this agent (`mesh-dns` routing).
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NameServerConfig {
@@ -96,7 +96,7 @@ pub struct NameServerConfig {
 pub struct DnsConfig {
     pub nameservers: Vec<SocketAddr>,
     pub route53_nameservers: Vec<SocketAddr>,
-    /// Servers that this agent updates for names with `routing: rfc2136`, by the name of the zone.
+    /// The servers that this agent updates for `rfc2136` routing, by zone name.
     pub zones: BTreeMap<String, ZoneConfig>,
 }
 

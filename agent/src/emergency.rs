@@ -1,4 +1,4 @@
-//! Emergency failover while no coordinator answers (`meshctl emergency`): an agent of the target region carries out one
+//! Emergency failover while no coordinator answers (`meshctl emergency`): an agent of the target region executes one
 //! failover that two people have signed. `mesh_core::agent::emergency` explains why that is safe.
 //!
 //! The agent needs what a leader reported earlier: the manifests, the enrolled keys and the other agents. This is kept
@@ -60,9 +60,9 @@ pub struct Emergency {
 
 #[derive(Default)]
 pub struct EmergencyState {
-    /// The newest order of each service that this agent carries out.
+    /// The newest order of each service that this agent executes.
     orders: BTreeMap<ServiceId, OrderHandle>,
-    /// When this agent first heard of an order, in this process. Each has the signatures of two people.
+    /// When this process first received each order. Each has the signatures of two people.
     joined: BTreeMap<RunId, ClockReading>,
 }
 
@@ -140,8 +140,8 @@ impl Emergency {
         ordered.is_some_and(|ordered| ordered.generation == order.plan.generation)
     }
 
-    /// Why this agent cannot take part in an order now: it heard a leader recently, or has just started and not looked
-    /// for one yet. An order that had begun before a restart resumes after a shorter wait.
+    /// Why this agent cannot join an order now: it had leader contact recently, or has just started and not tried to
+    /// reach one yet. An order that had begun before a restart resumes after a shorter wait.
     fn leader_contact_reason(&self, started: bool) -> Option<String> {
         let silence = self.gate.time_since_leader_contact();
         let needed = if started { PERMIT_FOR } else { LEADERLESS_MIN };

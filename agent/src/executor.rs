@@ -1,4 +1,4 @@
-//! Carries out intents: one task each, a bounded number. It decides nothing; [`mesh_core::agent::executor`] does.
+//! Executes intents: one task each, a bounded number. It decides nothing; [`mesh_core::agent::executor`] does.
 //!
 //! Order of every effect: accepted in the journal, observed, permitted, call started in the journal, call, call ended in
 //! the journal, observed until terminal, outcome in the journal, reported until acknowledged.
@@ -125,7 +125,7 @@ impl Executor {
         self.shared.gate.halt(run).await;
     }
 
-    /// The outcome is committed, or the intent was closed without this agent, so it may be forgotten.
+    /// The outcome is committed, or the intent was finished without this agent, so it may be forgotten.
     pub async fn acknowledge(&self, intent: &IntentId) -> Result<(), JournalError> {
         let mut exists = false;
         self.shared.log.read(&mut |state| exists = state.entry(intent).is_some());

@@ -58,7 +58,7 @@ pub fn record(at: u64, event: JournalEvent) -> JournalRecord {
     JournalRecord { at: Timestamp::from_millis(at), event }
 }
 
-/// A clock that stands still until a test moves it; sleeping moves it at once.
+/// A clock that advances only when a test moves it; a sleep advances it at once.
 #[derive(Default)]
 pub struct FakeClock(Mutex<ClockReading>);
 
@@ -91,7 +91,7 @@ impl FakeSleep {
     }
 }
 
-/// Sleeps of this one pass at once.
+/// A clock whose sleeps return at once.
 #[derive(Clone)]
 pub struct FastClock(pub Arc<FakeClock>);
 

@@ -45,7 +45,7 @@ impl CallGate {
         Self::with(clock, None)
     }
 
-    /// A gate that permits calls which enable writes only while this agent holds the right to write.
+    /// A gate that permits calls which enable writes only while this agent holds the write lease.
     pub fn with_leases(clock: Arc<dyn Clock>, leases: Arc<Leases>) -> Arc<Self> {
         Self::with(clock, Some(leases))
     }
@@ -73,7 +73,8 @@ impl CallGate {
         ordered
     }
 
-    /// Records that the job was accepted: ends older rights and, if the job enables writes, requests a lease at once.
+    /// Records that the job was accepted: ends older write leases and, if the job enables writes, requests a lease at
+    /// once.
     pub fn record_accepted(&self, job: &Job) {
         let Some(leases) = &self.leases else { return };
         if job.action.mutates() && !notification::is_standalone(job) {

@@ -1,11 +1,11 @@
 //! Fence on stop, on the writer's own host: a small process under a systemd watchdog that lives only while the region may
 //! write. The writer's unit is bound to it (`BindsTo=`), so systemd stops the writer when it ends, however it ends.
 //!
-//! It sends systemd `READY=1` with the first yes of the lease endpoint, `WATCHDOG=1` with every further one, and exits
-//! with the first no or missing answer. If it hangs or is stopped (SIGSTOP), systemd misses the watchdog and kills it.
-//! What it does not cover: a host whose systemd or kernel hangs while the writer goes on (that is a hardware
-//! watchdog's, `RuntimeWatchdogSec=`), and a writer that outlives its unit's stop; `TimeoutStopSec=` of the writer is
-//! part of the reaction time that the manifest declares.
+//! It sends systemd `READY=1` with the first successful lease check, `WATCHDOG=1` with every further one, and exits
+//! when one fails or times out. If it hangs or is stopped (SIGSTOP), the watchdog expires and systemd kills it. Not
+//! covered: a host whose systemd or kernel hangs while the writer continues (that needs a hardware watchdog,
+//! `RuntimeWatchdogSec=`), and a writer that outlives its unit's stop; `TimeoutStopSec=` of the writer is part of the
+//! reaction time that the manifest declares.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ pub async fn run(args: &GuardArgs) -> anyhow::Result<()> {
     }
 }
 
-/// An error is a no.
+/// An error counts as no lease.
 async fn check_lease(args: &GuardArgs, time_limit: Duration) -> Result<(), String> {
     match timeout(time_limit, status(args)).await {
         Ok(Ok(status)) if status.ends_with(" 200") => Ok(()),

@@ -1,8 +1,8 @@
-//! The agent's right to let its region write, for each service with leases. `mesh_core::lease::LeaseHolder` decides; this
+//! The write leases of the agent's region, for each service with leases. `mesh_core::lease::LeaseHolder` decides; this
 //! module stores the state and shares it between the session, the gate, the promises and the endpoint.
 //!
-//! A floor or a promise is on disk before it is reported. The rights themselves are kept only in memory, so that an
-//! agent starts fenced.
+//! A minimum generation or a promise is on disk before it is reported. The write leases themselves are kept only in
+//! memory, so that an agent starts fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,11 +25,11 @@ pub mod peers;
 #[cfg(test)]
 mod tests;
 
-/// The most services whose rights are kept: as many as a mesh can have.
+/// The most services whose write leases are kept: as many as a mesh can have.
 pub const SERVICES_MAX: usize = 1_000;
-/// The remaining time that is reported for the right from an emergency order, which has no end of its own.
+/// The remaining time that is reported for the write lease from an emergency order, which has no end of its own.
 const ORDER_LEASE_DURATION: Duration = mesh_core::lease::LEASE_MAX;
-/// A call that lets somebody write must end within this share of a lease, so that renewals once a second always leave
+/// A call that enables writes must end within this fraction of a lease, so that renewals once a second always leave
 /// room for it.
 const CALL_DEADLINE_DIVISOR: u32 = 2;
 
@@ -41,7 +41,7 @@ pub struct Leases {
     call_deadline: Duration,
     state: Mutex<BTreeMap<ServiceId, LeaseEntry>>,
     changed: watch::Sender<()>,
-    /// A renewal is wanted now.
+    /// Requests for an immediate renewal.
     renewal_requests: watch::Sender<u64>,
     /// When a leader last ruled out emergency orders that it does not know.
     orders_ruled_out: Mutex<Option<ClockReading>>,
@@ -68,7 +68,7 @@ pub struct LeaseSettings {
     pub writers: BTreeSet<RegionId>,
 }
 
-/// What the endpoint says.
+/// The lease state that the endpoint reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteLease {
     pub service: ServiceId,
@@ -77,7 +77,7 @@ pub struct WriteLease {
     pub active_lease: Option<ActiveLease>,
 }
 
-/// A round of asking for promises.
+/// A round of promise requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PromiseRound {
     pub service: ServiceId,
@@ -86,7 +86,7 @@ pub struct PromiseRound {
 }
 
 impl Leases {
-    /// Starts fenced, with the floors and promises from the journal.
+    /// Starts fenced, with the minimum generations and promises from the journal.
     pub fn start(log: Arc<dyn Log>, clock: Arc<dyn Clock>, region: RegionId, call_deadline: Duration) -> Arc<Self> {
         let now = clock.stamp();
         let mut state = BTreeMap::new();
@@ -153,7 +153,8 @@ impl Leases {
         at.map(|at| self.clock.stamp().since(at))
     }
 
-    /// Revokes all rights older than `wanted`. Returns when that is on disk, so that it may be acknowledged.
+    /// Revokes all write leases older than `min_generation`. Returns when that is on disk, so that it may be
+    /// acknowledged.
     pub async fn revoke_below(&self, service: &ServiceId, min_generation: Generation) -> Result<(), JournalError> {
         {
             let mut state = self.lock();
@@ -164,7 +165,7 @@ impl Leases {
         self.append(JournalEvent::MinGeneration { service: service.clone(), generation: min_generation }).await
     }
 
-    /// Records an order of two people, which ends all older rights. The order is on disk when this returns.
+    /// Records an order of two people, which ends all older write leases. The order is on disk when this returns.
     pub async fn order(&self, service: &ServiceId, order: EmergencyRecord) -> Result<(), JournalError> {
         self.append(JournalEvent::EmergencyAccepted { service: service.clone(), order: order.clone() }).await?;
         if let Some(entry) = entry_for(&mut self.lock(), service) {
@@ -177,9 +178,9 @@ impl Leases {
         Ok(())
     }
 
-    /// The highest generation of the service that this agent has heard of, and what was ordered.
+    /// The highest generation of the service that this agent has seen, and the emergency order, if any.
     pub fn latest_generation(&self, service: &ServiceId) -> (Generation, Option<EmergencyRecord>) {
-        // For a service without leases, only the journal has the generations of the steps that this agent carried out.
+        // For a service without leases, only the journal has the generations of the steps that this agent executed.
         let mut journalled = Generation::default();
         self.log.read(&mut |journal| journalled = journal.min_generation(service));
         let state = self.lock();
@@ -187,7 +188,7 @@ impl Leases {
         (entry.holder.record().min_generation.max(journalled), entry.ordered.clone())
     }
 
-    /// Ends all rights older than `generation`, before the agent acts at that generation.
+    /// Ends all write leases older than `generation`, before the agent acts at that generation.
     pub fn raise_min_generation(&self, service: &ServiceId, generation: Generation) {
         if let Some(entry) = self.lock().get_mut(service) {
             entry.holder.revoke(generation);
@@ -195,7 +196,7 @@ impl Leases {
         self.changed.send_replace(());
     }
 
-    /// Gives a promise to an agent of the region `asker`. The promise is on disk when this returns.
+    /// Gives a promise to an agent of the requesting region. The promise is on disk when this returns.
     pub async fn promise(
         &self,
         service: &ServiceId,
@@ -222,8 +223,8 @@ impl Leases {
         Ok(Ok(()))
     }
 
-    /// The rounds of promise requests to send now, for services whose right is expiring without renewal. Distant agents
-    /// may answer after the next poll, so a round stays the same until then.
+    /// The rounds of promise requests to send now, for services whose write lease is expiring without renewal. Distant
+    /// agents may answer after the next poll, so a round stays the same until then.
     pub fn rounds(&self) -> Vec<PromiseRound> {
         let now = self.clock.stamp();
         let mut rounds = Vec::new();
@@ -303,7 +304,7 @@ impl Leases {
         let mut state = self.lock();
         let Some(entry) = state.get_mut(service).filter(|entry| entry.leased) else { return true };
         let deadline = entry.deadline(self.call_deadline);
-        // An order ends with a floor, and that is on disk already.
+        // An order ends with a minimum generation, and that is on disk already.
         entry.holder.begin_call(generation, deadline, now).is_ok()
             || entry.permits_call(generation, deadline, now).is_ok()
     }
@@ -329,7 +330,7 @@ impl Leases {
         self.lock().get(service).filter(|entry| entry.leased).map_or(deadline_max, |entry| entry.deadline(deadline_max))
     }
 
-    /// The standings to report to the leader. They include only floors that are on disk.
+    /// The lease statuses to report to the leader. They include only minimum generations that are on disk.
     pub fn statuses(&self) -> Vec<v1::LeaseStatus> {
         let now = self.clock.stamp();
         let mut on_disk = BTreeMap::new();
@@ -342,7 +343,7 @@ impl Leases {
         reported
             .map(|(service, entry)| {
                 let mut ack = entry.holder.ack(now);
-                // Reporting the order's right keeps writes going if a person names this region as the writer.
+                // Reporting the order's write lease keeps writes going if a person names this region as the writer.
                 ack.writes = ack.writes.max(entry.order_lease().map(|active| active.generation));
                 ack.min_generation = ack.min_generation.min(on_disk.get(service).copied().unwrap_or_default());
                 let ordered = entry.ordered.iter().filter(|order| order.generation == ack.min_generation);
@@ -361,7 +362,7 @@ impl Leases {
         self.lock().values().filter(|entry| entry.leased).map(|entry| entry.duration).min()
     }
 
-    /// A renewal is wanted now, not with the next ping.
+    /// Requests a renewal now, instead of with the next ping.
     pub fn request_renewal(&self) {
         self.renewal_requests.send_modify(|count| *count = count.wrapping_add(1));
     }
@@ -370,7 +371,7 @@ impl Leases {
         self.renewal_requests.subscribe()
     }
 
-    /// Writes the floor in the background. No standing reports it until it is on disk.
+    /// Writes the minimum generation in the background. No lease status reports it until it is on disk.
     fn persist_min_generation(self: &Arc<Self>, service: ServiceId, generation: Generation) {
         let leases = Arc::clone(self);
         tokio::spawn(async move {

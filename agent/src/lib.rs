@@ -1,5 +1,5 @@
-//! The agent: watches, measures, and carries out what the coordinators have committed. It decides nothing but whether
-//! it may still act.
+//! The agent: probes, measures, and executes what the coordinators have committed. It decides only whether it may still
+//! act.
 
 pub mod agent;
 pub mod aws_events;

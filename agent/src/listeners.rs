@@ -116,7 +116,7 @@ impl LeaseListeners {
     }
 }
 
-/// From which address this host would send to `coordinator`. Nothing is sent: connecting a UDP socket only chooses the way.
+/// The source address for packets to `coordinator`. Nothing is sent: connecting a UDP socket only selects the route.
 fn local_address(coordinator: &str) -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect(coordinator).ok()?;

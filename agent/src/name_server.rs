@@ -1,4 +1,4 @@
-//! The name server inside the agent: it answers names with `routing: mesh-dns` as the coordinators have committed it.
+//! The name server inside the agent: it serves the committed records of DNS names with `mesh-dns` routing.
 //!
 //! Answers arrive with the pongs, so only a leader with a quorum changes them. Without a leader, the last answers stay
 //! in effect, even across a restart. The exception: agents of a region that has lost its lease do not direct clients
@@ -88,7 +88,7 @@ impl NameServer {
         Ok(())
     }
 
-    /// The current answers, or `None` if the resolver should ask another name server.
+    /// The current answers, or `None` if the resolver should query another name server.
     fn table(&self) -> Option<Arc<ZoneTable>> {
         let is_ready =
             self.has_seen_leader.load(Ordering::Relaxed) || self.clock.stamp().since(self.started_at) >= LEADER_WAIT;

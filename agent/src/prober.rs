@@ -1,5 +1,5 @@
 //! Runs every check on every region, and measures the lag of this region's replicas and of those that it feeds. Results
-//! are published on the [`board`]; the prober decides nothing.
+//! are published to the signal cache; the prober decides nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use slots::Slots;
 use spec::{ProbeSpec, ProbeTarget, WatchedService};
 use worker::ProbeWorker;
 
-/// The most questions over all services. Further ones are not asked, and that is logged.
+/// The most probes over all services. Further ones are not run, and that is logged.
 pub const PROBES_MAX: usize = 4096;
 
 /// The interval between two checks of published records by one agent.
@@ -46,7 +46,7 @@ pub struct Prober {
 }
 
 impl Prober {
-    /// Follows the watchlist until `stop`. A question that stays the same keeps its history.
+    /// Follows the watchlist until `stop`. A probe that stays the same keeps its history.
     pub async fn run(self, mut watchlist: watch::Receiver<Arc<Vec<WatchedService>>>, stop: CancellationToken) {
         let slots = Arc::new(Slots::default());
         let mut seeds = StdRng::seed_from_u64(self.seed);

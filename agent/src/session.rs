@@ -178,7 +178,7 @@ pub async fn run(context: &SessionContext, stop: &CancellationToken) {
     }
 }
 
-/// A session and, while another coordinator passes it on, the way back to the leader itself.
+/// Runs a session and, while another coordinator forwards it, tries to reconnect directly to the leader.
 struct SessionRunner<'a> {
     context: &'a SessionContext,
     stop: &'a CancellationToken,
@@ -197,7 +197,7 @@ impl SessionRunner<'_> {
     ) -> (ConnectTarget<String>, SessionEnd) {
         let mut direct_since = None;
         loop {
-            // The coordinator that was asked to pass the session on may be the leader by now.
+            // The coordinator that was to forward the session may be the leader by now.
             if !session.forwarded {
                 target.forward_to = None;
             }
@@ -226,8 +226,8 @@ impl SessionRunner<'_> {
         }
     }
 
-    /// Opens the direct session before it drops the relayed one. The leader ends the relayed session itself; if the
-    /// agent notifications that first, it waits for the direct attempt in progress.
+    /// Opens the direct session before it drops the forwarded one. The leader ends the forwarded session itself; if the
+    /// agent detects that first, it waits for the direct attempt in progress.
     async fn forward_until_direct(
         &self,
         session: SessionStreams,

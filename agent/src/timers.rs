@@ -9,9 +9,9 @@ use mesh_runtime::systemd;
 use crate::clock::{Clock, ClockReading};
 
 const SLEEP: Duration = Duration::from_millis(250);
-/// How long a slip is reported. The answers that it spoiled have been replaced by then.
+/// How long a delay is reported. The affected probe results have been replaced by then.
 const WINDOW: Duration = Duration::from_secs(10);
-/// Slips up to this length are normal and are not recorded.
+/// Delays up to this length are normal and are not recorded.
 const TOLERANCE: Duration = Duration::from_millis(50);
 
 /// The recent delays, at most one for each sleep.

@@ -1,7 +1,7 @@
 //! Answers Route 53's health checkers, which ask whether traffic goes to this agent's region.
 //!
-//! `GET /v1/traffic/SERVICE/REGION` answers 200 or 503, by `mesh_core::controller::routing`. Anybody may reach it, so it says nothing that
-//! DNS does not say, and has the same bounds as the lease endpoint.
+//! `GET /v1/traffic/SERVICE/REGION` returns 200 or 503, by `mesh_core::controller::routing`. It is public, so it
+//! reveals no more than DNS does, and has the same limits as the lease endpoint.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

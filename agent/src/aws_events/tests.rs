@@ -158,7 +158,7 @@ fn events(table: &Arc<FakeInbox>, watched: Vec<WatchedService>, result: CallResu
     }
 }
 
-/// An agent with the channel of [`watched`], whose messages are kept in `heard`.
+/// An agent with one receiver, whose messages are collected in `messages`.
 fn agent(name: &str, region: &str, table: &Arc<FakeInbox>, messages: &Messages) -> EventConsumer {
     let result = CallResult::Accepted { reference: "ok".to_owned() };
     EventConsumer {
@@ -173,14 +173,14 @@ fn message(receipt: &str) -> InboxMessage {
     InboxMessage { receipt: receipt.to_owned(), event: Ok(("c-1".to_owned(), AwsEventDetails::default())), age: None }
 }
 
-/// The agent has heard no leader for a minute, and the event is `age` seconds old.
+/// The agent has had no leader contact for a minute, and the event is `age` seconds old.
 async fn handle_without_leader(events: &EventConsumer, age: u64) {
     let last_seen = Instant::now().checked_sub(Duration::from_secs(60));
     *events.reports.leader_last_seen.lock().expect("no test panics while it holds this") = last_seen;
     events.handle_message(InboxMessage { age: Some(Duration::from_secs(age)), ..message("first") }).await;
 }
 
-/// The mesh has a quorum again: it takes what the agent reports. Returns the report.
+/// The mesh has a quorum again and commits the agent's report. Returns the report.
 async fn handle_with_quorum(events: &EventConsumer, receipt: &str) -> v1::AwsEventReport {
     tokio::join!(events.handle_message(message(receipt)), acknowledge(events)).1
 }
@@ -233,20 +233,20 @@ async fn with_neither_quorum_nor_table_each_region_notifies_people_once_and_warn
     east.handle_message(message("east-2")).await;
     assert_eq!(delivered().len(), 2, "an agent does not repeat itself");
 
-    // The table answers again. The agent that has the message next enters what it did, and another one reads it there.
+    // The table is available again. The next agent with the message records its delivery, and another one reads that.
     table.down.store(false, Ordering::SeqCst);
     east.handle_message(message("east-3")).await;
     let neighbour = agent("use1-b", "us-east-1", &table, &messages);
     neighbour.handle_message(message("east-4")).await;
     assert_eq!(delivered().len(), 2, "{:?}", delivered());
 
-    // The quorum is back: it hears that people know of the event.
+    // The quorum is back: the report shows that the notification was already sent.
     let report = handle_with_quorum(&neighbour, "east-5").await;
     assert_eq!(report.sent_by, Some(DirectDelivery::complete("use1-a").into()));
     assert_eq!((table.deleted(), delivered().len()), (vec!["east-5".to_owned()], 2));
 }
 
-/// Answers its first call only when it may.
+/// Blocks its first call until it is released.
 struct SlowReceiver {
     messages: Messages,
     may_answer: Arc<Semaphore>,

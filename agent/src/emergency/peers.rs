@@ -1,5 +1,4 @@
-//! The other agents that take part in an order. They stop older generations from writing, and those of the old region
-//! close it.
+//! The other agents that join an order. They stop older generations from writing, and those of the old region fence it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,10 +38,10 @@ struct Peer {
 
 #[derive(Default)]
 struct PeerResponses {
-    /// Requests that are out.
+    /// Requests in flight.
     in_flight: BTreeSet<(AgentId, Option<IntentSeq>)>,
     last_seen: BTreeMap<AgentId, Timestamp>,
-    /// Why an agent takes no part: it hears a leader, or knows something newer.
+    /// Why an agent rejected the order: it can reach a leader, or has newer state.
     refusal: Option<(AgentId, String)>,
     outcomes: BTreeMap<IntentSeq, Outcome>,
     stalls: BTreeMap<AgentId, BTreeMap<(ServiceId, IntentSeq), Stall>>,
@@ -138,7 +137,7 @@ impl EmergencyPeers {
         }
     }
 
-    /// Asks the agent to carry out a step, and to report its status.
+    /// Asks the agent to execute a step, and to report its status.
     pub fn execute(&mut self, agent: &AgentId, job: &Job) {
         let seq = job.token.intent;
         let Some(peer) = self.peers.get(agent).filter(|_| self.requests.len() < IN_FLIGHT_MAX) else { return };

@@ -1,4 +1,4 @@
-//! Carries out one emergency order, in the role of leader and quorum for that one run. Each round starts from the full
+//! Executes one emergency order, in the role of leader and quorum for that one run. Each round starts from the full
 //! state, and a decision is on disk before anything acts on it.
 
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the order is sent to other agents. They count as silent after [`AGENT_SILENCE`].
 const JOIN_INTERVAL: Duration = Duration::from_secs(1);
 const AGENT_SILENCE: Duration = Duration::from_secs(6);
-/// How long other agents get to report that they hear a leader, before anything is decided.
+/// How long other agents get to report leader contact, before anything is decided.
 const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most decisions in one round. The next round handles the rest.
 const DECISIONS_MAX: usize = 256;
@@ -63,7 +63,7 @@ struct OrderRunner {
 }
 
 impl OrderHandle {
-    /// Starts to carry out the order, or resumes it after a restart.
+    /// Starts to execute the order, or resumes it after a restart.
     pub async fn start(emergency: &Arc<Emergency>, signed: VerifiedOrder) -> Result<Self, Status> {
         let VerifiedOrder { order, approvals, wire } = signed;
         let run = order.run().map_err(|refused| refusal(&refused))?;
@@ -120,7 +120,7 @@ impl OrderHandle {
         self.retry.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the order has stopped, because a leader was heard or the disk failed.
+    /// Whether the order has stopped, because a leader became reachable or the disk failed.
     pub fn has_ended(&self) -> bool {
         self.task.is_finished()
     }
@@ -186,10 +186,11 @@ impl OrderRunner {
         self.publish_status(Some(end_reason));
     }
 
-    /// Runs until a leader is heard, and returns the reason for stopping. The coordinators and people take over from
-    /// there.
+    /// Runs until a leader is reachable, and returns the reason for stopping. The coordinators and operators take over
+    /// from there.
     async fn run(&mut self) -> Result<String, String> {
-        // Ask first: an agent that joins ends older rights permanently, even if the order goes no further.
+        // Preflight first: an agent that joins revokes older write leases permanently, even if the order goes no
+        // further.
         self.preflight_peers().await;
         if let Some((agent, reason)) = self.peers.refusal() {
             return Ok(format!("agent {agent} rejected the order: {reason}"));
@@ -232,7 +233,7 @@ impl OrderRunner {
         }
     }
 
-    /// Every agent that can be reached is asked before anything is done: one of them may hear a leader.
+    /// Every reachable agent is queried before any change: one of them may have contact with a leader.
     async fn preflight_peers(&mut self) {
         self.peers.preflight();
         let until = Instant::now() + PREFLIGHT_TIMEOUT;

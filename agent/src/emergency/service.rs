@@ -114,7 +114,7 @@ impl Rpc for EmergencyService {
                     &self.0.signal_cache.current(),
                 )
             }),
-            // Once the target writes, ending the older rights is the safe answer.
+            // Once the target writes, ending the older write leases is the safe answer.
             Ok(_) | Err(_) => {
                 emergency::check_generation(self.0.leases.latest_generation(&plan.service).0, plan, started)
             }
@@ -123,7 +123,7 @@ impl Rpc for EmergencyService {
             return refused(format!("it refuses the order: {reason}"));
         }
         match self.0.leader_contact_reason(started) {
-            // This agent has not looked for a leader yet. The caller retries.
+            // This agent has not tried to reach a leader yet. The caller retries.
             Some(reason) if !self.0.gate.has_seen_leader() => return Err(Status::unavailable(reason)),
             Some(reason) => return refused(reason),
             None => {}

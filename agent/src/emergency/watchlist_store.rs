@@ -45,7 +45,7 @@ impl WatchlistStore {
         });
     }
 
-    /// Records that an order has granted its target the right to write, so that a further order starts from there.
+    /// Records that an order has granted its target the write lease, so that a further order starts from there.
     pub fn record_grant(&self, plan: &Plan) {
         let is_older = |watched: &v1::WatchedService| {
             let is_same_service =
@@ -105,7 +105,7 @@ mod tests {
         let store = WatchlistStore::open(directory.path());
         let persist_task = tokio::spawn(Arc::clone(&store).persist());
         while WatchlistStore::open(directory.path()).list().peers.is_empty() {
-            // The first may come before the file is kept.
+            // The first update may arrive before persistence starts.
             store.update(&v1::Watchlist::default());
             store.update(&watchlist);
             tokio::task::yield_now().await;

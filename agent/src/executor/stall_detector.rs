@@ -19,7 +19,7 @@ pub struct StallDetector {
     observing_since: Option<Stopwatch>,
     /// When observations stopped being answered.
     unresponsive: Option<(Stopwatch, String)>,
-    /// When the provider began to carry out the change.
+    /// When the provider began to execute the change.
     pending: Option<(Stopwatch, String)>,
 }
 

@@ -25,13 +25,13 @@ struct Harness {
     clock: Arc<FakeClock>,
 }
 
-/// An agent on `directory`, as after a start; `world` outlives it.
+/// A freshly started agent on `directory`; `fake` outlives it.
 async fn start(directory: &Path, fake: &Arc<ScriptedProvider>, crash: Option<Crash>) -> Harness {
     let clock = FakeClock::new();
     clock.advance(fake.time());
     let mut journal = None;
     for _ in 0..YIELDS_MAX {
-        // An aborted task lets go of the journal when the runtime gets to it.
+        // An aborted task releases the journal only when the runtime drops it.
         journal = Journal::open(directory, clock.stamp().unix()).ok();
         if journal.is_some() {
             break;
@@ -54,7 +54,7 @@ async fn start(directory: &Path, fake: &Arc<ScriptedProvider>, crash: Option<Cra
 }
 
 impl Drop for Harness {
-    /// Time goes on from here for the next agent.
+    /// The next agent's clock continues from this time.
     fn drop(&mut self) {
         self.fake.record_time(&self.clock);
     }
@@ -412,7 +412,7 @@ async fn after_a_restart_a_call_with_unknown_outcome_is_repeated_only_by_an_obse
     let job = Job { mesh_time, time_left: Duration::from_secs(1_000_000), ..job(3, 7) };
     first.executor.offer(job.clone());
     first.wait_for("the crash", |harness| harness.log.crashed()).await;
-    // What was sent then arrives no more: whoever looks may call.
+    // Earlier requests can no longer arrive, so the next observation may lead to a call.
     first.clock.advance(Duration::from_secs(3600));
     drop(first);
 

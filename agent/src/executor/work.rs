@@ -16,9 +16,9 @@ use tracing::{Instrument, Span};
 use super::{Shared, Task};
 use crate::journal::{IntentId, JournalEntry, JournalError, JournalEvent};
 
-/// How often an agent that runs a program checks whether it still hears a leader.
+/// How often an agent that runs a program checks whether it still has leader contact.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A leader offers all open intents as soon as a session begins. An intent that is missing for longer was closed.
+/// A leader offers all open intents as soon as a session begins. An intent that is missing for longer was finished.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Worker<'a> {
@@ -38,8 +38,8 @@ pub async fn execute(shared: &Shared, job: Job, task: &Task) -> Result<(), Journ
 }
 
 impl Worker<'_> {
-    /// Ends early when the intent was closed without this agent, which removes its entry. A call is not interrupted for
-    /// that.
+    /// Ends early when the intent was finished without this agent, which removes its entry. A call is not interrupted
+    /// for that.
     async fn run(&mut self, task: &Task) -> Result<(), JournalError> {
         loop {
             let Some(entry) = entry(self.shared, &self.intent) else { return Ok(()) };

@@ -22,7 +22,7 @@ pub trait Log: Send + Sync {
     /// again after a crash.
     async fn append(&self, record: JournalRecord) -> Result<(), JournalError>;
 
-    /// Calls `look` with the state that results from the records on disk. `look` must be quick.
+    /// Calls `reader` with the state that results from the records on disk. `reader` must be quick.
     fn read(&self, reader: &mut dyn FnMut(&JournalState));
 }
 

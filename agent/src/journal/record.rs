@@ -83,7 +83,7 @@ pub fn decode_all(body: &[u8]) -> Result<Vec<JournalRecord>, String> {
     from_wire(record).map(|record| vec![record])
 }
 
-/// Errors say what is wrong with the record, for people.
+/// Errors are human-readable descriptions of the invalid record.
 pub fn decode(body: &[u8]) -> Result<JournalRecord, String> {
     from_wire(v1::JournalRecord::decode(body).map_err(|error| error.to_string())?)
 }

@@ -64,7 +64,7 @@ fn a_crash_between_any_two_records_loses_nothing_that_was_appended() {
         let (written, later) = (&history()[..length], &history()[length..]);
         write(directory.path(), written);
         assert_eq!(open(directory.path()).expect("opens").state(), &state_of(written), "after {length} records");
-        // Opening compacted it: the story goes on from there as if nothing had happened.
+        // Opening compacted the journal; later records apply as before.
         write(directory.path(), later);
         assert_eq!(open(directory.path()).expect("opens").state(), &state_of(&history()), "restart after {length}");
     }

@@ -1,7 +1,7 @@
 //! The lease endpoint: `GET /v1/lease/SERVICE` answers 200 only while this agent's region may write the service, else 503.
 //!
-//! It is what a proxy or a load balancer on the writer's path checks (HAProxy: `option httpchk`, `on-marked-down
-//! shutdown-sessions`). No answer counts as no: a stopped agent closes the fence.
+//! A proxy or a load balancer on the writer's path checks it (HAProxy: `option httpchk`, `on-marked-down
+//! shutdown-sessions`). No response counts as no lease: a stopped agent fences the writer.
 //!
 //! For the same reason, a client that merely reaches the port must not be able to block the endpoint. A connection
 //! serves one request and lasts at most [`REQUEST_TIMEOUT`]. If too many are open, the oldest one of the address that

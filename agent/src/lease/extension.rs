@@ -1,4 +1,4 @@
-//! Extends a right that no leader renews, by repeatedly asking every agent of the ask list for a promise.
+//! Extends a write lease that no leader renews, by repeatedly requesting a promise from every lease peer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

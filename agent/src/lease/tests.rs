@@ -1,4 +1,4 @@
-//! What the agent keeps of its rights: on disk, at the gate, at the endpoint.
+//! The agent's write leases: on disk, at the gate, at the endpoint.
 
 use std::path::Path;
 
@@ -79,7 +79,7 @@ async fn a_revocation_is_on_disk_before_it_is_acknowledged() {
     assert_eq!(min_generation(&leases), 5);
 }
 
-/// The journal is let go of when the last task that writes to it has ended.
+/// The journal is released when the last task that writes to it has ended.
 async fn reopened(directory: &Path, clock: &Arc<FakeClock>) -> Arc<Leases> {
     for _ in 0..100_000 {
         if Journal::open(directory, clock.stamp().unix()).is_ok() {
@@ -241,7 +241,7 @@ async fn a_call_from_before_a_restart_is_open_until_its_outcome_is_in_the_journa
     };
     leases.append(JournalEvent::Outcome { intent, outcome }).await.expect("written");
     gate.record_finished(&promotion);
-    assert_eq!(writes(), None, "otherwise the region could never be proven closed");
+    assert_eq!(writes(), None, "otherwise the region could never be confirmed fenced");
 }
 
 #[tokio::test]

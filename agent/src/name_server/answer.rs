@@ -13,7 +13,7 @@ use mesh_provider_api::records::{ZoneNameServers, fingerprint};
 
 /// For the records of the zone itself, which change only with the configuration.
 const ZONE_TTL_S: u32 = 300;
-/// For the mark, and for negative answers: a name that was missing for a moment is asked for again soon.
+/// For the marker record and negative answers, so that a briefly missing name is queried again soon.
 const SHORT_TTL_S: u32 = 5;
 /// No secondary server asks for the zone, so nobody compares its serial. Each agent has the same.
 const SERIAL: u32 = 1;
@@ -54,7 +54,7 @@ struct NameEntry {
     choices: Vec<WeightedSet>,
 }
 
-/// Several record sets of one type. Each question gets one of them, by weight.
+/// Several record sets of one type. Each query gets one of them, by weight.
 #[derive(Clone, Debug)]
 struct WeightedSet {
     kind: RecordType,
@@ -166,7 +166,7 @@ impl ZoneTable {
         if let Some(answers) = self.names.get(&query_name) {
             return reply_for(answers);
         }
-        // A wildcard answers neither for marks nor for name servers: without them no move of a name ends.
+        // A wildcard must not shadow marker records or name servers: no DNS change completes without them.
         if let Some(answers) = query_name.strip_prefix("_mesh.").and_then(|owner| self.names.get(owner)) {
             #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
             return match kind {
@@ -219,7 +219,7 @@ impl NameEntry {
         let of_type = |kind| self.choices.iter().filter(move |choice| choice.kind == kind);
         #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
         let kind = match kind {
-            // An alias is the answer to any question.
+            // An alias is the answer to any query.
             _ if of_type(RecordType::CNAME).next().is_some() => RecordType::CNAME,
             // Records of one type are enough (RFC 8482, 4.1).
             RecordType::ANY => self.choices.first()?.kind,
@@ -262,12 +262,12 @@ impl DnsReply {
         Self { code: ResponseCode::NoError, is_authoritative: true, answers, authority: Vec::new() }
     }
 
-    /// A negative answer. The SOA says how long it may be cached.
+    /// A negative answer. The SOA specifies how long it may be cached.
     fn negative(zone: &Zone, code: ResponseCode) -> Self {
         Self { code, is_authoritative: true, answers: Vec::new(), authority: vec![zone.soa.clone()] }
     }
 
-    /// Makes resolvers ask another name server. A negative answer would end their search.
+    /// Makes resolvers query another name server. A negative answer would end their search.
     pub fn server_failure() -> Self {
         Self::error(ResponseCode::ServFail)
     }

@@ -1,4 +1,4 @@
-//! One question and its answer, as bytes. `hickory-server` reads and writes the messages.
+//! One query and its answer, as bytes. `hickory-server` reads and writes the messages.
 
 use std::net::SocketAddr;
 

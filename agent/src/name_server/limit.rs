@@ -1,5 +1,5 @@
-//! How many answers one network gets over UDP, where a sender's address can be forged. Beyond that the server answers "ask again
-//! over TCP", which is no longer than the question.
+//! How many answers one network gets over UDP, where a sender's address can be forged. Beyond that the server answers
+//! "ask again over TCP", which is no longer than the query.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::clock::ClockReading;
 
-/// Full answers a second. A busy resolver asks once a TTL for each name and type.
+/// Full answers a second. A busy resolver queries once a TTL for each name and type.
 const PER_SECOND: u32 = 200;
 const BURST: u32 = 2 * PER_SECOND;
 /// The most networks that are tracked. Beyond that, all counters are reset.

@@ -1,5 +1,5 @@
-//! Questions over TCP (RFC 7766). `hickory-server` accepts any number of connections: anybody who reaches the port could take the
-//! file descriptors that the agent's session and journal need.
+//! Queries over TCP (RFC 7766). `hickory-server` accepts any number of connections: anybody who reaches the port could
+//! take the file descriptors that the agent's session and journal need.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use super::NameServer;
 use super::handler::{Transport, respond};
 use crate::lease::endpoint;
 
-/// The time limit for the next question to arrive and its answer to be sent.
+/// The time limit for the next query to arrive and its answer to be sent.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves until `stop`.

@@ -1,4 +1,4 @@
-//! What clients are answered: over the wire, after a restart, and without a leader.
+//! DNS responses: over the wire, after a restart, and without a leader.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +72,7 @@ impl Harness {
 async fn the_last_answer_is_served_without_a_leader_also_after_a_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let first = start_harness(directory.path()).await;
-    assert_eq!(first.addresses(RECORD).await, [""; 0], "no leader was heard");
+    assert_eq!(first.addresses(RECORD).await, [""; 0], "no leader contact");
     first.server.handle_update(Some(served_names(&[(RECORD, &[a("192.0.2.1")])]))).expect("understood");
     assert_eq!(first.addresses(RECORD).await, ["192.0.2.1"]);
     first.server.handle_update(Some(served_names(&[(RECORD, &[a("192.0.2.2")])]))).expect("understood");
@@ -148,7 +148,7 @@ fn a_message_that_is_not_a_query_gets_an_error_or_no_answer() {
     assert_eq!(code(&update.to_vec().expect("a message")), Some(ResponseCode::NotImp));
 }
 
-/// Is a question over this connection answered?
+/// Is a query over this connection answered?
 async fn is_answered(stream: &mut TcpStream) -> bool {
     let bytes = query().to_vec().expect("a message");
     let length = u16::try_from(bytes.len()).expect("a short one");
@@ -190,7 +190,7 @@ fn a_name_of_which_nothing_is_known_is_not_denied() {
         let name = Name::from_ascii("api.svc.example.com.").expect("a name");
         server.table.borrow().reply(&name, RecordType::A, 0, &|_| true).code
     };
-    assert_eq!(code(), ResponseCode::ServFail, "no leader was heard, and nothing is stored");
+    assert_eq!(code(), ResponseCode::ServFail, "no leader contact, and nothing is stored");
     server.handle_update(Some(served_names(&[(RECORD, &[])]))).expect("understood");
     assert_eq!(code(), ResponseCode::ServFail, "nobody knows where its service writes");
     server.handle_update(Some(served_names(&[]))).expect("understood");

@@ -1,5 +1,5 @@
-//! Questions over UDP, answered one after the other. An answer needs no I/O, so the task and the queue that `hickory-server`
-//! uses for each question would cost more than the answer. The socket's receive buffer bounds what waits.
+//! Queries over UDP, answered one after the other. An answer needs no I/O, so the task and the queue that
+//! `hickory-server` uses for each query would cost more than the answer. The socket's receive buffer bounds what waits.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::NameServer;
 use super::handler::{Transport, respond};
 use super::limit::RateLimiter;
 
-/// Longer than any question that resolvers send.
+/// Longer than any query that resolvers send.
 const QUERY_BYTES_MAX: usize = 4_096;
 /// Keeps a persistent error from using up a CPU core.
 const ERROR_BACKOFF: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! How late probes begin. One that begins late, or finds no slot, says something about this agent and nothing about its
+//! Probe scheduling delay. A probe that starts late, or finds no slot, is evidence about this agent and not about its
 //! target.
 
 use std::sync::{Mutex, PoisonError};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::clock::ClockReading;
 
-/// How long a slip is reported. The answers that it spoiled have been replaced by then.
+/// How long a delay is reported. The affected probe results have been replaced by then.
 const WINDOW_S: u64 = 10;
 const SLOTS: usize = 10;
 

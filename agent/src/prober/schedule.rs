@@ -1,36 +1,36 @@
-//! Schedules the turns of a question. Each turn is computed from the first, not from the end of the previous one, so a
-//! slow probe loses turns but delays no others. The moment within a turn is random each time. Otherwise a region that
+//! Schedules the ticks of a probe. Each tick is computed from the first, not from the end of the previous one, so a
+//! slow probe loses ticks but delays no others. The moment within a tick is random each time. Otherwise a region that
 //! fails periodically, in step with the interval, could fail at every probe of every observer.
 
 use std::time::Duration;
 
 use rand::Rng;
 
-/// The fraction of the interval in which a turn's question is asked. The rest allows for waiting for a slot.
+/// The fraction of the interval in which a tick's probe is run. The rest allows for waiting for a slot.
 const JITTER_FRACTION: f64 = 0.9;
-/// How much later in its turn a question may be than the previous one, as a fraction of the interval. So two questions
-/// are at most one and a half intervals apart, which `mesh_core::health` relies on.
+/// How much later in its tick a probe may be than the previous one, as a fraction of the interval. So two probes are at
+/// most one and a half intervals apart, which `mesh_core::health` relies on.
 const OFFSET_INCREASE_MAX: f64 = 0.5;
-/// The fraction of the interval in which the first question is asked: soon, but not all at once.
+/// The fraction of the interval in which the first probe is run: soon, but not all at once.
 const INITIAL_DELAY_FRACTION: f64 = 0.5;
 
-/// Times are of the steady clock.
+/// Times are from the monotonic clock.
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    /// The start of the first turn on the grid. One extra turn precedes it, so that the first answer comes early.
+    /// The start of the first tick on the grid. One extra tick precedes it, so that the first answer comes early.
     anchor: Duration,
     interval: Duration,
     first: Option<Duration>,
-    /// Turns on the grid that were given out or lost.
+    /// Ticks on the grid that were given out or lost.
     ticks: u64,
-    /// The last question's offset within its turn, as a fraction of the interval.
+    /// The last probe's offset within its tick, as a fraction of the interval.
     offset: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tick {
     pub at: Duration,
-    /// The earliest time of the next question.
+    /// The earliest time of the next probe.
     pub ends_at: Duration,
 }
 
@@ -48,7 +48,7 @@ impl Schedule {
         }
     }
 
-    /// The next turn that is not over, and how many were lost before it.
+    /// The next tick that is not over, and how many were lost before it.
     pub fn next(&mut self, now: Duration, rng: &mut impl Rng) -> (Tick, u64) {
         if let Some(at) = self.first.take() {
             return (Tick { at, ends_at: self.anchor }, 0);
@@ -57,7 +57,7 @@ impl Schedule {
             let ticks = elapsed.as_nanos() / self.interval.as_nanos().max(1);
             u64::try_from(ticks).unwrap_or(u64::MAX).saturating_add(1)
         });
-        // A turn that has already begun can still be used, if nothing was asked in it.
+        // A tick that has already begun can still be used, if nothing was run in it.
         let tick = self.ticks.max(started.saturating_sub(1));
         let skipped = tick.saturating_sub(self.ticks);
         self.ticks = tick.saturating_add(1);
@@ -87,7 +87,7 @@ mod tests {
         StdRng::seed_from_u64(seed)
     }
 
-    /// Turns that are taken when each probe takes so long.
+    /// Ticks that are taken when each probe takes so long.
     fn simulate(probe_duration: impl Fn(u32) -> Duration) -> (Vec<Tick>, u64) {
         let (mut rng, mut now, mut skipped) = (rng(7), START, 0);
         let mut schedule = Schedule::new(now, INTERVAL, &mut rng);

@@ -26,7 +26,7 @@ pub struct SignalKey {
     pub name: String,
 }
 
-/// At most one signal a question, and its lags; questions are bounded by the prober.
+/// At most one signal a probe, and its lags; probes are bounded by the prober.
 #[derive(Default)]
 pub struct SignalCache {
     state: Mutex<State>,
@@ -51,7 +51,8 @@ struct CachedSignal {
 
 impl SignalCache {
     /// Publishes a signal. A change of kind wakes the session, and so does every failure, since any one may make an
-    /// outage long enough to count. So does an open fence: the mesh fences a second writer when it has seen both. A new value of the same kind is sent with the next round.
+    /// outage long enough to count. So does an unfenced resource: the mesh fences a second writer when it has seen
+    /// both. A new value of the same kind is sent with the next round.
     pub fn publish(&self, signal: Signal, timing: SignalTiming) {
         let subject =
             SignalKey { service: signal.service.clone(), region: signal.region.clone(), name: signal.subject.clone() };
@@ -102,7 +103,7 @@ impl SignalCache {
         self.changed.subscribe()
     }
 
-    /// Regions that are asked about, and how many of them look dead: something fails, and nothing passes or answers.
+    /// The number of probed regions, and how many of them appear down: something fails, and nothing passes or responds.
     pub fn peers(&self) -> (usize, usize) {
         self.lock().peers()
     }

@@ -1,5 +1,5 @@
-//! Probes that are under way at once. No region may take all slots: the probes of a dead one each last until their
-//! time-out, and the others have to be asked meanwhile.
+//! Limits concurrent probes. No region may take all slots: probes of a failed region each run until their timeout, and
+//! other regions must be probed meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! The questions that an agent asks for a watched service.
+//! The probes that an agent runs for a watched service.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(50);
 const RECORDS_INTERVAL: Duration = Duration::from_secs(30);
 /// Record checks queue behind each other, since Route 53 allows few requests a second.
 const RECORDS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The shortest interval between questions, regardless of the manifest.
+/// The shortest interval between probes, regardless of the manifest.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub struct WatchedService {
     pub active: RegionId,
 }
 
-/// A question that is asked repeatedly.
+/// A probe that is run repeatedly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeSpec {
     pub target: ProbeTarget,
@@ -57,7 +57,7 @@ pub enum ProbeTarget {
     Fence {
         step: Box<Step>,
     },
-    /// For a safety rule that wants as many items here as in the active region.
+    /// For a safety rule that requires as many items here as in the active region.
     Items {
         replica: Box<Replica>,
         table: Option<String>,
@@ -75,8 +75,8 @@ impl TryFrom<v1::WatchedService> for WatchedService {
 }
 
 impl WatchedService {
-    /// Every check of every region, the lag of `here`'s own replicas, and, where `here` is active, how far the other
-    /// replicas of its tables are behind: only the sending side publishes that.
+    /// Every check of every region, the lag of the local replicas, and, if the local region is active, the lag of the
+    /// other replicas of its tables: only the sending side publishes that.
     pub fn probe_specs(&self, local_region: &RegionId) -> Vec<(SignalKey, ProbeSpec)> {
         let checks = self.manifest.checks.iter().flat_map(|check| self.health_probes(check, local_region));
         checks
@@ -87,7 +87,7 @@ impl WatchedService {
             .collect()
     }
 
-    /// The active region reads its fences too: the mesh fences another region only while this one is seen open.
+    /// The active region reads its fences too: the mesh fences another region only while this one is observed unfenced.
     fn fences(&self, local_region: &RegionId) -> impl Iterator<Item = (SignalKey, ProbeSpec)> {
         drift::watched_fences(&self.manifest, local_region).into_iter().map(move |step| {
             let (subject, interval) = (self.subject(local_region, &drift::subject(&step)), drift::read_interval(&step));

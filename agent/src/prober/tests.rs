@@ -22,7 +22,7 @@ mod schedule;
 /// Steps of time that a test waits for a condition: far more than any needs.
 const STEPS_MAX: u32 = 20_000;
 
-/// Lags are answered once; every URL is asked in vain.
+/// Lag is reported once; no URL probe succeeds.
 #[derive(Default)]
 struct ScriptedProbes {
     lags: Mutex<Vec<(Duration, Timestamp)>>,

@@ -1,4 +1,4 @@
-//! One question, asked turn by turn.
+//! Runs one probe on every tick.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::clock::{Clock, ClockReading};
 const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 /// The pause after a count, as a multiple of the time that the count took.
 const COUNT_PAUSE_FACTOR: u32 = 10;
-/// The slip that is recorded when a turn finds no slot. It costs this agent its vote (`core/health`).
+/// The delay that is recorded when a tick finds no slot. It costs this agent its vote (`core/health`).
 const MISSED_TICK_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct ProbeWorker {
@@ -40,7 +40,7 @@ pub(super) struct ProbeWorker {
     /// Why the lag could not be read, as it was last logged.
     pub last_error: String,
     pub count: CountTiming,
-    /// When a fence was first seen open, or a name different, in the current series. By the monotonic clock.
+    /// When an unfenced resource or DNS drift was first observed in the current series, by the monotonic clock.
     pub detected_at: Option<Duration>,
 }
 
@@ -75,7 +75,7 @@ impl ProbeWorker {
         self.clock.stamp().monotonic
     }
 
-    /// Waits for a slot. A turn without one is lost: its signal ages, and that check loses this agent's vote. A late
+    /// Waits for a slot. A tick without one is lost: its signal ages, and that check loses this agent's vote. A late
     /// start, or a lack of slots although the region's share has room, counts against the agent as a whole.
     async fn acquire_slot(&self, tick: Tick) -> Option<Slot> {
         let started_at = self.clock.stamp();

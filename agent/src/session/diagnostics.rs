@@ -1,4 +1,4 @@
-//! Answers a survey within a time limit, and within the size of a message.
+//! Answers a diagnostics request within a time limit, and within the size of a message.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Detects when a relayed session can return to a direct one: once the leader has answered directly for a while.
+//! Detects when a forwarded session can return to a direct one: once the leader has answered directly for a while.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tonic_health::pb::health_client::HealthClient;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns when the leader at `address` has answered every question for long enough.
+/// Returns when the leader at `address` has responded to every probe for long enough.
 pub async fn until_reachable(address: &str, identities: &Arc<Identities>, direct_backoff: DirectLinkBackoff) {
     let mut reachable_since = None;
     loop {

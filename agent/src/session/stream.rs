@@ -37,8 +37,8 @@ const OUTBOUND_MAX: usize = 256;
 /// The time limit for a connection and for a Welcome.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// Pings per length of the shortest lease, so that one lost answer does not end a right. Leases of 4 s and more are
-/// renewed every second.
+/// Pings per length of the shortest lease, so that one lost answer does not end a write lease. Leases of 4 s and more
+/// are renewed every second.
 const PINGS_PER_LEASE: u32 = 4;
 const PING_INTERVAL_MIN: Duration = Duration::from_millis(250);
 /// After this long without a Pong, another coordinator is tried. Permission lasts 5 s, so there is time to find one.
@@ -78,7 +78,7 @@ struct Session<'a> {
 pub struct SessionStreams {
     outbound: mpsc::Sender<v1::FromAgent>,
     inbound: Streaming<v1::ToAgent>,
-    /// Another coordinator passes it on.
+    /// Another coordinator forwards the session.
     pub forwarded: bool,
 }
 
@@ -213,7 +213,7 @@ async fn open(
 fn session_error(status: &tonic::Status) -> SessionError {
     let hint = match connect_error(status) {
         Some(error) => error.is_permanent().then(|| error.hint()),
-        // The coordinator's refusal already says what to do.
+        // The coordinator's error already contains the remedy.
         None => REFUSALS.contains(&status.code()).then_some("fix the reported cause, then restart this agent"),
     };
     SessionError { reason: format_status(status), reached: REFUSALS.contains(&status.code()), hint }

@@ -61,7 +61,7 @@ impl Harness {
 #[tokio::test]
 async fn health_checks_pass_only_where_the_leader_routes_traffic() {
     let harness = start_harness(EAST).await;
-    assert_eq!(harness.status(EAST).await, 503, "no leader was heard");
+    assert_eq!(harness.status(EAST).await, 503, "no leader contact");
     harness.route_to(EAST, false);
     assert_eq!(harness.status(EAST).await, 200);
     assert_eq!(harness.status(WEST).await, 404, "another region's health check came here");

@@ -42,7 +42,7 @@ const ATTEMPTS_MAX: u32 = 18;
 const INTERACTIVE_ATTEMPTS_MAX: u32 = 5;
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// A request that got no answer, or whose sender was killed, arrives within this time or never.
+/// A request that got no response, or whose sender was killed, arrives within this time or never.
 pub(crate) const IN_FLIGHT_LIFETIME: Duration = Duration::from_secs(2);
 /// Credentials are refreshed up to this long before they expire: the local clock may be behind.
 const CREDENTIALS_MARGIN: Duration = Duration::from_secs(300);
@@ -56,7 +56,7 @@ macro_rules! client {
 }
 pub(crate) use client;
 
-/// The account, as this process calls it.
+/// This process's access to the AWS account.
 #[derive(Clone)]
 pub(crate) struct Aws {
     config: SdkConfig,
@@ -98,7 +98,7 @@ impl Aws {
         Self { config: config.build(), attempts_max: ATTEMPTS_MAX }
     }
 
-    /// For somebody who waits for the answer.
+    /// For interactive commands, where a user waits for the result.
     pub fn interactive(&self) -> Self {
         Self { attempts_max: INTERACTIVE_ATTEMPTS_MAX, ..self.clone() }
     }

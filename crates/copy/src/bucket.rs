@@ -1,5 +1,4 @@
-//! One bucket of S3, copied pass by pass: each lists both sides and brings what has changed, until a pass finds the target in
-//! sync.
+//! Copies one S3 bucket in passes: each lists both sides and copies the changes, until a pass finds the target in sync.
 
 mod deletions;
 mod index;
@@ -57,12 +56,12 @@ pub struct BucketOptions {
     pub state_dir: PathBuf,
 }
 
-/// What a copy has done, and what it has left.
+/// The result of a copy, including skipped objects.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct BucketOutcome {
     #[serde(flatten)]
     pub progress: Progress,
-    /// Objects of the target that somebody else wrote: the first hundred.
+    /// Objects of the target that another writer wrote: the first hundred.
     pub conflicts: Vec<SkippedObject>,
     /// Objects that S3 does not copy, as archived ones.
     pub failed: Vec<SkippedObject>,
@@ -86,7 +85,7 @@ struct State {
     /// The latest time at which the first pass may have begun.
     #[serde(default)]
     first_ms: Option<u64>,
-    /// The pass that is under way.
+    /// The pass that is in progress.
     pass: Option<PassState>,
     /// Everything that was written before this time is in the target, except objects that S3 cannot copy.
     through_ms: Option<u64>,
@@ -101,7 +100,7 @@ struct State {
     copied: u64,
     changed: u64,
     deleted: u64,
-    /// Copies in parts that have not ended.
+    /// Multipart copies that have not ended.
     uploads: Vec<Upload>,
     /// The last run did not end cleanly, so its requests may still be in flight.
     is_running: bool,
@@ -110,7 +109,7 @@ struct State {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct PassState {
     started_ms: u64,
-    /// Everything up to this key is done and noted.
+    /// Everything up to this key is done and recorded.
     after: String,
     /// The valid length of the new list.
     list_bytes: u64,
@@ -118,7 +117,7 @@ struct PassState {
     pending: BTreeMap<String, PendingAction>,
     pending_since_ms: u64,
     objects: u64,
-    /// Objects that changed while they were copied: the next pass brings them.
+    /// Objects that changed while they were copied, deferred to the next pass.
     deferred: u64,
 }
 
@@ -258,7 +257,7 @@ impl Copier<'_> {
     }
 
     async fn run_passes(&self) -> Result<(), CopyError> {
-        // What is written during the first pass is wanted, too.
+        // Writes made during the first pass must be copied, too.
         let is_first = self.state().through_ms.is_none();
         let mut sync_target_ms = self.clock.at_start_ms;
         let mut still_changing = 0;

@@ -9,13 +9,13 @@ const SECOND_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AwsClock {
-    /// The time of that answer.
+    /// The time of that response.
     pub at_start_ms: u64,
     started: Duration,
 }
 
 impl AwsClock {
-    /// `now_ms` was in an answer that has just come.
+    /// `now_ms` was in a response that has just come.
     pub fn new(now_ms: Option<u64>) -> Self {
         let local = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() * SECOND_MS;
         Self { at_start_ms: now_ms.unwrap_or_else(local), started: since_boot() }

@@ -27,7 +27,7 @@ impl CopyError {
         }
     }
 
-    /// A copy of changes alone cannot tell from when they are missing.
+    /// A changes-only copy has lost its starting point.
     pub(crate) fn progress_lost(state_dir: &Path) -> Self {
         let reason = format!(
             "this copy has no saved progress in {}, so it would miss every change that was made before now",

@@ -1,5 +1,5 @@
-//! Are buckets and tables as they should be, and do they work? Each question is one call or a few, with the person's
-//! own credentials or as a role, and each answer is a plain value or the reason why it is unknown.
+//! Checks the configuration and function of buckets and tables. Each check makes a few calls, with the user's
+//! credentials or an assumed role, and returns a plain value or the reason why it is unknown.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -17,12 +17,13 @@ use crate::plan::item::{Attribute, Binary, Item};
 const SESSION: &str = "meshctl-check";
 const PROBE: &str = "mesh-check";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// S3 replicates most objects within 15 minutes (User Guide, "S3 Replication Time Control"). Younger ones may be on their way.
+/// S3 replicates most objects within 15 minutes (User Guide, "S3 Replication Time Control"). Younger ones may be in
+/// flight.
 const REPLICATED_WITHIN_MS: u64 = 15 * 60 * 1000;
 /// Keys that are named.
 const LISTED_MAX: usize = 5;
 
-/// One AWS account, as somebody sees it.
+/// One AWS account, accessed with one set of credentials.
 #[derive(Clone)]
 pub struct Account {
     aws: Aws,
@@ -36,7 +37,7 @@ pub struct Bucket {
 
 pub struct Table(dynamodb::Table);
 
-/// The four settings that keep a bucket from the public.
+/// The four S3 Block Public Access settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PublicAccessBlock {
     pub public_acls: bool,
@@ -54,17 +55,17 @@ pub struct BucketReplicationRule {
     pub prefix: String,
 }
 
-/// What became of a test object in the other bucket.
+/// The replication result of a test object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicationResult {
     Replicated(Duration),
-    /// S3 says so; none: no rule is for this object.
+    /// The status that S3 reports; `None` if no rule matches this object.
     Failed(Option<String>),
-    /// It was still on its way.
+    /// Replication was still pending.
     TimedOut(Duration),
 }
 
-/// Objects that the other bucket should have had for a while.
+/// Objects that are overdue in the replica bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MissingObjects {
     pub checked: usize,
@@ -75,7 +76,7 @@ pub struct MissingObjects {
     pub keys: Vec<String>,
 }
 
-/// What a table is like.
+/// The configuration of a table.
 #[derive(Clone, Debug)]
 pub struct TableSummary {
     pub status: String,

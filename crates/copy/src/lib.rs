@@ -1,9 +1,9 @@
-//! Copies tables, buckets and secrets to another region while they are in use: with the changes and deletions made meanwhile,
-//! within a share of the tables' capacity, and never over what somebody else has written there.
+//! Copies tables, buckets and secrets to another region while they are in use: with the changes and deletions made
+//! meanwhile, within a share of the tables' capacity, and never over what another writer has written there.
 //!
-//! [`plan`] decides, without effects; the rest asks AWS and keeps notes. [`inspect`] checks whether buckets and tables
-//! are as they should be. A copy may be killed at any moment: the same command continues. It needs the person's own AWS
-//! credentials and no mesh.
+//! [`plan`] decides, without effects; the other modules call AWS and save progress. [`inspect`] checks buckets and
+//! tables. A copy may be killed at any moment: the same command resumes it. It needs the user's own AWS credentials and
+//! no mesh.
 
 mod aws;
 pub mod bucket;

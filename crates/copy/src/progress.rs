@@ -1,4 +1,4 @@
-//! How far a copy is, for those who watch it.
+//! Progress reporting for a copy.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Lets requests wait for their turn.
+//! Rate limits requests.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;

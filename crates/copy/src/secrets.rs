@@ -1,5 +1,5 @@
-//! Secrets, copied without a note on disk: each copy has the version id of its source, which shows whether there is
-//! anything to do.
+//! Copies secrets without local state: each copy has the version id of its source, which shows whether it is up to
+//! date.
 //!
 //! A secret that the copy creates gets a tag with the source's region and the copied version. Only such a secret is ever deleted,
 //! and only while it has that version.
@@ -26,17 +26,17 @@ const REPLICA_POLLS_MAX: usize = 240;
 pub struct SecretsOptions {
     pub from: RegionId,
     pub to: RegionId,
-    /// Of the names.
+    /// The prefix of the secrets' names.
     pub prefix: String,
     /// A key of the target's region, for secrets that are made there. None: AWS's own.
     pub kms_key: Option<String>,
     /// Also where the target has a value of its own.
     pub replace: bool,
-    /// What the target lacks becomes a replica, which AWS keeps as its source is.
+    /// Creates missing secrets as replicas, which AWS keeps in sync.
     pub replicate: bool,
 }
 
-/// What became of a secret, or how it is.
+/// The result of copying or verifying a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SecretStatus {
@@ -52,9 +52,9 @@ pub enum SecretStatus {
     Empty,
     /// Owned by another service, such as a password that RDS manages. Only that service can create it.
     Managed,
-    /// In the target it waits for its deletion, and takes no value.
+    /// The target secret is scheduled for deletion, and accepts no value.
     Deleted,
-    /// It was deleted in the source, and its copy now waits for its deletion too.
+    /// It was deleted in the source, and its copy is now scheduled for deletion too.
     Removed,
     /// It was deleted in the source, and its copy is still there.
     Extraneous,
@@ -92,7 +92,8 @@ struct Copier<'a> {
     target: Secrets,
 }
 
-/// Every secret of the source that fits, by name, then the copies of deleted ones. What was copied before is not opened again.
+/// Copies every matching secret of the source, by name, then handles the copies of deleted ones. Values that were
+/// copied before are not read again.
 pub async fn copy(options: &SecretsOptions) -> Result<Vec<SecretOutcome>, CopyError> {
     let run = Copier::new(options).await?;
     let mut outcomes = run.for_each_secret(async |secret| run.copy_secret(secret).await).await?;
@@ -106,7 +107,7 @@ pub async fn copy(options: &SecretsOptions) -> Result<Vec<SecretOutcome>, CopyEr
     Ok(outcomes)
 }
 
-/// The same without a change.
+/// Like [`copy`], but read-only.
 pub async fn verify(options: &SecretsOptions) -> Result<Vec<SecretOutcome>, CopyError> {
     let run = Copier::new(options).await?;
     let mut outcomes = run.for_each_secret(async |secret| run.compare(secret).await.map(|(status, _)| status)).await?;
@@ -132,7 +133,7 @@ impl<'a> Copier<'a> {
         if options.from == options.to {
             return Err(CopyError::refused("source and target are the same region"));
         }
-        // A crash must not leave values on a disk. Where this is not allowed, it was not allowed to write any either.
+        // A core dump must not leave values on disk. Where this call is denied, core dumps were not allowed either.
         let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
         let aws = Aws::load(&options.from).await?;
         Ok(Self { options, source: Secrets::new(&aws, &options.from), target: Secrets::new(&aws, &options.to) })

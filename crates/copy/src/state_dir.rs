@@ -1,4 +1,4 @@
-//! The directory in which a copy notes how far it is. Keys are in it, and no values.
+//! The directory in which a copy saves its progress. It contains keys, but no values.
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::Write as _;
@@ -53,11 +53,11 @@ impl StateDir {
 
 pub(crate) enum LockResult {
     Locked(StateDir),
-    /// Another process copies the same, and has brought everything that was written before this call.
+    /// Another process runs the same copy, and has copied everything that was written before this call.
     InSync(Progress),
 }
 
-/// Waits for another process that copies the same, until it is in sync or has ended. `notes` reads what it has noted.
+/// Waits for another process that runs the same copy, until its saved progress is in sync or it has exited.
 pub(crate) async fn lock_or_wait(
     dir: &Path,
     follow: bool,
@@ -83,7 +83,7 @@ pub(crate) async fn lock_or_wait(
     }
 }
 
-/// What the copy in this directory has noted. Can be read while it runs.
+/// The saved state of the copy in this directory. Can be read while it runs.
 pub(crate) fn load<T: DeserializeOwned>(dir: &Path) -> Result<Option<T>, CopyError> {
     let path = dir.join(STATE_FILE);
     match std::fs::read(&path) {
@@ -96,7 +96,7 @@ pub(crate) fn load<T: DeserializeOwned>(dir: &Path) -> Result<Option<T>, CopyErr
     }
 }
 
-/// For the owner alone.
+/// Owner-only permissions.
 pub(crate) fn private_file_options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.create(true).write(true).mode(0o600);

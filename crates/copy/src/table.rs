@@ -29,8 +29,8 @@ use state::{State, TableIdentity};
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 /// Auto scaling changes the capacity.
 const DESCRIBE_INTERVAL: Duration = Duration::from_secs(60);
-/// Changes are read from this long before the copy: a record is dated by another clock than the answer that gave us the
-/// time.
+/// Changes are read from this long before the copy: a record is dated by another clock than the response that gave us
+/// the time.
 const MARGIN_MS: u64 = 10_000;
 const STREAM_VIEW_TYPE: &str = "NEW_AND_OLD_IMAGES";
 const RESTART_HINT: &str = "delete the items of the target, and begin again with another --state";
@@ -181,7 +181,7 @@ fn check(options: &TableOptions, source: &Description, target: &Description) -> 
     Ok(())
 }
 
-/// A copy that begins never finds items that it might take for its own.
+/// A new copy must not mistake existing items for its own.
 async fn check_empty(options: &TableOptions, target: &Table) -> Result<(), CopyError> {
     if options.keep_existing || options.changes == ChangeMode::Only || !target.has_items().await? {
         return Ok(());

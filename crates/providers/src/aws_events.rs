@@ -60,7 +60,7 @@ impl AwsInbox {
         self.url.get_or_try_init(|| self.sqs.url(&self.config.queue)).await.map(String::as_str)
     }
 
-    /// Writes the event's entry. With `new`, writes only if no entry exists, and returns false if one does.
+    /// Writes the event's entry. With `if_absent`, writes only if no entry exists, and returns false if one does.
     async fn put(&self, id: &str, by: Option<(&str, &str)>, if_absent: bool) -> Result<bool, String> {
         let Some(table) = &self.config.table else { return Ok(true) };
         let now = unix_time();
@@ -144,7 +144,8 @@ fn claim_state(entry: [Option<String>; 3], unix_time: Duration) -> ClaimState {
     }
 }
 
-/// Other programs write to the table, too. An entry that cannot be read proves no delivery, so every channel is notified.
+/// Other programs write to the table, too. An entry that cannot be read proves no delivery, so every receiver is
+/// notified.
 fn read_sent_by(json: &str) -> DirectDelivery {
     let is_bounded =
         |sent_by: &DirectDelivery| sent_by.agent.len() <= FIELD_LEN_MAX && sent_by.missed.len() <= MISSED_MAX;

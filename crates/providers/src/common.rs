@@ -57,7 +57,7 @@ impl CommonProvider {
         self.prober.probe(request, region, timeout, unix_now()).await
     }
 
-    /// Why this agent may not carry out `job`, if so: databases, clusters, tables and topics are reached with its own
+    /// Why this agent may not execute `job`, if so: databases, clusters, tables and topics are reached with its own
     /// region's role.
     pub fn placement_error(&self, job: &Job) -> Option<String> {
         let is_local = match &job.action {

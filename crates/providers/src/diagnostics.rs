@@ -1,5 +1,5 @@
-//! Surveys an agent's region on request. Every call here is read-only; nothing is kept between two surveys, so an agent
-//! that is never asked holds no clients for it.
+//! Runs diagnostics and discovery in an agent's region on request. Every call here is read-only; nothing is kept
+//! between requests, so an idle agent holds no clients for them.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -32,9 +32,11 @@ mod topics;
 
 pub use discover::Discovery;
 
-/// The time limit for each part of a survey. A slower part is reported as not checked, and the rest is still answered.
+/// The time limit for each part of a diagnostics request. A slower part is reported as not checked, and the rest is
+/// still answered.
 pub const PART_TIMEOUT: Duration = Duration::from_secs(30);
-/// A survey is hundreds of reads, so further ones wait their turn. The leader lets viewers use only one of the two.
+/// A diagnostics request is hundreds of reads, so further ones wait their turn. The leader lets viewers use only one of
+/// the two.
 const CONCURRENCY_MAX: usize = 2;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(35);
 
@@ -56,7 +58,7 @@ pub struct DiagnosticsRunner {
     permits: Semaphore,
 }
 
-/// One survey's clients and place.
+/// The clients and region of one diagnostics request.
 pub struct DiagnosticContext<'a> {
     agent: &'a str,
     pub region: &'a RegionId,
@@ -111,7 +113,7 @@ impl Diagnostics for DiagnosticsRunner {
 }
 
 /// Limits the findings to what fits in an answer. Good findings are dropped first; if others are dropped too, the last
-/// finding says so.
+/// finding reports that.
 fn truncate(region: &RegionId, mut findings: Vec<Diagnostic>) -> Vec<Diagnostic> {
     if findings.len() > DIAGNOSTICS_MAX {
         findings.retain(|finding| finding.level != DiagnosticLevel::Ok);

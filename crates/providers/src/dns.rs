@@ -1,6 +1,6 @@
 //! DNS as a client: names to addresses for probes, and a TXT record as one given server shows it.
 //!
-//! Nothing is cached: a probe and a verification want what is answered now.
+//! Nothing is cached: probes and verifications need the current answer.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub mod answer;
 mod exchange;
 mod system;
 
-/// One question to one server over one transport.
+/// One query to one server over one transport.
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// A UDP datagram may be lost: it is sent at most this often.
 const UDP_TRIES: u32 = 2;
@@ -29,7 +29,7 @@ const CNAMES_MAX: usize = 8;
 const ADDRESSES_MAX: usize = 16;
 /// As many as resolv.conf(5) has.
 const NAMESERVERS_MAX: usize = 3;
-/// The delay before the next resolver is asked. A healthy resolver answers within it.
+/// The delay before the next resolver is queried. A healthy resolver answers within it.
 const STAGGER: Duration = Duration::from_millis(200);
 /// Maximum number of concurrent system lookups. Each holds a thread, for a long time if no resolver answers.
 const SYSTEM_LOOKUPS_MAX: usize = 32;
@@ -96,7 +96,7 @@ impl Resolver {
         resolver.first_answer(lookup).await
     }
 
-    /// The resolvers that it asks.
+    /// The resolvers that it queries.
     pub async fn servers(&self) -> Result<Vec<SocketAddr>, ProbeError> {
         Ok(self.with_servers().await?.nameservers.iter().copied().take(NAMESERVERS_MAX).collect())
     }
@@ -108,7 +108,7 @@ impl Resolver {
         Ok(if configured.is_empty() { self.clone() } else { Self::new(configured) })
     }
 
-    /// Asks each server shortly after the previous one, and returns the first successful answer.
+    /// Queries each server shortly after the previous one, and returns the first successful answer.
     async fn first_answer<T, F>(&self, lookup: impl Fn(SocketAddr) -> F) -> Result<T, ProbeError>
     where
         F: Future<Output = Result<T, ProbeError>>,
@@ -164,7 +164,7 @@ async fn resolve_at(server: SocketAddr, host: &str) -> Result<Vec<IpAddr>, Probe
     Err(ProbeError::Target("it has no address".to_owned()))
 }
 
-/// Follows CNAMEs, within an answer and, where a server answers only for its own zone, across questions.
+/// Follows CNAMEs, within an answer and, where a server answers only for its own zone, across queries.
 async fn follow_cnames(server: SocketAddr, host: &str, kind: RecordType) -> Result<Vec<IpAddr>, ProbeError> {
     let mut name = parse_name(host)?;
     for _ in 0..CNAMES_MAX {

@@ -30,7 +30,7 @@ pub(crate) enum ExchangeError {
     Unknown(String),
 }
 
-/// Connects to the host of `url`. `ca_file` names authorities in addition to the system's.
+/// Connects to the host of `url`. `ca_file` names CAs in addition to the system's.
 pub(crate) async fn dial(
     dialer: &Dialer,
     url: &Url,

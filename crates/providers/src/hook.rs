@@ -58,7 +58,7 @@ impl Hooks {
         }
     }
 
-    /// Returns the hook's name, its commands, and whether the job closes the region.
+    /// Returns the hook's name, its commands, and whether the job fences the region.
     fn for_job<'a>(&'a self, job: &'a Job) -> Option<(&'a str, &'a HookConfig, bool)> {
         let (Action::HookFence { hook: name } | Action::HookUnfence { hook: name }) = &job.action else { return None };
         let fencing = matches!(job.action, Action::HookFence { .. });
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
     use crate::test_jobs::job;
 
-    /// A fence that is a file: there is one when it is closed.
+    /// A fence backed by a file, which exists while the region is fenced.
     struct FileFence {
         dir: tempfile::TempDir,
         hooks: Hooks,
@@ -175,7 +175,7 @@ mod tests {
         let pid = std::fs::read_to_string(gate.file("closed.pid")).expect("it began");
         let stat = PathBuf::from(format!("/proc/{}/stat", pid.trim()));
         for _ in 0..3_000 {
-            // Nobody may have waited for it yet.
+            // The process may not have been reaped yet.
             let state = std::fs::read_to_string(&stat).unwrap_or_default();
             if state.is_empty() || state.contains(") Z ") {
                 return;

@@ -56,9 +56,9 @@ pub trait ResourceProvider: Sized + Sync {
 
     /// Checks whether the service's resources of this kind could fail over, in the agent's region.
     ///
-    /// It uses the reads and rules of the kind's preflight step, which runs, dry runs, rehearsals and readiness checks
-    /// observe. Most kinds just run that step ([`crate::survey::preflight`]). Add here only advice that needs the manifest or
-    /// that is too slow for a failover.
+    /// It uses the reads and rules of the kind's preflight step, which runs, dry runs, preflight drills and readiness
+    /// checks observe. Most kinds just run that step ([`crate::diagnostics::preflight`]). Add here only advice that
+    /// needs the manifest or that is too slow for a failover.
     async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic>;
 
     /// Lists the resources in the agent's region, for `meshctl import`.
@@ -85,7 +85,8 @@ pub trait ResourceProvider: Sized + Sync {
         Err(ReadError::NotFound("this kind of resource has no items".to_owned()))
     }
 
-    /// The state of the fence that a step closes. `None`: the fence records no generation, so the step's observation shows it.
+    /// The state of the fence that a step applies. `None`: the fence records no generation, so the step's observation
+    /// shows it.
     async fn fence_state(&self, _: &Self::Step, _undo: Option<&Self::Step>) -> Result<Option<FenceState>, ReadError> {
         Ok(None)
     }

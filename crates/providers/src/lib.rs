@@ -1,5 +1,6 @@
-//! What the providers of all kinds of resources share: the trait [`kind::Kind`], clients for AWS, HTTP and DNS, and the frame
-//! of surveys. It also has the steps and probes that belong to no kind ([`common::CommonProvider`]). The kinds are in `mesh-kinds`.
+//! Code shared by the providers of all resource kinds: the trait [`kind::ResourceProvider`], clients for AWS, HTTP and
+//! DNS, and the diagnostics framework. It also has the steps and probes that belong to no kind
+//! ([`common::CommonProvider`]). The kinds are in `mesh-kinds`.
 
 #![cfg_attr(test, allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants"))]
 

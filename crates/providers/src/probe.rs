@@ -37,7 +37,7 @@ pub(crate) fn is_url(url: &str) -> bool {
     http::ParsedUrl::from_url(url).is_ok()
 }
 
-/// Asks the questions.
+/// Runs probes.
 #[derive(Debug)]
 pub struct Prober {
     dialer: Dialer,
@@ -65,7 +65,7 @@ impl Prober {
         self.regional_clients.cloudwatch(region)
     }
 
-    /// Asks within `timeout`.
+    /// Runs one probe within `timeout`.
     pub(crate) async fn probe(
         &self,
         request: &ProbeRequest,

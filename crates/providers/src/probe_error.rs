@@ -43,7 +43,7 @@ impl ProbeError {
         Self::Prober(problem.into())
     }
 
-    /// Reclassifies the trouble as that of a third party, such as a resolver or a metrics server.
+    /// Reclassifies the error as that of a third party, such as a resolver or a metrics server.
     pub fn into_prober_error(self) -> Self {
         match self {
             Self::Target(reason) | Self::Unhealthy(reason) => Self::prober(reason),

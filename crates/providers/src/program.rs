@@ -1,6 +1,6 @@
 //! The team's own commands. A manifest defines them, and they run only if the agent's configuration allows them.
 //!
-//! An observation depends on three questions: does the check say that it is done, can an earlier run still be in
+//! An observation depends on three questions: does the check report that it is done, can an earlier run still be in
 //! progress, and may the command be run twice? Without an answer a person decides.
 
 use std::collections::BTreeMap;
@@ -27,8 +27,8 @@ use crate::process::{self, PATH, ProcessError, ProcessOutput, describe_exit};
 
 /// A check is one observation, which the agent abandons after a minute.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(50);
-/// Maximum number of concurrent checks for rehearsals and surveys. They check all steps at once, and one AWS command
-/// line takes 60 MB.
+/// Maximum number of concurrent checks for preflight drills and diagnostics. They check all steps at once, and one AWS
+/// CLI process takes 60 MB.
 const CONCURRENT_CHECKS_MAX: usize = 2;
 /// Maximum size of the output that is kept as evidence.
 const EVIDENCE_MAX: usize = 4 * 1024;

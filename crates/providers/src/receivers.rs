@@ -25,7 +25,7 @@ use target::Target;
 
 /// The longest pause that is honoured. A receiver that asks for more is tried again after this time.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Maximum number of paused channels, across all manifests.
+/// Maximum number of paused receivers, across all manifests.
 const PAUSED_MAX: usize = 1024;
 
 pub(crate) struct Receivers {

@@ -40,7 +40,7 @@ fn unanswered(reasons: &[String]) -> ResourceObservation {
     ResourceObservation::Pending { note: format!("no resolver answers: {}", reasons.join("; ")) }
 }
 
-/// The first name that `server` does not answer as wanted yet, in words.
+/// Describes the first DNS name for which `server` still returns stale records.
 async fn first_stale_name(
     server: SocketAddr,
     names: &BTreeMap<String, Vec<RecordSet>>,

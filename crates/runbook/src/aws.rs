@@ -1,4 +1,4 @@
-//! What the AWS command line makes of the words of a command.
+//! Parses a command as the AWS CLI does.
 
 mod similar;
 mod table;
@@ -9,7 +9,7 @@ use crate::session::Value;
 pub use similar::Suggestion;
 use table::{CommandLookup, OptionKind, OptionSpec};
 
-/// Options of the command line itself that take a value. It takes them out of the words before it looks at the others.
+/// Global options that take a value. The CLI removes them before it parses the other arguments.
 const GLOBAL_OPTIONS: [&str; 11] = [
     "ca-bundle",
     "cli-binary-format",
@@ -23,7 +23,7 @@ const GLOBAL_OPTIONS: [&str; 11] = [
     "query",
     "region",
 ];
-/// Those that take none.
+/// Global options that take no value.
 const SWITCHES: [&str; 9] = [
     "cli-auto-prompt",
     "debug",
@@ -41,7 +41,7 @@ const COMMON_OPTIONS: [(&str, OptionKind); 3] = [
     ("cli-input-yaml", OptionKind::One),
     ("generate-cli-skeleton", OptionKind::Optional),
 ];
-/// With one of these the other options may stand in a file, or no request is sent.
+/// With one of these the other options may be in a file, or no request is sent.
 const SKIPS_REQUIRED_CHECK: [&str; 4] = ["cli-input-json", "cli-input-yaml", "generate-cli-skeleton", "help"];
 
 /// A command of the AWS command line.
@@ -53,13 +53,13 @@ pub struct AwsCommand {
     /// Without their dashes, each under its full name.
     pub options: BTreeMap<String, Vec<Value>>,
     pub errors: Vec<UsageError>,
-    /// The service is not in the table: nothing is said of its commands.
+    /// The service is not in the table, so its commands are not checked.
     pub is_unchecked: bool,
-    /// Some word may stand for several, options among them.
+    /// Some word may expand to several, including options.
     may_expand: bool,
 }
 
-/// What the command line refuses before it asks AWS.
+/// An error that the CLI reports before it calls AWS.
 #[derive(Debug, PartialEq, Eq)]
 pub enum UsageError {
     UnknownCommand {
@@ -96,7 +96,7 @@ impl AwsCommand {
         let program = words.first()?.literal()?;
         let (words, is_partial) = match program.rsplit('/').next()? {
             "aws" => (words, false),
-            // What it reads from its input comes behind the words.
+            // It appends its input to the arguments.
             "xargs" => (words.get(words.iter().position(|word| word.is("aws"))?..)?, true),
             _ => return None,
         };
@@ -116,7 +116,7 @@ impl AwsCommand {
         self.service == service && self.command == command
     }
 
-    /// Is this the name of a value that is known by its place?
+    /// Whether this is the name of a positional argument.
     pub fn is_positional(&self, name: &str) -> bool {
         match table::find(&self.service, &self.command) {
             CommandLookup::Options(spec) => spec.iter().any(|spec| spec.is_positional && spec.name == name),
@@ -157,7 +157,7 @@ struct Parser {
 }
 
 impl Parser {
-    /// Takes out the options of the command line itself, wherever they stand.
+    /// Removes the global options, at any position.
     fn without_globals(&mut self, mut words: &[Value]) -> Vec<Value> {
         let mut others = Vec::new();
         while let [word, rest @ ..] = words {
@@ -271,7 +271,7 @@ impl Parser {
         }
     }
 
-    /// What is missing, and what is too much.
+    /// Checks for missing and surplus arguments.
     fn validate(&mut self, specs: &[OptionSpec]) {
         let positionals: Vec<&OptionSpec> = specs.iter().filter(|spec| spec.is_positional).collect();
         let takes_any = positionals.iter().any(|positional| positional.kind == OptionKind::Many);

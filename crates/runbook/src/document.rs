@@ -45,7 +45,7 @@ enum Line {
     OtherCode,
 }
 
-/// A script, and where it stands.
+/// A script, and its position in the document.
 #[derive(Debug, Default)]
 pub struct Block {
     pub text: String,

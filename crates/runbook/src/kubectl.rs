@@ -1,4 +1,4 @@
-//! What `kubectl` makes of the words of a command.
+//! Parses a command as `kubectl` does.
 
 use crate::session::Value;
 use crate::words::{Phrases, is_one_of};

@@ -1,4 +1,4 @@
-//! Finds mistakes in the commands of a runbook. Text in, findings out: nothing is executed, and nothing is asked.
+//! Finds mistakes in the commands of a runbook. Text in, findings out: nothing is executed, and no request is sent.
 
 mod aws;
 mod document;
@@ -23,7 +23,7 @@ use runbook::Runbook;
 pub struct LintReport {
     /// In the order of their lines.
     pub findings: Vec<Finding>,
-    /// What was not understood. Nothing is said about it.
+    /// Lines that could not be parsed, and so are not checked.
     pub unparsed: Vec<LineNote>,
     /// Commands of AWS services whose options are not known here.
     pub unchecked: Vec<LineNote>,

@@ -1,4 +1,4 @@
-//! What `aws route53 change-resource-record-sets` is asked to do.
+//! Parses the change batch of `aws route53 change-resource-record-sets`.
 
 use serde_json::Value as Json;
 
@@ -21,7 +21,7 @@ pub struct RecordChange {
     /// `PRIMARY` or `SECONDARY`.
     pub failover: String,
     pub weight: Option<i64>,
-    /// `Footprint`, `Failover` and the like.
+    /// `Weight`, `Failover` and the like.
     pub policy: Option<&'static str>,
 }
 
@@ -40,7 +40,7 @@ impl RecordChange {
         self.action != "DELETE" && matches!(self.kind.as_str(), "A" | "AAAA" | "CNAME") && !self.name.starts_with('_')
     }
 
-    /// What the name leads to afterwards.
+    /// The record's targets after the change.
     pub fn targets(&self) -> Vec<&str> {
         let values = self.values.iter().map(String::as_str);
         values.chain(self.alias.iter().map(|alias| alias.name.as_str())).collect()

@@ -1,4 +1,5 @@
-//! One function for each kind of mistake. Each sees the whole runbook, so that it can look at what stands before and after.
+//! One function for each kind of mistake. Each receives the whole runbook, so that it can check earlier and later
+//! steps.
 
 mod clusters;
 mod commands;

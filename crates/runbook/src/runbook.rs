@@ -1,4 +1,4 @@
-//! A document with its commands, as the rules look at it.
+//! A document with its commands: the input of the rules.
 
 use std::collections::BTreeSet;
 
@@ -83,7 +83,7 @@ impl Step {
         self.is("eks", "update-kubeconfig") || by_kubectl || is_one_of(self.program(), CONTEXT_SWITCHERS)
     }
 
-    /// Does it say itself which Kubernetes cluster it is for?
+    /// Whether the command specifies its Kubernetes cluster.
     pub fn names_cluster(&self) -> bool {
         let flags = "--cluster|--context|--kube-context|--kubeconfig|--server|-s";
         self.call.has_kubeconfig || Kubectl::parse(&self.call.words).has(flags)
@@ -201,7 +201,7 @@ impl<'a> Runbook<'a> {
         self.possibly_before(step).find(|earlier| earlier.chooses_cluster())
     }
 
-    /// The steps that may have been carried out before this one, the nearest first. They excuse a step, but only those of
+    /// The steps that may have been executed before this one, the nearest first. They excuse a step, but only those of
     /// `before` and `after` can make it a mistake.
     pub fn possibly_before<'s>(&'s self, step: &'s Step) -> impl Iterator<Item = &'s Step> {
         let steps = self.steps.get(..step.number).unwrap_or_default().iter().rev();
@@ -228,7 +228,7 @@ impl<'a> Runbook<'a> {
         steps.iter().filter(|other| self.are_consecutive(step, other))
     }
 
-    /// The line of a step on which this text stands: it may have many.
+    /// The line of a multi-line step that contains this text.
     pub fn line_of(&self, step: &Step, text: &str) -> usize {
         let mut lines = step.call.line..=step.call.last_line;
         let contains_text =

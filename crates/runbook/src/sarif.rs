@@ -8,7 +8,7 @@ use crate::{Finding, LineNote, LintReport, Rule, Severity};
 
 const SCHEMA: &str = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os/schemas/sarif-schema-2.1.0.json";
 
-/// `file`: the path of the document, as it shall stand in the log.
+/// `file`: the path of the document, as it should appear in the log.
 pub fn log(report: &LintReport, file: &str, version: &str) -> Value {
     let uri = uri(file);
     let rules: Vec<Value> = Rule::ALL.iter().map(|rule| describe(*rule)).collect();
@@ -63,7 +63,7 @@ fn location(line: usize, uri: &str) -> Value {
     json!({ "physicalLocation": { "artifactLocation": { "uri": uri }, "region": { "startLine": line } } })
 }
 
-/// A path as a URI reference: other letters than those of RFC 3986, 2.3 are written as their bytes.
+/// A path as a URI reference: other characters than those of RFC 3986, 2.3 are written as their bytes.
 fn uri(path: &str) -> String {
     let mut uri = String::new();
     for byte in path.bytes() {

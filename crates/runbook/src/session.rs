@@ -10,7 +10,7 @@ pub use value::{Value, is_literal};
 use crate::document::Document;
 use crate::shell::{self, ParseError};
 
-/// A command that the document tells a person to give.
+/// A command in the document.
 #[derive(Clone, Debug, Default)]
 pub struct Call {
     /// Lines of the document, from 1.
@@ -18,7 +18,7 @@ pub struct Call {
     pub last_line: usize,
     /// Where the procedure reaches it: its own line, or that of the outermost call of its function.
     pub call_site: usize,
-    /// The section of `site`.
+    /// The section of `call_site`.
     pub section: usize,
     /// The branches and the functions that it is in, outermost first.
     pub branches: Vec<Branch>,
@@ -71,7 +71,7 @@ impl Call {
 pub struct Variable {
     pub value: Value,
     pub line: usize,
-    /// How many calls stood before it.
+    /// The number of calls before the assignment.
     pub since: usize,
     /// Do programs see it?
     pub is_exported: bool,

@@ -102,7 +102,7 @@ pub enum WordPart {
     Text {
         text: String,
         is_quoted: bool,
-        /// Of its first letter.
+        /// Of its first character.
         offset: usize,
     },
     Variable {
@@ -113,7 +113,7 @@ pub enum WordPart {
     },
     /// The output of `$(…)`.
     CommandSubstitution { script: Script, is_quoted: bool },
-    /// What stands in `$((…))`.
+    /// The content of `$((…))`.
     Arithmetic(String),
     /// `<what a person fills in>`, or something that only the shell can work out.
     Unknown,
@@ -125,7 +125,7 @@ pub fn is_name(text: &str) -> bool {
 }
 
 impl Word {
-    /// Its text, if it is nothing but unquoted letters: only such a word can be a keyword.
+    /// Its text, if it is nothing but unquoted characters: only such a word can be a keyword.
     pub fn keyword(&self) -> Option<&str> {
         match self.parts.as_slice() {
             [WordPart::Text { text, is_quoted: false, .. }] => Some(text),

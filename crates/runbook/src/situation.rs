@@ -15,7 +15,7 @@ const RECOVERED: Phrases = "is back|comes back|has recovered|is recovered|recove
 /// The sentence mentions an outage without describing the present.
 const HYPOTHETICAL: Phrases = "simulate|simulates|simulated|simulating|drill|pretend|protect|protects|survive|survives|\
     tolerate|tolerates|withstand|prepare|prepares|do not use|not for|does not cover|unless";
-/// They can stand between a region and its state.
+/// Words that can occur between a region and its state.
 const FILLERS: Phrases = "is|has|been|goes|went|gone|becomes|does|region|primary|aws|a|an|completely|entirely|fully|totally|\
     really|truly|complete|full|total|wide|regional|major|suffers|suffered|experiences|experiencing|having|confirmed|currently";
 const LOST: Phrases = "down|lost|dead|offline|unavailable|unreachable|inaccessible|unresponsive|outage|failure|loss|fails|\
@@ -110,7 +110,7 @@ impl Situations {
                 let is_outer_title = is_enclosing && lost_subject(&Words::from_text(&source.title)).is_some();
                 !is_within && !is_outer_title
             });
-            // A list of alerts, for example, names an outage, and says nothing about the chapter on backups.
+            // A list of alerts, for example, names an outage, and is no evidence about the chapter on backups.
             let is_related = is_failover || statement.section == call.section || (is_enclosing && is_procedure);
             let is_incidental = !statement.is_directive && !is_related;
             if is_outer || is_incidental || !outline.applies_to(statement.section, call.section) {

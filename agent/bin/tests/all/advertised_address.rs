@@ -1,4 +1,4 @@
-//! Where an agent says that others reach it.
+//! The address that an agent advertises to its peers.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -16,7 +16,7 @@ const LINES_MAX: usize = 1000;
 /// File descriptors of an agent that a flood would use up.
 const DESCRIPTORS: usize = 400;
 
-/// For a word of the process; a loaded machine is slow.
+/// Timeout for output from the process; a loaded machine is slow.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Process(Child);
@@ -129,7 +129,7 @@ fn an_agent_that_no_coordinator_accepts_logs_that_once() {
     let (mut stderr, mut log) = (process.0.stderr.take().expect("piped"), String::new());
     drop(process);
     stderr.read_to_string(&mut log).expect("text");
-    // A connection that is closed at once has several names.
+    // A connection that is closed at once can produce several different errors.
     let lines = log.lines().filter(|line| line.contains("no session")).count();
     assert!((1..=3).contains(&lines), "{log}");
 }
@@ -161,7 +161,7 @@ fn idle_connections_do_not_block_the_lease_endpoint() {
     // What it logs later is read too: the pipe must not fill.
     let log = std::thread::spawn(move || lines.map_while(Result::ok).count());
 
-    // Each batch more than it has room for; two are as many as this process may have open.
+    // Each batch exceeds the connection limit; two batches reach this process's descriptor limit.
     for _ in 0..5 {
         let idle: Vec<TcpStream> =
             (0..DESCRIPTORS).map(|_| TcpStream::connect(&address).expect("it listens")).collect();

@@ -26,7 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 const LEASE_DURATION: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(60);
 const INTERVAL_MS: &str = "50";
-/// States that it tells before something that must come.
+/// Maximum number of states reported before the expected one.
 const STATES_MAX: usize = 10_000;
 
 /// An agent's lease endpoint, systemd's socket, and the guard between them.
@@ -72,7 +72,7 @@ impl Host {
         String::from_utf8_lossy(&state[..length]).into_owned()
     }
 
-    /// Passes over other states until `wanted`; returns how often it fed the watchdog meanwhile.
+    /// Skips other states until `expected`; returns the number of watchdog pings meanwhile.
     async fn wait_for(&self, expected: &str, renewing: bool) -> usize {
         let mut keepalives = 0;
         for _ in 0..STATES_MAX {
@@ -88,7 +88,7 @@ impl Host {
         panic!("it never told {expected}");
     }
 
-    /// It has ended as a failure, and left no sign of life after its last word.
+    /// The guard has exited with a failure and sent nothing after its last state.
     async fn assert_exited(&mut self) {
         let status = tokio::time::timeout(TIMEOUT, self.guard.wait()).await.expect("it ends").expect("its end");
         assert_eq!(status.code(), Some(1));
@@ -121,7 +121,7 @@ async fn the_watchdog_is_fed_only_while_the_lease_lasts() {
     assert!(waiting.starts_with("STATUS=waiting"), "the writer must not start: {waiting}");
     host.wait_for("READY=1", true).await;
     host.wait_for("WATCHDOG=1", true).await;
-    // Nobody renews it any more: it runs out automatically.
+    // Without renewals the lease expires.
     host.wait_for("STOPPING=1", false).await;
     assert_eq!(
         host.leases.write_lease(&service()).expect("known").active_lease,
@@ -145,7 +145,7 @@ async fn an_unresponsive_endpoint_stops_the_writer() {
     let mut host = Host::start().await;
     host.wait_for("WATCHDOG=1", true).await;
     host.endpoint.abort();
-    // Nothing listens any more, though the lease goes on.
+    // The endpoint is down, though the lease is still valid.
     let renewals = host.wait_for("STOPPING=1", true).await;
     assert!(renewals < STATES_MAX);
     host.assert_exited().await;

@@ -80,11 +80,11 @@ async fn a_region_keeps_writing_without_coordinators_until_a_newer_generation_is
     let mesh = Mesh::new();
     let writer = agent(&mesh, mesh.path(), "us-east-1", "use1-a").await;
     let peer = agent(&mesh, mesh.path(), "us-west-2", "usw2-a").await;
-    // The leader has told it of this generation, too.
+    // The leader has reported this generation to the peer, too.
     peer.leases.revoke_below(&service(), Generation(3)).await.expect("written");
     writer.leases.handle_updates(lease(3, "usw2-a", peer.address.clone()), SystemClock.stamp()).expect("understood");
-    wait_for("a hold", &writer.leases, |state| state == "extension").await;
-    // More than one promise long: it is prolonged again and again.
+    wait_for("a lease extension", &writer.leases, |state| state == "extension").await;
+    // Longer than one promise, so the lease is extended repeatedly.
     let renewed = async {
         tokio::time::sleep(2 * LEASE_DURATION).await;
     };

@@ -1,4 +1,4 @@
-//! A mesh of fakes for the session's tests: certificates, a coordinator that does as it is told, a scripted outside.
+//! Fakes for the session tests: certificates, a scripted coordinator and scripted backends.
 
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "only tests use it")]
 

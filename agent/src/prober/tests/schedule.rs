@@ -1,4 +1,4 @@
-//! A thousand rounds of many questions on a clock that stands still while anybody works.
+//! A thousand rounds of many probes on a simulated clock.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -73,7 +73,7 @@ async fn a_thousand_rounds_of_slow_probes_do_not_drift() {
     for (url, times) in start_times {
         let count = u32::try_from(times.len()).expect("small");
         assert!((ROUNDS - 2..=ROUNDS + 1).contains(&count), "{url} was asked {count} times in {ROUNDS} intervals");
-        // A schedule that drifted by a thousandth of each turn would be one whole turn late by now.
+        // A schedule that drifted by a thousandth of each tick would be one whole tick late by now.
         let last = *times.last().expect("a thousand") - start_at;
         assert!(last >= interval * (ROUNDS - 1), "{url} was asked last after {last:?}");
         let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max().expect("a thousand");

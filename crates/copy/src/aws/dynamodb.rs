@@ -155,7 +155,7 @@ impl Table {
         })
     }
 
-    /// Replaces an item if the condition holds.
+    /// Replaces an item if the condition passes.
     pub async fn put(&self, item: &Item, condition: Option<&Condition>) -> Result<WriteResult, CallError> {
         let send = || async {
             let request = self.client.put_item().table_name(&self.name).set_item(Some(to_attributes(item)));

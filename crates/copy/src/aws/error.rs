@@ -23,7 +23,7 @@ const RETRYABLE: &[&str] = &[
     "ThrottlingException",
     "TooManyRequestsException",
     "TransactionConflictException",
-    // S3: another write of the same key is under way.
+    // S3: another write of the same key is in progress.
     "ConditionalRequestConflict",
     "OperationAborted",
 ];
@@ -40,7 +40,7 @@ const INVALID_CREDENTIALS: &[&str] = &[
     "SignatureDoesNotMatch",
     "InvalidSignatureException",
     "UnrecognizedClientException",
-    // All that S3 says to a HEAD with an expired token.
+    // The only error that S3 returns for a HEAD with an expired token.
     BAD_REQUEST,
 ];
 const BAD_REQUEST: &str = "BadRequest";

@@ -38,14 +38,14 @@ pub(crate) struct Bucket {
     pub name: String,
 }
 
-/// How the target keeps what is copied.
+/// How the target stores copied objects.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TargetEncryption {
     /// A KMS key of the target's region. None: as the target bucket encrypts by default.
     pub kms_key: Option<String>,
 }
 
-/// A copy in parts that is under way.
+/// A multipart copy that is in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Upload {
     pub key: String,
@@ -124,7 +124,7 @@ impl Bucket {
         self.call_optional("s3:GetObject", "NotFound", || request.clone().send()).await
     }
 
-    /// The new object's ETag. Also says whether an attempt that got no answer may have been the one that wrote.
+    /// The new object's ETag. Also reports whether an attempt that got no response may have been the one that wrote.
     pub async fn copy(
         &self,
         from: &Self,
@@ -150,7 +150,7 @@ impl Bucket {
         (result.and_then(|output| etag(output.copy_object_result.and_then(|result| result.e_tag))), may_have_applied)
     }
 
-    /// Begins a copy in parts. S3 takes neither metadata nor tags from the source then.
+    /// Begins a multipart copy. S3 takes neither metadata nor tags from the source then.
     pub async fn create_upload(
         &self,
         from: &Self,

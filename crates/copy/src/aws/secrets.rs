@@ -15,7 +15,7 @@ use super::{Aws, CallError, client};
 /// An account has 500,000 secrets at most, and each page names a hundred.
 const PAGES_MAX: usize = 5001;
 const CURRENT: &str = "AWSCURRENT";
-/// The tag of a secret that a copy has created. Its value is a [`mark`].
+/// The tag of a secret that a copy has created. Its value is a [`marker`].
 const MARKER_TAG: &str = "mesh:copied-from";
 /// The limit of AWS for one secret.
 const TAGS_MAX: usize = 50;
@@ -29,7 +29,7 @@ pub(crate) struct Secrets {
     region: RegionId,
 }
 
-/// What may be shown of a secret.
+/// The metadata of a secret, which is safe to display.
 #[derive(Clone, Debug)]
 pub(crate) struct Secret {
     pub name: String,
@@ -38,7 +38,7 @@ pub(crate) struct Secret {
     pub version_ids_to_stages: HashMap<String, Vec<String>>,
     /// Owned by another service, such as a password that RDS manages. Only that service can create it.
     pub owning_service: Option<String>,
-    /// Another region's for a replica.
+    /// For a replica, this is another region.
     primary_region: Option<String>,
     pub deleted_date: Option<DateTime>,
     /// Empty in a listing.
@@ -221,7 +221,7 @@ impl Secrets {
         self.aws.call("secretsmanager:UpdateSecretVersionStage", || request.clone().send()).await.map(drop)
     }
 
-    /// Notes on a secret that a copy has created which version it has copied last.
+    /// Tags a secret that a copy has created with the last copied version.
     pub async fn set_marker(&self, name: &str, from: &RegionId, version: &str) -> Result<(), CallError> {
         let request = self.client.tag_resource().secret_id(name).tags(marker_tag(from, version));
         self.aws.call("secretsmanager:TagResource", || request.clone().send()).await.map(drop)
@@ -243,12 +243,12 @@ impl Secrets {
         Ok(may_be_deleted && self.is_missing(name).await?)
     }
 
-    /// True also while the secret waits for its deletion.
+    /// True also while the secret is scheduled for deletion.
     pub async fn is_missing(&self, name: &str) -> Result<bool, CallError> {
         Ok(self.describe(name).await?.is_none_or(|secret| secret.deleted_date.is_some()))
     }
 
-    /// AWS copies the secret itself, and keeps the replica as it is here.
+    /// Creates a replica, which AWS keeps in sync.
     pub async fn replicate(&self, name: &str, to: &RegionId, key: Option<&str>) -> Result<(), CallError> {
         let replica = ReplicaRegionType::builder().region(to.as_str()).set_kms_key_id(key.map(str::to_owned));
         let request = self.client.replicate_secret_to_regions().secret_id(name).add_replica_regions(replica.build());

@@ -23,7 +23,7 @@ pub(crate) struct Stream {
     pub arn: String,
 }
 
-/// An answer of a shard.
+/// A response from a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pub records: Vec<StreamRecord>,

@@ -34,7 +34,7 @@ impl Copier<'_> {
                     deleted += u64::from(!exists);
                 }
                 MergeStep::End => {
-                    // Earlier passes may have followed a part of the deletions.
+                    // Earlier passes may have replicated some of the deletions.
                     let deleted = deleted.max(largest.saturating_sub(remaining));
                     if is_emptied(deleted, remaining) {
                         return Err(CopyError::emptied(&self.source.name, deleted, remaining));

@@ -1,4 +1,4 @@
-//! One pass over all keys: what the source has, what the target has, and what was copied are read side by side.
+//! One pass over all keys: merges the source's listing, the target's listing and the index of copied objects.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use crate::error::CopyError;
 use crate::plan::merge::{Listing, Merge, MergeStep};
 use crate::plan::object::{Conflict, CopyAction, CopyRecord, KeyState, Object, PendingAction};
 
-/// Keys that are under way between two notes.
+/// Keys processed between two checkpoints.
 const CHUNK: usize = 1000;
-/// Objects that are copied side by side.
+/// Objects that are copied concurrently.
 const CONCURRENCY: usize = 64;
-/// How often an object that changed on its way is listed and copied again at once. In a busy bucket, some object has always
-/// changed since its page was listed.
+/// How often an object that changed during the transfer is listed and copied again at once. In a busy bucket, some
+/// object has always changed since its page was listed.
 const ATTEMPTS_MAX: usize = 8;
 /// S3 dates objects in whole seconds.
 const SECOND_MS: u64 = 1000;
@@ -30,13 +30,13 @@ struct Lists {
     copied: Reader,
 }
 
-/// What became of a key.
+/// The result for one key.
 struct KeyResult {
     key: String,
     is_in_source: bool,
-    /// What the next list says of it.
+    /// The key's entry in the next index.
     copied: Option<CopyRecord>,
-    /// It changed on its way, and is not in the target yet.
+    /// It changed during the transfer, and is not in the target yet.
     is_deferred: bool,
 }
 
@@ -49,7 +49,8 @@ impl Copier<'_> {
         let mut pass_state = match saved.filter(|pass| Writer::can_resume(dir, pass.list_bytes)) {
             Some(pass_state) => pass_state,
             None => {
-                // The new list will be as long as the old note says, and must not be taken for the list of that pass.
+                // The new index will reach the length in the old checkpoint, and must not be mistaken for that pass's
+                // index.
                 if self.state().pass.take().is_some() {
                     self.save()?;
                 }
@@ -174,7 +175,7 @@ impl Copier<'_> {
         Ok(chunk)
     }
 
-    /// Tries again the keys of a chunk that changed on their way, each as it is now.
+    /// Tries again the keys of a chunk that changed during the transfer, each as it is now.
     async fn retry_deferred(&self, done: &mut [KeyResult], pass_state: &mut PassState) -> Result<(), CopyError> {
         for _ in 0..ATTEMPTS_MAX {
             let remaining: Vec<&mut KeyResult> = done.iter_mut().filter(|result| result.is_deferred).collect();
@@ -211,8 +212,8 @@ impl Copier<'_> {
         stream::iter(actions).map(|action| self.execute_action(action)).buffered(CONCURRENCY).try_collect().await
     }
 
-    /// With `only_changes`: the note for an object of the target that is the source's, although their ETags differ. A copy gets
-    /// another ETag if it is encrypted with KMS, or if one of the two was written in parts.
+    /// With `only_changes`: the record for an object of the target that is the source's, although their ETags differ. A
+    /// copy gets another ETag if it is encrypted with KMS, or if one of the two was written in parts.
     async fn record_if_equal(&self, key: &str, key_state: &KeyState) -> Result<Option<CopyRecord>, CopyError> {
         let may_be_equal =
             |(source, target): &(&Object, &Object)| self.options.only_changes && source.size == target.size;

@@ -1,4 +1,4 @@
-//! One object on its way into the target.
+//! Transfers one object to the target.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -8,17 +8,17 @@ use crate::aws::s3::Upload;
 use crate::error::CopyError;
 use crate::plan::object::{CopyRecord, Object, Precondition};
 
-/// Parts of one object that are copied side by side.
+/// Parts of one object that are copied concurrently.
 const CONCURRENCY: usize = 8;
 /// S3 takes 10,000 parts.
 const PARTS_MAX: u64 = 10_000;
 
-/// What S3 does not copy, and never will as it is.
+/// Error codes for objects that S3 cannot copy in their current state.
 const NOT_COPYABLE: [&str; 4] =
     ["InvalidObjectState", "ObjectNotInActiveTierError", "InvalidRequest", "EntityTooLarge"];
 /// The object changed between the listing and the copy.
 const CHANGED: [&str; 4] = ["PreconditionFailed", "NoSuchKey", "NotFound", NO_UPLOAD];
-/// Somebody has aborted it, or an earlier attempt to complete it has done so.
+/// The upload was aborted, or an earlier attempt has completed it.
 const NO_UPLOAD: &str = "NoSuchUpload";
 
 pub(super) enum TransferResult {
@@ -45,7 +45,8 @@ impl Copier<'_> {
             Err(error) => error,
         };
         if may_have_applied && CHANGED.contains(&error.code()) {
-            // An earlier attempt got no answer. If it has written, the target no longer holds what this one expected.
+            // An earlier attempt got no response. If it has written, the target no longer holds what this one
+            // expected.
             let existing = self.target.head(key).await?.and_then(|head| head.e_tag);
             let expected = match precondition {
                 Precondition::Absent => None,
@@ -73,7 +74,7 @@ impl Copier<'_> {
             Ok(upload) => upload,
             Err(error) => return Ok((Err(error), false)),
         };
-        // Whatever happens now, the next run takes the parts away.
+        // Record the upload first, so that the next run can clean up its parts.
         self.state().uploads.push(upload.clone());
         self.save()?;
         let parts = self.parts(object, &upload).await;

@@ -1,5 +1,5 @@
 //! Do two buckets hold the same objects? Both are listed side by side; where ETags are inconclusive, checksums or the
-//! copy's own notes decide. The buckets' settings must be equal too.
+//! copy's own records decide. The buckets' settings must be equal too.
 
 use aws_sdk_s3::operation::head_object::HeadObjectOutput;
 use aws_sdk_s3::types::ServerSideEncryption;

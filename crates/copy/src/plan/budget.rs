@@ -15,7 +15,7 @@ pub struct CapacityUnits {
 pub enum Priority {
     /// A change of the source: it must not fall behind, and waits for other changes only.
     Change,
-    /// The scan takes what the changes leave.
+    /// The scan uses the capacity that changes leave.
     Scan,
 }
 
@@ -44,8 +44,8 @@ impl CapacityBudget {
         self.per_second.table
     }
 
-    /// Takes what a request costs, and returns how long it must wait before it is sent. The scan gets nothing ahead of time, as
-    /// changes may come meanwhile: the error is when it may ask again.
+    /// Reserves a request's cost, and returns how long it must wait before it is sent. The scan cannot reserve ahead,
+    /// as changes may arrive meanwhile: the error is when it may retry.
     pub fn reserve(&mut self, now: Duration, cost: &CapacityUnits, priority: Priority) -> Result<Duration, Duration> {
         let (now, seconds) = (now.as_secs_f64(), self.seconds(cost));
         let wait = |until: f64| Duration::try_from_secs_f64(until - now).unwrap_or_default();
@@ -61,7 +61,8 @@ impl CapacityBudget {
         Ok(wait(starts_at))
     }
 
-    /// The answer says what the request really cost. Of a change, that is also what the next changes wait for.
+    /// Corrects the estimate with the actual cost from the response. For a change, this also affects the wait of later
+    /// changes.
     pub fn adjust(&mut self, estimate: &CapacityUnits, actual: &CapacityUnits, priority: Priority) {
         let excess = self.seconds(actual) - self.seconds(estimate);
         self.reserved_until += excess;

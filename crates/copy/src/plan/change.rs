@@ -1,4 +1,4 @@
-//! What the stream says of one item, and what follows for the target.
+//! The stream records of one item, and the resulting action on the target.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub struct StreamRecord {
     pub after: Image,
 }
 
-/// All that one batch of records says of one item.
+/// All changes to one item in one batch of records.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ItemChange {
     pub key: Item,
@@ -30,8 +30,8 @@ pub enum ChangeAction {
     Done,
     /// The target is older: write [`ItemChange::after`], provided that it still holds this.
     Write { precondition: Image },
-    /// The target holds something that these records do not know. The scan or an earlier run has brought a newer state,
-    /// and a later record will explain it; or somebody else writes there.
+    /// The target's item matches none of these records. Either the scan or an earlier run has copied a newer state,
+    /// which a later record will explain, or there is another writer.
     Unknown,
 }
 
@@ -50,7 +50,7 @@ pub fn merge(records: Vec<StreamRecord>) -> Vec<ItemChange> {
 }
 
 impl ItemChange {
-    /// What the target should hold before the change, if it has followed so far.
+    /// The expected item in the target before the change, if it is in sync so far.
     pub fn before(&self) -> Option<&Item> {
         self.images.first().and_then(Option::as_ref)
     }
@@ -59,7 +59,7 @@ impl ItemChange {
         self.images.last().and_then(Option::as_ref)
     }
 
-    /// An item that the target lacks was not scanned yet, or went before its time: it is written as it is now.
+    /// An item that the target lacks was not scanned yet, or was removed early: its current state is written.
     pub fn next(&self, existing: Option<&Item>) -> ChangeAction {
         let is_existing = |image: &Image| image.as_ref() == existing;
         if self.images.last().is_some_and(is_existing) {

@@ -16,7 +16,7 @@ pub struct Condition {
     pub values: Option<Item>,
 }
 
-/// What the target may hold for a write to happen.
+/// The precondition of a write to the target.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ExpectedItem<'a> {
     Absent,

@@ -1,7 +1,7 @@
-//! When a copy stops following deletions. A source that was emptied, as by the cleanup of its region, must not empty the
-//! target, which may be the only copy by then.
+//! When a copy stops replicating deletions. A source that was emptied, as by the cleanup of its region, must not empty
+//! the target, which may be the only copy by then.
 
-/// `gone`: how much the source has lost, in this step and earlier ones together. `remaining`: how much it still has.
+/// `deleted`: how much the source has lost, in this step and earlier ones together. `remaining`: how much it still has.
 pub const fn is_emptied(deleted: u64, remaining: u64) -> bool {
     // Deleting the only item or object is ordinary use.
     deleted > remaining && deleted > 1

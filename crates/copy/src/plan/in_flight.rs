@@ -1,8 +1,8 @@
 //! Pages of the scan that were read and are not written yet.
 //!
-//! A record of the stream must not be applied while a page that was read before it is on its way to the target: the page
-//! would bring back an item that the record deletes. So a batch of records waits for the pages that were begun before it was
-//! received. Pages that are begun later already show what it says, as they are read consistently.
+//! A stream record must not be applied while a page that was read before it is in flight: the page would restore an
+//! item that the record deletes. So a batch of records waits for the pages that were started before it was received.
+//! Later pages already include its changes, as they are read consistently.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub struct Barrier(u64);
 pub struct PageId(u64);
 
 impl InFlightPages {
-    /// Call it before the page is asked for.
+    /// Call it before the page is requested.
     pub fn begin(&mut self) -> PageId {
         self.started += 1;
         self.pending.insert(self.started);
@@ -37,7 +37,7 @@ impl InFlightPages {
         Barrier(self.started)
     }
 
-    /// Has every page landed that was begun before the mark?
+    /// Whether every page that was started before the barrier is written.
     pub fn is_complete_before(&self, barrier: Barrier) -> bool {
         self.pending.first().is_none_or(|first| *first > barrier.0)
     }

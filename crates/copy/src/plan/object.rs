@@ -1,4 +1,4 @@
-//! What becomes of one key of a bucket, given what the source has, what the target has, and what this copy has written.
+//! Decides the action for one key of a bucket, from the source object, the target object and the copy's own record.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ pub struct Object {
     pub storage_class: String,
 }
 
-/// A line of the copy's own record: which object it copied, and what that became.
+/// An index entry: the source object that was copied, and the resulting target object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyRecord {
     pub source: String,
@@ -32,7 +32,7 @@ impl CopyRecord {
     }
 }
 
-/// What the target must hold for a write to happen.
+/// The precondition of a write to the target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Precondition {
     Absent,
@@ -40,8 +40,8 @@ pub enum Precondition {
     Object(String),
 }
 
-/// What is noted of a key before its action is carried out. If the run is killed then, the note shows which object in
-/// the target is the copy's own.
+/// Recorded for a key before its action is executed. After a crash, it shows which object in the target is the copy's
+/// own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingAction {
     /// The ETag of what the target held.
@@ -54,7 +54,7 @@ pub struct PendingAction {
 pub enum CopyAction {
     /// The target has what it should have, or the copy does not handle this key.
     Skip,
-    /// The target has the same object already: it is noted as copied.
+    /// The target has the same object already: it is recorded as copied.
     Adopt(CopyRecord),
     Copy {
         precondition: Precondition,
@@ -73,9 +73,9 @@ pub enum CopyAction {
 pub enum Conflict {
     /// It was there before the copy.
     Foreign,
-    /// Copied, and then changed by somebody else.
+    /// Copied, and then changed by another writer.
     Changed,
-    /// Copied, and then deleted by somebody else.
+    /// Copied, and then deleted by another writer.
     Deleted,
 }
 
@@ -88,7 +88,7 @@ pub struct KeyState {
 }
 
 impl Precondition {
-    /// What the list says of the key after a copy that did not happen. The target holds the same as before.
+    /// The key's index entry after a copy that did not happen. The target is unchanged.
     pub fn unchanged_record(&self, copied: Option<CopyRecord>) -> Option<CopyRecord> {
         let Self::Object(etag) = self else { return None };
         let unlisted = || CopyRecord { source: String::new(), size: 0, modified_ms: 0, target: etag.clone() };
@@ -97,7 +97,7 @@ impl Precondition {
 }
 
 impl KeyState {
-    /// None: the action changes neither the target nor what the list says of the key.
+    /// None: the action changes neither the target nor the key's index entry.
     pub fn pending(&self, action: &CopyAction) -> Option<PendingAction> {
         let existing = |etag: &String| PendingAction { existing_etag: Some(etag.clone()), size: None };
         let size = self.source.as_ref().map(|source| source.size);
@@ -115,7 +115,7 @@ impl KeyState {
         }
     }
 
-    /// `begun`: what a run that was killed had begun with this key, and when.
+    /// `pending`: the action that a killed run had started on this key, and when.
     pub fn action(&self, pending: Option<(&PendingAction, u64)>) -> CopyAction {
         let is_ours = |target: &Object| self.copied.as_ref().is_some_and(|copied| copied.target == target.etag);
         match (&self.source, &self.target) {
@@ -156,8 +156,8 @@ impl KeyState {
     }
 }
 
-/// Equal ETags are equal contents. Different ones say nothing: those of encrypted objects and of objects in parts are
-/// not a hash of the content.
+/// Equal ETags mean equal contents. Different ones prove nothing: those of encrypted and multipart objects are not a
+/// hash of the content.
 pub fn is_same(left: &Object, right: &Object) -> bool {
     left.etag == right.etag && left.size == right.size
 }

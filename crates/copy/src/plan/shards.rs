@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 /// DynamoDB keeps records for 24 hours. What was not read within this time may be gone.
 pub const RETENTION_MS: u64 = 24 * 3600 * 1000 - 600_000;
-/// An empty answer does not prove that a shard has no records: "it might take multiple calls to get to a portion of the
-/// shard that contains stream records" (GetRecords). This many empty answers in a row count as proof.
+/// An empty response does not prove that a shard has no records: "it might take multiple calls to get to a portion of
+/// the shard that contains stream records" (GetRecords). This many empty answers in a row count as proof.
 const EMPTY_RESPONSES_MIN: usize = 4;
 /// A record appears this long after its write, at most. AWS says "near real time".
 const RECORD_DELAY_MS: u64 = 2000;
@@ -32,7 +32,7 @@ struct Shard {
     position: ShardPosition,
     /// What was written before is in the target, as far as it was in this shard.
     through_ms: u64,
-    /// When each of the last answers was asked for, if all of them were empty.
+    /// The request times of the last responses, if all of them were empty.
     #[serde(skip)]
     empty: VecDeque<u64>,
 }
@@ -45,7 +45,7 @@ pub struct Shards {
     is_listed: bool,
 }
 
-/// What a shard answered.
+/// A shard's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardResponse {
     /// Of the last record, once all of them are in the target: its sequence number, and when it was written.
@@ -78,7 +78,7 @@ impl Shards {
         !self.is_listed || ended.any(|(id, _)| !parents.contains(id))
     }
 
-    /// The shards whose turn it is.
+    /// The shards that can be read now.
     pub fn readable(&self) -> Vec<(String, ShardPosition)> {
         self.due().map(|(id, shard)| (id.clone(), shard.position.clone())).collect()
     }

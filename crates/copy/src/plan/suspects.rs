@@ -24,7 +24,7 @@ impl SuspectItems {
         self.0.is_empty()
     }
 
-    /// The target follows the source again.
+    /// The item is in sync again.
     pub fn resolve(&mut self, key: &str) {
         self.0.remove(key);
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Old enough to be steady, young enough to follow a change of the capacity.
+/// Long enough to be stable, short enough to track a change of capacity.
 const WINDOW: Duration = Duration::from_secs(60);
 const SAMPLES_MAX: usize = 240;
 

@@ -1,5 +1,5 @@
-//! Items on their way into the target. An insert never replaces an item: an existing item is newer, or was written by
-//! somebody else.
+//! Inserts items into the target. An insert never replaces an item: an existing item is newer, or is from another
+//! writer.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::sleep;
@@ -18,10 +18,10 @@ const BATCH_MAX: usize = 25;
 const STATEMENT_MAX: usize = 8192;
 /// Smaller requests than DynamoDB takes, so that few bytes wait in memory.
 const BATCH_BYTES: usize = 512 * 1024;
-/// Batches of one page that are under way.
+/// Batches of one page that are in progress.
 const WRITE_CONCURRENCY: usize = 4;
 const ATTEMPTS_MAX: u32 = 18;
-/// What a write unit pays for.
+/// Bytes per write capacity unit.
 const UNIT_BYTES: usize = 1024;
 
 const ALREADY_EXISTS: [&str; 2] = ["DuplicateItem", "ConditionalCheckFailed"];

@@ -19,18 +19,18 @@ use crate::plan::item::Item;
 use crate::plan::shards::{ShardPosition, ShardResponse};
 use crate::plan::throughput::to_f64;
 
-/// Shards that are read side by side: each holds up to 1 MB of records.
+/// Shards that are read concurrently: each holds up to 1 MB of records.
 const READ_CONCURRENCY: usize = 2;
-/// Changes of one shard that are written side by side: each is of another item.
+/// Changes of one shard that are written concurrently: each is of another item.
 const WRITE_CONCURRENCY: usize = 16;
 const LIST_INTERVAL: Duration = Duration::from_secs(10);
 /// Between two rounds that found nothing. A shard answers five times a second.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-/// If an item never matches the last answer, somebody else is writing it continuously.
+/// If an item never matches the last response, another writer is writing it continuously.
 const ATTEMPTS_MAX: usize = 8;
-/// What a read unit pays for, consistently read.
+/// Bytes per read capacity unit, for consistent reads.
 const READ_UNIT_BYTES: u64 = 4096;
-/// Keys that are noted.
+/// Keys that are recorded.
 const FOREIGN_MAX: usize = 1000;
 /// Keys that an error names.
 const LISTED_MAX: usize = 5;
@@ -73,7 +73,7 @@ impl Copier<'_> {
         }
     }
 
-    /// Asks each shard whose turn it is once. True: none had a record.
+    /// Polls each readable shard once. True: none had a record.
     async fn poll_shards(&self, stream: &Stream, iterators: &mut Iterators) -> Result<bool, CopyError> {
         let readable = self.state().shards.readable();
         let cursors: Vec<_> = readable
@@ -155,7 +155,7 @@ impl Copier<'_> {
         changes.buffer_unordered(WRITE_CONCURRENCY).try_collect::<Vec<()>>().await.map(drop)
     }
 
-    /// Brings one item to where the source has it, if the target has followed so far.
+    /// Applies one item's change, if the target is in sync so far.
     async fn change(&self, change: &ItemChange) -> Result<(), CopyError> {
         let key = change.key.to_string();
         let mut precondition =
@@ -237,7 +237,8 @@ impl Copier<'_> {
         Err(self.conflict_error(&foreign))
     }
 
-    /// Items that ended an earlier run, because somebody else had written them. What was deleted in the target since is copied again.
+    /// Items that ended an earlier run, because another writer had written them. What was deleted in the target since
+    /// is copied again.
     pub(super) async fn recheck_conflicts(&self) -> Result<(), CopyError> {
         let keys = std::mem::take(&mut self.state().foreign);
         let mut remaining = Vec::new();

@@ -1,4 +1,4 @@
-//! The items as they are: several parts of the table are read side by side, a page at a time.
+//! The table scan: several segments are read concurrently, a page at a time.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -9,11 +9,11 @@ use crate::plan::budget::{CapacityUnits, Priority};
 use crate::plan::item::Item;
 use crate::plan::throughput::to_f64;
 
-/// Parts that are read side by side. Each holds one page in memory.
+/// Parts that are read concurrently. Each holds one page in memory.
 const READ_CONCURRENCY: usize = 8;
 const PAGE_BYTES: u64 = 256 * 1024;
 const PAGE_ITEMS_MAX: u64 = 2000;
-/// What a read unit pays for, consistently read.
+/// Bytes per read capacity unit, for consistent reads.
 const UNIT_BYTES: f64 = 4096.0;
 
 impl Copier<'_> {
@@ -22,7 +22,7 @@ impl Copier<'_> {
         let parts =
             stream::iter(0..segments).map(|index| self.segment(index, segments)).buffer_unordered(READ_CONCURRENCY);
         parts.try_collect::<Vec<()>>().await?;
-        // Whatever was written during the scan is wanted, too.
+        // Writes made during the scan must be copied, too.
         *lock(&self.sync_target_ms) = Some(self.clock.latest_ms());
         Ok(())
     }
@@ -57,8 +57,8 @@ impl Copier<'_> {
         }
     }
 
-    /// As many as fit into memory, and into a second of the share: a small table is not emptied of capacity at once, and changes
-    /// wait for no page for long.
+    /// As many items as fit into memory and into one second of the capacity share, so that a small table is not
+    /// throttled and no page delays changes for long.
     fn page_items(&self, item_bytes: u64) -> u64 {
         let reads = self.read_limiter.table_units_per_second() * UNIT_BYTES / to_f64(item_bytes.max(1));
         let writes =

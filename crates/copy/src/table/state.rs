@@ -18,7 +18,7 @@ const SEGMENT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 const SEGMENTS_MIN: u64 = 8;
 const SEGMENTS_MAX: u64 = 4096;
 
-/// Exactly this table.
+/// Identifies a table, and distinguishes it from a recreated one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TableIdentity {
     region: RegionId,
@@ -47,7 +47,7 @@ pub(super) struct State {
     /// They outlast a kill: the records that raised them are not read again.
     #[serde(default)]
     pub suspects: SuspectItems,
-    /// Keys of items that somebody else wrote in the target.
+    /// Keys of items that another writer wrote in the target.
     #[serde(default)]
     pub foreign: Vec<Item>,
     /// The last run did not end cleanly, so its requests may still be in flight.
@@ -98,7 +98,7 @@ impl State {
         }
     }
 
-    /// The notes must be of these two tables.
+    /// The saved state must belong to these two tables.
     pub fn check(&self, [source, target]: &[TableIdentity; 2]) -> Result<(), CopyError> {
         if self.format == FORMAT_VERSION && self.source == *source && self.target == *target {
             return Ok(());

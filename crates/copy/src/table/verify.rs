@@ -29,7 +29,7 @@ const UNIT_BYTES: f64 = 4096.0;
 const BUFFERED_MAX: u64 = 50_000;
 /// Items that are compared once more, and named.
 const LISTED_MAX: usize = 100;
-/// A change that is on its way arrives within this time.
+/// A change that is in flight arrives within this time.
 const ATTEMPTS: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -90,7 +90,7 @@ pub async fn verify(
     Ok(comparison)
 }
 
-/// `about`: the number of items to expect.
+/// Takes the expected number of items.
 async fn compare_items(
     source: &TableReader,
     target: &TableReader,
@@ -129,7 +129,7 @@ async fn compare_items(
     let listed =
         keys.iter().take(LISTED_MAX).map(|key| serde_json::from_str(key).expect("it is the text of an `Item`"));
     comparison.items = still_differing(source, target, listed.collect()).await?;
-    // A range is equal after all if its items were only on their way.
+    // A range is equal after all if its items were only in flight.
     let is_explained = keys.len() <= LISTED_MAX && comparison.items.is_empty();
     let is_equal = |range: &KeyRange| is_explained && selected.contains(range);
     let differing = differing.into_iter().filter(|(range, ..)| !is_equal(range));
@@ -176,7 +176,7 @@ impl TableReader {
         Ok(items)
     }
 
-    /// Shows each item once; `count` gets the size of each page.
+    /// Visits each item once; `count` receives the size of each page.
     async fn for_each_item(&self, visit: &impl Fn(&Item), count: &impl Fn(u64)) -> Result<(), CopyError> {
         let parts =
             stream::iter(0..SEGMENTS).map(|part| self.segment(part, visit, count)).buffer_unordered(READ_CONCURRENCY);

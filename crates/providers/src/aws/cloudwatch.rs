@@ -19,7 +19,7 @@ mod metrics;
 pub use metrics::{Point, Series};
 
 const OPERATION: &str = "cloudwatch:GetMetricStatistics";
-/// Older datapoints say nothing about a replica now.
+/// Older datapoints are no evidence about a replica now.
 const WINDOW: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug)]

@@ -14,7 +14,7 @@ impl Dynamodb {
         Self(Client::new(config))
     }
 
-    /// Writes an item, and returns whether it was written. If `unless_known` names the table's key, an existing item is
+    /// Writes an item, and returns whether it was written. If the name of the table's key is given, an existing item is
     /// not overwritten.
     pub(crate) async fn put(
         &self,

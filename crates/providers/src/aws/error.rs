@@ -1,7 +1,7 @@
 //! Classifies SDK errors: whether the call may be retried, and whether it took effect.
 //!
-//! The codes here are those that AWS's services share. Each service's module declares its own as [`ErrorCodes`], and they
-//! count for that service alone: another service may use the same code after it has carried out a call.
+//! The codes here are those that AWS's services share. Each service's module declares its own as [`ErrorCodes`], and
+//! they count for that service alone: another service may use the same code after it has executed a call.
 
 use std::error::Error;
 use std::io::ErrorKind;
@@ -35,7 +35,7 @@ const THROTTLED: &[&str] = &[
 pub struct ErrorCodes {
     pub not_found: &'static [&'static str],
     pub denied: &'static [&'static str],
-    /// The call was not carried out, for a temporary reason.
+    /// The call was not executed, for a temporary reason.
     pub transient: &'static [&'static str],
     /// Returns true for a refusal, by code and message, of a call that was made from a state which has changed since.
     pub is_stale: fn(&str, &str) -> bool,
@@ -79,7 +79,7 @@ fn is_clock_skew(code: &str, message: Option<&str>) -> bool {
         && ["Signature expired", "Signature not yet current"].iter().any(|it| message.contains(it))
 }
 
-/// Classifies the failure of a mutating call. In doubt it is unknown, never "not applied".
+/// Classifies the failure of a mutating call. The default is an unknown outcome, never "not applied".
 pub fn call_failure<E>(codes: &ErrorCodes, operation: &str, error: &SdkError<E, HttpResponse>) -> CallResult
 where
     E: ProvideErrorMetadata + Error + 'static,
@@ -134,7 +134,7 @@ where
 {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`SdkError` is open-ended")]
     match error {
-        // Missing credentials or CA certificates also end up here, and say nothing about the service.
+        // Missing credentials or CA certificates also end up here, and are no evidence about the service.
         SdkError::DispatchFailure(failure) => failure.as_connector_error().is_some_and(|error| {
             !has_cause::<CredentialsError>(error)
                 && !has_cause::<PermitExpired>(error)

@@ -22,7 +22,7 @@ static HAS_CA_CERTIFICATES: LazyLock<bool> = LazyLock::new(|| {
     rustls_native_certs::load_native_certs().certs.into_iter().any(|certificate| roots.add(certificate).is_ok())
 });
 
-/// The request was not sent. This says nothing about AWS.
+/// The request was not sent. This is no evidence about AWS.
 #[derive(Debug, thiserror::Error)]
 #[error("this host has no CA certificates: install ca-certificates or set SSL_CERT_FILE, then restart the agent")]
 pub(super) struct NoCaCertificates;

@@ -1,4 +1,4 @@
-//! Lists the resources in a region, for a survey. Each list is bounded; `more` is set if it was truncated.
+//! Lists the resources in a region, for discovery. Each list is bounded, and marked if it was truncated.
 
 pub(crate) mod sns;
 
@@ -8,7 +8,7 @@ use super::error::ReadError;
 
 /// Maximum number of pages of one list. More items would not fit into an answer anyway.
 const PAGES_MAX: usize = 16;
-/// Things described at the same time.
+/// Maximum number of concurrent describe calls.
 pub const CONCURRENCY_MAX: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

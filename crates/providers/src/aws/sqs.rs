@@ -37,7 +37,7 @@ impl Sqs {
         required(output.queue_url, operation, "QueueUrl").map_err(ReadError::reason)
     }
 
-    /// Waits for at least one message. A message that is not deleted is delivered again after `hidden`.
+    /// Waits for at least one message. A message that is not deleted is delivered again after `visibility_timeout`.
     pub(crate) async fn receive(&self, queue: &str, visibility_timeout: Duration) -> Result<Vec<Message>, String> {
         let operation = "sqs:ReceiveMessage";
         let result = self

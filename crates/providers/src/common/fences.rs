@@ -12,7 +12,7 @@ use mesh_provider_api::Provider;
 /// The run and the key that a hook's check receives.
 const WATCH: &str = "fence-watch";
 
-/// Observes the step that closes the fence. It changes nothing.
+/// Observes the fence step. It changes nothing.
 pub async fn observed_state(provider: &dyn Provider, service: &ServiceId, fence: &Step) -> Result<FenceState, String> {
     state_of(provider.observe(&job(service, fence)?, None).await)
 }

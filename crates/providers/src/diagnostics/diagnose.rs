@@ -59,7 +59,7 @@ fn without_aws(subject: &str, manifest: &Manifest) -> Diagnostic {
     }
 }
 
-/// Any agent of a region may have to close it, or to open it after the promotion.
+/// Any agent of a region may have to fence it, or to unfence it after the promotion.
 fn missing_hook(subject: &str, configured: &BTreeMap<String, HookConfig>, hook: &str) -> Option<Diagnostic> {
     (!configured.contains_key(hook)).then(|| {
         let text = format!("has no hook {hook} in its configuration, which the manifest's `fence` names");

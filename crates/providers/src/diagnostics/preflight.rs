@@ -27,7 +27,7 @@ pub async fn check_resources(context: &DiagnosticContext<'_>, request: &Diagnose
     check_resources_with_advice(context, request, key, |_, _, _| None).await
 }
 
-/// Like [`declared`]. `advice` gets the step, the subject and the read-back of each check that has passed.
+/// Like [`check_resources`]. `advice` gets the step, the subject and the read-back of each check that has passed.
 pub async fn check_resources_with_advice(
     context: &DiagnosticContext<'_>,
     request: &DiagnoseParams,

@@ -1,4 +1,4 @@
-//! Do the check endpoints answer, as seen from here?
+//! Checks that the probe endpoints respond from this region.
 
 use futures::future::join_all;
 use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};

@@ -1,4 +1,4 @@
-//! How the requests to a service's names are spread, by what its load balancers counted.
+//! The distribution of requests to a service's DNS names, from its load balancers' metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -36,7 +36,7 @@ fn check_topic_type(subject: &str, arn: &str) -> Diagnostic {
     )
 }
 
-/// Warns if the only channels are FIFO topics, which do not reach people directly.
+/// Warns if the only receivers are FIFO topics, which do not reach people directly.
 fn check_fifo_only(subject: &str, notifications: &[Notification]) -> Option<Diagnostic> {
     let is_fifo = |notification: &Notification| {
         notification.topics().is_some_and(|topics| topics.values().all(|arn| arn.ends_with(".fifo")))

@@ -1,4 +1,4 @@
-//! One question, one answer: UDP, then TCP when the answer was cut off.
+//! One query, one answer: UDP, then TCP when the answer was truncated.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -11,7 +11,7 @@ use crate::probe_error::ProbeError;
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 const DNS_PORT: u16 = 53;
 /// The messages with which getaddrinfo(3) of glibc and musl reports that a name has no address. Other errors, such as a
-/// silent or failing server, say nothing about the name.
+/// silent or failing server, are no evidence about the name.
 const NO_ADDRESS: [&str; 4] =
     ["Name or service not known", "No address associated with", "Name does not resolve", "Name has no usable address"];
 

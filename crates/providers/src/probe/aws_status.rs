@@ -10,7 +10,7 @@ use super::regional_clients::read_failure;
 use crate::aws::error::ReadError;
 use crate::probe_error::ProbeError;
 
-/// Runs `read`, which returns its verdict on the resource unless AWS fails, and returns the time that it took.
+/// Runs `read`, which returns the resource's health unless AWS fails, and returns the time that it took.
 pub async fn probe(
     region: &RegionId,
     timeout: Duration,

@@ -76,7 +76,7 @@ fn range(request: &MetricProbe, now: Timestamp) -> (Timestamp, Timestamp) {
     (Timestamp::from_millis(until.saturating_sub(window.div_ceil(period) * period)), Timestamp::from_millis(until))
 }
 
-/// `found`: the metric's points and the divisor's, newest first.
+/// `result`: the metric's points and the divisor's, newest first.
 fn evaluate(request: &MetricProbe, result: &[Vec<Point>]) -> Result<(), ProbeError> {
     let points = match (&request.metric.divided_by, result) {
         (None, [points, ..]) => points.clone(),

@@ -24,7 +24,7 @@ impl Deadline {
         self.timeout.saturating_sub(self.elapsed())
     }
 
-    /// For texts.
+    /// For messages.
     pub(crate) const fn millis(&self) -> u128 {
         self.timeout.as_millis()
     }

@@ -6,7 +6,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::probe_error::ProbeError;
 
-/// A bundle of authorities has about 200 KiB.
+/// A bundle of CAs has about 200 KiB.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 #[derive(Clone, Debug, Default)]

@@ -17,7 +17,7 @@ use super::dial::{DialedStream, Dialer, Transport};
 use super::tls::Alpn;
 use crate::probe_error::{ProbeError, cause, chain};
 
-/// Maximum length of a body that is searched for the wanted text.
+/// Maximum length of a body that is searched for the expected text.
 pub(crate) const BODY_MAX: usize = 64 * 1024;
 /// Maximum length shown of an unexpected body.
 const EXCERPT_MAX: usize = 120;
@@ -42,7 +42,7 @@ pub(crate) struct HttpProbeResult {
     pub latency: Duration,
 }
 
-/// A URL, taken apart.
+/// A parsed URL.
 pub(crate) struct ParsedUrl {
     pub uri: Uri,
     pub host: String,

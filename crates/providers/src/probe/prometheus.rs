@@ -100,7 +100,7 @@ struct Instant {
     value: Sample,
 }
 
-/// Judges a reply. If it has several series, each must pass.
+/// Evaluates a reply. If it has several series, each must pass.
 pub(crate) fn evaluate(request: &PrometheusProbe, body: &[u8]) -> Result<(), ProbeError> {
     let prober_error = |text: String| ProbeError::prober(format!("Prometheus: {text}"));
     let reply: Reply =

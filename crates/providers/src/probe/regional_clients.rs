@@ -1,4 +1,4 @@
-//! CloudWatch clients of every region that a probe asks about, with short deadlines: any of them may be the dead one.
+//! CloudWatch clients of every probed region, with short deadlines: any of them may be down.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -39,7 +39,7 @@ impl RegionalClients {
     }
 }
 
-/// A failed read from AWS says nothing about the target, because the control plane can fail while the resource works.
+/// A failed read from AWS is no evidence about the target, because the control plane can fail while the resource works.
 pub(super) fn read_failure(error: ReadError) -> ProbeError {
     ProbeError::prober(error.reason())
 }

@@ -1,4 +1,4 @@
-//! The authorities that a probe trusts: the system's, or those in a file that the manifest names.
+//! The CAs that a probe trusts: the system's, or those in a file that the manifest names.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::files::CredentialFiles;
 use crate::probe_error::{ProbeError, chain};
 
-/// Authorities are read again after this time, so that they can be replaced without a restart.
+/// CAs are read again after this time, so that they can be replaced without a restart.
 const CACHE_TTL: Duration = Duration::from_secs(60);
 /// Files of all manifests that are kept at once.
 const CACHE_MAX: usize = 64;

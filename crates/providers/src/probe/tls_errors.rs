@@ -1,6 +1,6 @@
-//! Classifies failed TLS handshakes. This agent is stricter than most clients, and trusts other authorities. A
-//! certificate that it rejects for a reason of its own must not count against the region, or a new certificate could
-//! move a healthy service.
+//! Classifies failed TLS handshakes. This agent is stricter than most clients, and trusts other CAs. A certificate that
+//! it rejects for a reason of its own must not count against the region, or a new certificate could move a healthy
+//! service.
 
 use std::net::SocketAddr;
 
@@ -52,7 +52,7 @@ fn classify_certificate(address: SocketAddr, error: &CertificateError) -> ProbeE
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => prober_error(
             Problem::new(error.to_string(), "set `server-name` of the check to a name that the certificate has"),
         ),
-        // The signature is wrong, too, if another authority of the same name issued it.
+        // The signature is wrong, too, if another CA of the same name issued it.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => prober_error(Problem::new(
             "this agent does not know its issuer",
             "set the issuer's certificate as `ca-file` of a check or `?ca=FILE` of a mail server's URL, or have \

@@ -66,7 +66,7 @@ impl Host {
         self.programs.call(&job_for(program), program).await
     }
 
-    /// After an attempt that ended without a word, so many seconds ago.
+    /// Observes after an attempt that ended without an outcome, `ago` seconds ago.
     async fn observe_after_lost_agent(&self, program: &Program, ago: u64) -> ResourceObservation {
         let lost = Some(Timestamp::from_millis(1_000_000));
         let now = Some(Timestamp::from_millis(1_000_000 + ago * 1000));

@@ -11,8 +11,8 @@ use super::target::Target;
 const SLACK_TEXT_MAX: usize = 2_500;
 /// Slack, "Block Kit": a header has at most 150.
 const SLACK_HEADER_MAX: usize = 150;
-/// Teams refuses a message of more than 28 KB, and some senders were refused from 21 KB on. These are bytes of JSON; the
-/// subject stands there twice.
+/// Teams refuses a message of more than 28 KB, and some senders were refused from 21 KB on. These are bytes of JSON;
+/// the subject appears there twice.
 const TEAMS_TEXT_MAX: usize = 16_000;
 const TEAMS_SUBJECT_MAX: usize = 1_000;
 /// PagerDuty, "Events API v2": summary 1024, dedup_key 255.

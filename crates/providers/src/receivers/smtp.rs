@@ -116,7 +116,7 @@ impl Connection {
     }
 }
 
-/// Trusts the authorities in the target's file, or else those of the system.
+/// Trusts the CAs in the target's file, or else those of the system.
 async fn tls_parameters(dialer: &Dialer, target: &Target) -> Result<TlsParameters, String> {
     let mut parameters = TlsParameters::builder(host(&target.url));
     if let Some(file) = &target.ca_file {
@@ -124,7 +124,7 @@ async fn tls_parameters(dialer: &Dialer, target: &Target) -> Result<TlsParameter
         let authorities = Certificate::from_pem(&pem).map_err(|error| format!("{file}: {error}"))?;
         parameters = parameters.certificate_store(CertificateStore::None).add_root_certificate(authorities);
     }
-    // The system's authorities are a few hundred files.
+    // The system's CAs are a few hundred files.
     let built = tokio::task::spawn_blocking(|| parameters.build_rustls()).await;
     built.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }

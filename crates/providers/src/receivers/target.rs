@@ -14,7 +14,7 @@ pub(crate) struct Target {
     pub url: Url,
     /// The key for PagerDuty or Opsgenie; empty for other services.
     pub key: String,
-    /// File with the authorities of a private mail server.
+    /// File with the CAs of a private mail server.
     pub ca_file: Option<String>,
 }
 

@@ -7,7 +7,7 @@ const SYNONYMS: [(&str, &[&str]); 2] = [
     ("count", &["capacity", "instances", "number", "replicas", "size", "tasks"]),
     (IDENTIFIER, &["arn", "arns", "id", "identifiers", "ids", "name", "names"]),
 ];
-/// So many names have this word that it says nothing on its own.
+/// This word is too common to indicate similarity.
 const IDENTIFIER: &str = "identifier";
 /// Names of two words each must have one in common.
 const SHARED_PERCENT_MIN: usize = 33;

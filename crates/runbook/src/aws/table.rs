@@ -10,7 +10,7 @@ const COMMANDS: &str = include_str!("commands.txt");
 const PAGINATION_OPTIONS: [&str; 7] =
     ["max-items", "max-records", "max-results", "marker", "next-token", "page-size", "starting-token"];
 
-/// An option, or a value that has no name and is known by its place.
+/// An option or a positional argument.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionSpec {
     pub name: &'static str,

@@ -1,4 +1,4 @@
-//! Which parts of a document are carried out in one go.
+//! Which parts of a document are executed together.
 //!
 //! Headings form a tree. Two sibling sections are consecutive steps, unless a title marks one of them as a scenario or as a
 //! complete procedure. A label such as `Scenario 2:`, in the text or in a comment, counts as a heading of the lowest level.
@@ -9,7 +9,7 @@ use crate::words::{Phrases, Words};
 pub const LABEL_LEVEL: usize = 7;
 pub const COMMENT_LEVEL: usize = 8;
 
-/// The way back, after a failover or a failed change.
+/// Phrases for a failback or a rollback.
 pub const FAILBACKS: Phrases = "failback|fail back|failing back|move back|switch back|rollback|rollbacks|roll back|rolling back|\
     revert|reverting|undo|return to primary|return to the primary|back to primary|back to the primary";
 const STEPS: Phrases = "step|phase|stage";
@@ -134,7 +134,7 @@ impl Outline {
         self.path_indexes(inner).contains(&outer)
     }
 
-    /// Is one section certainly carried out with the other?
+    /// Is one section certainly executed with the other?
     pub fn are_consecutive(&self, left: usize, right: usize) -> bool {
         let (left, right) = self.below_common_parent(left, right);
         // A chapter that contains a procedure counts as one.
@@ -155,7 +155,7 @@ impl Outline {
         !are_apart && !self.has_scenario(left) && !self.has_scenario(right)
     }
 
-    /// Can both be carried out in the same incident?
+    /// Can both be executed in the same incident?
     pub fn are_compatible(&self, left: usize, right: usize) -> bool {
         let (left, right) = self.below_common_parent(left, right);
         !self.has_scenario(left) || !self.has_scenario(right)
@@ -186,7 +186,7 @@ impl Outline {
     }
 }
 
-/// `is_return`: the section is already part of a failback or a rollback.
+/// `is_failback`: the section is already part of a failback or a rollback.
 fn kind_of(title: &Words, level: usize, is_failback: bool) -> SectionKind {
     let is_only = |phrases| title.all().len() == 1 && title.starts_with(phrases);
     if title.has(FAILBACKS) && !is_failback {

@@ -1,4 +1,4 @@
-//! Kubernetes: which cluster is asked, and how many pods it gets.
+//! Kubernetes: which cluster is targeted, and how many pods it gets.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ fn uses_cluster(step: &Step) -> bool {
     }
 }
 
-/// The cluster that the step asks, if `AWS_REGION` was meant to select another one.
+/// The cluster that the step targets, if `AWS_REGION` was meant to select another one.
 fn targeted_cluster(
     runbook: &Runbook<'_>,
     step: &Step,

@@ -12,7 +12,7 @@ pub fn usage_errors(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for step in runbook.steps.iter().filter(|step| !has_typographic_marks(step)) {
         let Some(aws) = &step.aws else { continue };
-        // What is missing stands on the next line, and is reported there.
+        // The missing option is on the next line, and is reported there.
         let is_continued = runbook.steps.get(step.number + 1).is_some_and(is_orphaned_option);
         let is_cause = |error: &&UsageError| {
             !is_continued || !matches!(error, UsageError::MissingOptions { .. } | UsageError::StrayArgument { .. })
@@ -121,7 +121,7 @@ fn is_orphaned_option(step: &Step) -> bool {
     step.call.words.first().is_some_and(|word| word.raw().starts_with("--"))
 }
 
-/// A command that ends before its last option: after a backslash stands a space, or nothing.
+/// A command that ends before its last option: a space follows the backslash, or the continuation is missing.
 pub fn broken_lines(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for step in &runbook.steps {

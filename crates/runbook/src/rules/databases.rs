@@ -16,7 +16,7 @@ const COPIES: [(&str, &str, &str); 4] = [
     ("copy-db-cluster-snapshot", "source-db-cluster-snapshot-identifier", "cluster-snapshot"),
 ];
 
-/// `wait db-instance-available` asks at once, and takes the state from before the change for the one after it.
+/// `wait db-instance-available` polls at once, and mistakes the state before the change for the one after it.
 pub fn waits_too_early(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for step in runbook.steps.iter().filter(|step| step.is("rds", "wait db-instance-available")) {

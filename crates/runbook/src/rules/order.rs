@@ -7,7 +7,7 @@ use crate::runbook::{Runbook, Step};
 use crate::situation::Situation;
 use crate::words::{Phrases, Words, is_one_of, region_within};
 
-/// A sentence with one of these says that the old primary is closed, by a command that is not in the document.
+/// A sentence with one of these states that the old primary is fenced, by a command that is not in the document.
 const FENCE_PHRASES: [&str; 7] =
     ["block writes", "fence", "fencing", "isolate the", "no more writes", "stop all writes", "stop writes"];
 
@@ -28,7 +28,7 @@ enum Database {
     MySql,
 }
 
-/// The database whose replica the step makes accept writes, without asking the old primary.
+/// The database whose replica the step promotes, without involving the old primary.
 fn promoted_database(step: &Step) -> Option<Database> {
     if step.is("rds", "promote-read-replica") {
         Some(Database::RdsInstance)
@@ -53,7 +53,7 @@ fn is_cluster_command(step: &Step, commands: Phrases) -> bool {
     step.aws.as_ref().is_some_and(|aws| is_one_of(&aws.service, CLUSTER_SERVICES) && is_one_of(&aws.command, commands))
 }
 
-/// Keeps writes from the old primary, or stops what writes.
+/// Whether the step fences the old primary or stops its writers.
 pub fn fences(step: &Step) -> bool {
     let stops =
         (step.runs(POSTGRES_TOOLS) || step.runs("patronictl|service|systemctl")) && step.has_token("stop|pause");

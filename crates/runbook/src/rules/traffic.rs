@@ -15,9 +15,9 @@ const GLOBAL_ALIAS_ZONES: [(&str, &str); 2] =
     [(".cloudfront.net", "Z2FDTNDATAQYW2"), (".awsglobalaccelerator.com", "Z2BJ6XQ5FK7U4H")];
 /// Route 53's servers have a change within 60 seconds, says its developer guide.
 const PROPAGATION_SECONDS: u64 = 60;
-/// Resolvers keep a record for as long as its old TTL says: usually five minutes.
+/// Resolvers cache a record for its old TTL: usually five minutes.
 const OLD_TTL_SECONDS: u64 = 300;
-/// They look a name up.
+/// Programs that resolve a DNS name.
 const LOOKUPS: [&str; 5] = ["curl", "dig", "host", "nslookup", "wget"];
 
 fn changes<'r>(runbook: &'r Runbook<'_>) -> impl Iterator<Item = (&'r Step, &'r RecordChange)> {
@@ -109,7 +109,7 @@ fn rejection_reason(change: &RecordChange) -> Option<(String, &'static str)> {
     Some((format!("of type {} has the value `{invalid}`", change.kind), suggestion))
 }
 
-/// A batch that is not valid JSON. Where something is filled in later, nothing can be said.
+/// A batch that is not valid JSON. Batches with placeholders cannot be checked.
 fn invalid_json(step: &Step) -> Option<Finding> {
     let aws = step.aws.as_ref()?;
     let content =
@@ -196,7 +196,7 @@ fn second_record(runbook: &Runbook<'_>, step: &Step, change: &RecordChange) -> O
     })
 }
 
-/// The name of a record is asked before its change has reached the name servers.
+/// The name of a record is queried before its change has reached the name servers.
 pub fn changes_not_awaited(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for step in runbook.steps.iter().filter(|step| step.changes.iter().any(RecordChange::moves_traffic)) {

@@ -1,4 +1,4 @@
-//! The walk through one script after the other.
+//! Interprets the scripts in order.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ const STEPS_MAX: usize = 5_000;
 const DEPTH_MAX: usize = 8;
 /// Functions that pass on `"$@"` several times multiply their arguments.
 const ARGUMENTS_MAX: usize = 200;
-/// They run the command that stands behind them.
+/// Programs that run the command in their arguments.
 const WRAPPERS: [&str; 5] = ["builtin", "command", "exec", "nohup", "time"];
 /// They set variables.
 const DECLARATIONS: [&str; 5] = ["declare", "export", "local", "readonly", "typeset"];
@@ -50,7 +50,7 @@ struct Function {
     is_called: bool,
 }
 
-/// Where a script stands in the document.
+/// A script's position in the document.
 #[derive(Clone, Default)]
 struct SourceMap {
     /// The document's line of each of the script's lines.
@@ -65,7 +65,7 @@ impl SourceMap {
         self.lines.get(number).or(self.lines.last()).copied().unwrap_or(1)
     }
 
-    /// The spot of a script that is a word of this one.
+    /// The source map of a script that is a word of this one.
     fn nested(&self, at: usize, text: &str) -> Self {
         let starts = line_starts(text);
         let first = self.line(at);
@@ -188,7 +188,7 @@ impl Interpreter {
             return;
         }
         let line = source_map.line(command.start);
-        // What stands before a command is set for that command alone.
+        // Assignments before a command apply to that command alone.
         let name = command.words.first().and_then(Word::keyword).unwrap_or_default();
         let is_prefixed = name == "env" || (!command.assignments.is_empty() && !command.words.is_empty());
         let before = is_prefixed.then(|| self.variables.clone());

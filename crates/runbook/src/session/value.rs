@@ -1,12 +1,12 @@
-//! What a word comes to, as far as the document says.
+//! The value of a word, as far as the document determines it.
 
 use std::collections::BTreeSet;
 
 /// Stands for a part that is not known.
 const UNKNOWN_MARKER: char = '\u{fffc}';
-/// Variables that hold each other twice grow beyond all memory. What is longer is not known.
+/// Mutually referencing variables can grow exponentially. Longer values count as unknown.
 const LENGTH_MAX: usize = 50_000;
-/// An unquoted variable with more letters is not taken apart.
+/// An unquoted variable with more characters is not taken apart.
 const SPLIT_MAX: usize = 500;
 const EXCERPT_MAX: usize = 40;
 /// What people write where the reader puts in something of their own.
@@ -21,7 +21,7 @@ pub struct Value {
     pub may_expand: bool,
     /// Unquoted, and with `*` or `?`: the names of the files that match.
     pub is_glob: bool,
-    /// What stands in the file that `file://` names, if the document writes it.
+    /// The content of the file that `file://` names, if the document writes it.
     pub file: Option<Box<Value>>,
 }
 

@@ -6,7 +6,7 @@ use super::{
 
 /// Nobody nests deeper, and each level takes some of the stack.
 const DEPTH_MAX: usize = 40;
-/// They end a part of something; at the beginning of a command they are out of place.
+/// Keywords that end a block; they are invalid at the start of a command.
 const TERMINATORS: [&str; 8] = ["then", "elif", "else", "fi", "do", "done", "esac", "}"];
 
 /// Reads a whole script.
@@ -98,7 +98,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The unquoted letters up to the next blank or operator, without going there.
+    /// The unquoted characters up to the next blank or operator, without going there.
     fn peek_word(&self) -> &'a str {
         let rest = self.rest();
         let end = rest.find([' ', '\t', '\n', ';', '&', '|', '(', ')', '<', '>']).unwrap_or(rest.len());

@@ -7,7 +7,7 @@ use super::{ParseError, Word, WordPart};
 const PLACEHOLDER_MAX: usize = 60;
 
 impl Parser<'_> {
-    /// The next word, if the next letter begins one.
+    /// The next word, if the next character begins one.
     pub(super) fn word(&mut self) -> Result<Option<Word>, ParseError> {
         let start = self.offset;
         let mut parts = Vec::new();
@@ -46,7 +46,7 @@ impl Parser<'_> {
         Ok((self.offset > start && !parts.is_empty()).then_some(Word { start, parts }))
     }
 
-    /// What stands in double quotes (up to `end`) or in a here-document (up to the end of the text).
+    /// The content of double quotes (up to `end`) or of a here-document (up to the end of the text).
     pub(super) fn expandable(&mut self, end: Option<char>, parts: &mut Vec<WordPart>) -> Result<(), ParseError> {
         let start = self.offset;
         parts.push(WordPart::Text { text: String::new(), is_quoted: true, offset: start });
@@ -233,7 +233,7 @@ pub(super) fn placeholder(text: &str) -> Option<usize> {
     is_name.then_some(length + 2)
 }
 
-/// Adds a letter to the text that the last part is, or to a new one.
+/// Adds a character to the text that the last part is, or to a new one.
 fn push_char(parts: &mut Vec<WordPart>, character: char, quoted: bool, offset: usize) {
     if let Some(WordPart::Text { text, is_quoted, .. }) = parts.last_mut()
         && *is_quoted == quoted

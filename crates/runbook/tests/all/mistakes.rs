@@ -1,4 +1,4 @@
-//! Each rule finds its mistake, and says nothing about the same thing written well.
+//! Each rule finds its mistake, and reports nothing for the corrected commands.
 
 #![allow(clippy::panic, reason = "a rule without an example fails its test")]
 

@@ -1,4 +1,4 @@
-//! The SARIF log holds what its schema requires and code hosts look for.
+//! The SARIF log contains what its schema and code hosts require.
 
 #![allow(clippy::expect_used, reason = "a missing part fails its test")]
 

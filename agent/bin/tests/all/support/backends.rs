@@ -1,4 +1,4 @@
-//! A thing outside with one state: before its call and after it.
+//! A fake external resource with two states: before and after its call.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

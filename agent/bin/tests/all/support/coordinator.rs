@@ -1,4 +1,4 @@
-//! A coordinator that welcomes, redirects, answers and falls silent as a test tells it, over real mTLS.
+//! A scripted coordinator that welcomes, redirects, responds or hangs, over real mTLS.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -31,14 +31,14 @@ pub enum RaftRole {
     Follower {
         leader: Option<String>,
     },
-    /// Welcomes whoever asks to be passed on to this leader, as if it were there.
+    /// Accepts sessions that request forwarding to this leader, as if it were reachable.
     Forwarding {
         leader: String,
         term: u64,
     },
 }
 
-/// What one session brought.
+/// The messages received in one session.
 #[derive(Clone, Debug, Default)]
 pub struct SessionLog {
     pub hello: v1::Hello,

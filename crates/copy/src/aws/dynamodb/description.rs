@@ -11,7 +11,7 @@ use crate::plan::budget::CapacityUnits;
 use crate::plan::settings::Settings;
 use crate::plan::throughput::to_f64;
 
-/// What a new on-demand table takes in a second (Developer Guide, "Warm throughput").
+/// The initial throughput of an on-demand table, per second (Developer Guide, "Warm throughput").
 const ON_DEMAND_READS: u64 = 12_000;
 const ON_DEMAND_WRITES: u64 = 4_000;
 

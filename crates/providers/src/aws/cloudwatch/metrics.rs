@@ -1,4 +1,4 @@
-//! Any metric and any alarm, as probes ask for them.
+//! Reads arbitrary metrics and alarms for probes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const PAGES_MAX: usize = 4;
 /// Pages of 500 metrics: a load balancer has one for each zone and target group.
 const LIST_PAGES_MAX: usize = 20;
 
-/// One metric, and what is wanted of it.
+/// A query for one metric.
 #[derive(Clone, Debug)]
 pub struct Series<'a> {
     pub namespace: &'a str,
