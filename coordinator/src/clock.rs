@@ -6,8 +6,8 @@
 //! clock is behind, the time runs at half speed until the clock has caught up. A wait may thus take longer, but hardly
 //! ever less.
 //!
-//! A follower takes the time from its leader, and continues from there when it leads. After a start the time stands
-//! still until this node has heard a leader, or has compared its clock with the others' ([`believable`]).
+//! A follower takes the time from its leader, and continues from there when it leads. After a start the time does not
+//! advance until this node has seen a leader, or has compared its clock with the others' ([`lower_median`]).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub struct MeshClock(Mutex<State>);
 struct State {
     /// The last stamp, exact, and when it was given.
     last: Option<(Duration, Instant)>,
-    /// The term of the leader that was last heard.
+    /// The term of the leader that was last seen.
     term: u64,
 }
 
@@ -45,8 +45,7 @@ impl MeshClock {
         to_timestamp(stamp)
     }
 
-    /// Adopts the time `leaders` from the leader of `term`. Returns false if a leader of a later term was already
-    /// heard.
+    /// Adopts `leader_time` from the leader of `term`. Returns false if a leader of a later term was already seen.
     pub fn sync_to_leader(&self, term: u64, leader_time: Timestamp, now: Instant) -> bool {
         let mut state = self.state();
         let is_current = term >= state.term;
@@ -56,7 +55,7 @@ impl MeshClock {
         is_current
     }
 
-    /// Sets the initial time after a start. Ignored once a leader has been heard.
+    /// Sets the initial time after a start. Ignored once a leader has been seen.
     pub fn initialize(&self, at: Timestamp, now: Instant) {
         self.state().last.get_or_insert((to_duration(at), now));
     }
@@ -146,7 +145,7 @@ mod tests {
         assert!(behind.is_some_and(|second| second <= 7_201), "{behind:?}");
     }
 
-    /// The stamps of each second while the wall clock is off by what `step` says.
+    /// The stamps of each second while the wall clock is offset by `step`.
     fn stamps(seconds: u64, step: impl Fn(u64) -> i64) -> Vec<u64> {
         let start = Instant::now();
         let clock = initialized_clock(at(100_000), start);

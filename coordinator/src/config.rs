@@ -20,7 +20,7 @@ use crate::web::WebConfig;
 
 /// With a lower value snapshots keep the disk busy; with a higher one a restart replays a long log.
 const SNAPSHOT_EVERY_RANGE: RangeInclusive<u64> = 100..=1_000_000;
-/// In milliseconds. One second is for tests; with more than a day a lost replica would be noticed too late.
+/// In milliseconds. One second is for tests; with more than a day a lost replica would be detected too late.
 const READINESS_INTERVAL_RANGE: RangeInclusive<u64> = 1_000..=86_400_000;
 const SNAPSHOTS_KEPT_RANGE: RangeInclusive<usize> = snapshot::KEPT..=16;
 /// Coordinators of one mesh: 3 or 5, and 7 only while one set replaces another.

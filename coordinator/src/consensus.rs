@@ -78,7 +78,7 @@ const PROPOSALS_MAX: usize = 256;
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
 const API_QUEUE_MAX: u64 = 4_096;
 
-/// One of the coordinators that found a new mesh.
+/// An initial member of a new mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeInfo {
     pub id: u64,
@@ -94,8 +94,8 @@ pub struct ConsensusConfig {
     pub region: String,
     pub advertise: String,
     pub data_dir: PathBuf,
-    /// The nodes with which [`Consensus::found`] founds a mesh; every founder lists the same set. Empty for a node that
-    /// joins later.
+    /// The initial members for [`Consensus::bootstrap`]; each of them lists the same set. Empty for a node that joins
+    /// later.
     pub bootstrap: Vec<NodeInfo>,
     pub heartbeat: Duration,
     pub election_min: Duration,
@@ -158,9 +158,10 @@ pub struct Environment {
     pub overdue: OverdueExpiryFn,
     /// Controls when the log is synced. With `None`, background threads sync it.
     pub disk: Option<Arc<dyn SyncScheduler>>,
-    /// The highest level that this node's version can apply. Tests and simulations set it to mimic other versions.
+    /// The highest cluster version that this node's version can apply. Tests and simulations set it to mimic other
+    /// versions.
     pub supported_version: u32,
-    /// The level that a command needs in this node's version.
+    /// The cluster version that a command needs in this node's version.
     pub required_version: fn(&Command) -> u32,
 }
 
@@ -191,7 +192,7 @@ impl Consensus {
         Self::start_in(config, Environment { overdue, ..Environment::new(dial, FatalHandler::exit_process()) }).await
     }
 
-    /// Like [`Consensus::start`], with the given surroundings.
+    /// Like [`Consensus::start`], with the given environment.
     pub async fn start_in(config: ConsensusConfig, environment: Environment) -> Result<Arc<Self>, ConsensusError> {
         let Environment { dial, fatal, wall, overdue, disk, supported_version, required_version } = environment;
         let raft_config = Arc::new(raft_config(&config)?);
@@ -468,7 +469,8 @@ fn open(
             dir.display()
         )));
     }
-    // A simulated older version only reports a lower level. The simulation checks that it gets no newer commands.
+    // A simulated older version only reports a lower cluster version. The simulation checks that it gets no newer
+    // commands.
     #[allow(
         clippy::unnecessary_min_or_max,
         reason = "the cluster version is zero only until the first release raises it"

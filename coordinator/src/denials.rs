@@ -21,13 +21,13 @@ use crate::sessions::Session;
 
 /// The interval between checks of the members' certificates.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// If a member was heard within this time, the certificate seen at its address is taken to be its own.
+/// If a member was seen within this time, the certificate seen at its address is taken to be its own.
 const LAST_SEEN_MAX_MS: u64 = 2_000;
 /// One round records the names, and the next retires those of former members.
 const ROUNDS_MAX: usize = 3;
 
-/// Refuses these identities from now on. A denied agent loses its session. So does an agent whose session is passed on by a
-/// denied coordinator.
+/// Refuses these identities from now on. A denied agent loses its session. So does an agent whose session is forwarded
+/// by a denied coordinator.
 pub fn enforce(node: &Node, denied: DenyList) {
     node.peers.denials().set(denied);
     for session in node.sessions.live() {
@@ -38,7 +38,7 @@ pub fn enforce(node: &Node, denied: DenyList) {
     }
 }
 
-/// Is the agent's certificate denied, or that of the coordinator that passes its session on?
+/// Is the agent's certificate denied, or that of the coordinator that forwards its session?
 pub fn is_denied(node: &Node, session: &Session) -> bool {
     let identity = |role, name: &str| Identity {
         mesh: node.mesh.clone(),

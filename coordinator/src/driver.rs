@@ -1,4 +1,4 @@
-//! While this node leads: proposes what the engine says is due, and offers every open intent to its agent.
+//! While this node leads: proposes what the engine reports as due, and offers every open intent to its agent.
 //!
 //! Each round starts from the full state; commits, sessions and the engine's own timer only trigger a round. An offer
 //! follows the commit of its intent, never precedes it.
@@ -44,7 +44,7 @@ const CONFIRM_BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The engine's timers are exact. A round still runs at least this often, in case one of them is wrong.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A round reads every agent. If it takes longer than this, the driver rests in proportion to the excess, and much
+/// A round reads every agent. If it takes longer than this, the driver pauses in proportion to the excess, and much
 /// longer while no run is active. Ten thousand joining agents trigger ten thousand rounds, and a tenth of a core is
 /// enough for them.
 const ROUND_BUDGET: Duration = Duration::from_millis(2);

@@ -38,7 +38,7 @@ impl Evaluations {
         *self.lock() = TermState::default();
     }
 
-    /// When this node began to judge as the leader.
+    /// When this node began to evaluate as the leader.
     pub fn leader_since(&self) -> Option<Timestamp> {
         self.lock().leader_since
     }

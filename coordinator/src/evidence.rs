@@ -1,4 +1,4 @@
-//! This node's observations of the outside world, in the form in which the core judges them.
+//! This node's observations of the outside world, in the form in which the core evaluates them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::node::Node;
 
-/// A snapshot of all observers, shared by the judging of many services.
+/// A snapshot of all observers, shared by the evaluation of many services.
 pub struct ObserverSnapshot {
     now: Timestamp,
     leader_since: Timestamp,
@@ -58,7 +58,7 @@ fn observers(node: &Node, cluster: &ClusterState, now: Timestamp, instant: Insta
     registered.collect()
 }
 
-/// Judges the service, optionally for a target that a person asks about. Returns `None` if there is no such service.
+/// Evaluates the service, optionally for a target that a person asks about. Returns `None` if there is no such service.
 pub fn evaluate(
     node: &Node,
     snapshot: &ObserverSnapshot,
@@ -69,7 +69,7 @@ pub fn evaluate(
         .with_cluster(|cluster| Some(evaluate_in(node, snapshot, cluster, cluster.services.get(service)?, to).0))
 }
 
-/// The evaluation of a service of `fleet`, and the evidence for it.
+/// The evaluation of a service of `cluster`, and the evidence for it.
 pub fn evaluate_in(
     node: &Node,
     snapshot: &ObserverSnapshot,

@@ -8,10 +8,10 @@ use mesh_core::model::ids::ServiceId;
 use mesh_core::state::{ClusterState, Command};
 use tokio::time::Instant;
 
-/// The state that proposing ahead shares with the driver.
+/// The state that pipelining shares with the driver.
 #[derive(Default)]
 pub struct InFlightProposals {
-    /// The proposals of one flight reach the log before those of the next.
+    /// The proposals of one batch reach the log before those of the next.
     order: Mutex<()>,
     batches: Mutex<Batches>,
     pub calls: Arc<LateCalls>,
@@ -26,7 +26,7 @@ struct Batches {
 }
 
 impl InFlightProposals {
-    /// The steps that flights are opening. Read this before the state: a step that is released in between then appears
+    /// The steps that batches are opening. Read this before the state: a step that is released in between then appears
     /// in the state.
     pub fn reserved_steps(&self) -> Vec<String> {
         let batches = lock(&self.batches);
@@ -38,12 +38,12 @@ impl InFlightProposals {
             .collect()
     }
 
-    /// Hold this while a flight's proposals are handed over.
+    /// Hold this while a batch's proposals are handed over.
     pub fn lock_order(&self) -> MutexGuard<'_, ()> {
         lock(&self.order)
     }
 
-    /// Returns the flight's number.
+    /// Returns the batch's number.
     pub fn begin<'c>(&self, service: &ServiceId, commands: impl Iterator<Item = &'c Command>) -> u64 {
         let mut batches = lock(&self.batches);
         batches.last = batches.last.wrapping_add(1);
@@ -67,7 +67,7 @@ impl InFlightProposals {
     }
 }
 
-/// Does the command open a step that is held?
+/// Whether the command opens a reserved step.
 pub fn is_reserved(command: &Command, reserved: &[String]) -> bool {
     starts_step(command) && reserved.contains(&subject(command))
 }

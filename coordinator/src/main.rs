@@ -304,7 +304,7 @@ async fn first_task_exit(tasks: &mut JoinSet<()>) -> anyhow::Result<()> {
     }
 }
 
-/// A leader that stops hands over first: the others need no election timeout to notification.
+/// A leader that stops transfers leadership first, so that the others need not wait for an election timeout.
 async fn transfer_leadership(node: &Node) {
     if !node.is_leader() {
         return;

@@ -20,7 +20,7 @@ const CHANNELS_MAX: usize = 32;
 pub struct Peers {
     identities: Arc<Identities>,
     channels: Mutex<BTreeMap<String, Channel>>,
-    /// For agents' sessions that this node passes on.
+    /// For agents' sessions that this node forwards.
     pub relay_pool: RelayPool,
 }
 

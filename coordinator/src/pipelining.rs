@@ -65,7 +65,7 @@ fn propose(node: &Node, command: Command) -> BoxFuture<'_, CommitResult> {
 }
 
 fn predict_follow_ups(node: &Node, service: &ServiceId, command: &Command) -> Vec<Command> {
-    // Read the flights before the state: a command that leaves its flight in between then appears in the state.
+    // Read the batches before the state: a command that leaves its batch in between then appears in the state.
     let in_flight = node.sessions.in_flight.in_flight(service);
     // Commands that depend on how long this node has led are not predicted.
     let view = view::build(node, node.now()).connected;

@@ -22,7 +22,7 @@ pub trait Replicated: Send + Sync + 'static {
     /// Confirms leadership with a quorum and waits until the local state holds all that was committed before the call.
     async fn read_index(&self) -> Result<(), ConsensusError>;
 
-    /// Calls `look` exactly once, with the applied state. It must be quick: nothing applies meanwhile.
+    /// Calls `read_state` exactly once, with the applied state. It must be quick: nothing is applied meanwhile.
     fn read_state(&self, read_state: &mut dyn FnMut(&ClusterState));
 
     /// The mesh's time, never before the last command's.
@@ -43,7 +43,7 @@ pub trait Replicated: Send + Sync + 'static {
 
     async fn change_membership(&self, change: MembershipChange) -> Result<(), ConsensusError>;
 
-    /// Founds a new mesh with the other founders that this node's configuration lists.
+    /// Bootstraps a new mesh with the other initial members that this node's configuration lists.
     async fn bootstrap(&self) -> Result<(), ConsensusError>;
 
     fn state_hash(&self) -> Hash32;

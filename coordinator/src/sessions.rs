@@ -38,7 +38,7 @@ pub struct Sessions {
 #[derive(Default)]
 struct Registry {
     live: BTreeMap<AgentId, Arc<Session>>,
-    /// Agents whose session has ended, and when each was last heard.
+    /// Agents whose session has ended, and when each was last seen.
     disconnected: BTreeMap<AgentId, DisconnectedAgent>,
 }
 
@@ -54,7 +54,7 @@ pub struct Presence {
     pub region: RegionId,
     pub last_seen: Instant,
     pub connected: bool,
-    /// The coordinator that passes its session on.
+    /// The coordinator that forwards its session.
     pub via: Option<String>,
 }
 
@@ -131,7 +131,7 @@ impl Sessions {
         }
     }
 
-    /// Regions in which an agent was heard within `within`, but no agent has a session now.
+    /// Regions in which an agent was seen within `within`, but no agent has a session now.
     pub fn recently_disconnected_regions(&self, within: Duration) -> Vec<RegionId> {
         let registry = self.lock();
         let mut disconnected: Vec<RegionId> = registry
@@ -159,7 +159,7 @@ impl Sessions {
         self.lock().live.values().filter(|session| session.via.is_some()).count()
     }
 
-    /// When each of these agents was last heard, if ever. `agents` must be sorted by name.
+    /// When each of these agents was last seen, if ever. `agents` must be sorted by name.
     pub fn last_seen_times<'a>(&self, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Option<Instant>> {
         let registry = self.lock();
         let (mut live, mut disconnected) =
@@ -203,7 +203,7 @@ impl Sessions {
         reported.map(|(agent, stalls)| (agent, stalls.into_iter().map(stall).collect())).collect()
     }
 
-    /// Changes whenever an agent's session begins or ends, or held steps are released.
+    /// Changes whenever an agent's session begins or ends, or reserved steps are released.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }

@@ -69,7 +69,7 @@ impl SignIns {
         let _ = self.url.set(url);
     }
 
-    /// With `acts`, the link gives the person's role; without, a viewer's.
+    /// With `allows_actions`, the link gives the person's role; without, a viewer's.
     pub fn make_link(&self, person: Identity, allows_actions: bool) -> Result<v1::MakeWebLinkResponse, Status> {
         let url = self.url.get().ok_or_else(|| {
             Status::failed_precondition("this coordinator serves no web page: its configuration has no [web] table")

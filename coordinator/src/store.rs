@@ -116,7 +116,7 @@ pub struct Store {
     snapshot_lock: Mutex<()>,
     index: watch::Sender<u64>,
     fatal: FatalHandler,
-    /// The highest level that this store can apply.
+    /// The highest cluster version that this store can apply.
     supported_version: u32,
 }
 
@@ -151,8 +151,7 @@ impl Store {
         Self::open_with_version(CLUSTER_VERSION, data_dir, wal, options, fatal)
     }
 
-    /// Like [`Store::open`], for a version that applies commands up to `level`. Snapshots are read up to [`CLUSTER_VERSION`]
-    /// only.
+    /// Like [`Store::open`], for a given supported cluster version. Snapshots are read up to [`CLUSTER_VERSION`] only.
     pub(crate) fn open_with_version(
         supported_version: u32,
         data_dir: &Path,

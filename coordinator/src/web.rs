@@ -1,8 +1,8 @@
 //! The web page of this coordinator and its JSON API, over HTTPS.
 //!
 //! A client with a certificate of the mesh, or with a session ([`sign_in`]), sees what a viewer may see. [`read`] asks
-//! the leader as `meshctl` does, and shows this node's own state if there is no leader. The API is read-only. [`act`]
-//! has the only requests that change the mesh.
+//! the leader as `meshctl` does, and shows this node's own state if there is no leader. The API is read-only.
+//! [`actions`] has the only requests that change the mesh.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -48,7 +48,7 @@ pub enum ChainBreak {
     Forked { checkpoint_index: u64 },
 }
 
-/// Makes the next record of a chain. `command` is the encoded `LogCommand` as it stands in the log.
+/// Makes the next record of a chain. `command` is the encoded `LogCommand` as it is stored in the log.
 pub fn next_record(
     head: &ChainHead,
     index: u64,

@@ -26,7 +26,7 @@ use crate::evidence::ObserverSnapshot;
 use crate::node::Node;
 use crate::sessions::Session;
 
-/// Maximum number of standings in one message: one for each service of a mesh.
+/// Maximum number of lease statuses in one message: one for each service of a mesh.
 const STATUSES_MAX: usize = 1_000;
 /// Bounds the signatures that one message has verified. The next ping repeats the other orders.
 const ORDERS_VERIFIED_MAX: usize = 8;
@@ -108,7 +108,7 @@ fn encode_update(cluster: &ClusterState, service: &ServiceId, update: LeaseUpdat
     }
 }
 
-/// Records the write rights and promises that an agent reports.
+/// Records the write leases and promises that an agent reports.
 pub fn record(node: &Node, session: &Session, statuses: Vec<v1::LeaseStatus>) {
     let Some(term) = term(node).filter(|_| !statuses.is_empty()) else { return };
     let orders = node.replica.with_cluster(|cluster| signed_orders(cluster, &node.mesh, &statuses));
@@ -133,7 +133,7 @@ pub fn record(node: &Node, session: &Session, statuses: Vec<v1::LeaseStatus>) {
     }
 }
 
-/// Records that the agent has reported all its standings.
+/// Records that the agent has reported all its lease statuses.
 pub fn record_ping(node: &Node, session: &Session, orders_ruled_out_ago: Option<Duration>) {
     let Some(term) = term(node) else { return };
     node.sessions.leases.with(term, |_, continuity, now| {
@@ -141,7 +141,7 @@ pub fn record_ping(node: &Node, session: &Session, orders_ruled_out_ago: Option<
     });
 }
 
-/// The emergency orders in these standings that the mesh does not know yet, and that two people have signed.
+/// The emergency orders in these lease statuses that the mesh does not know yet, and that two people have signed.
 fn signed_orders(cluster: &ClusterState, mesh: &str, statuses: &[v1::LeaseStatus]) -> Vec<(ServiceId, Generation)> {
     let unknown = statuses.iter().filter(|status| !status.order.is_empty()).filter_map(|status| {
         let id = ServiceId::new(status.service.as_str()).ok()?;
@@ -163,7 +163,7 @@ fn signed_orders(cluster: &ClusterState, mesh: &str, statuses: &[v1::LeaseStatus
     signed.collect()
 }
 
-/// Returns the lease commands that are due now, after notifying every connected agent of the rights that have ended.
+/// Returns the lease commands that are due now, after notifying every connected agent of revoked write leases.
 pub fn due_commands(node: &Node, view: &engine::LeaderView) -> LeaseCommands {
     announce_revocations(node);
     let due = term(node).and_then(|term| {
@@ -185,7 +185,7 @@ pub fn due_commands(node: &Node, view: &engine::LeaderView) -> LeaseCommands {
     due
 }
 
-/// Measures the loss again, so that no region counts as closed on the basis of an old measurement.
+/// Measures the loss again, so that no region counts as fenced on the basis of an old measurement.
 fn remeasure_loss(node: &Node, view: &engine::LeaderView, due: &mut LeaseCommands) {
     let services = node.replica.with_cluster(|cluster| loss_recheck::services(cluster, due));
     if services.is_empty() {

@@ -33,7 +33,7 @@ pub struct OutcomeReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum IntentStatus {
     Open,
-    /// A leader that had lost the agent closed the intent as unknown; the agent may know the outcome.
+    /// A leader that had lost the agent finished the intent as unknown; the agent may know the outcome.
     OutcomeUnknown,
     Finished,
     /// The intent belongs to another agent.
@@ -76,7 +76,7 @@ async fn commit(node: &Node, agent: &AgentId, report: OutcomeReport) -> Result<b
     let reply = pipelining::commit(node, command).await.map_err(|error| refusal::from_consensus(&error))?;
     match reply {
         Reply::Refused(refused) => {
-            // The leader may have closed it as unknown in the meantime.
+            // The leader may have finished it as unknown in the meantime.
             let is_finished =
                 node.replica.with_cluster(|cluster| intent_status(cluster, agent, &report)) == IntentStatus::Finished;
             if !is_finished {

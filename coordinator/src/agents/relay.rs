@@ -1,5 +1,5 @@
-//! Passes an agent's session on to the leader when the agent cannot reach it directly. One dead link between two
-//! regions must not end the leases of a healthy region.
+//! Forwards an agent's session to the leader when the agent cannot reach it directly. One dead link between two regions
+//! must not end the leases of a healthy region.
 //!
 //! The relay decides and stores nothing. Leases and permissions are timed from when the agent sent its ping, on its own
 //! clock, so a delay only shortens them. When one side ends, the other is ended at once, and the agent tries the next
@@ -18,8 +18,8 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
 use tracing::info;
-use v1::from_agent::Message as Said;
-use v1::to_agent::Message as Heard;
+use v1::from_agent::Message as AgentMessage;
+use v1::to_agent::Message as CoordinatorMessage;
 
 use super::service::not_leader;
 use crate::node::Node;
@@ -38,7 +38,7 @@ const LEADER_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The deadline for either side to accept one message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Keeps a connection to the current leader open, so that passing on a session need not wait for a new one.
+/// Keeps a connection to the current leader open, so that forwarding a session need not wait for a new one.
 pub async fn run(node: Arc<Node>) {
     let mut leadership = node.replica.leadership();
     loop {
@@ -53,7 +53,7 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// The leader's address, if this node may pass a session on to it that begins with `hello`.
+/// The leader's address, if this node may forward a session to it that begins with `hello`.
 pub fn forward_target(node: &Node, hello: &v1::Hello) -> Option<String> {
     let target = hello.forward_to.as_ref()?;
     let (_, leader) = node.other_leader()?;
@@ -101,7 +101,7 @@ async fn open(node: &Node, agent: &Identity, mut hello: v1::Hello, leader: &str)
     let slot = node.peers.relay_pool.acquire(leader)?;
     hello.forward_to = None;
     let (to_leader, messages) = mpsc::channel(QUEUE_MAX);
-    let _ = to_leader.try_send(v1::FromAgent { message: Some(Said::Hello(hello)) });
+    let _ = to_leader.try_send(v1::FromAgent { message: Some(AgentMessage::Hello(hello)) });
     let mut request = Request::new(ReceiverStream::new(messages));
     identity::set_on_behalf_of(&mut request, agent);
     let client = AgentSessionClient::new(slot.channel.clone());
@@ -150,7 +150,7 @@ async fn forward_to_agent(
             }
         };
         // The agent must see this node's region here, not the leader's.
-        if let Some(Heard::NotLeader(redirect)) = &mut message.message {
+        if let Some(CoordinatorMessage::NotLeader(redirect)) = &mut message.message {
             redirect.region = node.region.to_string();
         }
         match timeout(SEND_TIMEOUT, outbound.send(Ok(message))).await {

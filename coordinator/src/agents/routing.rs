@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::node::Node;
 use crate::sessions::Session;
 
-/// A comparison reads every service. A rest of this many times its duration keeps it at a tenth of a core.
+/// A comparison reads every service. A pause of this many times its duration keeps it at a tenth of a core.
 const PAUSE_FACTOR: u32 = 9;
 /// A comparison that was slow because the machine was busy delays the next one by this at most.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -69,7 +69,7 @@ fn request_pings(before: &RoutingState, after: &RoutingState, sessions: impl FnO
     }
 }
 
-/// For the agents of each region: where clients go, for the services whose names follow health checks.
+/// For the agents of each region: the routing of the services whose DNS records follow health checks.
 fn routing_by_region(cluster: &ClusterState) -> BTreeMap<RegionId, Vec<v1::RoutingUpdate>> {
     let mut updates: BTreeMap<RegionId, Vec<v1::RoutingUpdate>> = BTreeMap::new();
     for (id, service) in cluster.services.iter().filter(|(_, service)| routing::is_health_routed(&service.manifest)) {

@@ -21,8 +21,8 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tracing::{debug, info, warn};
-use v1::from_agent::Message as Heard;
-use v1::to_agent::Message as Said;
+use v1::from_agent::Message as AgentMessage;
+use v1::to_agent::Message as CoordinatorMessage;
 
 use super::{aws_events, leases, outcome, relay};
 use crate::consensus::ConsensusError;
@@ -73,7 +73,7 @@ impl v1::agent_session_server::AgentSession for AgentSessionService {
         let via = (peer.role == AccessRole::Coordinator).then(|| format!("{} of {}", peer.name, peer.region));
         let (outbound, messages) = mpsc::channel(OUTBOUND_MAX);
         let node = Arc::clone(&self.node);
-        // The answer's headers go out at once: an agent may wait for them before it says Hello.
+        // The response headers are sent at once: an agent may wait for them before it sends Hello.
         tokio::spawn(serve_session(node, SessionCaller { agent: caller, via }, request.into_inner(), outbound));
         Ok(Response::new(Box::pin(ReceiverStream::new(messages))))
     }
@@ -82,7 +82,7 @@ impl v1::agent_session_server::AgentSession for AgentSessionService {
 /// Who opens a session.
 struct SessionCaller {
     agent: Identity,
-    /// The coordinator that passed the session on. Such a session is not passed on again.
+    /// The coordinator that forwarded the session. Such a session is not forwarded again.
     via: Option<String>,
 }
 
@@ -93,7 +93,7 @@ enum Handshake {
         hello: Box<v1::Hello>,
         leader: String,
     },
-    /// This node does not lead and has said so.
+    /// This node does not lead and has sent `NotLeader`.
     Redirected,
 }
 
@@ -183,7 +183,7 @@ async fn handshake(
         )));
     }
     let term = node.replica.leadership().borrow().term;
-    session.send(Said::Welcome(v1::Welcome {
+    session.send(CoordinatorMessage::Welcome(v1::Welcome {
         term,
         leader: node.id,
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -197,7 +197,7 @@ async fn receive_hello(inbound: &mut Streaming<v1::FromAgent>) -> Result<v1::Hel
     let first = timeout(HELLO_TIMEOUT, inbound.message()).await;
     let first = first.map_err(|_| Status::deadline_exceeded("no Hello was received within 5 s"))??;
     match first.and_then(|first| first.message) {
-        Some(Heard::Hello(hello)) => Ok(hello),
+        Some(AgentMessage::Hello(hello)) => Ok(hello),
         _ => Err(Status::invalid_argument("the first message of a session must be Hello")),
     }
 }
@@ -267,7 +267,9 @@ async fn bind_journal(node: &Node, agent: &AgentId, journal: Option<JournalId>) 
 
 pub(super) fn not_leader(node: &Node) -> v1::ToAgent {
     let leader = node.other_leader().map(|(_, address)| address);
-    v1::ToAgent { message: Some(Said::NotLeader(v1::NotLeader { leader, region: node.region.to_string() })) }
+    v1::ToAgent {
+        message: Some(CoordinatorMessage::NotLeader(v1::NotLeader { leader, region: node.region.to_string() })),
+    }
 }
 
 /// Reads the agent until something ends the session: a reason to log, or a status to end the stream with.
@@ -293,7 +295,7 @@ async fn run_session(
     tokio::pin!(ended, drained);
     loop {
         if !leadership.borrow_and_update().is_self {
-            session.send(not_leader(node).message.unwrap_or(Said::NotLeader(v1::NotLeader::default())));
+            session.send(not_leader(node).message.unwrap_or(CoordinatorMessage::NotLeader(v1::NotLeader::default())));
             return Ok("this node is no longer the leader");
         }
         tokio::select! {
@@ -304,11 +306,11 @@ async fn run_session(
             _ = watchlist.changed() => send_watchlist(session, &mut watchlist),
             result = next_completed(&mut pending_outcomes) => {
                 if let Some(acknowledgement) = result? {
-                    session.send(Said::OutcomeAck(acknowledgement));
+                    session.send(CoordinatorMessage::OutcomeAck(acknowledgement));
                 }
             }
             event_ack = next_completed(&mut pending_events) => {
-                session.send(Said::AwsEventAck(event_ack?));
+                session.send(CoordinatorMessage::AwsEventAck(event_ack?));
             }
             message = inbound.message(), if pending_outcomes.len() < PENDING_COMMITS_MAX && pending_events.len() < PENDING_COMMITS_MAX => {
                 let Some(message) = message? else { return Ok("the agent ended it") };
@@ -316,8 +318,8 @@ async fn run_session(
                     return Err(Status::aborted("the agent was silent for too long"));
                 }
                 match message.message {
-                    Some(Heard::AwsEvent(report)) => pending_events.push(aws_events::handle_report(node, session, report)),
-                    Some(Heard::Outcome(report)) => pending_outcomes.push(outcome::handle_report(node, &session.agent, report)),
+                    Some(AgentMessage::AwsEvent(report)) => pending_events.push(aws_events::handle_report(node, session, report)),
+                    Some(AgentMessage::Outcome(report)) => pending_outcomes.push(outcome::handle_report(node, &session.agent, report)),
                     Some(other) => handle_message(node, session, other)?,
                     None => debug!(agent = %session.agent, "a message of an unknown kind"),
                 }
@@ -336,9 +338,9 @@ where
     }
 }
 
-fn handle_message(node: &Node, session: &Arc<Session>, message: Heard) -> Result<(), Status> {
+fn handle_message(node: &Node, session: &Arc<Session>, message: AgentMessage) -> Result<(), Status> {
     match message {
-        Heard::Ping(ping) => {
+        AgentMessage::Ping(ping) => {
             if let Some(report) = ping.self_report.filter(|_| is_current_session(node, session)) {
                 node.signals.record_self_report(&session.agent, report.into());
             }
@@ -347,22 +349,22 @@ fn handle_message(node: &Node, session: &Arc<Session>, message: Heard) -> Result
             leases::record_ping(node, session, ping.orders_ruled_out_ms_ago.map(Duration::from_millis));
             node.pongs.enqueue(session, ping.nonce);
         }
-        Heard::LeaseStatuses(batch) => leases::record(node, session, batch.lease_statuses),
-        Heard::Signals(signals) => record_signals(node, session, signals)?,
-        Heard::HaltAck(ack) => match RunId::new(ack.run) {
+        AgentMessage::LeaseStatuses(batch) => leases::record(node, session, batch.lease_statuses),
+        AgentMessage::Signals(signals) => record_signals(node, session, signals)?,
+        AgentMessage::HaltAck(ack) => match RunId::new(ack.run) {
             Ok(run) => session.handle_halt_ack(&run),
             Err(error) => return Err(Status::invalid_argument(format!("HaltAck: {error}"))),
         },
-        Heard::Stalls(batch) => {
+        AgentMessage::Stalls(batch) => {
             if session.record_stalls(decode_stalls(batch)?) {
                 node.sessions.wake_driver();
             }
         }
-        Heard::Check(report) => session.handle_check_report(report),
-        Heard::Diagnostics(report) => session.handle_diagnostics_report(report),
-        Heard::Hello(_) => return Err(Status::invalid_argument("a session must have only one Hello")),
-        Heard::AwsEvent(_) => warn!(agent = %session.agent, "unexpected AWS event"),
-        Heard::Outcome(_) => warn!(agent = %session.agent, "unexpected outcome"),
+        AgentMessage::Check(report) => session.handle_check_report(report),
+        AgentMessage::Diagnostics(report) => session.handle_diagnostics_report(report),
+        AgentMessage::Hello(_) => return Err(Status::invalid_argument("a session must have only one Hello")),
+        AgentMessage::AwsEvent(_) => warn!(agent = %session.agent, "unexpected AWS event"),
+        AgentMessage::Outcome(_) => warn!(agent = %session.agent, "unexpected outcome"),
     }
     Ok(())
 }
@@ -414,6 +416,6 @@ fn record_signals(node: &Node, session: &Arc<Session>, signals: v1::Signals) -> 
 fn send_watchlist(session: &Session, watchlist: &mut watch::Receiver<Option<Arc<v1::Watchlist>>>) {
     let newest = watchlist.borrow_and_update().clone();
     if let Some(newest) = newest {
-        session.send(Said::Watchlist(newest.as_ref().clone()));
+        session.send(CoordinatorMessage::Watchlist(newest.as_ref().clone()));
     }
 }

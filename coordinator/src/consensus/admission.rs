@@ -3,11 +3,11 @@
 //! A node that lost its disk and comes back under the same id would vote a second time in a term, and would break the
 //! count of copies of entries that it once acknowledged. Its empty disk looks like a new node's. So a node with an empty
 //! disk refuses every Raft call until it is admitted to a group, which it then writes down (`identity`). It is admitted
-//! - by a person who founds a mesh (`found`), never by starting;
+//! - by a person who bootstraps a mesh (`bootstrap`), never by starting;
 //! - by the leader, just before it adds a node whose id is not among the members.
 //!
-//! Each call between coordinators carries the identity of the group: members of an earlier group, or of the group before a
-//! restore, are refused, whatever their ids and logs say.
+//! Each call between coordinators carries the identity of the group: members of an earlier group, or of the group
+//! before a restore, are refused, regardless of their ids and logs.
 //!
 //! Not covered: a person who removes a node and adds the same id with an empty disk. That is safe in Raft, since the entry
 //! that added it is newer than anything the id promised before; it is still better to take a new id.
@@ -51,7 +51,7 @@ pub struct Admission {
     wal: Arc<Wal>,
     store: Arc<Store>,
     time: Arc<MeshTime>,
-    /// The highest level that this version can apply.
+    /// The highest cluster version that this version can apply.
     pub supported_version: u32,
 }
 
@@ -119,7 +119,7 @@ impl Admission {
         Ok(*self.group.get_or_init(|| group))
     }
 
-    /// Reports this node's standing, including the mark of its state at index `at`.
+    /// Reports this node's status, including the checksum of its state at index `at`.
     pub fn status(&self, at: Option<u64>) -> v1::NodeStatusResponse {
         let group = self.group();
         v1::NodeStatusResponse {
@@ -181,7 +181,7 @@ pub fn lost_disk_reason_from_peer(node: u64, status: &v1::NodeStatusResponse) ->
     })
 }
 
-/// Asks a node for its standing, whatever group it is in. With `admit`, a new node is also admitted to that group.
+/// Fetches a node's status, whatever group it is in. With `admit`, a new node is also admitted to that group.
 pub async fn fetch_status(
     peers: &RaftPeers,
     node: &NodeInfo,

@@ -1,10 +1,10 @@
-//! Founding a mesh. Only a person does this; a node that starts with an empty disk never does.
+//! Bootstrapping a mesh. Only a person does this; a node that starts with an empty disk never does.
 //!
-//! Every founder must be running, and none may have a vote or a log entry. They are first admitted to one new group,
-//! lowest id first, so that concurrent attempts, or a retry after a failure, found the same group.
+//! Every initial member must be running, and none may have a vote or a log entry. They are first admitted to one new
+//! group, lowest id first, so that concurrent attempts, or a retry after a failure, bootstrap the same group.
 //!
-//! A mesh may have grown since it was founded, so it can keep running after all its founders lost their disks. It then
-//! still calls them as members, and a node that receives such calls refuses to found a mesh.
+//! A mesh may have grown since it was bootstrapped, so it can keep running after all its initial members lost their
+//! disks. It then still calls them as members, and a node that receives such calls refuses to bootstrap a mesh.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,16 +17,17 @@ use super::types::Member;
 use super::{Consensus, ConsensusError, NodeInfo, refused};
 use crate::store::identity::GroupId;
 
-/// How long founding waits for the first leader, so that the caller can use the mesh right away.
+/// How long bootstrapping waits for the first leader, so that the caller can use the mesh right away.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
-/// This many founders are a majority of any mesh of up to five nodes, which cannot run if all of them lost their disks.
+/// This many initial members are a majority of any mesh of up to five nodes, which cannot run if all of them lost their
+/// disks.
 const SAFE_INITIAL_MEMBERS: usize = 3;
-/// With fewer founders, a node first listens for this many election timeouts after its start. A running mesh calls its
-/// members in each of them, with or without a leader.
+/// With fewer initial members, a node first listens for this many election timeouts after its start. A running mesh
+/// calls its members in each of them, with or without a leader.
 const ELECTION_TIMEOUTS_TO_WAIT: u32 = 2;
 
 impl Consensus {
-    /// Founds a new mesh of the nodes that the configuration lists.
+    /// Bootstraps a new mesh of the nodes that the configuration lists.
     pub async fn bootstrap(&self) -> Result<(), ConsensusError> {
         let initial_members = &self.config.bootstrap;
         let own = self.config.node_id;
@@ -50,7 +51,7 @@ impl Consensus {
         let member = |f: &NodeInfo| (f.id, Member { address: f.address.clone(), region: f.region.clone() });
         let members: BTreeMap<u64, Member> = initial_members.iter().map(member).collect();
         let count = members.len();
-        // This is refused if another founder was asked at the same time and has already initialized the group.
+        // This is refused if another initial member was asked at the same time and has already initialized the group.
         match self.raft.initialize(members).await {
             Ok(()) => tracing::info!(founders = count, %group, "the mesh is bootstrapped"),
             Err(error) => tracing::info!(%error, %group, "the mesh was bootstrapped by another node"),
@@ -65,7 +66,7 @@ impl Consensus {
         }
     }
 
-    /// Checks that all founders answer and that none of them has a vote or a log entry.
+    /// Checks that all initial members answer and that none of them has a vote or a log entry.
     async fn check_initial_members(&self, initial_members: &[NodeInfo]) -> Result<(), ConsensusError> {
         let own = self.config.node_id;
         let others = initial_members.iter().filter(|member| member.id != own);
@@ -89,7 +90,8 @@ impl Consensus {
         }
     }
 
-    /// Admits all founders to one group, lowest id first. Reuses the group of an earlier attempt, if there is one.
+    /// Admits all initial members to one group, lowest id first. Reuses the group of an earlier attempt, if there is
+    /// one.
     async fn admit_initial_members(&self, initial_members: &[NodeInfo]) -> Result<GroupId, ConsensusError> {
         let mut in_order: Vec<&NodeInfo> = initial_members.iter().collect();
         in_order.sort_unstable_by_key(|member| member.id);

@@ -1,10 +1,10 @@
 //! Replicas compare their states at run time: the same index must have the same state and audit (invariant
 //! ReplicaAgreement).
 //!
-//! Every few seconds each node asks the others for their mark at the index of its own newest mark. The majority's state
-//! is correct, regardless of who leads. A node with a different state stops, because it would give wrong answers and,
-//! as leader, make wrong decisions. On restart it copies the state from a node of the majority. It keeps its log and
-//! its votes.
+//! Every few seconds each node asks the others for their checksum at the index of its own newest checksum. The
+//! majority's state is correct, regardless of who leads. A node with a different state stops, because it would give
+//! wrong answers and, as leader, make wrong decisions. On restart it copies the state from a node of the majority. It
+//! keeps its log and its votes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The deadline for fetching a whole snapshot from one node.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 const FETCH_RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// The name of the marker file on a node whose state is wrong. It holds the majority's mark.
+/// The name of the marker file on a node whose state is wrong. It holds the majority's checksum.
 const DIVERGED_MARKER: &str = "differs";
 
 #[derive(Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ enum Comparison {
     Consistent,
     /// This node agrees with the majority; the listed nodes do not.
     PeersDiverged(Vec<u64>),
-    /// The majority has this mark, and this node does not.
+    /// The majority has this checksum, and this node does not.
     SelfDiverged(StateChecksum),
     /// No majority agrees on one state.
     NoMajority(Vec<u64>),
@@ -109,7 +109,7 @@ pub async fn notify(consensus: Arc<Consensus>) {
             let result = consensus.propose(command).await;
             tracing::info!(?nodes, ?result, "committing the alert about coordinators whose state differs");
         }
-        // A failed proposal is retried after the next comparison, which updates `differing`.
+        // A failed proposal is retried after the next comparison, which updates `divergent`.
         if divergent.changed().await.is_err() {
             return;
         }
@@ -164,7 +164,8 @@ async fn report_own_divergence(consensus: &Consensus) {
     }
 }
 
-/// Returns this node's mark, the nodes that answered, and the verdict. `None` if there is no mark to compare yet.
+/// Returns this node's checksum, the nodes that answered, and the result. `None` if there is no checksum to compare
+/// yet.
 async fn compare(consensus: &Consensus) -> Option<(StateChecksum, Vec<u64>, Comparison)> {
     let own = consensus.store.with_machine(|machine| machine.latest_checksum())?;
     let (id, voters) = (consensus.config.node_id, voters(&consensus.store.summary().membership));
@@ -245,7 +246,7 @@ async fn fetch_state(
     let request = v1::NodeStatusRequest { admit: None, at: majority.map(|majority| majority.index), diverged: None };
     let peer_status =
         fetch_member_status(STATUS_TIMEOUT, peers, node, request).await.map_err(ConsensusError::Unavailable)?;
-    // A node that no longer has such an old mark has been compared with the majority since then.
+    // A node that no longer has such an old checksum has been compared with the majority since then.
     if peer_status.checksum.and_then(checksum_from_proto).is_some_and(|checksum| Some(&checksum) != majority) {
         return Err(refused("it does not hold the state of the majority either".to_owned()));
     }

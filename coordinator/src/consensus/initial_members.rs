@@ -1,4 +1,4 @@
-//! After a restore: one node has the state, and brings in the other founders of the new group.
+//! After a restore: one node has the state, and brings in the other initial members of the new group.
 //!
 //! They begin with empty disks and new ids, so each joins like any new node: first as a learner that receives the
 //! snapshot and the history, then as a voter. The marker stays on this node's disk until the last one has joined; after
@@ -51,7 +51,8 @@ pub async fn add_after_restore(consensus: Arc<Consensus>) {
     }
 }
 
-/// Tries to add and promote every founder that is not a voter yet. Returns what is still being waited for, if anything.
+/// Tries to add and promote every initial member that is not a voter yet. Returns what is still being waited for, if
+/// anything.
 async fn add_missing(consensus: &Consensus) -> Result<Option<String>, ConsensusError> {
     let members = consensus.membership().members;
     let is_voter = |node: &&NodeInfo| members.iter().any(|member| member.id == node.id && member.voter);

@@ -70,7 +70,7 @@ pub async fn name_mesh(consensus: Arc<Consensus>) {
     }
 }
 
-/// While this node leads: raises the mesh's level to the highest that all coordinators support.
+/// While this node leads: raises the mesh's cluster version to the highest that all coordinators support.
 pub async fn raise_cluster_version(consensus: Arc<Consensus>) {
     let mut leadership = consensus.leadership();
     while leadership.wait_for(|now| now.is_self).await.is_ok() {

@@ -58,7 +58,7 @@ mod tests {
 
     use super::*;
 
-    /// Rounds that end when they are let.
+    /// Rounds that end when the test releases them.
     struct Quorum {
         started: Arc<AtomicUsize>,
         ended: watch::Sender<usize>,

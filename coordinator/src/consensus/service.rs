@@ -138,7 +138,7 @@ fn vote_request(message: v1::RaftMessage) -> Result<VoteRequest<Types>, Status> 
 }
 
 impl LeaderTracker {
-    /// Decodes an append request, and records that a leader was heard and the time that it sent.
+    /// Decodes an append request, and records the contact with the leader and the time that it sent.
     fn append_request(&self, message: v1::RaftMessage) -> Result<AppendEntriesRequest<Types>, WireError> {
         let request =
             convert::extract(

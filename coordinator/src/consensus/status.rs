@@ -16,7 +16,7 @@ pub struct RaftStatus {
     pub term: u64,
     /// This node leads, and a majority answered it within an election timeout. False for a leader that is cut off.
     pub is_leader: bool,
-    /// Index up to which entries are committed, as far as this node has heard.
+    /// The highest index that this node knows to be committed.
     pub committed: u64,
     pub applied: u64,
 }
@@ -32,7 +32,8 @@ impl Consensus {
         }
     }
 
-    /// Checks that this node is in a group with a leader and has applied the committed entries. The error says why not.
+    /// Checks that this node is in a group with a leader and has applied the committed entries. The error explains why
+    /// not.
     pub fn ready(&self) -> Result<(), String> {
         if self.admission.group().is_none() {
             let new = || "this coordinator is in no mesh yet: see `meshctl admin cluster init` and `add`".to_owned();

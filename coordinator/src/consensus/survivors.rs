@@ -19,8 +19,8 @@ use super::network::TARGET_HEADER;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the addresses of former members and of the new `founders` where anything other than a new coordinator with
-/// an empty disk answers.
+/// Returns the addresses of former members and of the new `initial_members` where anything other than a new coordinator
+/// with an empty disk answers.
 pub async fn find_survivors(
     identities: &Arc<Identities>,
     members: &v1::RaftMembership,

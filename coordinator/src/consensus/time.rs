@@ -69,7 +69,7 @@ impl MeshTime {
     }
 }
 
-/// Compares clocks with the other voters until a majority has answered, or a leader is heard.
+/// Compares clocks with the other voters until a majority has answered, or a leader is seen.
 pub async fn sync_with_peers(time: Arc<MeshTime>, own: u64, store: Arc<Store>, peers: Arc<RaftPeers>) {
     let started = Instant::now();
     while time.current().is_none() {

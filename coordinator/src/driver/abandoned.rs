@@ -16,8 +16,8 @@ use crate::node::Node;
 pub struct AbandonedIntents(BTreeMap<(RunId, IntentSeq), Command>);
 
 impl AbandonedIntents {
-    /// Returns the commands to propose: `due`, without the intents to close whose agent was heard after all, plus all
-    /// intents that were given up earlier and whose closing has not committed yet.
+    /// Returns the commands to propose: `due`, without those that finish an intent whose agent was seen after all, plus
+    /// those for intents that were abandoned earlier and are not finished yet.
     pub fn merge_due(&mut self, node: &Node, due: Vec<Command>) -> Vec<Command> {
         let mut others = Vec::new();
         for command in due {

@@ -1,9 +1,11 @@
-//! While this node leads: judges every service by what the agents see, and proposes what an evaluation makes due.
+//! While this node leads: evaluates every service from the agents' observations, and proposes the commands that are
+//! due.
 //!
-//! A service is judged when a signal about it arrives, when its state changes, when its last evaluation asked for it,
-//! and at least every second, because an observer that falls silent triggers nothing. Judging is pure. After each pass
-//! the loop rests for a multiple of the time that the pass took, so ten thousand agents or a thousand services only
-//! make it run less often. A report that may complete a quorum ends the rest early, provided that this is rare.
+//! A service is evaluated when a signal about it arrives, when its state changes, when its last evaluation asked for
+//! it, and at least every second, because an observer that falls silent triggers nothing. Evaluation is pure. After
+//! each pass the loop pauses for a multiple of the time that the pass took, so ten thousand agents or a thousand
+//! services only make it run less often. A report that may complete a quorum ends the pause early, provided that this
+//! is rare.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,7 +36,7 @@ use throttle::EvaluationThrottle;
 
 /// Catches changes that trigger no pass: an observer that falls silent, a window that opens, a freeze that expires.
 const EVALUATION_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// The number of services that are judged before the task yields.
+/// The number of services that are evaluated before the task yields.
 const YIELD_EVERY: usize = 16;
 
 /// Clears the term's evaluations when dropped, however the term ends.
@@ -74,7 +76,7 @@ pub async fn run(node: Arc<Node>, leader_since: Timestamp) {
             }
         };
         tokio::pin!(cooldown);
-        // Proposals in flight keep making progress during the rest.
+        // Proposals in flight keep making progress during the pause.
         while tokio::select! { () = &mut cooldown => false, () = proposals.next_done() => true } {}
         let pause = node.evaluations.until_next_evaluation(node.now(), EVALUATION_INTERVAL_MAX);
         let pause = proposals.until_retry().unwrap_or(pause).min(pause);
@@ -88,7 +90,8 @@ pub async fn run(node: Arc<Node>, leader_since: Timestamp) {
     }
 }
 
-/// Judges every service whose turn it is. Returns the commands for its alerts, fences and names, which need the same evidence.
+/// Evaluates every service whose turn it is. Returns the commands for its alerts, fences and names, which need the same
+/// evidence.
 async fn evaluate_due_services(
     node: &Node,
     leader_since: Timestamp,

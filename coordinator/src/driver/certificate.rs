@@ -1,4 +1,4 @@
-//! While this node leads: notifies people before the authority that issues the mesh's certificates expires, and when a
+//! While this node leads: notifies people before the CA that issues the mesh's certificates expires, and when a
 //! coordinator or an agent has not renewed its certificate.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,17 +40,17 @@ pub async fn run(node: Arc<Node>) {
 }
 
 /// The results of this term's earlier checks. One check proves nothing: a program that has just started renews seconds
-/// later, and a new leader has heard nobody yet.
+/// later, and a new leader has seen nobody yet.
 #[derive(Default)]
 pub struct CertificateMonitor {
     previous: Option<OverdueCertificates>,
-    /// If an earlier leader reported overdue programs: those that this leader has not heard yet. The state does not
+    /// If an earlier leader reported overdue programs: those that this leader has not seen yet. The state does not
     /// record which programs were overdue, so each of them may be locked out. `None` before the first check.
     unseen: Option<BTreeSet<String>>,
 }
 
 impl CertificateMonitor {
-    /// Records one check, and returns the command that is due. `authority` is when the issuing authority ends.
+    /// Records one check, and returns the command that is due.
     pub fn next(
         &mut self,
         cluster: &ClusterState,
@@ -69,8 +69,8 @@ impl CertificateMonitor {
         (has_seen_all || !is_all_clear).then_some(command)
     }
 
-    /// The programs that two checks in a row found overdue. `None`: it is too early to say that there are none. A
-    /// program that falls silent stays overdue, since its certificate may have ended.
+    /// The programs that two checks in a row found overdue. `None`: it is too early to conclude that there are none. A
+    /// program that falls silent stays overdue, since its certificate may have expired.
     fn record(&mut self, mut overdue: OverdueCertificates, silent: &BTreeSet<String>) -> Option<OverdueCertificates> {
         let previous = self.previous.take();
         let kept = previous.iter().flatten().filter(|(program, _)| silent.contains(*program));
@@ -83,13 +83,13 @@ impl CertificateMonitor {
     }
 }
 
-/// Whether an alert about overdue programs is open. An alert about the authority has no subject.
+/// Whether an alert about overdue programs is open. An alert about the CA has no subject.
 fn has_overdue_alert(cluster: &ClusterState) -> bool {
     let mut alerts = cluster.services.values().filter_map(|service| service.alerts.get(&AlertKind::Certificate));
     alerts.any(|alert| alert.resolved_at.is_none() && !alert.subject.is_empty())
 }
 
-/// The programs of the mesh that the leader does not hear.
+/// The programs of the mesh that have no contact with the leader.
 fn unreachable_programs(node: &Node) -> BTreeSet<String> {
     let members = node.replica.membership().members.into_iter().filter(|member| member.id != node.id);
     let members = members.filter(|member| member.last_seen_ms_ago.is_none_or(|ago| ago > UNREACHABLE_AFTER_MS));

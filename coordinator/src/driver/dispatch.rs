@@ -49,7 +49,7 @@ pub fn offer_open_intents(node: &Node, abandoned: &AbandonedIntents, now: Timest
             continue;
         }
         let job = node.replica.with_cluster(|cluster| engine::job(cluster, &open.run, &open.step, open.direction, now));
-        // Skip an intent that was just closed. If the step has a newer intent, a later round offers it.
+        // Skip an intent that has just finished. If the step has a newer intent, a later round offers it.
         let Some(job) = job.filter(|job| job.token.intent == open.intent.1) else { continue };
         info!(agent = %open.agent, run = %open.run, step = %open.step, intent = %open.intent.1, "intent offered");
         // The agent asks for a lease first, and no region accepts writes meanwhile.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::in_flight::LateCalls;
 use crate::node::Node;
 
-/// A new call is noticed after at most this time. The wait for it is longer by as much.
+/// A new call is detected after at most this time. The wait for it is longer by as much.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs until the node drains.

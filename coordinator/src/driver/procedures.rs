@@ -1,5 +1,5 @@
-//! While this node leads: carries out the steps of procedures that start another run or rehearse one. Each round starts
-//! from the state, so the next leader continues where this one stopped.
+//! While this node leads: carries out the steps of procedures that start another run or a preflight drill. Each round
+//! starts from the state, so the next leader continues where this one stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
-    // A rehearsal takes some seconds, and must not delay a move.
+    // A preflight drill takes some seconds, and must not delay a move.
     tokio::join!(start_runs(&node), run_preflight_drills(&node));
 }
 

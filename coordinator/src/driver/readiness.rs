@@ -34,12 +34,12 @@ use crate::operator::{check, plans};
 
 mod check_result;
 
-/// New services, and the end of a run, are noticed within this time.
+/// New services, and the end of a run, are detected within this time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The first check of a term, and the first after a change, come after the usual interval divided by this.
 const SOON_DIVISOR: u32 = 5;
-/// After a run, or if the standby that protects the service fails, the last result is known to be obsolete. The next two
-/// checks then come after the usual interval divided by this.
+/// After a run, or if the ready standby fails, the last result is known to be obsolete. The next two checks then come
+/// after the usual interval divided by this.
 const URGENT_DIVISOR: u32 = 100;
 /// The pause after checking a name. A check uses up to four of the five requests per second that Route 53 allows an
 /// account.
@@ -51,13 +51,13 @@ struct Schedule {
     /// The last check found no usable standby.
     is_not_ready: bool,
     revision: (u64, Generation, RegionId),
-    /// The numbers of regions that a failover had left with a closing run, and without a proven fence.
+    /// The numbers of formerly active regions with a fence run, and without a confirmed fence.
     fencing: (usize, usize),
     /// A run of the service is in progress, and no check is due until it ends.
     is_suspended: bool,
     /// Divides the usual interval for the check that confirms a bad result.
     divisor: u32,
-    /// The standby that protected the service was healthy at its last check.
+    /// The ready standby, if it was healthy at the last check.
     healthy_standby: Option<RegionId>,
 }
 
@@ -121,7 +121,7 @@ pub async fn run(node: Arc<Node>, leader_since: Timestamp) {
     }
 }
 
-/// Schedules the next check of each armed service that is not moving; a changed service is checked soon. Returns the
+/// Schedules the next check of each enabled service that is not moving; a changed service is checked soon. Returns the
 /// services whose earlier results are out of date.
 fn update_schedules(
     cluster: &ClusterState,
@@ -181,7 +181,7 @@ fn is_moving(cluster: &ClusterState) -> bool {
 
 /// Checks whether a standby of the service could take over. Returns `None` if that cannot be determined now.
 async fn check_service(node: &Node, leader_since: Timestamp, id: &ServiceId) -> Option<ServiceReadiness> {
-    // A replica whose primary is lost says nothing about the next outage.
+    // The state of a replica whose primary is lost does not predict readiness for the next outage.
     let evaluation = node.evaluations.for_service(id);
     let service = node.replica.with_cluster(|cluster| cluster.services.get(id).cloned())?;
     let health_of = |region: &RegionId| Some(evaluation.as_ref()?.regions.get(region)?.health);
@@ -194,8 +194,8 @@ async fn check_service(node: &Node, leader_since: Timestamp, id: &ServiceId) -> 
     }
     let checks = ReadinessChecks { version: service.version, active: service.active.clone(), regions: regions.clone() };
     node.evaluations.set_readiness_checks(id, checks);
-    // The results are stored without verdicts, because a standby that has recovered may take over before the next
-    // check.
+    // The results are stored without the regions' health, because a standby that has recovered may take over before
+    // the next check.
     let regions = regions.into_iter().map(|(to, readiness)| (to.clone(), readiness.with_health(&to, health_of(&to))));
     standby::service_readiness(&service, regions.collect())
 }
@@ -261,7 +261,7 @@ async fn commit(node: &Node, command: Command) {
 }
 
 /// Starts the run that makes `region` a standby again. If it cannot start, later checks notify people that the service
-/// is not protected.
+/// is not ready.
 async fn reprotect(node: &Node, id: &ServiceId, region: &RegionId) {
     match plans::start_due(node, id, PlanKind::Reprotect, region, BY_MESH).await {
         Ok(()) => info!(service = %id, %region, "reprotecting the service's former region"),

@@ -14,7 +14,7 @@ use mesh_core::state::run::{effect_key, run_id};
 use mesh_proto::v1;
 use tokio::time::Instant;
 use tonic::Status;
-use v1::CheckResult as Verdict;
+use v1::CheckResult;
 
 use super::agent_query::{QueryError, query_agent, wait_for_reconnects};
 use super::plans::{decode_plan, refuse_unplanned};
@@ -64,15 +64,15 @@ pub async fn check_steps(node: &Node, plan: &Plan, service: &Service) -> Vec<v1:
         } else {
             "this step is planned when it starts"
         };
-        step_check(step, Verdict::Ready, text.to_owned(), String::new())
+        step_check(step, CheckResult::Ready, text.to_owned(), String::new())
     });
     join_all(checks).await
 }
 
 /// Operators see a denied check as blocked. The monitoring of standbys has to distinguish the two.
 fn denied_as_blocked(mut check: v1::StepCheck) -> v1::StepCheck {
-    if check.verdict() == Verdict::Denied {
-        check.set_verdict(Verdict::Blocked);
+    if check.verdict() == CheckResult::Denied {
+        check.set_verdict(CheckResult::Blocked);
     }
     check
 }
@@ -80,36 +80,36 @@ fn denied_as_blocked(mut check: v1::StepCheck) -> v1::StepCheck {
 /// One agent's check of one step. `position` spreads the steps of a region over its agents.
 pub async fn check_step(node: &Node, plan: &Plan, step: &Step, position: usize) -> v1::StepCheck {
     let Some(session) = pick(node.sessions.in_region(&step.region), position) else {
-        return step_check(step, Verdict::Unknown, no_agents(&step.region), String::new());
+        return step_check(step, CheckResult::Unknown, no_agents(&step.region), String::new());
     };
     let agent = session.agent.to_string();
     let timeout = if plan.kind == PlanKind::Procedure { PROGRAM_CHECK_TIMEOUT } else { CHECK_TIMEOUT };
     let job = match job(plan, step, timeout) {
         Ok(job) => job,
-        Err(reason) => return step_check(step, Verdict::Unknown, reason, agent),
+        Err(reason) => return step_check(step, CheckResult::Unknown, reason, agent),
     };
     let job = v1::Job::from(&job);
     match query_agent(node, session, Instant::now() + timeout, |session| session.check(job.clone())).await {
         Ok(report) => {
             let result = match report.verdict() {
-                Verdict::Unspecified => Verdict::Unknown,
-                result @ (Verdict::Ready
-                | Verdict::Satisfied
-                | Verdict::Blocked
-                | Verdict::Denied
-                | Verdict::Unknown) => result,
+                CheckResult::Unspecified => CheckResult::Unknown,
+                result @ (CheckResult::Ready
+                | CheckResult::Satisfied
+                | CheckResult::Blocked
+                | CheckResult::Denied
+                | CheckResult::Unknown) => result,
             };
             step_check(step, result, report.detail, agent)
         }
         Err(QueryError::Busy) => {
-            step_check(step, Verdict::Unknown, format!("{agent} is busy with other checks"), agent)
+            step_check(step, CheckResult::Unknown, format!("{agent} is busy with other checks"), agent)
         }
         Err(QueryError::Disconnected) => {
-            step_check(step, Verdict::Unknown, format!("the session of {agent} ended"), agent)
+            step_check(step, CheckResult::Unknown, format!("the session of {agent} ended"), agent)
         }
         Err(QueryError::TimedOut) => {
             let text = format!("{agent} did not answer within {} s", timeout.as_secs());
-            step_check(step, Verdict::Unknown, text, agent)
+            step_check(step, CheckResult::Unknown, text, agent)
         }
     }
 }
@@ -145,8 +145,7 @@ fn job(plan: &Plan, step: &Step, time_left: Duration) -> Result<Job, String> {
     })
 }
 
-/// The grant is the coordinators' own: it can be given once every region that may write is closed, which the plan's
-/// own fence steps have to do.
+/// The coordinators issue the grant themselves, once the plan's fence steps have fenced every region that may write.
 fn check_grant(plan: &Plan, step: &Step, service: &Service) -> v1::StepCheck {
     let writable = service.authority.iter().filter(|(region, authority)| {
         **region != plan.to && authority.generation < plan.generation && authority.state.may_write()
@@ -157,11 +156,11 @@ fn check_grant(plan: &Plan, step: &Step, service: &Service) -> v1::StepCheck {
     let names = |regions: &[&RegionId]| regions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let (result, detail) = if !not_fenced.is_empty() {
         let text = format!("{} may write, and no earlier step fences it", names(&not_fenced));
-        (Verdict::Blocked, text)
+        (CheckResult::Blocked, text)
     } else if fenced.is_empty() {
-        (Verdict::Ready, "no other region may write".to_owned())
+        (CheckResult::Ready, "no other region may write".to_owned())
     } else {
-        (Verdict::Ready, format!("once the earlier steps have fenced {}", names(&fenced)))
+        (CheckResult::Ready, format!("once the earlier steps have fenced {}", names(&fenced)))
     };
     step_check(step, result, detail, String::new())
 }
@@ -180,6 +179,6 @@ fn no_agents(region: &RegionId) -> String {
     format!("no agent of {region} is connected to the leader")
 }
 
-fn step_check(step: &Step, result: Verdict, detail: String, agent: String) -> v1::StepCheck {
+fn step_check(step: &Step, result: CheckResult, detail: String, agent: String) -> v1::StepCheck {
     v1::StepCheck { step: step.id.to_string(), result: result.into(), detail, agent }
 }

@@ -1,4 +1,4 @@
-//! `ControlRun`: pause, resume, abort, retry. A pause also waits for the agents to say that they have stopped.
+//! `ControlRun`: pause, resume, abort, retry. A pause also waits for the agents to confirm that they have stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `Survey`: has agents inspect their regions, read-only, and returns their answers.
+//! `Diagnose`: has agents inspect their regions, read-only, and returns their responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,22 +16,23 @@ use mesh_proto::v1;
 use prost::Message;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
-use v1::agent_diagnostics::Result as Said;
+use v1::agent_diagnostics::Result as AgentResult;
 use v1::diagnose_request::Scope;
-use v1::diagnostics_report::Result as Reported;
+use v1::diagnostics_report::Result as ReportResult;
 
 use super::agent_query::{QueryError, RECONNECT_TIMEOUT, query_agent, wait_for_reconnects};
 use super::reads;
 use crate::node::Node;
 use crate::sessions::Session;
 
-/// An agent's survey takes at most 40 s; this adds time for the network.
+/// An agent's diagnostics take at most 40 s; this adds time for the network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
-/// The longest time that a survey takes. A forwarding coordinator and its client must wait at least this long.
+/// The longest time that a diagnostics request takes. A forwarding coordinator and its client must wait at least this
+/// long.
 pub const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(50);
-/// How often a viewer checks whether the survey of another viewer has ended.
+/// How often a viewer checks whether the diagnostics request of another viewer has ended.
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Agents that are asked in one survey.
+/// Agents that are asked in one diagnostics request.
 const AGENTS_MAX: usize = 64;
 /// If a request names no regions, the answer also reports on regions whose agents were connected within this time.
 const RECENT_WINDOW: Duration = Duration::from_secs(600);
@@ -101,7 +102,7 @@ pub async fn diagnose(
     queries.truncate(AGENTS_MAX);
     let mut agents = join_all(queries.into_iter().map(|query| run_query(node, query, caller.role, deadline))).await;
     agents.extend(unreachable.into_iter().map(|region| v1::AgentDiagnostics {
-        result: Some(Said::Failed(format!("no agent of {region} is connected to the leader"))),
+        result: Some(AgentResult::Failed(format!("no agent of {region} is connected to the leader"))),
         region: region.to_string(),
         agent: String::new(),
     }));
@@ -115,7 +116,7 @@ fn may_probe(role: AccessRole) -> bool {
     is_allowed(role, "/mesh.v1.Operator/ApplyManifest")
 }
 
-/// The active region and whether the service is armed. A stored service may have moved from its primary region.
+/// The active region and whether the service is enabled. A stored service may have moved from its primary region.
 fn active_region_and_enabled(node: &Node, manifest: &Manifest) -> Result<(RegionId, bool), Status> {
     let stored = node.replica.with_cluster(|cluster| {
         cluster.services.get(&manifest.service).map(|service| (service.active.clone(), service.enabled))
@@ -215,26 +216,26 @@ async fn run_query(node: &Node, run_query: AgentQuery, role: AccessRole, deadlin
     };
     let outcome = match result {
         Ok(report) => validate_response(report.result, &agent),
-        Err(QueryError::Busy) => Said::Failed(format!("{agent} is busy with other diagnostics")),
-        Err(QueryError::Disconnected) => Said::Failed(format!("the session of {agent} ended")),
+        Err(QueryError::Busy) => AgentResult::Failed(format!("{agent} is busy with other diagnostics")),
+        Err(QueryError::Disconnected) => AgentResult::Failed(format!("the session of {agent} ended")),
         Err(QueryError::TimedOut) => {
-            Said::Failed(format!("{agent} did not answer within {} s", RESPONSE_TIMEOUT.as_secs()))
+            AgentResult::Failed(format!("{agent} did not answer within {} s", RESPONSE_TIMEOUT.as_secs()))
         }
     };
     v1::AgentDiagnostics { region, agent, result: Some(outcome) }
 }
 
-/// An agent's answer is untrusted input, so only the parts that this version understands are passed on.
-fn validate_response(result: Option<Reported>, agent: &str) -> Said {
+/// An agent's answer is untrusted input, so only the parts that this version understands are forwarded.
+fn validate_response(result: Option<ReportResult>, agent: &str) -> AgentResult {
     match result {
-        Some(Reported::Completed(response)) => match DiagnosticResponse::try_from(response) {
-            Ok(response) => Said::Completed(response.into()),
-            Err(error) => Said::Failed(format!("the answer of {agent} cannot be read: {error}")),
+        Some(ReportResult::Completed(response)) => match DiagnosticResponse::try_from(response) {
+            Ok(response) => AgentResult::Completed(response.into()),
+            Err(error) => AgentResult::Failed(format!("the answer of {agent} cannot be read: {error}")),
         },
-        Some(Reported::Failed(reason)) => {
-            Said::Failed(format!("{agent}: {}", reason.chars().take(1024).collect::<String>()))
+        Some(ReportResult::Failed(reason)) => {
+            AgentResult::Failed(format!("{agent}: {}", reason.chars().take(1024).collect::<String>()))
         }
-        None => Said::Failed(format!("this version does not understand the answer of {agent}")),
+        None => AgentResult::Failed(format!("this version does not understand the answer of {agent}")),
     }
 }
 
@@ -243,7 +244,7 @@ fn limit_size(agents: &mut [v1::AgentDiagnostics]) {
     for agent in agents {
         let size = agent.encoded_len();
         if size > left {
-            agent.result = Some(Said::Failed(format!(
+            agent.result = Some(AgentResult::Failed(format!(
                 "left out: its response of {size} bytes does not fit; request fewer regions"
             )));
         } else {
@@ -267,13 +268,13 @@ mod tests {
         let response_of_size = |size: usize| v1::AgentDiagnostics {
             region: "us-east-1".to_owned(),
             agent: "a".to_owned(),
-            result: Some(Said::Failed("x".repeat(size))),
+            result: Some(AgentResult::Failed("x".repeat(size))),
         };
         let mut agents = [response_of_size(2_000_000), response_of_size(2_000_000), response_of_size(10)];
         limit_size(&mut agents);
         let outcome: Vec<bool> = agents
             .iter()
-            .map(|agent| matches!(&agent.result, Some(Said::Failed(text)) if text.starts_with("left out")))
+            .map(|agent| matches!(&agent.result, Some(AgentResult::Failed(text)) if text.starts_with("left out")))
             .collect();
         assert_eq!(outcome, [false, true, false]);
     }
@@ -285,7 +286,7 @@ mod tests {
                 diagnostics: vec![v1::Diagnostic { level: 9, ..v1::Diagnostic::default() }],
             })),
         };
-        assert!(matches!(validate_response(Some(Reported::Completed(wrong)), "use1-a"), Said::Failed(_)));
-        assert!(matches!(validate_response(None, "use1-a"), Said::Failed(_)));
+        assert!(matches!(validate_response(Some(ReportResult::Completed(wrong)), "use1-a"), AgentResult::Failed(_)));
+        assert!(matches!(validate_response(None, "use1-a"), AgentResult::Failed(_)));
     }
 }

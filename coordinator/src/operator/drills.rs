@@ -1,6 +1,6 @@
 //! The preconditions of a drill that only the leader knows.
 
-use mesh_core::alerts::{self, AlertKind as Attention};
+use mesh_core::alerts::{self, AlertKind};
 use mesh_core::controller::drill::DrillKind;
 use mesh_core::controller::readiness::ServiceReadiness;
 use mesh_core::health::HealthStatus;
@@ -34,7 +34,7 @@ pub fn target(node: &Node, id: &ServiceId) -> Option<RegionId> {
     Some(standby)
 }
 
-/// Returns an obstacle if a region is failing. A drill then moves the service neither away nor back.
+/// Returns a blocker if a region is failing. A drill then moves the service neither away nor back.
 pub fn health_blocker(node: &Node, id: &ServiceId) -> Option<DrillBlocker> {
     let Some(evaluation) = node.evaluations.for_service(id) else {
         return Some(DrillBlocker::Unknown("the leader has not evaluated the health of its regions yet".to_owned()));
@@ -44,14 +44,14 @@ pub fn health_blocker(node: &Node, id: &ServiceId) -> Option<DrillBlocker> {
     Some(DrillBlocker::Confirmed(format!("{region} is {}: `meshctl why {id}`", status.health.name())))
 }
 
-/// Returns why the service cannot leave its region: it is not protected, or it has a problem.
+/// Returns why the service cannot leave its region: it is not ready, or it has a problem.
 pub fn blocker(node: &Node, id: &ServiceId) -> Option<DrillBlocker> {
     if let Some(failing) = health_blocker(node, id) {
         return Some(failing);
     }
     let now = node.now();
     let conditions = node.replica.with_cluster(|cluster| alerts::service_conditions(cluster, id, now));
-    if let Some(condition) = conditions.into_iter().find(|condition| condition.kind != Attention::Drill) {
+    if let Some(condition) = conditions.into_iter().find(|condition| condition.kind != AlertKind::Drill) {
         return Some(DrillBlocker::Confirmed(condition.text));
     }
     match node.evaluations.readiness(id).map(|tracker| tracker.readiness) {

@@ -1,4 +1,4 @@
-//! Requests reach the leader from any node: a node that does not lead passes a request on, once.
+//! Requests reach the leader from any node: a follower forwards a request, at most once.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::consensus::ConsensusError;
 use crate::node::Node;
 use crate::refusal;
 
-/// The default time limit for a request that is passed on.
+/// The default time limit for a request that is forwarded.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub enum Route {
@@ -22,10 +22,10 @@ pub enum Route {
     Forward(OperatorClient<Channel>),
 }
 
-/// A request, taken apart.
+/// A request's body and caller.
 pub struct CallerRequest<T> {
     pub caller: Identity,
-    /// Another coordinator passed the request on, so it is not passed on again.
+    /// Another coordinator forwarded the request, so it is not forwarded again.
     pub forwarded: bool,
     pub body: T,
 }

@@ -19,7 +19,7 @@ pub async fn why(node: &Node, _: &Identity, request: v1::WhyRequest) -> Result<v
     Ok(v1::WhyResponse { run, omitted, alert_conditions })
 }
 
-/// Judges the service again for each request, because the stored evaluation may be a second old.
+/// Evaluates the service again for each request, because the stored evaluation may be a second old.
 pub async fn why_not(node: &Node, _: &Identity, request: v1::WhyNotRequest) -> Result<v1::WhyNotResponse, Status> {
     let service = reads::service_id(&request.service)?;
     let to = match request.to.as_str() {
@@ -39,7 +39,7 @@ pub async fn why_not(node: &Node, _: &Identity, request: v1::WhyNotRequest) -> R
     Ok(v1::WhyNotResponse { evaluation: Some(evaluation), forwarded: forwarded_agents(node), alert_conditions })
 }
 
-/// The agents that this node hears via another coordinator, each with that coordinator.
+/// The agents whose sessions are forwarded, each with the forwarding coordinator.
 fn forwarded_agents(node: &Node) -> std::collections::BTreeMap<String, String> {
     let live = node.sessions.live().into_iter();
     live.filter_map(|session| Some((session.agent.to_string(), session.via.clone()?))).collect()

@@ -13,7 +13,7 @@ use mesh_core::state::Service;
 use mesh_proto::v1;
 use serde::Deserialize;
 use tonic::Status;
-use v1::CheckResult as Verdict;
+use v1::CheckResult;
 
 use super::agent_query::wait_for_reconnects;
 use super::check;
@@ -48,7 +48,7 @@ pub fn is_required(node: &Node, id: &ServiceId, writer: &RegionId) -> bool {
 }
 
 /// Refuses to name `writer` unless its databases accept writes, and those of no other region do. The end of the leases
-/// is no proof here: an emergency order, or agents that the backup does not contain, can extend a region's right.
+/// is no proof here: an emergency order, or agents that the backup does not contain, can extend a region's write lease.
 pub async fn verify_writer(node: &Node, id: &ServiceId, writer: &RegionId) -> Result<(), Status> {
     let Some(service) = node.replica.with_cluster(|cluster| cluster.services.get(id).cloned()) else { return Ok(()) };
     wait_for_reconnects(node, RECONNECT_WAIT).await;
@@ -91,17 +91,17 @@ fn write_state(check: &v1::StepCheck) -> WriteState {
     }
     let unknown = || WriteState::Unknown(check.detail.clone());
     match check.verdict() {
-        Verdict::Satisfied => WriteState::NotWritable,
+        CheckResult::Satisfied => WriteState::NotWritable,
         // A database that was fenced at an older generation is reported as ready to be fenced again, although it is
-        // closed.
-        Verdict::Ready => match serde_json::from_str::<PreFenceState>(&check.detail) {
+        // not writable.
+        CheckResult::Ready => match serde_json::from_str::<PreFenceState>(&check.detail) {
             Ok(before) if before.state.as_deref() == Some("fenced") && before.databases_admitting == Some(0) => {
                 WriteState::NotWritable
             }
             Ok(_) => WriteState::Writable,
             Err(_) => unknown(),
         },
-        Verdict::Blocked | Verdict::Denied | Verdict::Unknown | Verdict::Unspecified => unknown(),
+        CheckResult::Blocked | CheckResult::Denied | CheckResult::Unknown | CheckResult::Unspecified => unknown(),
     }
 }
 
@@ -123,7 +123,7 @@ fn problem(step: &Step, state: &WriteState, writer: &RegionId) -> Option<String>
 mod tests {
     use super::*;
 
-    fn state_of(result: Verdict, detail: &str) -> WriteState {
+    fn state_of(result: CheckResult, detail: &str) -> WriteState {
         write_state(&v1::StepCheck { result: result.into(), detail: detail.to_owned(), ..Default::default() })
     }
 
@@ -132,13 +132,13 @@ mod tests {
         let fenced = r#"{"state":"fenced","token":"3/7","databases_admitting":0}"#;
         let partly_fenced = r#"{"state":"fenced","token":"3/7","databases_admitting":2}"#;
         for (result, detail, expected) in [
-            (Verdict::Satisfied, r#"{"replica_of":"primary"}"#, WriteState::NotWritable),
-            (Verdict::Ready, r#"{"security_groups":["sg-open"]}"#, WriteState::Writable),
-            (Verdict::Ready, r#"{"state":"unfenced","read_only":false}"#, WriteState::Writable),
-            (Verdict::Ready, fenced, WriteState::NotWritable),
-            (Verdict::Ready, partly_fenced, WriteState::Writable),
-            (Verdict::Ready, "a change is under way", WriteState::Unknown("a change is under way".to_owned())),
-            (Verdict::Unknown, "no agent", WriteState::Unknown("no agent".to_owned())),
+            (CheckResult::Satisfied, r#"{"replica_of":"primary"}"#, WriteState::NotWritable),
+            (CheckResult::Ready, r#"{"security_groups":["sg-open"]}"#, WriteState::Writable),
+            (CheckResult::Ready, r#"{"state":"unfenced","read_only":false}"#, WriteState::Writable),
+            (CheckResult::Ready, fenced, WriteState::NotWritable),
+            (CheckResult::Ready, partly_fenced, WriteState::Writable),
+            (CheckResult::Ready, "a change is under way", WriteState::Unknown("a change is under way".to_owned())),
+            (CheckResult::Unknown, "no agent", WriteState::Unknown("no agent".to_owned())),
         ] {
             assert_eq!(state_of(result, detail), expected, "{detail}");
         }

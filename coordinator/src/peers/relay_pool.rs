@@ -1,4 +1,4 @@
-//! Connections to the leader for the agents' sessions that this node passes on. They are separate from other
+//! Connections to the leader for the agents' sessions that this node forwards. They are separate from other
 //! connections, so that the many streams do not delay people's requests.
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +19,7 @@ const _: () =
     assert!(SESSIONS_PER_CONNECTION_MAX < STREAMS_PER_CONNECTION_MAX as usize, "no session may wait for a free stream");
 const CONNECTIONS_MAX: usize = 20;
 const WARM_TIMEOUT: Duration = Duration::from_secs(2);
-/// Sessions that one coordinator passes on: the agents of one region of a large mesh.
+/// Sessions that one coordinator forwards: the agents of one region of a large mesh.
 pub const FORWARDED_MAX: usize = SESSIONS_PER_CONNECTION_MAX * CONNECTIONS_MAX;
 
 pub struct RelayPool {
@@ -57,7 +57,7 @@ impl RelayPool {
         }
     }
 
-    /// How many sessions are passed on now.
+    /// How many sessions are forwarded now.
     pub fn in_use(&self) -> usize {
         self.connections
             .iter()

@@ -16,13 +16,13 @@ use v1::to_agent::Message;
 
 /// Messages that an agent may leave unread before its session is closed: it gets a pong a second and a few offers.
 pub const OUTBOUND_MAX: usize = 256;
-/// An agent that was heard within this time is alive: it sends a message every second.
+/// An agent that was seen within this time is alive: it sends a message every second.
 const LIVENESS_WINDOW: Duration = Duration::from_millis(2_500);
 /// Maximum number of outstanding answers of each kind from one agent.
 const PENDING_MAX: usize = 256;
-/// Maximum number of outstanding surveys for one agent. Each makes hundreds of reads at the provider.
+/// Maximum number of outstanding diagnostics requests for one agent. Each makes hundreds of reads at the provider.
 const DIAGNOSTICS_MAX: usize = 4;
-/// An agent gives up a survey after 40 s. Until then the survey occupies it, even if the caller has left.
+/// An agent abandons a diagnostics request after 40 s. Until then the request occupies it, even if the caller has left.
 const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub type Outbound = mpsc::Sender<Result<v1::ToAgent, Status>>;
@@ -31,7 +31,7 @@ pub struct Session {
     pub agent: AgentId,
     pub region: RegionId,
     pub version: String,
-    /// The coordinator that passes this session on, if any.
+    /// The coordinator that forwards this session, if any.
     pub via: Option<String>,
     pub listeners: Listeners,
     /// A random id that changes with each start of the agent. 0 if the agent reported no id.
@@ -58,7 +58,7 @@ pub struct StalledIntent {
     pub since: Instant,
 }
 
-/// A survey that the agent has not answered yet.
+/// A diagnostics request that the agent has not answered yet.
 struct PendingDiagnostics {
     report: oneshot::Sender<v1::DiagnosticsReport>,
     requested_at: Instant,
@@ -81,12 +81,12 @@ struct State {
     served: Option<v1::ServedNames>,
     /// The agent was sent `PingNow` and has not been sent a pong since.
     is_ping_requested: bool,
-    /// The ended write rights that were already reported to the agent.
+    /// The revoked write leases that were already reported to the agent.
     announced: BTreeSet<(ServiceId, Generation)>,
     halts: BTreeMap<RunId, Vec<oneshot::Sender<()>>>,
     checks: BTreeMap<u64, oneshot::Sender<v1::CheckReport>>,
     diagnostics: BTreeMap<u64, PendingDiagnostics>,
-    /// Number of the next check or survey.
+    /// Number of the next check or diagnostics request.
     next_check: u64,
 }
 
@@ -147,7 +147,7 @@ impl Session {
     }
 
     /// Whether this session belongs to a different process than `newer`, and that process is still alive: the session
-    /// has not ended and was heard recently.
+    /// has not ended and was seen recently.
     pub fn is_other_live_process(&self, newer: &Self) -> bool {
         let has_ids = self.process != 0 && newer.process != 0;
         has_ids && self.process != newer.process && !self.has_ended() && self.last_seen().elapsed() < LIVENESS_WINDOW
@@ -168,7 +168,7 @@ impl Session {
         let _ = self.outbound.try_send(Err(status));
     }
 
-    /// Ends the session. Callers that wait for a check or a survey from it fail at once.
+    /// Ends the session. Callers that wait for a check or a diagnostics request from it fail at once.
     pub fn end(&self, reason: &'static str) {
         {
             let mut state = self.lock();
@@ -188,8 +188,8 @@ impl Session {
         self.lock().end_reason.unwrap_or("ended")
     }
 
-    /// Records that the agent was heard. Returns false if it was silent for `pong_timeout`, so that its intents may
-    /// already be closed. It then needs a new session, in which it is offered the intents that are still open.
+    /// Records that the agent was seen. Returns false if it was silent for `silence_max`, so that its intents may
+    /// already be finished. It then needs a new session, in which it is offered the intents that are still open.
     pub fn record_activity(&self, silence_max: Duration) -> bool {
         let mut state = self.lock();
         if state.end_reason.is_some() || state.last_seen.elapsed() >= silence_max {
@@ -199,8 +199,8 @@ impl Session {
         true
     }
 
-    /// Ends the session if the agent has been silent for `pong_timeout`; its later messages are ignored and its pings
-    /// get no answer. Returns false if the agent was heard in time.
+    /// Ends the session if the agent has been silent for `silence_max`; its later messages are ignored and its pings
+    /// get no answer. Returns false if the agent was seen in time.
     pub fn end_if_silent(&self, silence_max: Duration) -> bool {
         let silent = self.lock().last_seen.elapsed() >= silence_max;
         if silent {
@@ -281,7 +281,7 @@ impl Session {
         self.lock().overdue_expiry = until;
     }
 
-    /// When the agent's certificate ends, if its last ping said that the renewal is overdue.
+    /// When the agent's certificate expires, if its last ping reported that the renewal is overdue.
     pub fn overdue_expiry(&self) -> Option<Timestamp> {
         self.lock().overdue_expiry
     }
@@ -358,8 +358,8 @@ impl Session {
         }
     }
 
-    /// Asks the agent for a read-only survey. If [`DIAGNOSTICS_MAX`] surveys are outstanding, the request is not sent.
-    /// All viewers together get one at a time, which leaves the agent's second turn to the other roles.
+    /// Requests read-only diagnostics from the agent, unless [`DIAGNOSTICS_MAX`] requests are outstanding. All viewers
+    /// together get one at a time, which leaves the agent's second slot to the other roles.
     pub fn diagnose(&self, request: v1::DiagnosticsQuery, by_viewer: bool) -> oneshot::Receiver<v1::DiagnosticsReport> {
         let (report, receiver) = oneshot::channel();
         let id = {

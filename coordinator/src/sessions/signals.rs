@@ -35,7 +35,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RecordResult {
     Changed,
-    /// Healthy, as before. Judging once a second is enough, however many observers report this.
+    /// Healthy, as before. Evaluating once a second is enough, however many observers report this.
     Unchanged,
     Full,
 }
@@ -52,7 +52,7 @@ type Subjects = BTreeMap<RegionId, BTreeMap<String, Subject>>;
 
 #[derive(Default)]
 struct State {
-    /// Grouped in the order of judging: all observers' signals for one subject are together.
+    /// Grouped in the order of evaluation: all observers' signals for one subject are together.
     services: BTreeMap<ServiceId, Subjects>,
     by_observer: BTreeMap<AgentId, ObserverState>,
     total: usize,
@@ -117,7 +117,7 @@ impl Signals {
         }
     }
 
-    /// The observers that doubt their own observations, each with its reason.
+    /// The observers that report being degraded, each with its reason.
     pub fn degraded_observers(&self) -> BTreeMap<AgentId, Degradation> {
         let state = self.lock();
         let degraded_observers = state
@@ -127,17 +127,17 @@ impl Signals {
         degraded_observers.filter_map(|(agent, degradation)| Some((agent.clone(), degradation?))).collect()
     }
 
-    /// Changes with every signal that may change a verdict at once.
+    /// Changes with every signal that may change a region's health at once.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Returns the services with a signal that may change a verdict since the last call.
+    /// Returns the services with a signal that may change a region's health since the last call.
     pub fn take_changed(&self) -> BTreeSet<ServiceId> {
         std::mem::take(&mut self.lock().changed)
     }
 
-    /// All sights of a service, earlier lags too. `at` is the mesh's time of `now`.
+    /// All observations of a service, earlier lags too. `at` is the mesh's time of `now`.
     pub fn observations(&self, service: &ServiceId, at: Timestamp, now: Instant) -> Vec<Observation> {
         let now = now.saturating_duration_since(self.origin);
         let state = self.lock();

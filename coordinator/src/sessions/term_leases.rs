@@ -1,4 +1,4 @@
-//! The leader's ledger of leases, one for each term.
+//! The leader's lease table, one for each term.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -8,7 +8,7 @@ use mesh_core::lease::MonotonicTime;
 use tokio::time::Instant;
 
 pub struct TermLeases {
-    /// The origin of the ledger's clock, earlier than any election in this process.
+    /// The origin of the lease table's clock, earlier than any election in this process.
     started: Instant,
     current: Mutex<(u64, LeaseTable, ContinuityTracker)>,
 }
@@ -20,8 +20,8 @@ impl Default for TermLeases {
 }
 
 impl TermLeases {
-    /// Runs `look` on the ledger of `term`; returns `None` if that term is over. A caller that also reads the state
-    /// must do so inside `look`, so that any reader that sees a lease's revocation also sees the granted lease.
+    /// Runs `access` on the lease table of `term`; returns `None` if that term is over. A caller that also reads the
+    /// state must do so inside `access`, so that any reader that sees a lease's revocation also sees the granted lease.
     pub fn with<T>(
         &self,
         term: u64,

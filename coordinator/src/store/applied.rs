@@ -3,7 +3,7 @@
 //! sled's flush is not an fsync, so sled must never hold the only copy of acknowledged data: everything here can be
 //! rebuilt from a snapshot and the log. At startup the stored state is used only if its own digest shows that it is
 //! complete and it agrees with the log; otherwise it is discarded. For the same reason no commit waits for sled
-//! (`later`).
+//! (`write_behind`).
 
 use std::path::Path;
 

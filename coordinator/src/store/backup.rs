@@ -1,4 +1,4 @@
-//! A backup: the whole state and the whole history in one file, and a new group that is founded from one.
+//! A backup: the whole state and the whole history in one file, and a new group that is bootstrapped from one.
 //!
 //! The file is a snapshot that holds everything (see [`super::snapshot`]), with the mesh's name and the time in its
 //! header. A restore loses everything committed after the backup. The first command of the new group
@@ -26,7 +26,7 @@ use super::snapshot::{self, PartialFile, SnapshotReader, Snapshots};
 use super::wal::Wal;
 use super::{StateSnapshot, Store, StoreError, StoreOptions, entities, recover};
 
-/// A marker file that exists until every founder has joined the restored group.
+/// A marker file that exists until every initial member has joined the restored group.
 pub const RESTORE_MARKER: &str = "restored";
 /// A restored group skips this many terms, more than the old group can reach in practice; the ids differ in any case.
 /// An agent refuses a leader with a lower term than one that it has followed.

@@ -100,7 +100,7 @@ pub fn all(cluster: &ClusterState) -> impl Iterator<Item = Entity> {
     std::iter::once(Entity::Mesh).chain(services).chain(runs).chain(agents).chain(keys).chain(denied).chain(events)
 }
 
-/// Puts an entity, read by its key, into `fleet`.
+/// Puts an entity, read by its key, into `cluster`.
 pub fn insert(cluster: &mut ClusterState, key: &str, bytes: &[u8]) -> Result<(), EntityError> {
     let refuse = |reason: &dyn std::fmt::Display| EntityError { key: key.to_owned(), reason: reason.to_string() };
     let undecodable = |error: prost::DecodeError| refuse(&error);
@@ -160,7 +160,7 @@ pub fn record(cluster: &ClusterState, entity: &Entity) -> Option<Record> {
     })
 }
 
-/// Puts a snapshot's record into `fleet`.
+/// Puts a snapshot's record into `cluster`.
 pub fn insert_record(cluster: &mut ClusterState, record: Record) -> Result<Entity, EntityError> {
     match record {
         Record::Mesh(entity) => {

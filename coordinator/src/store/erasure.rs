@@ -86,7 +86,7 @@ pub fn scrub(
     Ok(RecoveredState { machine, applied, snapshot: Some(snapshot) })
 }
 
-/// Removes damaged files that were set aside for inspection, because they may hold erased content.
+/// Removes damaged files that were quarantined for inspection, because they may hold erased content.
 fn remove_damaged(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();

@@ -1,10 +1,10 @@
 //! The history that has left the state: sealed segments, `history/<number>.seg`.
 //!
 //! The audit chain and the ended runs grow for ever; the state, its snapshots and the time to start must not. So the
-//! chain is cut into segments by its content ([`SegmentLimits`]), never by when a node takes a snapshot: the same records make
-//! the same files on every coordinator. A snapshot holds only what follows the last segment, and says where that is
-//! ([`ChainPoint`]). A node that lacks a segment, or finds one damaged, fetches it from another coordinator: each segment's
-//! end is the beginning of the next, up to a point that is recorded in the state.
+//! chain is cut into segments by its content ([`SegmentLimits`]), never by when a node takes a snapshot: the same
+//! records make the same files on every coordinator. A snapshot holds only what follows the last segment, and records
+//! where that is ([`ChainPoint`]). A node that lacks a segment, or finds one damaged, fetches it from another
+//! coordinator: each segment's end is the beginning of the next, up to a point that is recorded in the state.
 //!
 //! At start only the headers are read. A segment is verified as a whole each time it is read, and once in the
 //! background after a start; a damaged one is never served.
@@ -100,7 +100,7 @@ impl History {
         }
     }
 
-    /// Sets aside the segments after `point`.
+    /// Quarantines the segments after `point`.
     pub fn quarantine_after(&self, point: ChainPoint) -> Result<(), StoreError> {
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
         while slots.len() > slot_index(point.segments) {
@@ -111,7 +111,7 @@ impl History {
         Ok(())
     }
 
-    /// Sets aside trailing segments whose end point is unknown. Their records are sealed again from the last known
+    /// Quarantines trailing segments whose end point is unknown. Their records are sealed again from the last known
     /// point.
     pub fn quarantine_unverified_tail(&self) -> Result<(), StoreError> {
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
@@ -309,7 +309,7 @@ impl History {
                 break;
             }
             let path = path(&self.dir, number);
-            // A segment that cannot be read hides its runs from the list; asking for one of them says why.
+            // An unreadable segment hides its runs from the list; a request for one of them reports why.
             let Ok(header) = segment::header(&path) else { continue };
             let matches_filter = |run: &v1::RunSummary| service.is_none_or(|service| run.service == service.as_str());
             runs.extend(header.retired.into_iter().rev().filter(matches_filter));

@@ -15,8 +15,8 @@ use super::snapshot::sync_dir;
 const FILE: &str = "identity";
 const GROUP_BYTES: usize = 16;
 
-/// Names one group of coordinators, from its founding on. A mesh that is founded again, or restored from a backup, has
-/// another one, so members of the old group are recognised.
+/// Names one group of coordinators, from its bootstrap on. A mesh that is bootstrapped again, or restored from a
+/// backup, has another one, so members of the old group are recognised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupId([u8; GROUP_BYTES]);
 

@@ -42,16 +42,17 @@ pub struct AppliedState {
     checksums: VecDeque<StateChecksum>,
 }
 
-/// What replicas compare. If two marks for the same index differ, one replica is wrong.
+/// What replicas compare. If two checksums for the same index differ, one replica is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateChecksum {
-    /// The index of the last command that this mark covers.
+    /// The index of the last command that this checksum covers.
     pub index: u64,
     pub state_hash: Hash32,
     pub audit_head: Hash32,
 }
 
-/// Replicas compare marks every few seconds. Enough are kept to answer a slow replica, which asks for an older index.
+/// Replicas compare checksums every few seconds. Enough are kept to answer a slow replica, which asks for an older
+/// index.
 const CHECKSUMS_KEPT: usize = 4_096;
 
 /// What a batch of entries changed, to be written as one.
@@ -111,7 +112,7 @@ impl AppliedState {
         self.apply_with_version(CLUSTER_VERSION, entry, changes)
     }
 
-    /// Like [`AppliedState::apply`], for a version that supports the level `supported`.
+    /// Like [`AppliedState::apply`], for a version that supports the cluster version `supported`.
     pub(super) fn apply_with_version(
         &mut self,
         supported: u32,
@@ -221,7 +222,7 @@ pub fn decode_command(bytes: &[u8]) -> Result<(Timestamp, Command), String> {
     decode_command_with_version(CLUSTER_VERSION, bytes)
 }
 
-/// Like [`decode_command`], for a version that supports the level `supported`.
+/// Like [`decode_command`], for a version that supports the cluster version `supported`.
 pub(crate) fn decode_command_with_version(supported: u32, bytes: &[u8]) -> Result<(Timestamp, Command), String> {
     let message = v1::LogCommand::decode(bytes).map_err(|error| error.to_string())?;
     if message.encoded_len() != bytes.len() {
@@ -234,7 +235,7 @@ pub(crate) fn decode_command_with_version(supported: u32, bytes: &[u8]) -> Resul
     Ok((at, command))
 }
 
-/// Refuses a level above `supported`, which is [`CLUSTER_VERSION`] or higher.
+/// Refuses a cluster version above `supported`, which is [`CLUSTER_VERSION`] or higher.
 pub(super) fn check_cluster_version(cluster_version: u32, supported: u32) -> Result<(), String> {
     if cluster_version <= supported { Ok(()) } else { cluster_version::check(cluster_version) }
 }

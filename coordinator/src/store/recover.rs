@@ -82,7 +82,7 @@ pub fn restore(applied: &AppliedStore, path: &Path) -> Result<AppliedState, Stor
     Ok(machine)
 }
 
-/// Loads the stored state; the error says why it cannot be used. Returns `None` if no state is stored.
+/// Loads the stored state; the error explains why it cannot be used. Returns `None` if no state is stored.
 fn load_stored(
     applied: AppliedStore,
     wal: &Wal,

@@ -156,7 +156,7 @@ impl Snapshots {
         path.parent() == Some(&self.dir) && path.extension().is_some_and(|extension| extension == "snap")
     }
 
-    /// The newest file that is intact. Damaged ones are set aside under another name, for inspection.
+    /// The newest file that is intact. Damaged ones are quarantined under another name, for inspection.
     pub fn newest(&self) -> Result<Option<SnapshotFile>, StoreError> {
         for path in self.files().map_err(|source| StoreError::io("list", &self.dir, source))? {
             match inspect(&path) {
@@ -263,8 +263,8 @@ pub fn load(
             },
             entity => {
                 entities::insert_record(&mut cluster, entity).map_err(|error| corrupt(error.to_string()))?;
-                // The entity with the level comes first. Check it now, because later records may be of kinds that this
-                // version does not know.
+                // The entity with the cluster version comes first. Check it now, because later records may be of kinds
+                // that this version does not know.
                 cluster_version::check(cluster.cluster_version).map_err(StoreError::Unreadable)?;
             }
         }

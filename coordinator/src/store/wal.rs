@@ -3,7 +3,7 @@
 //! raft-log hands every write to one thread, which appends to the open chunk, calls fdatasync and only then runs the
 //! callback; a new chunk's directory entry is fsynced before anything is written to it. Writes are acknowledged only
 //! from that callback. A write that fails ends the process. raft-log syncs once per requested flush, so writes made
-//! during a sync are flushed together after it (`group`).
+//! during a sync are flushed together after it (`group_commit`).
 //!
 //! After a crash the kernel may still hold what was written and never synced. It would be read back as if it were on
 //! disk, acted upon, and lost in a power cut later; so everything is synced once before it is read.

@@ -23,7 +23,7 @@ pub const AUDIT_LIMIT_MAX: usize = 1000;
 
 /// `yes`, or `no` where only this coordinator's own state could be read.
 const QUORUM_HEADER: HeaderName = HeaderName::from_static("mesh-quorum");
-/// Unix milliseconds: without a quorum, when a majority last confirmed what the agents see.
+/// Unix milliseconds: without a quorum, when a majority last confirmed the agents' observations.
 const SEEN_AT_HEADER: HeaderName = HeaderName::from_static("mesh-seen-at");
 
 type ApiResult = Result<Response, ApiError>;

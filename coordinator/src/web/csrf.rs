@@ -1,7 +1,7 @@
 //! Proves that a form was sent from this coordinator's own page.
 //!
 //! A browser adds its cookie and its client certificate to requests that other sites cause, so neither shows that the
-//! person meant a request. Two things do: the `PrimaryInfo` header, and a token that only a reader of the page knows. The
+//! person meant a request. Two things do: the `Origin` header, and a token that only a reader of the page knows. The
 //! token is a MAC over the person, their session, the action and what they were shown, so nothing is stored.
 
 use std::time::Duration;

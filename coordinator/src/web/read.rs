@@ -47,7 +47,7 @@ const TIMINGS_CACHED_MAX: usize = 32;
 pub struct StatusSnapshot {
     pub view: MeshStatus,
     pub freshness: Freshness,
-    /// When a majority last confirmed what the agents see.
+    /// When a majority last confirmed the agents' observations.
     pub confirmed_at: Option<Timestamp>,
     read_at: Instant,
     /// The leader was lost after the status was read, so some other data comes from this node's own state.
@@ -174,7 +174,8 @@ impl StatusReader {
         }
     }
 
-    /// This node's own state, with what the agents saw when a majority last answered: only a leader hears them.
+    /// This node's own state, with the agents' observations from when a majority last answered: only a leader receives
+    /// them.
     fn local_status(&self, last: Option<&StatusSnapshot>, reason: &str) -> Result<StatusSnapshot, Status> {
         let mut view = MeshStatus::from_proto(reads::status(&self.node, true)).map_err(unreadable)?;
         let confirmed = last.filter(|last| last.confirmed_at.is_some());

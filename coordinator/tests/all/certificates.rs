@@ -14,7 +14,7 @@ const NEXT_WEEK: Timestamp = Timestamp::from_millis(7 * 86_400_000);
 const NEXT_YEAR: Timestamp = Timestamp::from_millis(365 * 86_400_000);
 const ALL_CLEAR: Command = Command::RecordCertificateExpiry { until: None, components: Vec::new() };
 
-/// People were notified of these programs; without any, of the authority.
+/// People were notified of these programs; without any, of the CA.
 fn notified(programs: &[&str]) -> ClusterState {
     let components = programs.iter().map(ToString::to_string).collect();
     let mut cluster = ClusterState::default();
@@ -27,7 +27,7 @@ fn notified(programs: &[&str]) -> ClusterState {
     cluster
 }
 
-/// One look in which nobody reports an overdue certificate.
+/// One check in which no program reports an overdue certificate.
 fn check(
     monitor: &mut CertificateMonitor,
     cluster: &ClusterState,

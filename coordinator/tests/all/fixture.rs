@@ -184,7 +184,7 @@ pub fn done() -> v1::Outcome {
     })
 }
 
-/// What a leader commits of an offer's end.
+/// The command that a leader commits for a job's outcome.
 pub fn finish_intent(job: &v1::Job, outcome: v1::Outcome) -> Command {
     Command::FinishIntent {
         run: run(&job.run),

@@ -94,7 +94,7 @@ impl Process {
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("signalled");
     }
 
-    /// The exit status, and what it said on stderr.
+    /// The exit status and stderr.
     pub fn end(mut self) -> (ExitStatus, String) {
         let status = self.child.wait().expect("ended");
         (status, std::fs::read_to_string(&self.stderr).expect("text"))

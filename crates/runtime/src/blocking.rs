@@ -1,7 +1,7 @@
 //! Runs work that waits for the disk outside the threads that answer requests.
 //!
-//! A simulation has one thread, whose time stands still while it works: there the work is done at once, so that its end
-//! does not depend on how busy the machine is.
+//! A simulation has one thread, whose time does not advance while it works: there the work is done at once, so that its
+//! end does not depend on how busy the machine is.
 
 use std::cell::Cell;
 

@@ -149,7 +149,7 @@ impl MeshClient {
 
     /// Calls one coordinator after another until one answers, beginning with the one that did so last.
     ///
-    /// The next is tried when a coordinator cannot be reached, says `UNAVAILABLE`, loses the connection or lets the
+    /// The next is tried when a coordinator cannot be reached, returns `UNAVAILABLE`, loses the connection or lets the
     /// time run out. So a call may arrive more than once: every call of the mesh is safe to repeat. For a streaming
     /// call the limits end with the response headers.
     pub async fn call<T, F, Fut>(&self, call: F) -> Result<T, CallError>

@@ -99,7 +99,7 @@ impl ConnectError {
                 let until = Duration::from_secs(not_before.as_secs().saturating_sub(time.as_secs()));
                 Self::ServerCertificateNotYetValid { address, until }
             }
-            // A bad signature means an authority with the same name as ours but a different key.
+            // A bad signature means a CA with the same name as ours but a different key.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => Self::UnknownAuthority { address },
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
                 Self::Tls { address, reason: "the certificate is not a coordinator's".to_owned() }

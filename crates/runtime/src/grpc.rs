@@ -25,7 +25,7 @@ pub const CONNECTIONS_MAX: usize = 11_000;
 pub const HANDSHAKES_MAX: usize = 128;
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 256;
 pub const HEADERS_MAX: u32 = 16 * 1024;
-/// After this time a connection is replaced, and so verified against the current certificates and authorities.
+/// After this time a connection is replaced, and so verified against the current certificates and CAs.
 pub const CONNECTION_AGE_MAX: Duration = Duration::from_secs(60 * 60);
 /// The time that calls and streams get to finish once a connection has reached its maximum age.
 pub const CONNECTION_AGE_GRACE: Duration = Duration::from_secs(60);

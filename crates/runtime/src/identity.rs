@@ -1,8 +1,8 @@
-//! Who is at the other end of a connection, and for whom it speaks.
+//! The identity of a connection's peer, and of the caller on whose behalf it acts.
 //!
 //! A certificate holds exactly one URI name, `spiffe://MESH/region/REGION/ROLE/NAME`. The acceptor puts it into every
 //! request as [`Peer`]; [`crate::access::AuthorizeLayer`] adds [`PeerIdentity`] and the [`Caller`]: the peer itself or,
-//! when the peer is a coordinator that passes a request on, the one it speaks for.
+//! when the peer is a coordinator that forwards a request, the original caller.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tonic::{Request, Status};
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Request metadata with which a coordinator passes on a request: the identity of the original caller.
+/// Request metadata with which a coordinator forwards a request: the identity of the original caller.
 pub const ON_BEHALF_OF: &str = "mesh-on-behalf-of";
 
 /// The identity in the certificate of the connection's other end.
@@ -100,7 +100,7 @@ pub fn subject_of(der: &[u8]) -> Result<Subject, IdentityError> {
     Ok(Subject { identity, names, not_before, not_after })
 }
 
-/// When a DER certificate ends.
+/// When a DER certificate expires.
 pub fn not_after(der: &[u8]) -> Option<Timestamp> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
     Some(stamp(certificate.validity().not_after.timestamp()))
@@ -121,7 +121,7 @@ pub fn caller<T>(request: &Request<T>) -> Result<Identity, Status> {
     caller.ok_or_else(|| Status::unauthenticated("the request came without an identity"))
 }
 
-/// The connection's other end, even if it speaks for another caller.
+/// The connection's other end, even if it acts on behalf of another caller.
 pub fn peer<T>(request: &Request<T>) -> Result<Identity, Status> {
     let peer = request.extensions().get::<PeerIdentity>().map(|peer| peer.0.clone());
     peer.ok_or_else(|| Status::unauthenticated("the connection has no identity"))
@@ -132,7 +132,7 @@ pub fn peer_names<T>(request: &Request<T>) -> Vec<String> {
     request.extensions().get::<PeerNames>().map(|names| names.0.clone()).unwrap_or_default()
 }
 
-/// Marks a request that a coordinator passes on with the identity of the original caller.
+/// Marks a request that a coordinator forwards with the identity of the original caller.
 pub fn set_on_behalf_of<T>(request: &mut Request<T>, caller: &Identity) {
     let value = caller.to_string().parse().expect("an identity is ASCII without control characters");
     request.metadata_mut().insert(ON_BEHALF_OF, value);

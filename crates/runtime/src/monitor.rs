@@ -61,7 +61,7 @@ impl Monitor {
         Ok(Self { shared: Some(shared), _serving: Some(AbortOnDropHandle::new(serving)) })
     }
 
-    /// Marks the program as started. From now on `watched` answers the checks.
+    /// Marks the program as started. From now on `program` answers the checks.
     pub fn register(&self, program: Arc<dyn HealthSource>) {
         if let Some(shared) = &self.shared {
             let _ = shared.program.set(program);

@@ -1,5 +1,5 @@
-//! The mesh's own certificate authority: a root kept by people, an issuing authority kept by the coordinators, and
-//! the certificates of programs and people. Short lifetimes take the place of revocation.
+//! The mesh's own CA: a root kept by people, an issuing CA kept by the coordinators, and the certificates of programs
+//! and people. Short lifetimes take the place of revocation.
 
 pub mod approval;
 pub mod authority;

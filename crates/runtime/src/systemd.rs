@@ -1,9 +1,9 @@
-//! A program under systemd (`Type=notify`, sd_notify(3)): it says when it serves, and feeds the watchdog for as long as its main
-//! loops make progress. Without systemd all of this does nothing.
+//! A program under systemd (`Type=notify`, sd_notify(3)): it reports when it serves, and feeds the watchdog for as long
+//! as its main loops make progress. Without systemd all of this does nothing.
 //!
-//! A loop calls [`beat`] in each round, and [`rest`] when it becomes idle. If a loop stalls, the watchdog is no longer
-//! fed, and systemd restarts the program. No loop waits for a leader or a provider between two beats, so an outage
-//! restarts nothing.
+//! A loop calls [`heartbeat`] in each round, and [`mark_idle`] when it becomes idle. If a loop stalls, the watchdog is
+//! no longer fed, and systemd restarts the program. No loop waits for a leader or a provider between two beats, so an
+//! outage restarts nothing.
 
 use std::collections::BTreeMap;
 use std::io;

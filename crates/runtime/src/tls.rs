@@ -1,9 +1,9 @@
-//! The process's own certificate, key and trusted authorities, kept in sync with the files.
+//! The process's own certificate, key and trusted CAs, kept in sync with the files.
 //!
 //! All TLS settings are built from one consistent reading of the three files and swapped as a whole. Acceptors and
-//! connectors take the current settings for each new connection, so a renewed certificate or a changed set of
-//! authorities is in use from the next handshake on, and no live connection is dropped. Sessions are never resumed:
-//! every connection is verified against the authorities of the moment.
+//! connectors take the current settings for each new connection, so a renewed certificate or a changed set of CAs is in
+//! use from the next handshake on, and no live connection is dropped. Sessions are never resumed: every connection is
+//! verified against the CAs of the moment.
 
 pub mod browser;
 mod denials;
@@ -62,14 +62,14 @@ pub enum TlsError {
 #[derive(Debug)]
 pub struct TlsMaterial {
     pub subject: Subject,
-    /// When the first of the authorities above the certificate expires. Nothing is issued after that.
+    /// When the first of the CAs above the certificate expires. Nothing is issued after that.
     pub authority_not_after: Timestamp,
     pub server: Arc<ServerConfig>,
     pub client: Arc<ClientConfig>,
     contents: load::Contents,
 }
 
-/// Hot-reloading certificate, key and authorities of one process.
+/// Hot-reloading certificate, key and CAs of one process.
 #[derive(Debug)]
 pub struct Identities {
     files: TlsFiles,
@@ -132,7 +132,7 @@ impl Identities {
         self.current().subject.not_after
     }
 
-    /// When the certificate ends, if its renewal is overdue.
+    /// When the certificate expires, if its renewal is overdue.
     pub fn overdue_expiry(&self, now: Timestamp) -> Option<Timestamp> {
         let subject = &self.current().subject;
         is_overdue(subject, now).then_some(subject.not_after)

@@ -1,4 +1,4 @@
-//! Who is notified, through which channel, and what is sent there.
+//! Receivers, and the notifications that are sent to them.
 
 use std::collections::BTreeMap;
 

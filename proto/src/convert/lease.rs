@@ -42,7 +42,7 @@ oneofs! {
     };
 }
 
-/// Encodes an agent's standing for the leader. `promise_remaining` is rounded up, and `promise_expired_for` down.
+/// Encodes an agent's lease status for the leader. `promise_remaining` is rounded up, and `promise_expired_for` down.
 pub fn encode_status(service: String, ack: &LeaseAck) -> v1::LeaseStatus {
     let LeaseAck { min_generation, promise_remaining, promise_expired_for, writes, peers_version } = ack;
     let round_up = u64::from(promise_remaining.subsec_nanos() % 1_000_000 != 0);
@@ -57,7 +57,7 @@ pub fn encode_status(service: String, ack: &LeaseAck) -> v1::LeaseStatus {
     }
 }
 
-/// Decodes an agent's standing.
+/// Decodes an agent's lease status.
 pub fn decode_ack(wire: &v1::LeaseStatus) -> LeaseAck {
     LeaseAck {
         min_generation: Generation(wire.min_generation),

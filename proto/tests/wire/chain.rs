@@ -82,7 +82,7 @@ fn erasing_content_keeps_the_chain_valid() {
     assert_eq!(verify_chain(records), Ok(head));
 }
 
-/// Two versions may say the same thing in other words, and must hold the same chain.
+/// Two versions may word a record differently, and must hold the same chain.
 #[test]
 fn the_text_is_not_hashed() {
     let mut records = chain(5);

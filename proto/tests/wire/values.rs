@@ -202,7 +202,7 @@ pub fn with_clients() -> Manifest {
     Manifest { clients: Clients { kinds: vec!["jvm".to_owned(), "nginx".to_owned()], drain }, ..manifest() }
 }
 
-/// With drills, and what came of them.
+/// With drills and their results.
 pub fn service_with_drills() -> Service {
     let policy = DrillPolicy {
         every: ms(2_592_000_001),

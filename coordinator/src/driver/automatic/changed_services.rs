@@ -1,4 +1,4 @@
-//! Which services changed in the state since they were judged last: a run that ended, a freeze, a new manifest.
+//! Which services changed in the state since they were evaluated last: a run that ended, a freeze, a new manifest.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub struct ChangedServices {
 }
 
 impl ChangedServices {
-    /// The services that are to be judged again, those that are gone included.
+    /// The services that are to be evaluated again, those that are gone included.
     pub fn take_changed(&mut self, cluster: &ClusterState) -> Vec<ServiceId> {
         let active_runs = cluster.services.values().filter(|service| service.current_run.is_some()).count();
         let all = self.freeze != cluster.freeze || self.active_runs != active_runs;

@@ -1,4 +1,4 @@
-//! Logs each change of a verdict or a conclusion once.
+//! Logs each change of a region's health or of a conclusion once.
 
 use mesh_core::controller::evaluation::{Conclusion, FailoverEvaluation, RuleState};
 use mesh_core::health::{HealthStatus, RegionHealth};
@@ -24,7 +24,7 @@ pub fn log_changes(before: Option<&FailoverEvaluation>, node: &Node, service: &S
     }
 }
 
-/// Whether to log a verdict. A new leader's first verdict is logged only if it is not healthy.
+/// Whether to log a region's health. A new leader's first result is logged only if it is not healthy.
 fn should_log(previous: Option<&RegionHealth>, current: &RegionHealth) -> bool {
     match previous {
         Some(previous) => (previous.health, previous.pattern) != (current.health, current.pattern),

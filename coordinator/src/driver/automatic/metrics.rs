@@ -1,4 +1,4 @@
-//! Metrics of the leader's judging. Gauges of the current state are in `watched.rs`.
+//! Metrics of the leader's evaluations. Gauges of the current state are in `monitoring.rs`.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use opentelemetry::metrics::{Counter, Histogram};
 use opentelemetry::{KeyValue, global};
 
 struct Metrics {
-    /// By service, region, verdict and pattern.
+    /// By service, region, health and pattern.
     health_changes: Counter<u64>,
     /// By service and conclusion.
     conclusion_changes: Counter<u64>,
@@ -21,7 +21,7 @@ struct Metrics {
 /// Histogram bounds in seconds, covering passes over one to a thousand services.
 const PASS_BOUNDS: [f64; 7] = [0.001, 0.005, 0.025, 0.1, 0.5, 2.5, 10.0];
 
-/// Made when a leader first judges, which is after the exporter was set up.
+/// Made when a leader first evaluates, which is after the exporter was set up.
 static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     let meter = global::meter("mesh-coordinator");
     let changes = |name, description| meter.u64_counter(name).with_description(description).build();

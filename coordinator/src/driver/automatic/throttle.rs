@@ -1,17 +1,17 @@
-//! How long judging rests after a pass, so that it uses a bounded share of a core at any load.
+//! How long evaluation pauses after a pass, so that it uses a bounded share of a core at any load.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Signals that arrive within this time are judged in one pass.
+/// Signals that arrive within this time are evaluated in one pass.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The rest lasts this many times as long as the pass, which limits judging to a tenth of one core.
+/// The pause lasts this many times as long as the pass, which limits evaluation to a tenth of one core.
 const PAUSE_FACTOR: u32 = 9;
-/// The minimum rest when a quorum may be complete.
+/// The minimum pause when a quorum may be complete.
 const URGENT_PAUSE_MIN: Duration = Duration::from_millis(2);
 /// The maximum budget for early passes, beyond the tenth of a core: enough for a few seconds of an outage. The budget
-/// builds up while all is well.
+/// builds up while all regions are healthy.
 const BURST_BUDGET_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -29,8 +29,8 @@ impl Default for EvaluationThrottle {
 }
 
 impl EvaluationThrottle {
-    /// For a pass that lasted `took` and ends `now`, returns the full rest, and the minimum rest if a quorum may be
-    /// complete.
+    /// For a pass that lasted `elapsed` and ends `now`, returns the full pause, and the minimum pause if a quorum may
+    /// be complete.
     pub fn pauses_after(&mut self, elapsed: Duration, now: Instant) -> (Duration, Duration) {
         let full_pause = elapsed.saturating_mul(PAUSE_FACTOR).max(PAUSE_MIN);
         let since_last_pass =
@@ -49,7 +49,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Passes of `took` in `span` of news without end, each of which may complete a quorum, and their share of it.
+    /// The number of passes, and their share of the time, under a constant stream of reports that may each complete a
+    /// quorum.
     fn passes(throttle: &mut EvaluationThrottle, start: Instant, elapsed: Duration, span: Duration) -> (u32, Duration) {
         let (mut now, mut count, mut busy) = (start, 0, Duration::ZERO);
         while now < start + span {

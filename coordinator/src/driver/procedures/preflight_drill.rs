@@ -13,7 +13,7 @@ use crate::operator::check;
 /// Bounds the text of an agent in the log.
 const DETAIL_MAX: usize = 300;
 
-/// Returns a remark on the steps that could not be confirmed, or the reason why the rehearsal fails.
+/// Returns a remark on the steps that could not be confirmed, or the reason why the preflight drill fails.
 pub async fn run(node: &Node, service: &Service, to: &RegionId) -> Result<String, String> {
     let plan = planner::plan_failover(service, to, &LossEvidence::default()).map_err(|error| error.to_string())?;
     let checks = check::check_steps(node, &plan, service).await;
@@ -35,8 +35,8 @@ fn unconfirmed(checks: &[StepCheck]) -> String {
     }
 }
 
-/// Whether this check fails the rehearsal. An unknown result does, because it proves nothing. Notifications and resolver
-/// checks do not, because a failover completes without them.
+/// Whether this check fails the preflight drill. An unknown result does, because it proves nothing. Notifications and
+/// resolver checks do not, because a failover completes without them.
 fn is_blocking(plan: &Plan, check: &StepCheck) -> bool {
     let mut steps = plan.steps.iter().filter(|step| step.id.as_str() == check.step);
     let is_optional = steps.any(|step| {

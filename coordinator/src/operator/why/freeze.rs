@@ -71,7 +71,7 @@ fn optional_service(text: &str) -> Result<Option<ServiceId>, Status> {
     if text.is_empty() { Ok(None) } else { reads::service_id(text).map(Some) }
 }
 
-/// Runs that the freeze stops: not those that close a region which may still accept writes.
+/// Runs that the freeze stops: not those that fence a region which may still accept writes.
 fn halted_runs(cluster: &ClusterState, service: Option<&ServiceId>) -> Vec<RunId> {
     let is_in_scope = |run: &Run| service.is_none_or(|service| *service == run.plan.service);
     let stopped =

@@ -1,6 +1,6 @@
-//! Detects the report that may complete a quorum. With many observers, judging rests a long time between passes, and
-//! this report must not wait. So each pass states how many more observers must see a region fail for the required time,
-//! and their reports are counted here as they arrive.
+//! Detects the report that may complete a quorum. With many observers, evaluation pauses a long time between passes,
+//! and this report must not wait. So each pass states how many more observers must see a region fail for the required
+//! time, and their reports are counted here as they arrive.
 //!
 //! The count only triggers a pass. Counting an observer twice, or one whose vote does not count, costs one extra pass.
 

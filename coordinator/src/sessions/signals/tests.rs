@@ -43,7 +43,7 @@ impl Leader {
         self.signals.record(signal, age, self.start + Duration::from_secs(second));
     }
 
-    /// When each sight was observed and has failed since, in seconds.
+    /// For each observation: its time and the start of its failure, in seconds.
     fn observations(&self, second: u64) -> Vec<(u64, Option<u64>)> {
         let service = "shop".parse().expect("a service");
         let at = Timestamp::from_millis((1_000 + second) * 1000);

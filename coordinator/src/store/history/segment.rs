@@ -72,7 +72,7 @@ pub fn points(path: &Path, header: &v1::SegmentHeader) -> Result<(ChainPoint, Ch
 }
 
 impl Segment {
-    /// Reads the whole file and verifies everything in it: checksum, chain, and that it ends where it says.
+    /// Reads the whole file and verifies its checksum, its chain and its end point.
     pub fn read(path: &Path) -> Result<Self, StoreError> {
         let corrupt = |reason: String| StoreError::SnapshotCorrupt { path: path.to_owned(), reason };
         let mut reader = SnapshotReader::open(path)?;

@@ -61,7 +61,7 @@ pub struct PendingWatermark {
 }
 
 struct Shared {
-    /// Held while the file is written, so that a lower reach is never followed by an older, higher one.
+    /// Held while the file is written, so that a lower watermark is never followed by an older, higher one.
     slots: Mutex<Slots>,
     state: Mutex<State>,
     changed: Condvar,
@@ -83,7 +83,7 @@ struct State {
 }
 
 impl WatermarkFile {
-    /// Opens or creates the file. Returns the position that the file says the log had reached.
+    /// Opens or creates the file. Returns the stored watermark.
     pub fn open(path: &Path, fatal: FatalHandler) -> io::Result<(Self, Watermark)> {
         Self::open_with_mode(path, fatal, PersistMode::Background)
     }
@@ -117,12 +117,12 @@ impl WatermarkFile {
         Ok((Self { shared, writer }, persisted))
     }
 
-    /// For a write that brings the log to `reach`.
+    /// For a write that brings the log to `watermark`.
     pub fn pending(&self, watermark: Watermark) -> PendingWatermark {
         PendingWatermark { epoch: self.shared.state().epoch, shared: Arc::clone(&self.shared), watermark }
     }
 
-    /// Lowers the recorded position to `reach` before the log is truncated. Durable when this returns.
+    /// Lowers the recorded position to `watermark` before the log is truncated. Durable when this returns.
     pub fn lower(&self, watermark: Watermark) -> io::Result<()> {
         let mut slots = self.shared.slots();
         {

@@ -91,7 +91,7 @@ async fn all_killed_at_once_come_back_with_everything() {
     cluster.assert_agreement().await;
 }
 
-/// Invariant Linearizable: being leader by one's own account is nothing.
+/// Invariant Linearizable: a node's own belief that it leads proves nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_cut_off_confirms_no_read_and_commits_nothing() {
     let cluster = Cluster::started(3, NO_SNAPSHOTS).await;

@@ -1,4 +1,4 @@
-//! A mesh is founded once, by a person, of all its founders; an empty disk under a known id takes no part.
+//! A mesh is bootstrapped once, by a person, of all its initial members; an empty disk under a known id takes no part.
 
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,7 @@ async fn concurrent_bootstraps_create_one_mesh() {
     cluster.assert_agreement().await;
 }
 
-/// After a restore, or a mesh that was founded again: the ids and addresses may be the same.
+/// After a restore, or a mesh that was bootstrapped again: the ids and addresses may be the same.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_of_an_earlier_group_is_refused() {
     let mut cluster = Cluster::started(3, NO_SNAPSHOTS).await;
@@ -84,7 +84,7 @@ async fn a_member_of_an_earlier_group_is_refused() {
         cluster.node_status(1, 3).await.expect("it answers").group,
         cluster.node_status(3, 1).await.expect("so").group
     );
-    // Neither group takes the other's state for that of a replica, nor its word for that of a member.
+    // Neither group treats a node of the other as a replica or a member.
     let old_group = cluster.node_status(1, 3).await.expect("it answers").group.expect("it is in a group");
     let old_group = GroupId::try_from(old_group.as_slice()).expect("a group").to_string();
     let mut differs = tonic::Request::new(v1::NodeStatusRequest { diverged: Some(3), ..Default::default() });
@@ -120,7 +120,7 @@ async fn an_initial_member_that_lost_its_disk_does_not_participate() {
     assert!(cluster.fatal_errors.lock().expect("no panic").is_empty());
 }
 
-/// An orchestrator may restart a coordinator on a new volume: all its founders together can be a minority today.
+/// An orchestrator may restart a coordinator on a new volume: all its initial members together can be a minority today.
 async fn wipe_initial_members_of_a_grown_mesh(initial_members: u64, grown: u64) {
     let mut cluster = Cluster::started(initial_members, NO_SNAPSHOTS).await;
     cluster.register("before").await;

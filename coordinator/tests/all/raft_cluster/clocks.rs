@@ -1,4 +1,4 @@
-//! The mesh's time goes on when another node takes over, whatever that node's own clock says.
+//! The mesh's time continues when another node takes over, regardless of that node's own clock.
 
 use std::time::Duration;
 

@@ -51,7 +51,7 @@ struct RunningNode {
 }
 
 impl Cluster {
-    /// `founders` nodes of which none has been started, and room for three that join later.
+    /// `initial_members` nodes of which none has been started, and room for three that join later.
     pub async fn new(initial_members: u64, snapshot_every: u64) -> Self {
         let mut cluster = Self {
             dir: TempDir::new().expect("a directory"),
@@ -86,7 +86,7 @@ impl Cluster {
         cluster
     }
 
-    /// Those of a group that is founded anew.
+    /// Sets the initial members for another bootstrap.
     pub fn set_initial_members(&mut self, ids: &[u64]) {
         self.initial_members = ids.iter().copied().map(initial_member).collect();
     }
@@ -116,7 +116,7 @@ impl Cluster {
         self.try_start_in(id, |defaults| defaults).await
     }
 
-    /// Starts a node in other surroundings than the usual ones.
+    /// Starts a node in a custom environment.
     pub async fn try_start_in(
         &mut self,
         id: u64,

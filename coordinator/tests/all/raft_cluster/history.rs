@@ -1,5 +1,4 @@
-//! The history that left the state: a newcomer takes it from the others, a damaged piece comes back, and a group that
-//! was restored from a backup goes on with it.
+//! Sealed history: a new node fetches it, a damaged segment is repaired, and a restored group continues it.
 
 use mesh_coordinator::store::backup::{self, NewMember, RestoreParams};
 use mesh_core::model::time::Timestamp;

@@ -91,7 +91,7 @@ async fn an_unreachable_node_is_not_added() {
     assert_eq!(cluster.node(1).membership().members.len(), 1);
 }
 
-/// A refused change must not stand in the audit as decided.
+/// A refused change must not appear in the audit as decided.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_change_is_refused_before_it_is_committed() {
     let mut cluster = Cluster::started(3, 5_000).await;

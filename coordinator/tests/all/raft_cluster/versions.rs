@@ -1,4 +1,5 @@
-//! Versions N and N+1 in one mesh. N+1 is this version with a higher level, and with one command that needs it.
+//! Versions N and N+1 in one mesh. N+1 is this version with a higher cluster version, and with one command that needs
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -58,7 +59,7 @@ async fn in_a_rolling_upgrade_commands_flow_and_a_new_one_is_refused_until_every
     .await;
 }
 
-/// The node leads afterwards: a new leader asks for the members' levels at once.
+/// The node leads afterwards: a new leader asks for the members' cluster versions at once.
 async fn restart_as_next_version(cluster: &mut Cluster, workload: &Workload, id: u64) {
     cluster.stop(id).await;
     workload.wait_for_commits().await;

@@ -1,4 +1,4 @@
-//! A process is killed while it writes; whatever it was told to be durable is there afterwards.
+//! A process is killed while it writes; every write that was acknowledged as durable survives.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -42,8 +42,8 @@ fn start(dir: &Path) -> Child {
     child.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the child starts")
 }
 
-/// Reads up to `lines` acknowledgements and kills the child at once after. The last index that it was heard to
-/// acknowledge; lines still in the pipe count too.
+/// Reads up to `lines` acknowledgements, then kills the child. Returns the last acknowledged index; lines still in the
+/// pipe count too.
 fn kill_after(mut child: Child, lines: u64) -> u64 {
     let mut out = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     let mut acknowledged = 0;

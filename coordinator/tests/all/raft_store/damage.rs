@@ -1,4 +1,4 @@
-//! A damaged log is refused; only the end of a write that nobody was told of is cut off.
+//! A damaged log is refused; only an unacknowledged write at its end is truncated.
 
 use std::fs;
 
@@ -57,7 +57,7 @@ fn a_changed_byte_anywhere_in_the_log_is_refused() {
     disk.wal().expect("and without damage it opens");
 }
 
-/// Nobody had the time to note that the log had reached so far: it was never synced.
+/// The write was never synced, so the watermark does not cover it.
 #[test]
 fn a_write_that_was_cut_short_is_dropped_and_the_rest_kept() {
     let (disk, _) = populated_disk();
@@ -99,7 +99,7 @@ fn a_write_that_a_power_cut_has_torn_is_dropped_and_the_rest_kept() {
         let mut torn = bytes.clone();
         torn[missing.clone()].fill(0);
         fs::write(&chunk, &torn).expect("written");
-        // Nobody was told that it was synced.
+        // The sync was never acknowledged.
         disk.remove_watermark();
         let wal = disk.wal().unwrap_or_else(|error| panic!("{missing:?} of {} bytes: {error}", bytes.len()));
         assert_eq!(wal.state().last, Some(position(LAST)), "{missing:?}");

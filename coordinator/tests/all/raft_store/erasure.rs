@@ -14,9 +14,9 @@ use mesh_proto::v1::raft_entry::Payload;
 use super::fixture::{OpenStore, TestDisk, append, entry, position};
 
 const SECRET: &str = "swordfish";
-/// Says it.
+/// The entry that contains the secret.
 const SECRET_INDEX: u64 = 15;
-/// Erases that.
+/// The entry that erases the secret.
 const ERASE_INDEX: u64 = 50;
 const LAST: u64 = 60;
 

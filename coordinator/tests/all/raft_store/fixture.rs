@@ -92,7 +92,7 @@ impl TestDisk {
         Wal::open(&self.path("log"), true, self.fatal.clone())
     }
 
-    /// As if the power had failed before anyone noted how far the log had reached.
+    /// As if the power had failed before the watermark was written.
     pub fn remove_watermark(&self) {
         std::fs::remove_file(mesh_coordinator::store::wal::watermark::path(&self.path("log"))).expect("it was noted");
     }

@@ -365,7 +365,7 @@ fn a_history_that_diverged_many_segments_ago_is_fetched_from_a_peer() {
     let mut part = to.store.receive_snapshot().expect("there is room");
     part.append(&fs::read(from.store.newest_snapshot().expect("just taken").path).expect("the file")).expect("room");
     to.store.replace_state(part).expect("it is good");
-    // Each segment that was taken says where the one before it ends.
+    // Each installed segment determines where the previous one ends.
     for _ in 0..to.store.history().count() {
         copy_missing_segments(&good, &diverged, &to);
     }

@@ -1,4 +1,4 @@
-//! A log that is synced when somebody else says so, as under simulation.
+//! A log whose syncs are scheduled externally, as in a simulation.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -20,7 +20,7 @@ impl ManualSync {
         sync();
     }
 
-    /// What was to be synced never is.
+    /// Drops the pending syncs.
     pub fn fail(&self) {
         self.pending.lock().expect("no panic").clear();
     }

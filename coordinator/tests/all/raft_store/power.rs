@@ -1,6 +1,6 @@
 //! The power fails while large commands are written. What was acknowledged is there afterwards, and the log opens.
 //!
-//! Of what was written and not synced the disk has some sectors; in the place of the others stands what was there before.
+//! Only some sectors of unsynced writes reach the disk; the others keep their old content.
 
 use std::collections::BTreeMap;
 use std::fs;

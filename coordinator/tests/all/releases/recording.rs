@@ -164,7 +164,7 @@ impl Recorder {
         self.store.build_snapshot(&self.store.view()).expect("a snapshot");
     }
 
-    /// With all their fields. Most are refused here: what they ask for is not there.
+    /// With all their fields. Most are refused here, because their subjects do not exist.
     fn one_of_each_kind(&mut self) {
         for (_, command) in values::commands() {
             let command = match command {

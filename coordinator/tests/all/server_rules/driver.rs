@@ -4,8 +4,8 @@ use std::time::Duration;
 use mesh_core::state::Command;
 use mesh_core::state::run::RunState;
 use mesh_proto::v1;
-use v1::from_agent::Message as Say;
-use v1::to_agent::Message as Hear;
+use v1::from_agent::Message as AgentMessage;
+use v1::to_agent::Message as CoordinatorMessage;
 
 use super::harness::{FakeAgent, Harness};
 use crate::fixture::{EAST, FIRST_STEP_REGION, WEST, report, run, start_failover};
@@ -13,8 +13,8 @@ use crate::fixture::{EAST, FIRST_STEP_REGION, WEST, report, run, start_failover}
 /// Carries out whatever it is offered, at once, until the session ends.
 async fn complete_all_offers(mut agent: FakeAgent) {
     while let Ok(Some(message)) = agent.next().await {
-        if let Hear::Offer(job) = message {
-            agent.send(Say::Outcome(report(&job))).await;
+        if let CoordinatorMessage::Offer(job) = message {
+            agent.send(AgentMessage::Outcome(report(&job))).await;
         }
     }
 }
@@ -52,11 +52,11 @@ async fn follow_up_commands_are_proposed_with_the_outcome() {
     let mut east = harness.agent(1, EAST, "use1-a").await;
     harness.shared.apply(&harness.shared.with_cluster(start_failover));
     let (first, second) = (west.offer().await, west.offer().await);
-    west.send(Say::Outcome(report(&first))).await;
+    west.send(AgentMessage::Outcome(report(&first))).await;
     assert_eq!(west.acknowledgement().await.intent, first.intent);
     harness.shared.set_commits(false);
     let before = *harness.shared.proposed.borrow();
-    west.send(Say::Outcome(report(&second))).await;
+    west.send(AgentMessage::Outcome(report(&second))).await;
     harness.shared.wait_for_count(&harness.shared.proposed, before + 2).await;
     assert!(harness.shared.with_cluster(|cluster| {
         let run = &cluster.runs[&run("shop-g1")];
@@ -99,11 +99,11 @@ async fn an_intent_is_not_offered_while_its_run_is_paused() {
     let first = agent.offer().await;
     harness.shared.apply(&Command::Pause { run: run("shop-g1"), by: "ann".to_owned() });
     let mut again = harness.agent(1, FIRST_STEP_REGION, "first-a").await;
-    again.send(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
+    again.send(AgentMessage::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
     loop {
         match again.next().await.expect("the session goes on").expect("the session goes on") {
-            Hear::Offer(job) => panic!("{} was offered in spite of the pause", job.step),
-            Hear::Pong(_) => break,
+            CoordinatorMessage::Offer(job) => panic!("{} was offered in spite of the pause", job.step),
+            CoordinatorMessage::Pong(_) => break,
             _ => {}
         }
     }
@@ -125,11 +125,13 @@ async fn an_abandoned_intent_is_not_offered_to_a_later_session() {
     harness.shared.wait_for_count(&harness.shared.finish_proposals, 1).await;
     let mut again = harness.agent(1, FIRST_STEP_REGION, "first-a").await;
     for nonce in 1..=3 {
-        again.send(Say::Ping(v1::Ping { nonce, ..Default::default() })).await;
+        again.send(AgentMessage::Ping(v1::Ping { nonce, ..Default::default() })).await;
         loop {
             match again.next().await.expect("the session goes on").expect("the session goes on") {
-                Hear::Offer(offered) => panic!("intent {} was offered, and will be closed", offered.intent),
-                Hear::Pong(_) => break,
+                CoordinatorMessage::Offer(offered) => {
+                    panic!("intent {} was offered, and will be closed", offered.intent)
+                }
+                CoordinatorMessage::Pong(_) => break,
                 _ => {}
             }
         }
@@ -143,7 +145,7 @@ async fn an_agent_that_was_silent_for_too_long_needs_a_new_session() {
     let harness = Harness::start_with_silence(1, Duration::from_millis(200)).await;
     let mut agent = harness.agent(1, FIRST_STEP_REGION, "first-a").await;
     tokio::time::sleep(Duration::from_millis(400)).await;
-    agent.send(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
+    agent.send(AgentMessage::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
     assert_eq!(agent.final_status().await.code(), tonic::Code::Aborted);
 }
 

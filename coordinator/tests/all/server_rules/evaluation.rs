@@ -1,4 +1,4 @@
-//! What agents see comes to an evaluation, an evaluation to a run; and what people say to that.
+//! Observations lead to an evaluation and an evaluation to a run; operators can intervene.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use mesh_core::state::Command;
 use mesh_core::state::run::RunCause;
 use mesh_proto::v1;
 use tonic::Code;
-use v1::from_agent::Message as Say;
+use v1::from_agent::Message as AgentMessage;
 use v1::signal::Reading;
 
 use super::harness::{FakeAgent, Harness, WAIT_TIMEOUT};
@@ -19,7 +19,7 @@ use crate::fixture::{EAST, WEST, region, shop};
 pub const WITNESS: &str = "eu-central-1";
 pub const SUSTAINED: Duration = Duration::from_secs(3);
 
-/// Without a database, so that nothing but the verdict stands in the way.
+/// Without a database, so that only the region's health can block a failover.
 pub fn web(automatic: AutomaticMode) -> Manifest {
     let mut manifest = shop();
     manifest.service = ServiceId::new("web").expect("a name");
@@ -65,7 +65,7 @@ pub fn apply_and_enable(harness: &Harness, manifest: Manifest) {
     harness.shared.apply(&Command::SetEnabled { service, enabled: true, writer: None, by });
 }
 
-/// What one agent says: the east fails for so long, or passes; the west passes.
+/// One agent's report: the east fails for the given time, or passes; the west passes.
 pub async fn report_signals(agent: &FakeAgent, (region_name, name): (&str, &str), east_fails_for: Option<Duration>) {
     let signal = |about: &str, reading, failing_for_ms| v1::Signal {
         observer: name.to_owned(),
@@ -83,7 +83,7 @@ pub async fn report_signals(agent: &FakeAgent, (region_name, name): (&str, &str)
     let for_ms = east_fails_for.map(|duration| u64::try_from(duration.as_millis()).expect("short"));
     let east = signal(EAST, for_ms.map_or(Reading::PassingMs(5), failing), for_ms);
     let west = signal(WEST, Reading::PassingMs(5), None);
-    agent.send(Say::Signals(v1::Signals { signals: vec![east, west] })).await;
+    agent.send(AgentMessage::Signals(v1::Signals { signals: vec![east, west] })).await;
 }
 
 /// The agents that watch: two in each region.
@@ -108,7 +108,7 @@ pub async fn why_not(harness: &Harness, node: usize) -> v1::FailoverEvaluation {
     response.into_inner().evaluation.expect("an evaluation")
 }
 
-/// Asks until `reached`; agents repeat themselves meanwhile, as they do.
+/// Polls until the condition is met; agents repeat their reports meanwhile.
 async fn wait_until(
     harness: &Harness,
     observers: &[(&str, &str, FakeAgent)],

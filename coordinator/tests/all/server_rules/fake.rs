@@ -25,12 +25,12 @@ pub struct FakeCluster {
     commits: watch::Sender<bool>,
     /// Proposals that were made, and confirmations that were refused.
     pub proposed: watch::Sender<u64>,
-    /// Of them, those that close an intent.
+    /// The proposals that finish an intent.
     pub finish_proposals: watch::Sender<u64>,
     pub refused: watch::Sender<u64>,
-    /// How often a node has looked at the state.
+    /// How often a node has read the state.
     reads: AtomicU64,
-    /// Whether those who follow hear the leader.
+    /// Whether followers have contact with the leader.
     pub has_leader_contact: AtomicBool,
     nodes: Mutex<Vec<(u64, String, watch::Sender<Leadership>)>>,
 }
@@ -109,7 +109,7 @@ impl FakeCluster {
         reached.expect("it happens").expect("the sender lives");
     }
 
-    /// Waits until the state is as wanted.
+    /// Waits until the state meets `condition`.
     pub async fn wait_until(&self, description: &str, condition: impl Fn(&ClusterState) -> bool) {
         let mut applied = self.applied.subscribe();
         let wait = async {

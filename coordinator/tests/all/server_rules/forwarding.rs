@@ -37,7 +37,7 @@ async fn a_follower_gives_the_leaders_refusal_unchanged() {
 #[tokio::test]
 async fn a_request_is_forwarded_at_most_once() {
     let harness = Harness::start(2).await;
-    // What a follower sees that was told of a leader which no longer leads.
+    // The request of a follower whose known leader no longer leads.
     let mut forwarded = tonic::Request::new(v1::GetServiceRequest { service: "shop".to_owned() });
     let ann = "spiffe://test/region/us-east-1/admin/ann".parse().expect("an identity");
     mesh_runtime::identity::set_on_behalf_of(&mut forwarded, &ann);

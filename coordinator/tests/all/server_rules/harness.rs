@@ -28,8 +28,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
-use v1::from_agent::Message as Say;
-use v1::to_agent::Message as Hear;
+use v1::from_agent::Message as AgentMessage;
+use v1::to_agent::Message as CoordinatorMessage;
 
 use super::fake::FakeCluster;
 use crate::fixture::{EAST, apply_shop, enable_shop, region};
@@ -37,7 +37,7 @@ use crate::fixture::{EAST, apply_shop, enable_shop, region};
 /// Longest wait for anything: far above what a loaded machine needs.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 pub const MESH: &str = "test";
-/// Longer than any test: only those that are about it look whether a standby could take over.
+/// Longer than any test, so that only the readiness tests run readiness checks.
 const READINESS_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 pub struct Harness {
@@ -60,7 +60,7 @@ impl Harness {
         Self::start_with_silence(nodes, WAIT_TIMEOUT).await
     }
 
-    /// As [`Harness::start`]; an agent's intents are lost after so long without a word.
+    /// Like [`Harness::start`]; an agent's intents are lost after `agent_silence` without a message.
     pub async fn start_with_silence(nodes: u64, agent_silence: Duration) -> Self {
         Self::start_with(nodes, Timing { agent_silence, readiness_interval: READINESS_INTERVAL }).await
     }
@@ -137,7 +137,7 @@ impl Harness {
         OperatorClient::new(self.channel(id, role, name)).max_encoding_message_size(usize::MAX)
     }
 
-    /// A session that has said nothing yet.
+    /// A session that has sent nothing yet.
     pub async fn connect(&self, id: usize, region_name: &str, name: &str) -> FakeAgent {
         let channel = self.channel_from(id, AccessRole::Agent, region_name, name);
         let (sender, messages) = mpsc::channel(64);
@@ -149,11 +149,13 @@ impl Harness {
     pub async fn agent(&self, id: usize, region_name: &str, name: &str) -> FakeAgent {
         let mut agent = self.connect(id, region_name, name).await;
         agent.hello(region_name, name).await;
-        agent.receive_until("a welcome", |message| matches!(message, Hear::Welcome(_)).then_some(())).await;
+        agent
+            .receive_until("a welcome", |message| matches!(message, CoordinatorMessage::Welcome(_)).then_some(()))
+            .await;
         agent
     }
 
-    /// What node `id` says to a certificate that it refuses, as soon as it does.
+    /// Waits until node `id` refuses the certificate, and returns the refusal.
     pub async fn wait_until_refused(&self, id: usize, role: AccessRole, name: &str) -> Status {
         let channel = self.channel(id, role, name);
         let refused = async {
@@ -181,7 +183,7 @@ pub struct FakeAgent {
 impl FakeAgent {
     pub async fn hello(&self, region_name: &str, name: &str) {
         let (agent, region) = (name.to_owned(), region_name.to_owned());
-        self.send(Say::Hello(v1::Hello {
+        self.send(AgentMessage::Hello(v1::Hello {
             agent,
             region,
             version: "test".to_owned(),
@@ -191,19 +193,23 @@ impl FakeAgent {
         .await;
     }
 
-    pub async fn send(&self, message: Say) {
-        // A session that has ended takes nothing more; what the agent hears then is what the test looks at.
+    pub async fn send(&self, message: AgentMessage) {
+        // Sending fails on an ended session; the test checks what the agent receives then.
         let _ = self.sender.send(v1::FromAgent { message: Some(message) }).await;
     }
 
     /// The next message: `None` at the stream's end.
-    pub async fn next(&mut self) -> Result<Option<Hear>, Status> {
+    pub async fn next(&mut self) -> Result<Option<CoordinatorMessage>, Status> {
         let next = tokio::time::timeout(WAIT_TIMEOUT, self.inbound.message()).await.expect("a message or the end");
         next.map(|message| message.and_then(|message| message.message))
     }
 
     /// Reads on until `pick` takes a message.
-    pub async fn receive_until<T>(&mut self, description: &str, mut pick: impl FnMut(Hear) -> Option<T>) -> T {
+    pub async fn receive_until<T>(
+        &mut self,
+        description: &str,
+        mut pick: impl FnMut(CoordinatorMessage) -> Option<T>,
+    ) -> T {
         loop {
             match self.next().await {
                 Ok(Some(message)) => {
@@ -219,7 +225,7 @@ impl FakeAgent {
 
     pub async fn offer(&mut self) -> v1::Job {
         self.receive_until("an offer", |message| match message {
-            Hear::Offer(job) => Some(job),
+            CoordinatorMessage::Offer(job) => Some(job),
             _ => None,
         })
         .await
@@ -227,7 +233,7 @@ impl FakeAgent {
 
     pub async fn pong(&mut self) -> v1::Pong {
         self.receive_until("a pong", |message| match message {
-            Hear::Pong(pong) => Some(pong),
+            CoordinatorMessage::Pong(pong) => Some(pong),
             _ => None,
         })
         .await
@@ -235,7 +241,7 @@ impl FakeAgent {
 
     pub async fn acknowledgement(&mut self) -> v1::OutcomeAck {
         self.receive_until("an acknowledgement", |message| match message {
-            Hear::OutcomeAck(ack) => Some(ack),
+            CoordinatorMessage::OutcomeAck(ack) => Some(ack),
             _ => None,
         })
         .await

@@ -7,8 +7,8 @@ use mesh_core::auth::AccessRole;
 use mesh_core::manifest::AutomaticMode;
 use mesh_core::state::Command;
 use mesh_proto::v1;
-use v1::from_agent::Message as Say;
-use v1::to_agent::Message as Hear;
+use v1::from_agent::Message as AgentMessage;
+use v1::to_agent::Message as CoordinatorMessage;
 
 use super::evaluation::{SUSTAINED, WITNESS, add_service, report_signals, why_not};
 use super::harness::{FakeAgent, Harness, WAIT_TIMEOUT};
@@ -18,7 +18,7 @@ const AGENTS: usize = 300;
 /// Of other regions than the one that fails.
 const OUTSIDE: u32 = 200;
 const COMMITS: u64 = 40;
-/// Looks at the state that one commit may cost: of the driver's loops and of the watchlist, not of each session.
+/// State reads that one commit may cost: by the driver's loops and the watchlist, not by each session.
 const READS_PER_COMMIT: u64 = 50;
 
 struct Member {
@@ -39,7 +39,7 @@ async fn connect_agents(harness: &Harness) -> Vec<Member> {
 
 /// When this is answered, every session has had its turn.
 async fn ping(member: &mut Member, nonce: u64) {
-    member.agent.send(Say::Ping(v1::Ping { nonce, ..Default::default() })).await;
+    member.agent.send(AgentMessage::Ping(v1::Ping { nonce, ..Default::default() })).await;
     while member.agent.pong().await.nonce != nonce {}
 }
 
@@ -77,7 +77,7 @@ async fn a_commit_does_not_cause_a_state_read_per_session() {
     });
     for member in &mut members {
         let changed = |message| match message {
-            Hear::Watchlist(list) => list
+            CoordinatorMessage::Watchlist(list) => list
                 .services
                 .iter()
                 .any(|service| service.manifest.as_ref().is_some_and(|manifest| manifest.description == "changed"))

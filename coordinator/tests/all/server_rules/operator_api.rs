@@ -6,8 +6,8 @@ use mesh_core::state::Command;
 use mesh_proto::v1;
 use tonic::Code;
 use tonic_health::pb::health_client::HealthClient;
-use v1::from_agent::Message as Say;
-use v1::to_agent::Message as Hear;
+use v1::from_agent::Message as AgentMessage;
+use v1::to_agent::Message as CoordinatorMessage;
 
 use super::harness::Harness;
 use crate::fixture::{
@@ -120,10 +120,10 @@ async fn a_check_queries_an_agent_per_region_and_reports_regions_without_one() {
     let mut agent = harness.agent(1, WEST, "usw2-a").await;
     let answering = tokio::spawn(async move {
         while let Ok(Some(message)) = agent.next().await {
-            if let Hear::Check(check) = message {
+            if let CoordinatorMessage::Check(check) = message {
                 let result = v1::CheckResult::Ready.into();
                 let report = v1::CheckReport { id: check.id, result, detail: "as wanted".to_owned() };
-                agent.send(Say::Check(report)).await;
+                agent.send(AgentMessage::Check(report)).await;
             }
         }
     });
@@ -163,8 +163,8 @@ async fn a_pause_names_the_agents_that_have_not_acknowledged_it() {
     operator.control_run(order(Operation::Resume(v1::Nothing {}))).await.expect("resumed");
     let acknowledge = tokio::spawn(async move {
         while let Ok(Some(message)) = agent.next().await {
-            if let Hear::Halt(halt) = message {
-                agent.send(Say::HaltAck(v1::HaltAck { run: halt.run })).await;
+            if let CoordinatorMessage::Halt(halt) = message {
+                agent.send(AgentMessage::HaltAck(v1::HaltAck { run: halt.run })).await;
             }
         }
     });
@@ -254,7 +254,7 @@ async fn steps_that_nobody_planned_are_refused_also_for_the_state_after_the_pres
         ..Default::default()
     };
     harness.shared.apply(&harness.shared.with_cluster(start_failover));
-    // The run may end between the look at this plan and its commit.
+    // The run may end between the check of this plan and its commit.
     let mut forged = harness.shared.with_cluster(failover);
     forged.steps.retain(|step| step.id.as_str() == "grant");
     forged.steps.iter_mut().for_each(|step| step.after.clear());
@@ -270,7 +270,7 @@ async fn steps_that_nobody_planned_are_refused_also_for_the_state_after_the_pres
 async fn a_query_is_retried_on_the_agents_next_session() {
     let harness = Harness::start(1).await;
     let request_id = |message| match message {
-        Hear::Diagnostics(request) => Some(request.id),
+        CoordinatorMessage::Diagnostics(request) => Some(request.id),
         _ => None,
     };
     let mut first = harness.agent(1, EAST, "use1-a").await;
@@ -283,7 +283,7 @@ async fn a_query_is_retried_on_the_agents_next_session() {
     let mut second = harness.agent(1, EAST, "use1-a").await;
     let id = second.receive_until("the same diagnostics request", request_id).await;
     let result = Some(v1::diagnostics_report::Result::Failed("nothing is here".to_owned()));
-    second.send(Say::Diagnostics(v1::DiagnosticsReport { id, result })).await;
+    second.send(AgentMessage::Diagnostics(v1::DiagnosticsReport { id, result })).await;
     let response = discovery.await.expect("it ends").into_inner();
     let [agent] = response.agents.as_slice() else { panic!("{response:?}") };
     let failed = v1::agent_diagnostics::Result::Failed("use1-a: nothing is here".to_owned());

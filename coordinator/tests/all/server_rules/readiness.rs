@@ -1,4 +1,4 @@
-//! Whether a standby could take over: the leader asks the agents there, and says what it has found.
+//! Readiness: the leader has the standby's agents run preflight checks, and reports the result.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,9 +10,9 @@ use mesh_core::auth::AccessRole;
 use mesh_core::manifest::AutomaticMode;
 use mesh_proto::v1;
 use v1::CheckResult;
-use v1::from_agent::Message as Say;
+use v1::from_agent::Message as AgentMessage;
 use v1::service_readiness::State;
-use v1::to_agent::Message as Hear;
+use v1::to_agent::Message as CoordinatorMessage;
 
 use super::evaluation::{apply_and_enable, web};
 use super::harness::{FakeAgent, Harness, WAIT_TIMEOUT};
@@ -25,18 +25,20 @@ fn add_service(harness: &Harness) {
     apply_and_enable(harness, manifest);
 }
 
-/// Answers every look with what stands in `verdict`.
+/// Answers every check with the current value of `result`.
 async fn respond_to_checks(mut agent: FakeAgent, result: Arc<AtomicI32>) {
     while let Ok(Some(message)) = agent.next().await {
-        if let Hear::Check(check) = message {
+        if let CoordinatorMessage::Check(check) = message {
             assert!(check.job.is_some_and(|job| job.region == WEST), "only the standby is looked at");
             let result = result.load(Ordering::SeqCst);
-            agent.send(Say::Check(v1::CheckReport { id: check.id, result, detail: "as it is".to_owned() })).await;
+            agent
+                .send(AgentMessage::Check(v1::CheckReport { id: check.id, result, detail: "as it is".to_owned() }))
+                .await;
         }
     }
 }
 
-/// The status of the service without a database, once it is as wanted.
+/// The status of the service without a database, once it meets the condition.
 async fn wait_until(
     harness: &Harness,
     description: &str,

@@ -11,8 +11,8 @@ use mesh_core::state::{Command, Reply};
 use mesh_proto::v1;
 use mesh_proto::v1::agent_session_client::AgentSessionClient;
 use tonic::Code;
-use v1::from_agent::Message as Say;
-use v1::to_agent::Message as Hear;
+use v1::from_agent::Message as AgentMessage;
+use v1::to_agent::Message as CoordinatorMessage;
 
 use super::harness::Harness;
 use crate::fixture::{EAST, FIRST_STEP_REGION, WEST, done, finish_intent, report, run, shop, start_failover};
@@ -33,7 +33,7 @@ async fn a_hello_that_contradicts_the_certificate_is_refused() {
 async fn a_session_that_does_not_begin_with_hello_is_refused() {
     let harness = Harness::start(1).await;
     let mut agent = harness.connect(1, EAST, "use1-a").await;
-    agent.send(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
+    agent.send(AgentMessage::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
     assert_eq!(agent.final_status().await.code(), Code::InvalidArgument);
 }
 
@@ -42,8 +42,8 @@ async fn the_leader_knows_of_an_overdue_certificate_until_its_agent_has_renewed_
     let harness = Harness::start(1).await;
     let (mut agent, node) = (harness.agent(1, EAST, "use1-a").await, &harness.nodes[0].node);
     for (nonce, overdue_certificate_until) in [(1, Some(7_000)), (2, None)] {
-        agent.send(Say::Ping(v1::Ping { nonce, overdue_certificate_until, ..Default::default() })).await;
-        agent.receive_until("a pong", |message| matches!(message, Hear::Pong(_)).then_some(())).await;
+        agent.send(AgentMessage::Ping(v1::Ping { nonce, overdue_certificate_until, ..Default::default() })).await;
+        agent.receive_until("a pong", |message| matches!(message, CoordinatorMessage::Pong(_)).then_some(())).await;
         let expiry = certificate::overdue(node, node.now()).remove("agent use1-a");
         assert_eq!(expiry, overdue_certificate_until.map(Timestamp::from_millis));
     }
@@ -89,11 +89,11 @@ async fn a_denied_agent_loses_its_session_and_gets_no_other() {
         assert!(status.message().contains("its host was broken into"), "{status}");
     }
     let holder = other.receive_until("a watchlist that names it", |message| match message {
-        Hear::Watchlist(list) => list.denied.first().map(|denied| denied.principal.clone()),
+        CoordinatorMessage::Watchlist(list) => list.denied.first().map(|denied| denied.principal.clone()),
         _ => None,
     });
     assert_eq!(holder.await, "use1-a", "agents refuse its requests for promises");
-    other.send(Say::Ping(v1::Ping { nonce: 7, ..Default::default() })).await;
+    other.send(AgentMessage::Ping(v1::Ping { nonce: 7, ..Default::default() })).await;
     assert_eq!(other.pong().await.nonce, 7, "the others go on");
 }
 
@@ -111,7 +111,7 @@ async fn a_node_that_does_not_lead_names_the_leader_and_ends_the_session() {
     let mut agent = harness.connect(2, EAST, "use1-a").await;
     agent.hello(EAST, "use1-a").await;
     match agent.next().await {
-        Ok(Some(Hear::NotLeader(not_leader))) => {
+        Ok(Some(CoordinatorMessage::NotLeader(not_leader))) => {
             assert_eq!(not_leader.leader.as_deref(), Some(harness.nodes[0].address.as_str()));
         }
         other => panic!("{other:?} instead of NotLeader"),
@@ -125,7 +125,7 @@ async fn a_session_ends_when_its_node_leads_no_more() {
     let mut agent = harness.agent(1, EAST, "use1-a").await;
     harness.shared.elect(2);
     let leader = agent.receive_until("NotLeader", |message| match message {
-        Hear::NotLeader(not_leader) => Some(not_leader.leader),
+        CoordinatorMessage::NotLeader(not_leader) => Some(not_leader.leader),
         _ => None,
     });
     assert_eq!(leader.await.as_deref(), Some(harness.nodes[1].address.as_str()));
@@ -137,7 +137,7 @@ async fn a_newer_session_of_an_agent_ends_the_older() {
     let mut older = harness.agent(1, EAST, "use1-a").await;
     let mut newer = harness.agent(1, EAST, "use1-a").await;
     assert_eq!(older.final_status().await.code(), Code::Aborted);
-    newer.send(Say::Ping(v1::Ping { nonce: 9, ..Default::default() })).await;
+    newer.send(AgentMessage::Ping(v1::Ping { nonce: 9, ..Default::default() })).await;
     assert_eq!(newer.pong().await.nonce, 9);
 }
 
@@ -145,11 +145,11 @@ async fn a_newer_session_of_an_agent_ends_the_older() {
 async fn a_pong_names_the_runs_that_are_paused() {
     let harness = Harness::start(1).await;
     let mut agent = harness.agent(1, EAST, "use1-a").await;
-    agent.send(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
+    agent.send(AgentMessage::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
     assert!(agent.pong().await.paused_runs.is_empty());
     harness.shared.apply(&harness.shared.with_cluster(start_failover));
     harness.shared.apply(&Command::Pause { run: run("shop-g1"), by: "ann".to_owned() });
-    agent.send(Say::Ping(v1::Ping { nonce: 2, ..Default::default() })).await;
+    agent.send(AgentMessage::Ping(v1::Ping { nonce: 2, ..Default::default() })).await;
     assert_eq!(agent.pong().await.paused_runs, ["shop-g1"]);
 }
 
@@ -159,11 +159,11 @@ async fn no_pong_is_given_without_a_quorum() {
     let mut agent = harness.agent(1, EAST, "use1-a").await;
     harness.shared.set_quorum(false);
     for nonce in 1..=3 {
-        agent.send(Say::Ping(v1::Ping { nonce, ..Default::default() })).await;
+        agent.send(AgentMessage::Ping(v1::Ping { nonce, ..Default::default() })).await;
         harness.shared.wait_for_count(&harness.shared.refused, nonce).await;
     }
     harness.shared.set_quorum(true);
-    agent.send(Say::Ping(v1::Ping { nonce: 4, ..Default::default() })).await;
+    agent.send(AgentMessage::Ping(v1::Ping { nonce: 4, ..Default::default() })).await;
     let first = agent.pong().await.nonce;
     assert_eq!(first, 4, "a ping that no quorum confirmed must stay unanswered");
 }
@@ -175,7 +175,7 @@ async fn an_outcome_is_acknowledged_only_after_its_commit() {
     harness.shared.apply(&harness.shared.with_cluster(start_failover));
     let job = agent.offer().await;
     harness.shared.set_quorum(false);
-    agent.send(Say::Outcome(report(&job))).await;
+    agent.send(AgentMessage::Outcome(report(&job))).await;
     let shared = Arc::clone(&harness.shared);
     let acknowledged = tokio::spawn(async move {
         let acknowledgement = agent.acknowledgement().await;
@@ -198,7 +198,7 @@ async fn an_outcome_that_is_reported_again_is_acknowledged_again_and_committed_o
     harness.shared.apply(&harness.shared.with_cluster(start_failover));
     let job = agent.offer().await;
     for _ in 0..2 {
-        agent.send(Say::Outcome(report(&job))).await;
+        agent.send(AgentMessage::Outcome(report(&job))).await;
         assert_eq!(agent.acknowledgement().await.intent, job.intent);
     }
     let finishes = harness
@@ -217,7 +217,7 @@ async fn an_agents_report_replaces_an_unknown_outcome() {
     let job = agent.offer().await;
     let unknown = v1::Outcome { result: v1::OutcomeResult::Unknown.into(), ..done() };
     harness.shared.apply(&finish_intent(&job, unknown));
-    agent.send(Say::Outcome(report(&job))).await;
+    agent.send(AgentMessage::Outcome(report(&job))).await;
     assert_eq!(agent.acknowledgement().await.intent, job.intent);
     let settled = harness.shared.with_cluster(|cluster| {
         let run = &cluster.runs[&run("shop-g1")];
@@ -233,8 +233,8 @@ async fn an_agent_cannot_finish_another_agents_intent() {
     harness.shared.apply(&harness.shared.with_cluster(start_failover));
     let job = holder.offer().await;
     let mut other = harness.agent(1, FIRST_STEP_REGION, "first-b").await;
-    other.send(Say::Outcome(report(&job))).await;
-    other.send(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
+    other.send(AgentMessage::Outcome(report(&job))).await;
+    other.send(AgentMessage::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
     other.pong().await;
     let open = harness.shared.with_cluster(|cluster| {
         cluster.runs[&run("shop-g1")].open_intents().any(|(_, _, intent)| intent.seq.0 == job.intent)
@@ -249,7 +249,7 @@ async fn the_watchlist_comes_with_the_session_and_again_with_a_new_manifest() {
     agent.hello(EAST, "use1-a").await;
     let description = |message| match message {
         // The first agent's registration gives the mesh its instance, so one list without it may come first.
-        Hear::Watchlist(watchlist) if watchlist.mesh_instance != 0 => {
+        CoordinatorMessage::Watchlist(watchlist) if watchlist.mesh_instance != 0 => {
             let services: Vec<String> =
                 watchlist.services.into_iter().filter_map(|watched| Some(watched.manifest?.description)).collect();
             Some(services)
@@ -284,8 +284,8 @@ async fn a_signal_in_anothers_name_ends_the_session() {
             answered: false,
         })
     };
-    agent.send(Say::Signals(v1::Signals { signals: vec![signal("use1-a")] })).await;
-    agent.send(Say::Signals(v1::Signals { signals: vec![signal("use1-b")] })).await;
+    agent.send(AgentMessage::Signals(v1::Signals { signals: vec![signal("use1-a")] })).await;
+    agent.send(AgentMessage::Signals(v1::Signals { signals: vec![signal("use1-b")] })).await;
     assert_eq!(agent.final_status().await.code(), Code::PermissionDenied);
     let observers: Vec<String> =
         harness.nodes[0].node.signals.all().iter().map(|signal| signal.observer.to_string()).collect();
@@ -314,9 +314,9 @@ async fn the_leader_dates_observations_and_tracks_degraded_observers() {
         })
     };
     let report = v1::SelfReport { timer_delay_ms: 0, peers: 3, peers_dead: 2 };
-    agent.send(Say::Signals(v1::Signals { signals: vec![failing] })).await;
-    agent.send(Say::Ping(v1::Ping { nonce: 1, self_report: Some(report), ..Default::default() })).await;
-    agent.receive_until("a pong", |message| matches!(message, Hear::Pong(_)).then_some(())).await;
+    agent.send(AgentMessage::Signals(v1::Signals { signals: vec![failing] })).await;
+    agent.send(AgentMessage::Ping(v1::Ping { nonce: 1, self_report: Some(report), ..Default::default() })).await;
+    agent.receive_until("a pong", |message| matches!(message, CoordinatorMessage::Pong(_)).then_some(())).await;
     let node = &harness.nodes[0].node;
     let service = "shop".parse().expect("a service");
     let evidence = ObserverSnapshot::take(node, Timestamp::default()).evidence(node, [&service]);
@@ -330,8 +330,8 @@ async fn the_leader_dates_observations_and_tracks_degraded_observers() {
     assert_eq!(observation.flaps, 2);
 }
 
-fn forwarding_hello(leader: &str) -> Say {
-    Say::Hello(v1::Hello {
+fn forwarding_hello(leader: &str) -> AgentMessage {
+    AgentMessage::Hello(v1::Hello {
         agent: "use1-a".to_owned(),
         region: EAST.to_owned(),
         version: "test".to_owned(),
@@ -347,13 +347,13 @@ async fn a_session_is_forwarded_to_a_leader_that_the_agent_cannot_reach() {
     agent.send(forwarding_hello(&harness.nodes[0].address)).await;
     let welcome = agent
         .receive_until("a welcome", |message| match message {
-            Hear::Welcome(welcome) => Some(welcome),
+            CoordinatorMessage::Welcome(welcome) => Some(welcome),
             _ => None,
         })
         .await;
     assert!(welcome.forwarded);
     assert_eq!(welcome.leader, 1);
-    agent.send(Say::Ping(v1::Ping { nonce: 4, ..Default::default() })).await;
+    agent.send(AgentMessage::Ping(v1::Ping { nonce: 4, ..Default::default() })).await;
     assert_eq!(agent.pong().await.nonce, 4, "answered by the leader, after ReadIndex");
     let status = harness.operator(1, AccessRole::Viewer, "vic").get_status(v1::GetStatusRequest::default()).await;
     let agents = status.expect("answered").into_inner().agents;
@@ -371,8 +371,8 @@ async fn a_dns_change_requests_a_ping_even_over_a_forwarded_session() {
     let mut agent = harness.connect(2, EAST, "use1-a").await;
     let (name, forward_to) = ("use1-a".to_owned(), Some(harness.nodes[0].address.clone()));
     let hello = v1::Hello { agent: name, region: EAST.to_owned(), forward_to, ..Default::default() };
-    agent.send(Say::Hello(v1::Hello { serves_dns: true, ..hello })).await;
-    agent.send(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
+    agent.send(AgentMessage::Hello(v1::Hello { serves_dns: true, ..hello })).await;
+    agent.send(AgentMessage::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
     assert_eq!(agent.pong().await.served, Some(v1::ServedNames::default()));
 
     let mut manifest = Box::new(shop());
@@ -384,8 +384,12 @@ async fn a_dns_change_requests_a_ping_even_over_a_forwarded_session() {
     let (source, by) = ("served".to_owned(), "test".to_owned());
     let reply = harness.shared.apply(&Command::ApplyManifest { manifest, source, by, expected_version: 1 });
     assert!(matches!(reply, Reply::ManifestApplied { .. }), "{reply:?}");
-    agent.receive_until("the request for a ping", |message| matches!(message, Hear::PingNow(_)).then_some(())).await;
-    agent.send(Say::Ping(v1::Ping { nonce: 2, ..Default::default() })).await;
+    agent
+        .receive_until("the request for a ping", |message| {
+            matches!(message, CoordinatorMessage::PingNow(_)).then_some(())
+        })
+        .await;
+    agent.send(AgentMessage::Ping(v1::Ping { nonce: 2, ..Default::default() })).await;
     assert_eq!(agent.pong().await.served.expect("the new answers").names[0].record, "api.shop.example.com");
 }
 
@@ -394,17 +398,17 @@ async fn a_run_executes_over_a_forwarded_session() {
     let harness = Harness::start(2).await;
     let mut agent = harness.connect(2, WEST, "usw2-a").await;
     agent
-        .send(Say::Hello(v1::Hello {
+        .send(AgentMessage::Hello(v1::Hello {
             agent: "usw2-a".to_owned(),
             region: FIRST_STEP_REGION.to_owned(),
             forward_to: Some(harness.nodes[0].address.clone()),
             ..Default::default()
         }))
         .await;
-    agent.receive_until("a welcome", |message| matches!(message, Hear::Welcome(_)).then_some(())).await;
+    agent.receive_until("a welcome", |message| matches!(message, CoordinatorMessage::Welcome(_)).then_some(())).await;
     harness.shared.apply(&harness.shared.with_cluster(start_failover));
     let job = agent.offer().await;
-    agent.send(Say::Outcome(report(&job))).await;
+    agent.send(AgentMessage::Outcome(report(&job))).await;
     assert_eq!(agent.acknowledgement().await.intent, job.intent);
 }
 
@@ -420,7 +424,7 @@ async fn a_session_is_forwarded_at_most_once() {
     mesh_runtime::identity::set_on_behalf_of(&mut request, &agent);
     let mut inbound = AgentSessionClient::new(channel).open(request).await.expect("opened").into_inner();
     let first = inbound.message().await.expect("an answer").and_then(|first| first.message);
-    assert!(matches!(first, Some(Hear::NotLeader(_))), "{first:?}");
+    assert!(matches!(first, Some(CoordinatorMessage::NotLeader(_))), "{first:?}");
     assert_eq!(harness.nodes[1].node.peers.relay_pool.in_use(), 0);
 }
 
@@ -433,7 +437,9 @@ async fn a_session_is_forwarded_only_to_the_current_reachable_leader() {
         let mut agent = harness.connect(2, EAST, "use1-a").await;
         agent.send(forwarding_hello(named)).await;
         match agent.next().await {
-            Ok(Some(Hear::NotLeader(redirect))) => assert_eq!(redirect.leader.as_ref(), Some(&leader), "{named}"),
+            Ok(Some(CoordinatorMessage::NotLeader(redirect))) => {
+                assert_eq!(redirect.leader.as_ref(), Some(&leader), "{named}")
+            }
             other => panic!("{other:?} instead of NotLeader"),
         }
     }
@@ -445,7 +451,9 @@ async fn a_forwarded_session_ends_with_the_leader_or_the_relay() {
     let forwarded = async |id| {
         let mut agent = harness.connect(id, EAST, "use1-a").await;
         agent.send(forwarding_hello(&harness.nodes[0].address)).await;
-        agent.receive_until("a welcome", |message| matches!(message, Hear::Welcome(_)).then_some(())).await;
+        agent
+            .receive_until("a welcome", |message| matches!(message, CoordinatorMessage::Welcome(_)).then_some(()))
+            .await;
         agent
     };
     let mut agent = forwarded(2).await;
@@ -454,15 +462,15 @@ async fn a_forwarded_session_ends_with_the_leader_or_the_relay() {
     let mut agent = forwarded(3).await;
     harness.shared.elect(3);
     let leader = agent.receive_until("NotLeader", |message| match message {
-        Hear::NotLeader(redirect) => Some(redirect.leader),
+        CoordinatorMessage::NotLeader(redirect) => Some(redirect.leader),
         _ => None,
     });
     assert_ne!(leader.await, Some(harness.nodes[0].address.clone()));
     assert_eq!(harness.nodes[1].node.peers.relay_pool.in_use(), 0);
 }
 
-fn hello_with(journal: u8, process: u64) -> Say {
-    Say::Hello(v1::Hello {
+fn hello_with(journal: u8, process: u64) -> AgentMessage {
+    AgentMessage::Hello(v1::Hello {
         agent: "use1-a".to_owned(),
         region: EAST.to_owned(),
         journal: vec![journal; 16],
@@ -476,7 +484,7 @@ async fn an_agents_name_is_bound_to_one_journal_and_one_process() {
     let harness = Harness::start(1).await;
     let mut first = harness.connect(1, EAST, "use1-a").await;
     first.send(hello_with(1, 1)).await;
-    first.receive_until("a welcome", |message| matches!(message, Hear::Welcome(_)).then_some(())).await;
+    first.receive_until("a welcome", |message| matches!(message, CoordinatorMessage::Welcome(_)).then_some(())).await;
 
     let commands = harness.shared.commands().len();
     let mut emptied = harness.connect(1, EAST, "use1-a").await;
@@ -486,7 +494,7 @@ async fn an_agents_name_is_bound_to_one_journal_and_one_process() {
     assert!(status.message().contains("meshctl admin cluster replace-agent use1-a"), "{status}");
     assert_eq!(harness.shared.commands().len(), commands, "however often it asks, nothing is committed");
 
-    first.send(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
+    first.send(AgentMessage::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
     assert_eq!(first.pong().await.nonce, 1);
     let mut copied = harness.connect(1, EAST, "use1-a").await;
     copied.send(hello_with(1, 2)).await;
@@ -500,9 +508,9 @@ async fn an_agents_name_is_bound_to_one_journal_and_one_process() {
         loop {
             let mut again = harness.connect(1, EAST, "use1-a").await;
             again.send(hello_with(1, 2)).await;
-            again.send(Say::Ping(v1::Ping { nonce: 5, ..Default::default() })).await;
+            again.send(AgentMessage::Ping(v1::Ping { nonce: 5, ..Default::default() })).await;
             while let Ok(Some(message)) = again.next().await {
-                if matches!(message, Hear::Pong(_)) {
+                if matches!(message, CoordinatorMessage::Pong(_)) {
                     return;
                 }
             }

@@ -97,7 +97,7 @@ pub(crate) fn check_not_expired(identities: &Identities) -> Result<(), ConnectEr
 }
 
 /// In TLS 1.3 the client is done before the server has verified the client's certificate. The server's first bytes
-/// (HTTP/2 settings) say that it was accepted, an alert in their place says why not.
+/// (HTTP/2 settings) show that it was accepted, an alert in their place gives the reason for a refusal.
 async fn await_acceptance(stream: &mut TlsStream<Box<dyn Socket>>) -> io::Result<()> {
     if stream.fill_buf().await?.is_empty() {
         return Err(io::Error::other("the server closed the connection"));

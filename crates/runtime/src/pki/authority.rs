@@ -1,4 +1,4 @@
-//! Root and issuing authorities, and what they sign.
+//! Root and issuing CAs, and what they sign.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -37,7 +37,7 @@ pub struct IssuedCertificate {
 /// Signs certificates of one mesh.
 pub struct Authority {
     mesh: String,
-    /// PEM of this authority's own certificate and of those between it and the root.
+    /// PEM of this CA's own certificate and of those between it and the root.
     certificate_pem: String,
     key_pem: String,
     is_root: bool,
@@ -60,7 +60,7 @@ impl Authority {
         Self::from_pem(&certificate_pem, &key.serialize_pem())
     }
 
-    /// A new issuing authority below this one: it signs programs and people, and no further authority.
+    /// A new issuing CA below this one: it signs programs and people, and no further CA.
     pub fn create_issuing(&self) -> Result<Self, PkiError> {
         let key = KeyPair::generate()?;
         let mut params = authority_params(&self.mesh, "issuing", 0, ISSUING_LIFETIME)?;
@@ -131,7 +131,7 @@ impl Authority {
         Ok(IssuedCertificate { chain_pem: self.sign(&key, identity, names, lifetime)?, key_pem: key.serialize_pem() })
     }
 
-    /// Certifies the public key of a PKCS#10 request for `identity`; whatever else the request says is ignored.
+    /// Certifies the public key of a PKCS#10 request for `identity`; whatever else the request contains is ignored.
     /// Returns the chain as PEM, leaf first.
     pub fn sign_csr(
         &self,

@@ -12,7 +12,7 @@ use super::{Identities, TlsError, TlsFiles, load};
 /// A renewed certificate is in use after this time. Reading the files costs less than a handshake.
 const CACHE_TTL: Duration = Duration::from_secs(60);
 
-/// A certificate that browsers trust without knowing the mesh's authority. PEM.
+/// A certificate that browsers trust without knowing the mesh's CA. PEM.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CertificateFiles {

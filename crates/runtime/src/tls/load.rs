@@ -21,7 +21,7 @@ use crate::identity::{IdentityError, Subject, not_after, subject_of};
 
 /// Longest certificate chain that is read.
 const CHAIN_MAX: usize = 8;
-/// Most trusted roots: a handful while authorities are being replaced.
+/// Most trusted roots: a handful while CAs are being replaced.
 const AUTHORITIES_MAX: usize = 64;
 
 /// gRPC runs on HTTP/2 alone.
@@ -74,8 +74,8 @@ pub(super) fn read(files: &TlsFiles, mesh: &str, denials: &Arc<Denials>) -> Resu
     Ok(TlsMaterial { subject, authority_not_after, server: Arc::new(server), client: Arc::new(client), contents })
 }
 
-/// When the authorities expire. In the chain the earliest expiry counts; among the trusted roots the latest, because
-/// several are listed while one is being replaced.
+/// When the CAs expire. In the chain the earliest expiry counts; among the trusted roots the latest, because several
+/// are listed while one is being replaced.
 fn authority_expiry(chain: &[CertificateDer<'_>], contents: &Contents) -> Timestamp {
     let issuing = chain.iter().skip(1).filter_map(|certificate| not_after(certificate));
     let roots = CertificateDer::pem_slice_iter(&contents.authorities).filter_map(Result::ok);
@@ -164,7 +164,7 @@ fn server_settings(
 }
 
 /// The TLS settings for browsers: HTTP/1.1, with an optional client certificate. The pair in `files` may come from
-/// another authority, one that browsers trust.
+/// another CA, one that browsers trust.
 pub(super) fn browser_settings(files: &TlsFiles, mesh: &str) -> Result<ServerConfig, TlsError> {
     let contents = contents(files)?;
     let chain = certificates("certificate", &files.certificate, &contents.certificate, CHAIN_MAX)?;

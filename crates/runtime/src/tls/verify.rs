@@ -1,7 +1,7 @@
-//! A certificate is accepted when an authority of ours signed it, it is valid now, and its identity is of our mesh; a
-//! server must also be a coordinator or the very agent that was asked for, and not be denied. A denied client may
-//! connect, and each of its calls is refused with the reason, which a TLS alert could not give. Host names do not
-//! count: addresses change, identities do not.
+//! A certificate is accepted when a CA of ours signed it, it is valid now, and its identity is of our mesh; a server
+//! must also be a coordinator or the very agent that was asked for, and not be denied. A denied client may connect, and
+//! each of its calls is refused with the reason, which a TLS alert could not give. Host names do not count: addresses
+//! change, identities do not.
 
 use std::sync::Arc;
 

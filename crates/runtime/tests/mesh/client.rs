@@ -1,4 +1,4 @@
-//! Any coordinator will do; what each said is told when none did.
+//! Any coordinator may answer; if none does, the error of each is reported.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -86,7 +86,7 @@ async fn a_person_does_not_wait_for_a_leader_that_a_minority_cannot_elect() {
     assert_eq!(failed.code(), Code::Unavailable);
 }
 
-/// Passes connections on to `server`, each after `delay`.
+/// Forwards connections to `server`, each after `delay`.
 async fn delaying_proxy(server: SocketAddr, delay: Duration) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");

@@ -1,4 +1,4 @@
-//! The runtime on real sockets: every test has its own authority, files and ports.
+//! The runtime on real sockets: every test has its own CA, files and ports.
 
 mod access;
 mod client;

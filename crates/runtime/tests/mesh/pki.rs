@@ -1,4 +1,4 @@
-//! What the authorities sign, and what they refuse to.
+//! What the CAs sign, and what they refuse to.
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;

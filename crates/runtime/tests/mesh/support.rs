@@ -1,4 +1,4 @@
-//! A small mesh: authorities and certificates in a temporary directory, servers on free ports.
+//! A small mesh: CAs and certificates in a temporary directory, servers on free ports.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ pub const HOUR: Duration = Duration::from_secs(3600);
 /// Longest wait for something that must happen.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Authorities of one mesh and a directory for everyone's files.
+/// CAs of one mesh and a directory for everyone's files.
 pub struct TestMesh {
     pub dir: tempfile::TempDir,
     pub root: Authority,
@@ -51,7 +51,7 @@ impl TestMesh {
         Identity { mesh: self.root.mesh().to_owned(), region, role, name: name.to_owned() }
     }
 
-    /// Writes certificate, key and authorities; `trusted` are the roots.
+    /// Writes certificate, key and CAs; `trusted` are the roots.
     pub fn files(&self, role: AccessRole, name: &str, lifetime: Duration, trusted: &[&Authority]) -> TlsFiles {
         let issued = self.issuing.issue(&self.identity(role, name), &["localhost".to_owned()], lifetime);
         let issued = issued.expect("issued");
@@ -188,7 +188,7 @@ macro_rules! echo {
     };
 }
 
-/// Says that the handler was reached.
+/// The code that shows that the handler was reached.
 pub const REACHED: Code = Code::FailedPrecondition;
 
 echo!(

@@ -1,4 +1,4 @@
-//! Who gets a connection, and what the others are told.
+//! Which clients may connect, and the errors that the others receive.
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ fn cause(status: &Status) -> ConnectError {
     connect_error(status).expect("the status carries why there is no connection").clone()
 }
 
-/// What a client that is not ours, with any certificate or none, is told by the server.
+/// The TLS alert that a foreign client receives, with any certificate or none.
 async fn alert_to(server: SocketAddr, trusted: &TestMesh, certificate: Option<IssuedCertificate>) -> AlertDescription {
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from_pem_slice(trusted.root.certificate_pem().as_bytes()).expect("PEM");
@@ -177,7 +177,7 @@ async fn an_agent_cannot_pose_as_another_agent() {
         let agent = AgentId::new(agent).expect("a name");
         grpc::connect_to_agent(&server.address.to_string(), &client, &agent).expect("an address")
     };
-    // It was let in: what follows is no longer the connection's business.
+    // The connection was accepted; later errors do not come from TLS.
     let response = call_who_am_i(to("use1-a")).await;
     assert!(response.as_ref().err().is_none_or(|status| status.code() != Code::Unavailable), "{response:?}");
     let status = call_who_am_i(to("use1-b")).await.expect_err("another agent's promise");
