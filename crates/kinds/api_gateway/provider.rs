@@ -46,7 +46,7 @@ impl ResourceProvider for ApiGatewayProvider {
             Ok(current) => decide(job, &current),
             Err(ReadError::NotFound(reason)) => ResourceObservation::blocked(Problem::new(
                 reason,
-                "correct the manifest if it is an HTTP API, and close any other kind (REST, WebSocket) by a \
+                "correct the manifest if it is an HTTP API, and fence any other kind (REST, WebSocket) with a \
                  `hook`",
             )),
             Err(error) => error.into(),
@@ -57,7 +57,9 @@ impl ResourceProvider for ApiGatewayProvider {
         let (api, stage) = step.target();
         match serde_json::from_str::<CallParams>(before) {
             Ok(CallParams { to, .. }) => self.0.update(api, stage, &to).await,
-            Err(error) => CallResult::Rejected { reason: format!("what was there before: {error}") },
+            Err(error) => {
+                CallResult::Rejected { reason: format!("cannot parse the previously observed state: {error}") }
+            }
         }
     }
 
@@ -91,16 +93,14 @@ async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams, sta
         Err(diagnostic) => return diagnostic,
     };
     match (observation, is_active) {
-        (ResourceObservation::Ready { .. }, true) => {
-            Diagnostic::ok(subject, "lets requests through, and can be closed")
-        }
+        (ResourceObservation::Ready { .. }, true) => Diagnostic::ok(subject, "accepts requests, and can be fenced"),
         (ResourceObservation::Satisfied { .. }, true) => Diagnostic::warning(
             subject,
-            "lets nothing through, in the region that serves",
+            "blocks all requests in the active region",
             "if that is not intended, set its limits: aws apigatewayv2 update-stage --default-route-settings",
         ),
-        (ResourceObservation::Ready { .. }, false) => Diagnostic::ok(subject, "is closed, and can be opened"),
-        (ResourceObservation::Satisfied { .. }, false) => Diagnostic::ok(subject, "lets requests through already"),
+        (ResourceObservation::Ready { .. }, false) => Diagnostic::ok(subject, "is fenced, and can be unfenced"),
+        (ResourceObservation::Satisfied { .. }, false) => Diagnostic::ok(subject, "already accepts requests"),
         (other, _) => preflight::evaluate(subject, other).0,
     }
 }
@@ -117,7 +117,7 @@ fn decide(job: &Job, current: &Stage) -> ResourceObservation {
     if current.protocol != "HTTP" {
         return ResourceObservation::blocked(Problem::new(
             format!("it is a {} API, whose connections outlast a throttle", current.protocol),
-            "close it by a `hook`",
+            "fence it with a `hook`",
         ));
     }
     let saved_limits =
@@ -130,7 +130,7 @@ fn decide(job: &Job, current: &Stage) -> ResourceObservation {
     }
     let generation = job.token.generation.0;
     if let Some(newer) = saved_limits.as_ref().filter(|saved_limits| saved_limits.generation > generation) {
-        return ResourceObservation::Superseded { current: format!("closed at generation {}", newer.generation) };
+        return ResourceObservation::Superseded { current: format!("fenced at generation {}", newer.generation) };
     }
     if let Action::Resource(ResourceStep::ApiGateway(StageStep::Unfence { limits: fallback, .. })) = &job.action {
         return decide_unfence(current, saved_limits.as_ref(), *fallback);
@@ -198,7 +198,7 @@ fn ready(
         StageUpdate { default, routes, variable: saved_limits.map(|text| (SAVED_LIMITS_VARIABLE.to_owned(), text)) };
     match serde_json::to_string(&CallParams { default: current.default, routes: current.routes.clone(), to }) {
         Ok(before) => ResourceObservation::Ready { before },
-        Err(error) => ResourceObservation::blocked(format!("the limits cannot be written down: {error}")),
+        Err(error) => ResourceObservation::blocked(format!("cannot serialize the limits: {error}")),
     }
 }
 

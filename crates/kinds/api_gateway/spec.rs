@@ -112,10 +112,14 @@ impl StepSpec for StageStep {
         match self {
             Self::Check { api, stage } => format!("stage {stage} of API {api}"),
             Self::Fence { api, stage } => {
-                format!("stage {stage} of API {api}: rate and burst 0 for every route, the former limits noted on it")
+                format!(
+                    "stage {stage} of API {api}: set rate and burst to 0 for every route, and save the previous \
+                 limits on the stage"
+                )
             }
             Self::Unfence { api, stage, limits: Throttle { rate, burst } } => format!(
-                "stage {stage} of API {api}: the limits that were noted, or {rate} requests a second and {burst} at once"
+                "stage {stage} of API {api}: restore the saved limits, or set {rate} requests per second and a \
+                 burst of {burst}"
             ),
         }
     }
@@ -123,13 +127,13 @@ impl StepSpec for StageStep {
     fn read_back(&self) -> &'static str {
         match self {
             Self::Check { .. } => "the stage exists, and its API is an HTTP API",
-            Self::Fence { .. } => "rate and burst of the stage and of each route of its own are 0",
-            Self::Unfence { .. } => "the former limits are in force, and the stage lets requests through",
+            Self::Fence { .. } => "rate and burst are 0 for the stage and for each route with its own settings",
+            Self::Unfence { .. } => "the previous limits are in effect, and the stage accepts requests",
         }
     }
 
     fn precondition(&self) -> &'static str {
-        "the stage of an HTTP API exists, and no newer close or open was there"
+        "the stage of an HTTP API exists, and no newer fence or unfence was applied"
     }
 
     fn properties(&self) -> StepProperties {
@@ -148,21 +152,21 @@ impl<'m> ApiGateway<'m> {
     /// The step that closes the stage of a region, with the name of its fence.
     pub fn stop_requests(self, from: &RegionId) -> Option<(&'m str, StepDraft)> {
         let stage = self.stages.get(from)?;
-        let title = format!("let no request through {} of API {}", stage.stage, stage.api);
+        let title = format!("block requests to stage {} of API {}", stage.stage, stage.api);
         Some((self.name, StepDraft { title, action: stage.fence_step(), undo: Some(stage.unfence_step()) }))
     }
 
     /// The step that opens the target's stage, which an earlier failover closed or which was closed from the start.
     pub fn admit_requests(self, to: &RegionId) -> Option<(&'m str, StepDraft)> {
         let stage = self.stages.get(to)?;
-        let title = format!("let requests through {} of API {}", stage.stage, stage.api);
+        let title = format!("allow requests to stage {} of API {}", stage.stage, stage.api);
         Some((self.name, StepDraft { title, action: stage.unfence_step(), undo: Some(stage.fence_step()) }))
     }
 
     pub fn best_effort_warning(self, from: &RegionId) -> Option<String> {
         Some(format!(
             "API Gateway applies the throttle {} of API {} in {from} on a best-effort basis: requests may still \
-             get through, so it closes nothing automatically",
+             get through, so it does not prove that the region is fenced",
             self.name,
             self.stages.get(from)?.api
         ))
@@ -219,8 +223,8 @@ impl ResourceKind for ApiGateway<'_> {
                 problems.require(
                     number > 0,
                     &format!("{path}.{key}"),
-                    "an open stage with a limit of 0 lets nothing through",
-                    "the limit that it has while the region serves",
+                    "a limit of 0 blocks all requests, even when the stage is unfenced",
+                    "set the limit that applies while the region is active",
                 );
             }
         }

@@ -110,7 +110,7 @@ impl ResourceProvider for AuroraProvider {
 
     async fn call(&self, _: &Job, params: &StepParams<Aurora, AuroraStep>, before: &str) -> CallResult {
         let Ok(WriterChange { to, writer_region }) = serde_json::from_str(before) else {
-            return CallResult::Rejected { reason: "the check left no record of the clusters".to_owned() };
+            return CallResult::Rejected { reason: "the check did not record the clusters".to_owned() };
         };
         let global = &params.resource.global_cluster;
         match params.step {
@@ -119,7 +119,7 @@ impl ResourceProvider for AuroraProvider {
             }
             AuroraStep::Promote => RdsClient::new(&self.aws.config(&self.aws.region)).fail_over(global, &to).await,
             AuroraStep::Check | AuroraStep::AwaitLag | AuroraStep::AwaitWriter | AuroraStep::AwaitReplica => {
-                CallResult::Rejected { reason: format!("{} calls nothing", params.step.info().name) }
+                CallResult::Rejected { reason: format!("{} is read-only and makes no call", params.step.info().name) }
             }
         }
     }

@@ -74,8 +74,9 @@ impl Template for AuroraStep {
                 name: "aurora-check",
                 role: StepRole::TargetPreflight,
                 scope: PlanScope::Moves,
-                title: "look whether {target} can take over",
-                details: "see that {target} is a replica of {source} in the global cluster {all}, with an instance; changes nothing",
+                title: "check that {target} can be promoted",
+                details: "check that {target} is a replica of {source} in the global cluster {all}, and has an instance; \
+                 changes nothing",
                 precondition: "none",
                 read_back: "the cluster is available, and a member of the global cluster whose writer is the old region's",
             },
@@ -87,16 +88,17 @@ impl Template for AuroraStep {
                 details: "wait until {target} is less than a second behind {source}; the switchover itself waits for \
                           the rest",
                 precondition: "the cluster is a replica",
-                read_back: "the newest lag that CloudWatch has",
+                read_back: "the latest lag reported by CloudWatch",
             },
             Self::Switchover => &StepInfo {
                 name: "aurora-switchover",
                 role: StepRole::Fence,
                 scope: PlanScope::Moves,
                 title: "switch {all} over from {source} to {target}",
-                details: "SwitchoverGlobalCluster: {source} takes no more writes, {target} gets the last of them and becomes the writer",
-                precondition: "both clusters are available, and no other switchover is under way",
-                read_back: "the old region's cluster is no longer the writer, and follows the new one",
+                details: "SwitchoverGlobalCluster: {source} stops accepting writes, {target} catches up and becomes the \
+                 writer",
+                precondition: "both clusters are available, and no other switchover is in progress",
+                read_back: "the old region's cluster is no longer the writer, and replicates from the new one",
             },
             Self::SwitchBack => &StepInfo {
                 name: "aurora-switch-back",
@@ -104,15 +106,15 @@ impl Template for AuroraStep {
                 scope: PlanScope::Undo,
                 title: "switch {all} back to {source}",
                 details: "SwitchoverGlobalCluster: {source} becomes the writer again, with every write",
-                precondition: "both clusters are available, and no other switchover is under way",
+                precondition: "both clusters are available, and no other switchover is in progress",
                 read_back: "the old region's cluster is the writer",
             },
             Self::AwaitWriter => &StepInfo {
                 name: "aurora-await-writer",
                 role: StepRole::CatchUp,
                 scope: PlanScope::Moves,
-                title: "see that {target} has every write of {source}",
-                details: "see that {target} is the writer: AWS makes it that only with every write of {source}",
+                title: "check that {target} has every write of {source}",
+                details: "check that {target} is the writer: AWS promotes it only once it has every write of {source}",
                 precondition: "the switchover was done",
                 read_back: "the new region's cluster is the writer",
             },
@@ -120,7 +122,7 @@ impl Template for AuroraStep {
                 name: "aurora-promote",
                 role: StepRole::Promote,
                 scope: PlanScope::Moves,
-                title: "see that {target} is the writer, or fail {all} over",
+                title: "check that {target} is the writer, or fail {all} over",
                 details: "nothing if the switchover was done; else FailoverGlobalCluster with AllowDataLoss: {target} becomes the \
                           writer without the writes that it lacks",
                 precondition: "the region has write authority",
@@ -130,10 +132,10 @@ impl Template for AuroraStep {
                 name: "aurora-await-replica",
                 role: StepRole::AwaitLag,
                 scope: PlanScope::Reprotect,
-                title: "wait until {target} follows {source} again",
+                title: "wait until {target} replicates from {source} again",
                 details: "wait until AWS has made {target} a replica of {source} again; changes nothing",
                 precondition: "the cluster is a member of the global cluster",
-                read_back: "the cluster is available, and follows the writer",
+                read_back: "the cluster is available, and replicates from the writer",
             },
         }
     }
@@ -167,7 +169,7 @@ impl ResourceKind for Aurora {
         problems.require(
             context.writer == WriterMode::Single,
             path,
-            "one region of a global cluster writes, and `writer` says that all do",
+            "a global cluster accepts writes in one region, but `writer` specifies all regions",
             "say `writer: single`",
         );
     }

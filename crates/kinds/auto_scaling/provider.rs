@@ -129,7 +129,7 @@ impl ResourceProvider for AutoScalingProvider {
         let launches = params.step != AutoScalingStep::Restore;
         if launches && group.suspended_processes.iter().any(|process| process == "Launch") {
             return Ok(blocked(Problem::new(
-                "the group launches no instances, since that process is suspended",
+                "the group cannot launch instances: its Launch process is suspended",
                 format!(
                     "resume it: aws autoscaling resume-processes --auto-scaling-group-name {name} --scaling-processes \
                      Launch"
@@ -169,7 +169,7 @@ impl ResourceProvider for AutoScalingProvider {
     async fn call(&self, _: &Job, params: &StepParams<AutoScaling, AutoScalingStep>, before: &str) -> CallResult {
         let (Some(name), Ok(to)) = (params.resource.groups.get(&params.to), serde_json::from_str::<Size>(before))
         else {
-            return CallResult::Rejected { reason: "the check left no size for the group".to_owned() };
+            return CallResult::Rejected { reason: "the check did not record a size for the group".to_owned() };
         };
         let call = Client::new(&self.aws.config(&params.to)).update_auto_scaling_group().auto_scaling_group_name(name);
         let result = call.desired_capacity(signed(to.desired)).max_size(signed(to.max)).send().await;
@@ -291,7 +291,7 @@ fn observe_capacity(group: &Group, needed: u32, unhealthy: &BTreeSet<String>) ->
     match healthy >= needed {
         true => satisfied(&json!({ "desired": group.desired_capacity, "max": group.max_size, "serving": healthy })),
         false => pending(format!(
-            "{running} of {needed} wanted are in service, and {healthy} are healthy for the load balancers"
+            "{running} of {needed} desired are in service, and {healthy} pass the load balancers' health checks"
         )),
     }
 }
@@ -305,7 +305,7 @@ fn restore(
     accepted: bool,
 ) -> ResourceObservation {
     let Some(before) = before else {
-        return blocked("there is no read-back of the check, so the size before is not known");
+        return blocked("the check has no read-back, so the previous size is unknown");
     };
     let current = Size { desired: group.desired_capacity, max: group.max_size };
     if current.desired == before.desired {
@@ -318,8 +318,8 @@ fn restore(
         return satisfied(&json!({ "desired": current.desired, "max": current.max, "left_as_others_set_it": true }));
     }
     blocked(format!(
-        "the group wants {}, before this run it wanted {}: someone, or a scaling policy, changed it since. Set it to {}, or retry \
-         to leave it is",
+        "the group's desired capacity is {}, and was {} before this run: someone, or a scaling policy, changed \
+         it since. Set it to {}, or retry to leave it unchanged",
         current.desired, before.desired, before.desired
     ))
 }

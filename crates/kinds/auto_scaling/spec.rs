@@ -61,9 +61,9 @@ impl Template for AutoScalingStep {
                 name: "auto-scaling-scale",
                 role: StepRole::Capacity,
                 scope: PlanScope::Moves,
-                title: "give {target} the capacity of {source}",
-                details: "UpdateAutoScalingGroup: raise the desired capacity of {target}, and its maximum where that is lower; \
-                          nothing is made smaller",
+                title: "scale {target} to the capacity of {source}",
+                details: "UpdateAutoScalingGroup: raise the desired capacity of {target}, and its maximum if that is \
+                 lower; never scales down",
                 precondition: "the group can launch instances",
                 read_back: "enough instances are in service, and healthy in each target group of a load balancer",
             },
@@ -71,9 +71,9 @@ impl Template for AutoScalingStep {
                 name: "auto-scaling-restore",
                 role: StepRole::Capacity,
                 scope: PlanScope::Undo,
-                title: "give {target} its former size",
+                title: "restore the previous size of {target}",
                 details: "UpdateAutoScalingGroup: the desired capacity and the maximum that {target} had before",
-                precondition: "the group has the size that this run gave it",
+                precondition: "the group has the size that this run set",
                 read_back: "the former desired capacity",
             },
         }

@@ -152,8 +152,8 @@ impl ResourceKind for TrafficRecord {
 /// The step that checks whether the name can be moved to `to`.
 pub fn preflight(context: &ServiceContext<'_>, name: &TrafficRecord, to: &RegionId) -> Result<StepDraft, String> {
     let title = match name.routing.changes_records() {
-        true => format!("look whether {} can be pointed at {to}", name.record),
-        false => format!("look whether agents of {to} can move {}", name.record),
+        true => format!("check that {} can be pointed at {to}", name.record),
+        false => format!("check that agents of {to} can reroute {}", name.record),
     };
     Ok(StepDraft::new(title, preflight_step(name, name.routing.provider().record_sets(context, name, to)?)))
 }
@@ -162,7 +162,7 @@ pub fn preflight(context: &ServiceContext<'_>, name: &TrafficRecord, to: &Region
 pub fn route_to(name: &TrafficRecord, from: &RegionId, to: &RegionId) -> Result<StepDraft, String> {
     let title = match name.routing.changes_records() {
         true => format!("point {} at {to}", name.record),
-        false => format!("answer health checks so that {} leads to {to}", name.record),
+        false => format!("answer health checks so that {} routes to {to}", name.record),
     };
     Ok(StepDraft { title, action: replace(name, answers(name, to)?), undo: Some(replace(name, answers(name, from)?)) })
 }
@@ -189,7 +189,9 @@ pub fn adopt(
     let TrafficRecord { zone_id: zone, record, .. } = name;
     Ok(match name.routing.provider().create_token(zone.clone(), record.clone()) {
         Some(step) => StepDraft::new(format!("create the fencing token of {record} and adopt its records"), step),
-        None => StepDraft::new(format!("see the name servers of {zone} answer {record}"), replace(name, current()?)),
+        None => {
+            StepDraft::new(format!("check that the name servers of {zone} serve {record}"), replace(name, current()?))
+        }
     })
 }
 
@@ -220,8 +222,8 @@ pub fn weight_warnings(sets: &[RecordSet]) -> Vec<String> {
         |set: &RecordSet| matches!(set.data, RecordData::Alias { evaluate_target_health: true, .. });
     if sets.iter().any(|set| evaluates_target_health(set) || set.health_check_id.is_some()) {
         warnings.push(
-            "Route 53 leaves out a destination that it sees unhealthy: the others then get all traffic, whatever their \
-             weight"
+            "Route 53 omits a destination that it considers unhealthy: the others then get all traffic, whatever \
+             their weight"
                 .to_owned(),
         );
     }

@@ -45,8 +45,8 @@ impl Template for DynamodbStep {
                 name: "dynamodb-check",
                 role: StepRole::Preflight,
                 scope: PlanScope::Moves,
-                title: "look at the replica of {target}",
-                details: "see that {target} is active here, as a replica beside {from}; changes nothing",
+                title: "check the replica of {target}",
+                details: "check that {target} is active here, and replicates with {from}; changes nothing",
                 precondition: "none",
                 read_back: "the table and its replica here are active",
             },
@@ -55,8 +55,8 @@ impl Template for DynamodbStep {
                 role: StepRole::AwaitLag,
                 scope: PlanScope::Moves,
                 title: "wait until {target} has the writes of {from}",
-                details: "wait until replication of {target} from {from} is at most {lag_max} behind; not if {from} cannot be \
-                          asked",
+                details: "wait until replication of {target} from {from} is at most {lag_max} behind, unless {from} is \
+                 unreachable",
                 precondition: "none",
                 read_back: "the newest latency, or that none can be read",
             },

@@ -83,7 +83,7 @@ impl ResourceProvider for EcsProvider {
         let (Some(spec), Ok(CallParams { to })) =
             (params.resource.services.get(&params.to), serde_json::from_str(before))
         else {
-            return CallResult::Rejected { reason: "the check left no count for the service".to_owned() };
+            return CallResult::Rejected { reason: "the check did not record a task count for the service".to_owned() };
         };
         Client::new(&self.aws.config).set_desired(&spec.cluster, &spec.service, to).await
     }
@@ -173,7 +173,7 @@ fn primary(current: &Service) -> Option<&ServiceDeployment> {
 /// Blocks the step if the current deployment has failed, because ECS starts no more tasks for it.
 fn failed_deployment(current: &Service) -> Option<ResourceObservation> {
     let failed = primary(current).filter(|primary| primary.rollout.as_deref() == Some("FAILED"))?;
-    let reason = failed.rollout_reason.as_deref().unwrap_or("without a reason");
+    let reason = failed.rollout_reason.as_deref().unwrap_or("no reason reported");
     Some(blocked(Problem::new(format!("the deployment failed: {reason}"), "deploy the service again, then retry")))
 }
 
@@ -198,7 +198,7 @@ fn pending_reason(current: &Service, primary: Option<&ServiceDeployment>) -> Str
 fn restore(job: &Job, params: &StepParams<Ecs, EcsStep>, current: &Service, accepted: bool) -> ResourceObservation {
     let Some(before) = read_back_of::<RecordedCount>(job, params.baseline_step.as_ref()) else {
         return ResourceObservation::blocked(format!(
-            "there is no read-back of {}, so the count before is not known",
+            "there is no read-back of {}, so the previous count is unknown",
             as_of(params)
         ));
     };
@@ -222,11 +222,11 @@ fn restore(job: &Job, params: &StepParams<Ecs, EcsStep>, current: &Service, acce
         return ResourceObservation::Satisfied { read_back: read_back.to_string() };
     }
     ResourceObservation::blocked(format!(
-        "the service wants {} tasks, before this run it wanted {}{}: someone, or an autoscaler, changed it since. Set \
-         it to {}, or retry to leave it is",
+        "the service's desired count is {}, and was {} before this run{}: someone, or an autoscaler, changed it \
+         since. Set it to {}, or retry to leave it unchanged",
         current.desired,
         before.desired,
-        scaled.map(|scaled| format!(", and it left {}", scaled.desired)).unwrap_or_default(),
+        scaled.map(|scaled| format!(", which set it to {}", scaled.desired)).unwrap_or_default(),
         before.desired
     ))
 }

@@ -72,7 +72,7 @@ impl ResourceProvider for EksProvider {
             EksStep::RestorePods => match read_back_of(job, preflight) {
                 Some(before) => pods.restore(job, &before).await,
                 None => Ok(blocked(format!(
-                    "there is no read-back of {}, so the replicas before are not known",
+                    "there is no read-back of {}, so the previous replica counts are unknown",
                     as_of(params)
                 ))),
             },
@@ -87,14 +87,14 @@ impl ResourceProvider for EksProvider {
         match params.step {
             EksStep::ScaleNodes | EksStep::RestoreNodes => {
                 let (Some((group, _)), Ok(CallParams { to, .. })) = (spec.group(), serde_json::from_str(before)) else {
-                    return rejected("the check left no sizes for the node group");
+                    return rejected("the check did not record sizes for the node group");
                 };
                 Client::new(&self.aws.config).scale(&spec.cluster, group, to, &request_token(job, to)).await
             }
             EksStep::ScalePods | EksStep::RestorePods => {
                 pods::Workloads { api: &self.kubernetes, spec }.call(job, before).await
             }
-            EksStep::CheckNodes | EksStep::CheckPods => rejected("a look calls nothing"),
+            EksStep::CheckNodes | EksStep::CheckPods => rejected("a check makes no call"),
         }
     }
 
@@ -151,7 +151,7 @@ fn capacity_warning(resource_step: &ResourceStep, subject: &str, read_back: &str
     let (group, NodeScaling { max, desired, .. }) = spec.group()?;
     let current: ScalingConfig = serde_json::from_str(read_back).ok()?;
     (current.max < *desired).then(|| {
-        let text = format!("holds at most {} nodes now, and a failover wants {desired}", current.max);
+        let text = format!("allows at most {} nodes now, but a failover needs {desired}", current.max);
         let hint = format!(
             "the failover raises it to {max}; check the instance quota, or raise it now: aws eks update-nodegroup-config \
              --cluster-name {} --nodegroup-name {group} --scaling-config maxSize={max}",
@@ -175,7 +175,7 @@ async fn observe_nodes(
     // The change was accepted but is not in effect yet, so check whether it is pending or has failed.
     let (ResourceObservation::Ready { .. }, Some(update)) = (&observed, accepted) else { return Ok(observed) };
     Ok(match eks.update(&spec.cluster, group, update).await {
-        Ok(UpdateStatus::Failed(reason)) => blocked(format!("EKS gave update {update} up: {reason}")),
+        Ok(UpdateStatus::Failed(reason)) => blocked(format!("EKS update {update} did not succeed: {reason}")),
         Ok(UpdateStatus::InProgress(status)) => pending(format!("update {update} is {status}")),
         Ok(UpdateStatus::Successful) => pending(format!("update {update} succeeded, but is not visible yet")),
         Err(error) => pending(format!("accepted as update {update}, but not visible yet ({})", error.reason())),

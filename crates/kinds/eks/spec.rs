@@ -81,8 +81,8 @@ impl Template for EksStep {
                 name: "eks-check-nodegroup",
                 role: StepRole::Preflight,
                 scope: PlanScope::Moves,
-                title: "look at node group {group}",
-                details: "see that node group {group} of {target} can be scaled, and note its sizes; changes nothing",
+                title: "check node group {group}",
+                details: "check that node group {group} of {target} can be scaled, and record its sizes; changes nothing",
                 precondition: "none",
                 read_back: "the node group is active; its sizes are recorded",
             },
@@ -90,11 +90,11 @@ impl Template for EksStep {
                 name: "kubernetes-check",
                 role: StepRole::Preflight,
                 scope: PlanScope::Moves,
-                title: "look at the deployments of {namespace}",
-                details: "see that {checked} of {namespace} in {target} are there and may have the replicas below, and note how \
-                          they stand; changes nothing",
+                title: "check the deployments of {namespace}",
+                details: "check that {checked} of {namespace} in {target} exist and can be scaled as below, and record \
+                 their state; changes nothing",
                 precondition: "none",
-                read_back: "the deployments are there; their replicas are recorded",
+                read_back: "the deployments exist; their replicas are recorded",
             },
             Self::ScaleNodes => &StepInfo {
                 name: "eks-scale-nodegroup",
@@ -118,8 +118,8 @@ impl Template for EksStep {
                 name: "eks-restore-nodegroup",
                 role: StepRole::Capacity,
                 scope: PlanScope::Undo,
-                title: "give node group {group} its former sizes",
-                details: "node group {group} of {target}: the sizes that {baseline_step} noted",
+                title: "restore the previous sizes of node group {group}",
+                details: "node group {group} of {target}: restore the sizes that {baseline_step} recorded",
                 precondition: "the node group is active, and its former sizes are known",
                 read_back: "the node group is active with its former sizes",
             },
@@ -127,8 +127,8 @@ impl Template for EksStep {
                 name: "kubernetes-restore",
                 role: StepRole::Capacity,
                 scope: PlanScope::Undo,
-                title: "give the deployments of {namespace} their former replicas",
-                details: "deployments of {namespace} in {target}: the replicas that {baseline_step} noted",
+                title: "restore the previous replicas of the deployments of {namespace}",
+                details: "deployments of {namespace} in {target}: restore the replicas that {baseline_step} recorded",
                 precondition: "the deployments' former replicas are known, and none carries a newer token",
                 read_back: "every deployment has its former replicas",
             },
@@ -186,8 +186,8 @@ impl ResourceKind for Eks {
     fn warning(&self, to: &RegionId) -> Option<String> {
         let spec = self.clusters.get(to).filter(|spec| spec.deployments.is_empty())?;
         Some(format!(
-            "every deployment of {} gets at least {} replicas, one that is meant to have none too; name them under \
-             `deployments` to choose",
+            "every deployment of {} gets at least {} replicas, even one that is meant to have none; name them \
+             under `deployments` to choose",
             spec.namespace, spec.replicas
         ))
     }

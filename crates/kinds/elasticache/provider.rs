@@ -101,7 +101,7 @@ impl ResourceProvider for ElasticacheProvider {
         let region = match params.step {
             ElasticacheStep::Failover => &params.to,
             ElasticacheStep::Rollback => &params.from,
-            ElasticacheStep::Check => return CallResult::Rejected { reason: "a look calls nothing".to_owned() },
+            ElasticacheStep::Check => return CallResult::Rejected { reason: "a check makes no call".to_owned() },
         };
         let Some(group) = params.resource.groups.get(region) else {
             return CallResult::Rejected { reason: format!("the manifest names no replication group in {region}") };
@@ -184,7 +184,8 @@ fn decide(
         ElasticacheStep::Check if current.status == AVAILABLE => satisfied(&read_back),
         // Only a warning, because a lost region must be left anyway: its cache follows later, or is skipped.
         ElasticacheStep::Check => {
-            let text = format!("the datastore is {}: AWS moves its writes only when it is {AVAILABLE}", current.status);
+            let text =
+                format!("the datastore is {}: AWS changes its primary only when it is {AVAILABLE}", current.status);
             satisfied(&json!({ "status": current.status, "role": member.role, WARNINGS: [Problem::from(text)] }))
         }
         ElasticacheStep::Failover | ElasticacheStep::Rollback if current.status != AVAILABLE => {

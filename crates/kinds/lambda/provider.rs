@@ -60,7 +60,7 @@ impl ResourceProvider for LambdaProvider {
     /// A call does not change a mapping that is already in the wanted state, so repeating it is harmless.
     async fn call(&self, _: &Job, params: &StepParams<LambdaEventSource, LambdaStep>, _: &str) -> CallResult {
         let Some(desired) = desired_enabled(params.step) else {
-            return CallResult::Rejected { reason: "a look calls nothing".to_owned() };
+            return CallResult::Rejected { reason: "a check makes no call".to_owned() };
         };
         let lambda = Client::new(&self.aws.config);
         let calls = uuids(&self.aws, params)

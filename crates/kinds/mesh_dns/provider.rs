@@ -77,7 +77,7 @@ impl MeshDnsProvider {
             DnsStep::MeshDnsCheck { zone, record, sets } | DnsStep::MeshDnsAnswer { zone, record, sets },
         )) = &job.action
         else {
-            return ResourceObservation::blocked(format!("{} answers no name", job.action.name()));
+            return ResourceObservation::blocked(format!("{} is not a mesh-dns step", job.action.name()));
         };
         let expected = job.action.mutates().then(|| fingerprint(sets));
         let ServerAnswers { fingerprints, unreachable } = match self.query(zone, record).await {
@@ -94,14 +94,15 @@ impl MeshDnsProvider {
         if let Some((server, _)) = fingerprints.iter().find(|(_, served)| differs(served)) {
             return ResourceObservation::Pending {
                 note: format!(
-                    "name server {server} does not answer {record} as committed yet; if this lasts, its agent hears no leader: \
-                     close its port 53, so that resolvers ask the other name servers"
+                    "name server {server} does not answer {record} as committed yet; if this persists, its agent \
+                     has no contact with a leader: block its port 53, so that resolvers query the other name \
+                     servers"
                 ),
             };
         }
         let impact = match expected {
-            Some(_) => "if clients still reach it, it may lead them to the old region: close its port 53",
-            None => "clients wait for it before they ask another one",
+            Some(_) => "if clients still reach it, it may route them to the old region: block its port 53",
+            None => "clients wait for it before they query another name server",
         };
         let warnings = unreachable.iter().map(|failure| Problem::new(format!("name server {failure}"), impact));
         let answered_by: Vec<&String> = fingerprints.keys().collect();

@@ -103,7 +103,7 @@ impl ResourceProvider for PostgresProvider {
             PostgresStep::Unfence { instance } => unfence::call(&self.sessions, instance, job).await,
             PostgresStep::Promote { instance } => {
                 let Some(preflight_output) = step_output(job, PostgresStep::CHECK_REPLICA) else {
-                    return CallResult::Rejected { reason: "the check of the replica left no record".to_owned() };
+                    return CallResult::Rejected { reason: "the replica check recorded no result".to_owned() };
                 };
                 promote::call(&self.sessions, instance, job, &preflight_output).await
             }

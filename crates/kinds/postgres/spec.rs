@@ -158,14 +158,14 @@ fn check_instance(instance: &PostgresInstance, path: &str, problems: &mut Proble
             name.as_deref().is_none_or(is_file_name),
             &format!("{path}.{key}"),
             format!("{:?} is not a file name", name.as_deref().unwrap_or_default()),
-            "the name alone: agents look for it in the directory that their configuration names",
+            "use the file name alone: agents read it from the directory set in their configuration",
         );
     }
     problems.require(
         instance.password_file.is_none() || instance.ca_file.is_some() || is_loopback(&instance.host),
         &format!("{path}.tls"),
-        "a password would be sent over a connection that nobody verified",
-        "name the authorities under `tls: {ca-file: …}`",
+        "a password would be sent over an unverified connection",
+        "specify the CA certificates under `tls: {ca-file: …}`",
     );
     problems.require(
         instance.data_directory.as_deref().is_none_or(is_plain_path),

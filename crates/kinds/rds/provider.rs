@@ -337,7 +337,7 @@ impl RdsProvider {
         match serde_json::from_str(before) {
             Ok(replacement::PendingChange::Group { name }) => self.rds.set_parameter_group(instance, &name).await,
             Ok(replacement::PendingChange::Reboot) => self.rds.reboot(instance).await,
-            Err(_) => CallResult::Rejected { reason: "the check left no record of what is missing".to_owned() },
+            Err(_) => CallResult::Rejected { reason: "the check did not record which change is needed".to_owned() },
         }
     }
 

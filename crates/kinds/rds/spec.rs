@@ -103,12 +103,12 @@ impl ResourceKind for Rds {
                 !instance.security_groups.is_empty() && instance.security_groups.len() <= ITEMS_MAX,
                 &format!("{field_path}.security-groups"),
                 "empty, or more than 16",
-                "name the groups of an instance that may be written: un-fence restores exactly these",
+                "list the security groups of a writable instance: unfencing restores exactly these",
             );
             problems.require(
                 !instance.security_groups.contains(&instance.fence_security_group),
                 &format!("{field_path}.fence-security-group"),
-                "is one of the open groups, so a fence would close nothing",
+                "is also in `security-groups`, so a fence would block nothing",
                 "make a security group without ingress rules",
             );
         }

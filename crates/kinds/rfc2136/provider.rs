@@ -228,7 +228,7 @@ fn zone_and_record(job: &Job) -> Result<(&str, &str), String> {
         | DnsStep::DnsCreateToken { zone, record },
     )) = &job.action
     else {
-        return Err(format!("{} changes no name of a zone", job.action.name()));
+        return Err(format!("{} is not an rfc2136 step", job.action.name()));
     };
     Ok((zone, record))
 }

@@ -109,7 +109,7 @@ impl ResourceProvider for Route53Provider {
             DnsStep::Route53HealthCheck { url, .. } => self.create_health_check(job, url).await,
             DnsStep::Route53SetUp { .. } => match health::as_replace(job, unix_now()) {
                 Ok(job) => self.change(&job, before).await,
-                Err(_) => CallResult::Rejected { reason: "a health check of the name is not there".to_owned() },
+                Err(_) => CallResult::Rejected { reason: "a health check of the record does not exist".to_owned() },
             },
             DnsStep::Route53Check { .. }
             | DnsStep::HealthRoutingCheck { .. }
@@ -154,7 +154,7 @@ impl Route53Provider {
 
     pub(crate) async fn check(&self, job: &Job) -> ResourceObservation {
         let Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { zone_id, record, sets })) = &job.action else {
-            return ResourceObservation::blocked(format!("{} is not a check of a name", job.action.name()));
+            return ResourceObservation::blocked(format!("{} is not a check of a DNS name", job.action.name()));
         };
         match self.inspect(zone_id, record, sets, OTHER_ZONES_TIMEOUT).await {
             Ok(state) => check::observe(job.token, record, sets, &state, job.retried_by_person),

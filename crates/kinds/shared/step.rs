@@ -55,7 +55,7 @@ pub trait StepSpec {
     /// Why a target that has passed this preflight check no longer receives the current writer's writes.
     fn replication_problem(&self, output: &StepOutput) -> Option<String> {
         let broken = output.replication_broken.as_ref()?;
-        Some(format!("it gets no more writes of the present writer ({broken})"))
+        Some(format!("it no longer receives writes from the current writer ({broken})"))
     }
 
     /// The DNS name that the step checks or moves.

@@ -202,7 +202,7 @@ impl<R: ResourceKind, D> StepParams<R, D> {
             ("{to}", to.to_string()),
             ("{from}", from.to_string()),
             ("{all}", resource.global_name().unwrap_or_default().to_owned()),
-            ("{baseline_step}", self.baseline_step.as_ref().map_or("the look", StepId::as_str).to_owned()),
+            ("{baseline_step}", self.baseline_step.as_ref().map_or("the preflight check", StepId::as_str).to_owned()),
         ];
         let placeholders = placeholders.into_iter().chain(resource.placeholders(to));
         placeholders.fold(text.to_owned(), |text, (placeholder, value)| text.replace(placeholder, &value))

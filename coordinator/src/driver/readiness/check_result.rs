@@ -60,7 +60,7 @@ mod tests {
         let broken = satisfied(&rds(), r#"{"source":"east-db","replication_broken":"error: slot lost"}"#);
         assert!(matches!(broken, PreflightResult::Failed(text) if text.contains("is broken (error: slot lost)")));
         let promoted = satisfied(&rds(), r#"{"status":"available","source":null,"standalone":true}"#);
-        assert!(matches!(promoted, PreflightResult::Failed(text) if text.contains("promoted by hand")));
+        assert!(matches!(promoted, PreflightResult::Failed(text) if text.contains("promoted manually")));
     }
 
     #[test]

@@ -31,8 +31,8 @@ impl SavedLimits {
     pub(super) fn decode(text: &str) -> Result<Self, Problem> {
         let invalid = || {
             Problem::new(
-                format!("the stage's variable {SAVED_LIMITS_VARIABLE} is not what the mesh writes"),
-                "find out whose it is, and take it away",
+                format!("the stage variable {SAVED_LIMITS_VARIABLE} was not written by the mesh"),
+                "find out who set it, then remove it",
             )
         };
         let json = URL_SAFE_NO_PAD.decode(text).map_err(|_| invalid())?;
@@ -41,16 +41,13 @@ impl SavedLimits {
 
     /// Encodes the note using only the characters allowed in a variable's value.
     pub(super) fn encode(&self) -> Result<String, Problem> {
-        let json = serde_json::to_vec(self).map_err(|error| format!("the limits cannot be written down: {error}"))?;
+        let json = serde_json::to_vec(self).map_err(|error| format!("cannot serialize the limits: {error}"))?;
         let text = URL_SAFE_NO_PAD.encode(json);
         match text.len() <= VALUE_BYTES_MAX {
             true => Ok(text),
             false => Err(Problem::new(
-                format!(
-                    "{} routes have settings of their own, more than a variable of the stage can note",
-                    self.routes.len()
-                ),
-                "close it by a `hook`",
+                format!("{} routes have their own settings, more than a stage variable can store", self.routes.len()),
+                "fence it with a `hook`",
             )),
         }
     }

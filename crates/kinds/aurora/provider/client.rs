@@ -92,7 +92,7 @@ impl RdsClient {
                 return Ok(snapshots);
             }
         }
-        Err(ReadError::Unreadable(format!("{cluster} has more snapshots than {PAGES_MAX} pages hold")))
+        Err(ReadError::Unreadable(format!("{cluster} has more than {PAGES_MAX} pages of snapshots")))
     }
 
     /// Switches over without data loss. AWS accepts this call in the region of the current writer.

@@ -46,9 +46,14 @@ pub(super) struct PreflightOutput {
 pub(crate) fn service_binding_warnings(listing: &RecordListing) -> impl Iterator<Item = (String, &'static str)> {
     listing.bindings.iter().map(|(kind, name)| {
         let text = format!(
-            "has an {kind} record, too, at {name}: clients follow its target and address hints, and a failover leaves it is"
+            "has an {kind} record, too, at {name}: clients follow its target and address hints, and a failover \
+             does not change it"
         );
-        (text, "take `ipv4hint` and `ipv6hint` out of it and let the name itself be its target: then the A record decides")
+        (
+            text,
+            "remove `ipv4hint` and `ipv6hint` from it and set its target to the DNS name itself, so that clients use \
+         the A record",
+        )
     })
 }
 
@@ -97,7 +102,7 @@ pub(crate) fn observe(
         Ok(None) if retried => without_token = true,
         Ok(None) => reasons.push(Problem::new(
             format!("{record} has no fencing token, so late changes cannot be refused"),
-            "before a run `meshctl traffic init` creates it, in a held run `meshctl run retry` does",
+            "create it with `meshctl traffic init` before a run, or with `meshctl run retry` in a blocked run",
         )),
         Err(reason) => reasons.push(reason),
     }
@@ -119,8 +124,8 @@ pub(super) fn unknown_record_protection(record: &str, missing: &MissingReference
     missing.protected.is_none().then(|| {
         Problem::new(
             format!("it is not known whether Route 53 protects {record} from changes"),
-            "if this stays so, allow route53:ListResourceRecordSetProtections to the agents' role (deploy/iam has the \
-             policy)",
+            "if this persists, allow route53:ListResourceRecordSetProtections to the agents' role (deploy/iam \
+             has the policy)",
         )
     })
 }
@@ -128,8 +133,11 @@ pub(super) fn unknown_record_protection(record: &str, missing: &MissingReference
 fn lock_problem(zone: &ZoneInfo) -> Option<Problem> {
     zone.is_locked.then(|| {
         Problem::new(
-            format!("zone {} takes no changes while Route 53 switches its accelerated recovery on or off", zone.name),
-            "wait until that is over",
+            format!(
+                "zone {} accepts no changes while Route 53 enables or disables its accelerated recovery",
+                zone.name
+            ),
+            "wait until that has finished",
         )
     })
 }
@@ -145,10 +153,13 @@ pub(super) fn refusals(
 ) -> Vec<Problem> {
     let mut reasons: Vec<Problem> = lock_problem(zone).into_iter().collect();
     if let Some(owner) = &zone.owner {
-        reasons.push(format!("zone {} was made by {owner}, and Route 53 lets nobody else change it", zone.name).into());
+        reasons.push(
+            format!("zone {} was created by {owner}, and Route 53 allows only that service to change it", zone.name)
+                .into(),
+        );
     }
     if !is_within(record, &zone.name) {
-        reasons.push(Problem::new(format!("{record} does not lie in zone {}", zone.name), "correct `zone-id`"));
+        reasons.push(Problem::new(format!("{record} is not in zone {}", zone.name), "correct `zone-id`"));
     }
     if !listing.unsupported.is_empty() {
         reasons.push(Problem::new(
@@ -160,14 +171,14 @@ pub(super) fn refusals(
     if desired.iter().any(|set| set.kind == RecordKind::Cname) {
         if is_same_name(record, &zone.name) {
             reasons.push(Problem::new(
-                format!("{record} is the zone's own name, which can have no CNAME"),
+                format!("{record} is the zone apex, which cannot have a CNAME"),
                 "use an alias, or addresses",
             ));
         }
         if !listing.other_types.is_empty() {
             let others = listing.other_types.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
             reasons.push(Problem::new(
-                format!("{record} has {others} records, beside which there can be no CNAME"),
+                format!("{record} has {others} records, which cannot coexist with a CNAME"),
                 "use an alias, or addresses",
             ));
         }
@@ -191,7 +202,7 @@ pub(super) fn refusals(
 fn set_problem(set: &RecordSet, missing: &MissingReferences) -> Option<Problem> {
     if set.lacks_health_check() {
         return Some(Problem::new(
-            "the primary failover set is no alias and has no health check",
+            "the primary failover set is not an alias and has no health check",
             "name its `health-check-id`",
         ));
     }
@@ -285,10 +296,10 @@ mod tests {
         let (plain, cname) =
             (RecordListing::default(), || set(RecordKind::Cname, RoutingPolicy::Simple, "east.example.net"));
         let others = RecordListing { other_types: ["TXT".to_owned()].into(), ..RecordListing::default() };
-        assert_refused("example.com", cname(), &zone(), &plain, "can have no CNAME");
-        assert_refused("api.example.com", cname(), &zone(), &others, "beside which there can be no CNAME");
-        assert_refused("api.example.net", cname(), &zone(), &plain, "does not lie in zone");
-        assert_refused("api.notexample.com", cname(), &zone(), &plain, "does not lie in zone");
+        assert_refused("example.com", cname(), &zone(), &plain, "cannot have a CNAME");
+        assert_refused("api.example.com", cname(), &zone(), &others, "cannot coexist with a CNAME");
+        assert_refused("api.example.net", cname(), &zone(), &plain, "is not in zone");
+        assert_refused("api.notexample.com", cname(), &zone(), &plain, "is not in zone");
         let primary = set(RecordKind::A, RoutingPolicy::FailoverPrimary, "192.0.2.1");
         assert_refused("api.example.com", primary.clone(), &zone(), &plain, "no health check");
         let checked = RecordSet { health_check_id: Some("gone".to_owned()), ..primary };
@@ -301,14 +312,20 @@ mod tests {
         let protected = set(RecordKind::Aaaa, RoutingPolicy::Simple, "2001:db8::1");
         assert_refused("api.example.com", protected, &zone(), &plain, "are protected");
         let managed = ZoneInfo { owner: Some("servicediscovery.amazonaws.com".to_owned()), ..zone() };
-        assert_refused("api.example.com", alias("Z0", "x.example.com"), &managed, &plain, "lets nobody else change it");
+        assert_refused(
+            "api.example.com",
+            alias("Z0", "x.example.com"),
+            &managed,
+            &plain,
+            "allows only that service to change it",
+        );
         let locked = ZoneInfo { is_locked: true, ..zone() };
         assert_refused(
             "api.example.com",
             set(RecordKind::A, RoutingPolicy::Simple, "192.0.2.1"),
             &locked,
             &plain,
-            "takes no changes",
+            "accepts no changes",
         );
     }
 

@@ -41,8 +41,8 @@ pub(crate) fn replace(
         Ok(None) if retried => return adopt(desired, listing),
         Ok(None) => {
             return blocked(format!(
-                "{record} has no fencing token, so late changes cannot be refused: before a run \
-                 `meshctl traffic init` creates it, in a held run `meshctl run retry` does"
+                "{record} has no fencing token, so late changes cannot be refused: create it with `meshctl \
+                 traffic init` before a run, or with `meshctl run retry` in a blocked run"
             ));
         }
         Err(reason) => return blocked(reason),
@@ -55,14 +55,14 @@ pub(crate) fn replace(
         return match difference.is_empty() {
             true => Decision::AwaitSync { token },
             false => blocked(format!(
-                "{record} was changed by someone after this run had moved it (token {token}): {}; put it back or \
-                 decide to keep it, then retry",
+                "{record} was changed by someone after this run had moved it (token {token}): {}; revert the \
+                 change or decide to keep it, then retry",
                 explain(&difference, ("foreign", "gone"))
             )),
         };
     }
     let note = match difference.is_empty() {
-        true => "the record sets are as wanted; only the token moves".to_owned(),
+        true => "the record sets are already in the desired state; only the token is updated".to_owned(),
         false => explain(&difference, ("goes", "comes")),
     };
     let before = json!({ "token": set, "sets": listing.sets, "note": note });
@@ -72,7 +72,7 @@ pub(crate) fn replace(
 /// The token is created by the batch that moves the records, which is refused if a token exists by then.
 fn adopt(desired: &[RecordSet], listing: &RecordListing) -> Decision {
     let difference = RecordDiff::between(&listing.sets, desired);
-    let note = format!("without a token, as a person decided; {}", explain(&difference, ("goes", "comes")));
+    let note = format!("without a token, as an operator decided; {}", explain(&difference, ("goes", "comes")));
     let before = json!({ "token": null, "sets": listing.sets, "note": note });
     Decision::Immediate(ResourceObservation::Ready { before: before.to_string() })
 }
@@ -95,7 +95,7 @@ pub(crate) fn create_token(record: &str, listing: &RecordListing) -> Decision {
 pub(super) fn parse_token<'a>(record: &str, tokens: &'a [TxtSet]) -> Result<Option<(&'a TxtSet, Token)>, Problem> {
     let malformed = || {
         Problem::new(
-            format!("the TXT record _mesh.{record} is not one token GENERATION.INTENT: someone else wrote there"),
+            format!("the TXT record _mesh.{record} is not a single GENERATION.INTENT token: someone else modified it"),
             "restore or delete it, then run `meshctl traffic init`",
         )
     };

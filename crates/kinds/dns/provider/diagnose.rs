@@ -30,7 +30,11 @@ pub(crate) fn evaluate(
     }
     diagnostics.extend(state.missing.failed_lookups().map(|(name, reason)| {
         let text = format!("points at {name}, and it is not known whether that load balancer exists: {reason}");
-        Diagnostic::unknown(subject, text, "let the agents resolve public names (`[dns] nameservers`), then ask again")
+        Diagnostic::unknown(
+            subject,
+            text,
+            "let the agents resolve public names (`[dns] nameservers`), then check again",
+        )
     }));
     let protection = unknown_record_protection(&traffic.record, &state.missing);
     diagnostics.extend(protection.map(|problem| Diagnostic::warning(subject, &problem.message, problem.hint_or(""))));
@@ -64,7 +68,7 @@ fn check_refusals(
     state: &NameState,
 ) -> Vec<Diagnostic> {
     let diagnostic = |problem: &Problem| {
-        let text = format!("the zone would refuse the answer for {region}: {}", problem.message);
+        let text = format!("the zone would refuse the records for {region}: {}", problem.message);
         Diagnostic::problem(subject, text, problem.hint_or("correct the manifest"))
     };
     refusals(record, sets, &state.zone, &state.listing, &state.missing).iter().map(diagnostic).collect()
@@ -92,7 +96,7 @@ pub(crate) fn check_current_records(
     let actual = normalize(&listing.sets);
     let sets_for = |region: &RegionId| traffic.active.get(region).map(|sets| normalize(sets)).unwrap_or_default();
     if actual == sets_for(active) {
-        return Diagnostic::ok(subject, format!("answers what the manifest says for {active}"));
+        return Diagnostic::ok(subject, format!("matches the manifest for {active}"));
     }
     let description: Vec<String> = actual.iter().map(describe).collect();
     let description =
@@ -104,7 +108,7 @@ pub(crate) fn check_current_records(
         return Diagnostic::dns_drift(subject, service, other, active);
     }
     let desired: Vec<String> = sets_for(active).iter().map(describe).collect();
-    let text = format!("{description}, and the manifest says for {active}: {}", desired.join("; "));
+    let text = format!("{description}, but the manifest specifies for {active}: {}", desired.join("; "));
     let hint = format!("correct `active.{active}` of {} in the manifest, or the record", traffic.name);
     Diagnostic::problem(subject, text, hint)
 }
@@ -144,7 +148,7 @@ fn check_token(subject: &str, record: &str, request: &DiagnoseParams, listing: &
         ),
         Ok(None) => Diagnostic::problem(
             subject,
-            "has no fencing token, so a failover would be held at this record",
+            "has no fencing token, so a failover would be blocked at this record",
             format!("meshctl traffic init --service {service}"),
         ),
         Ok(Some((_, token))) => Diagnostic::ok(subject, format!("carries the fencing token {token}")),
@@ -157,7 +161,7 @@ fn check_ttl(subject: &str, region: &RegionId, set: &RecordSet) -> Option<Diagno
     match &set.data {
         RecordData::Values { ttl_seconds, .. } if *ttl_seconds > TTL_MAX_S => {
             let text = format!(
-                "for {region} may be kept for {ttl_seconds} s: clients go to the old region for up to that time"
+                "for {region} may be cached for {ttl_seconds} s: clients use the old region for up to that time"
             );
             Some(Diagnostic::warning(subject, text, format!("write `ttl: {TTL_MAX_S}s` for {region}")))
         }
@@ -177,7 +181,7 @@ fn region_of(set: &RecordSet) -> Option<&str> {
 fn check_target_region(subject: &str, region: &RegionId, sets: &[RecordSet]) -> Option<Diagnostic> {
     let regions: Vec<&str> = sets.iter().filter_map(region_of).collect();
     let target_region = regions.first().filter(|_| !regions.contains(&region.as_str()))?;
-    let text = format!("for {region} leads to a load balancer of {target_region}, and to none of {region}");
+    let text = format!("for {region} points to a load balancer of {target_region}, and to none of {region}");
     Some(Diagnostic::warning(subject, text, format!("name the load balancer of {region}, if there is one")))
 }
 
@@ -204,8 +208,8 @@ fn check_fallback(subject: &str, region: &RegionId, traffic: &TrafficRecord) -> 
     };
     sets.iter().find(|set| destination_region(traffic, set) == Some(region.as_str()) && is_health_checked(set))?;
     let text = format!(
-        "for {region} has a reserve in {fallback_region}: Route 53 answers it as soon as {region} is unhealthy, before a failover has \
-         promoted the database there, so clients reach a region that cannot write"
+        "for {region} has a fallback in {fallback_region}: Route 53 returns it as soon as {region} is unhealthy, \
+         before a failover has promoted the database there, so clients reach a region that cannot write"
     );
     let hint = format!(
         "leave out the set of {fallback_region}, or give the set of {region} no health check and no target health"
@@ -222,7 +226,7 @@ fn check_distinct_answers(subject: &str, traffic: &TrafficRecord) -> Option<Diag
         Some((*region, other.0))
     });
     same.map(|(first, other)| {
-        let text = format!("answers the same for {first} and {other}: a failover between them moves no traffic");
+        let text = format!("has the same records for {first} and {other}: a failover between them moves no traffic");
         Diagnostic::problem(subject, text, "write each region's own load balancer")
     })
 }

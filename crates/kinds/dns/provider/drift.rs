@@ -20,8 +20,8 @@ pub(crate) fn detect_drift(traffic: &TrafficRecord, active: &RegionId, listing: 
     }
     let record = &traffic.record;
     let reason = match traffic.active.keys().find(|region| *region != active && matches_region(region)) {
-        Some(other) => format!("{record} answers {other}, and {active} is active"),
-        None => format!("{record} does not answer what the manifest says for {active}"),
+        Some(other) => format!("{record} points to {other}, but {active} is active"),
+        None => format!("{record} does not match the manifest for {active}"),
     };
     let targets = |sets: &[RecordSet]| sets.iter().map(normalize_set).map(without_ttl).collect::<BTreeSet<RecordSet>>();
     let matching = traffic
@@ -45,8 +45,8 @@ pub(crate) fn with_cause(drift: DnsDrift, owners: &[String]) -> DnsDrift {
         return drift;
     }
     DnsDrift::from(format!(
-        "{}. A DNS controller ({}) owns the name and undoes every repair. First take the name away from it, as \
-         `meshctl doctor` describes, then run",
+        "{}. A DNS controller ({}) owns the record and reverts every repair. First exclude the record from that \
+         controller, as `meshctl doctor` describes, then run",
         drift.reason,
         owners.join(", ")
     ))
@@ -86,11 +86,11 @@ mod tests {
         };
         assert_eq!(drift_for("192.0.2.2"), None);
         let reverted = drift_for("192.0.2.1").expect("it differs");
-        assert_eq!(reverted.reason, "api.example.com answers east, and west is active");
+        assert_eq!(reverted.reason, "api.example.com points to east, but west is active");
         assert_eq!(reverted.points_to, Some(region("east")));
         assert_eq!(with_cause(reverted, &["external-dns".to_owned()]).points_to, None, "a repair would not last");
         let other = drift_for("192.0.2.3").expect("it differs");
-        assert!(other.reason.contains("does not answer what the manifest says") && other.points_to.is_none());
+        assert!(other.reason.contains("does not match the manifest") && other.points_to.is_none());
         let listing = RecordListing { sets: vec![without_ttl(set("192.0.2.2"))], ..RecordListing::default() };
         let shorter = detect_drift(&traffic, &region("west"), &listing).expect("it differs");
         assert_eq!(shorter.points_to, Some(region("west")), "only the TTL differs");

@@ -32,7 +32,7 @@ impl ZoneIssue {
     /// Describes the remark for the name in zone `own`. Returns the finding and a remedy.
     pub(crate) fn describe(&self, own_zone: &str) -> (String, String) {
         let label = |zone: &Zone| format!("{} ({})", zone.id, zone.name);
-        let manual_hint = || "look for other zones of this name: aws route53 list-hosted-zones-by-name".to_owned();
+        let manual_hint = || "check for other zones with this name: aws route53 list-hosted-zones-by-name".to_owned();
         match self {
             Self::AnsweredFrom { zone, .. } => (
                 format!(
@@ -43,16 +43,17 @@ impl ZoneIssue {
             ),
             Self::Ambiguous { zones } => (
                 format!(
-                    "lies in several public zones, and it is not known which one resolvers ask: {own_zone}, {}",
+                    "is in several public zones, and it is not known which one resolvers query: {own_zone}, {}",
                     zones.iter().map(label).collect::<Vec<_>>().join(", ")
                 ),
                 DELEGATION_HINT.to_owned(),
             ),
             Self::NotVisible => (
                 format!(
-                    "is in zone {own_zone}, and resolvers do not show what is in that zone: it is new, or they ask another zone"
+                    "is in zone {own_zone}, but resolvers do not return that zone's records: it is new, or they \
+                     query another zone"
                 ),
-                format!("ask again in 15 minutes, and if nothing has changed, {DELEGATION_HINT}"),
+                format!("check again in 15 minutes, and if nothing has changed, {DELEGATION_HINT}"),
             ),
             Self::AlsoIn { zone, .. } => (
                 match zone.private {

@@ -13,7 +13,7 @@ pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: 
     problems.require(
         !record.zone_id.contains('/'),
         &format!("{path}.zone-id"),
-        "holds a '/'",
+        "contains a '/'",
         "write the id alone, without /hostedzone/",
     );
     // Route 53 answers a wildcard for every name below it that has no record of its own.
@@ -36,8 +36,8 @@ pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: 
     for region in context.regions.keys().filter(|region| !record.active.contains_key(region)) {
         problems.add(
             &field_path,
-            format!("says nothing for {region}"),
-            "say what the name answers while each region is active",
+            format!("has no records for {region}"),
+            "specify the records to publish while each region is active",
         );
     }
     for (region, sets) in &record.active {
@@ -67,7 +67,7 @@ fn check_variants(context: &ServiceContext<'_>, record: &TrafficRecord, path: &s
             is_free,
             &field_path,
             "has the name of a region",
-            "`active` says what a region answers: choose another name",
+            "`active` specifies a region's records: choose another name",
         );
         let is_valid = name.len() <= 32 && mesh_model::ids::StepId::new(name.as_str()).is_ok();
         problems.require(
@@ -82,7 +82,7 @@ fn check_variants(context: &ServiceContext<'_>, record: &TrafficRecord, path: &s
         problems.require(
             is_same_region,
             &format!("{field_path}.region"),
-            "differs between the names",
+            "differs between the DNS names",
             "a variant serves in one region",
         );
         check_record_sets(&variant.answers, &format!("{field_path}.answers"), problems);
@@ -158,7 +158,7 @@ fn check_routing(sets: &[&RecordSet], path: &str, problems: &mut Problems) {
         weights.is_empty() || weights.iter().any(|weight| *weight > 0),
         path,
         "all weights are zero",
-        "Route 53 would then answer all of them alike: leave at least one above zero",
+        "Route 53 would then weight them equally: leave at least one above zero",
     );
     for role in [RoutingPolicy::FailoverPrimary, RoutingPolicy::FailoverSecondary] {
         let count = sets.iter().filter(|set| set.routing == role).count();
@@ -173,7 +173,7 @@ fn check_record_data(set: &RecordSet, path: &str, problems: &mut Problems) {
                 *ttl_seconds <= 86_400,
                 &format!("{path}.ttl"),
                 "more than a day",
-                "60s or less moves fast",
+                "use 60s or less, so that traffic moves quickly",
             );
             problems.require(
                 (1..=ITEMS_MAX).contains(&values.len()),

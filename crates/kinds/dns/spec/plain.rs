@@ -18,7 +18,7 @@ pub fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: &str, p
     problems.require(
         !is_zone || is_within,
         &format!("{path}.record"),
-        format!("{} does not lie in zone {zone}", record.record),
+        format!("{} is not in zone {zone}", record.record),
         "correct `zone-id` or `record`",
     );
     problems.require(
@@ -37,13 +37,13 @@ pub fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: &str, p
             problems.require(
                 is_plain(set),
                 &field_path,
-                "an alias, weight, failover role or health check, which only Route 53 knows",
+                "an alias, weight, failover role or health check, which only Route 53 supports",
                 "write `type`, `ttl` and `values` alone",
             );
             problems.require(
                 !is_apex || set.kind != RecordKind::Cname,
                 &field_path,
-                format!("a CNAME for {zone}, the zone's own name, which can have none"),
+                format!("a CNAME for {zone}, the zone apex, which cannot have one"),
                 "write its addresses (A, AAAA)",
             );
         }

@@ -98,7 +98,7 @@ impl StepSpec for DnsStep {
             }
             Self::Route53CreateToken { zone_id, record } => format!("create TXT _mesh.{record} in zone {zone_id}"),
             Self::Route53HealthCheck { region, url, .. } => {
-                format!("create a health check that asks the agents of {region} at {url}, unless there is one")
+                format!("create a health check that probes the agents of {region} at {url}, unless one exists")
             }
             Self::Route53SetUp { zone_id, record, sets, .. } => {
                 format!("{record} in zone {zone_id} becomes {}, each with its region's health check", format_sets(sets))
@@ -107,7 +107,7 @@ impl StepSpec for DnsStep {
                 format!("check that the server of zone {zone} would accept the change of {record}; changes nothing")
             }
             Self::MeshDnsCheck { zone, record, .. } => {
-                format!("check that the name servers of {zone} answer {record}; changes nothing")
+                format!("check that the name servers of {zone} serve {record}; changes nothing")
             }
             Self::DnsReplace { zone, record, sets } | Self::MeshDnsAnswer { zone, record, sets } => {
                 format!("{record} in zone {zone} becomes {}", format_sets(sets))
@@ -118,8 +118,8 @@ impl StepSpec for DnsStep {
             }
             Self::HealthRoutingSwitch { record, .. } => {
                 format!(
-                    "agents answer the health checks of {record} for this region, until its name servers answer this region; no \
-                 call to an AWS control plane"
+                    "agents answer the health checks of {record} for this region, until its name servers return \
+                     this region's records; no call to an AWS control plane"
                 )
             }
         }
@@ -133,28 +133,28 @@ impl StepSpec for DnsStep {
             | Self::DnsCheck { .. }
             | Self::MeshDnsCheck { .. } => "none",
             Self::Route53Replace { .. } | Self::DnsReplace { .. } => {
-                "the token of the name is there and not newer than this run's"
+                "the record's fencing token exists and is not newer than this run's"
             }
             Self::Route53CreateToken { .. } => "the zone exists and the name has records",
-            Self::Route53SetUp { .. } => "its health checks exist and see what the agents answer",
-            Self::HealthRoutingSwitch { .. } => "the failover sets of `meshctl traffic init` are there",
+            Self::Route53SetUp { .. } => "its health checks exist and reflect the agents' responses",
+            Self::HealthRoutingSwitch { .. } => "the failover sets of `meshctl traffic init` exist",
             Self::DnsCreateToken { .. } => "the name has records in the zone",
-            Self::MeshDnsAnswer { .. } => "agents answer the zone",
+            Self::MeshDnsAnswer { .. } => "agents serve the zone",
         }
     }
 
     fn read_back(&self) -> &'static str {
         match self {
-            Self::Route53Check { .. } => "the zone, the token, and no rule of Route 53 against the change",
+            Self::Route53Check { .. } => "the zone and the token exist, and no Route 53 rule prevents the change",
             Self::Route53Replace { .. } | Self::Route53SetUp { .. } => {
-                "the change is INSYNC, the token and every record set are ours"
+                "the change is INSYNC, and the token and every record set match this run's"
             }
-            Self::Route53CreateToken { .. } => "the change is INSYNC and the token is there",
-            Self::Route53HealthCheck { .. } => "Route 53's health checkers see what the agents answer",
+            Self::Route53CreateToken { .. } => "the change is INSYNC and the token exists",
+            Self::Route53HealthCheck { .. } => "Route 53's health checkers report the agents' responses",
             Self::HealthRoutingCheck { .. } => "the agent's own endpoint, the zone's name servers, and the record sets",
             Self::DnsCheck { .. } => "the token, and an update that changes nothing",
-            Self::DnsReplace { .. } => "the zone's server answers these records and the token",
-            Self::DnsCreateToken { .. } => "the zone's server answers the token",
+            Self::DnsReplace { .. } => "the zone's server returns these records and the token",
+            Self::DnsCreateToken { .. } => "the zone's server returns the token",
             Self::HealthRoutingSwitch { .. } | Self::MeshDnsCheck { .. } | Self::MeshDnsAnswer { .. } => {
                 "the answers of the zone's name servers"
             }

@@ -62,8 +62,9 @@ impl DynamodbClient {
             .send()
             .await
             .map_err(|error| ReadError::from_sdk(&ErrorCodes::NONE, operation, &error))?;
-        let description =
-            output.table().ok_or_else(|| ReadError::Unreadable(format!("{operation}: the answer names no table")))?;
+        let description = output
+            .table()
+            .ok_or_else(|| ReadError::Unreadable(format!("{operation}: the response contains no table")))?;
         let mut replicas = status_by_region(description.replicas(), "");
         if replicas.is_empty() && description.global_table_version() == Some(LEGACY_VERSION) {
             replicas = self.legacy_replicas(name).await?;

@@ -11,7 +11,7 @@ pub(super) fn evaluate(service: &Service) -> Result<(), ProbeError> {
         return Err(ProbeError::Target(format!("the service is {}", service.status)));
     }
     if service.running.saturating_mul(2) < service.desired {
-        let event = service.newest_event.as_deref().unwrap_or("it does not say why");
+        let event = service.newest_event.as_deref().unwrap_or("no reason reported");
         let Service { running, desired, .. } = service;
         return Err(ProbeError::Target(format!("{running} of {desired} tasks run; {event}")));
     }

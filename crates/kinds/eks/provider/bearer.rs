@@ -39,7 +39,7 @@ impl TokenSigner {
         let credentials = self.credentials(now).await?;
         presigned_url(&credentials, &self.region, cluster, now)
             .map(|url| format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(url)))
-            .map_err(|reason| ReadError::Unreadable(format!("the token for {cluster} could not be made: {reason}")))
+            .map_err(|reason| ReadError::Unreadable(format!("cannot create the token for {cluster}: {reason}")))
     }
 
     async fn credentials(&self, now: SystemTime) -> Result<Credentials, ReadError> {

@@ -142,7 +142,9 @@ impl Workloads<'_> {
         let EksCluster { cluster, namespace, .. } = self.spec;
         let before: CallParams = match serde_json::from_str(before) {
             Ok(before) => before,
-            Err(error) => return CallResult::Rejected { reason: format!("what was there before: {error}") },
+            Err(error) => {
+                return CallResult::Rejected { reason: format!("cannot parse the previously observed state: {error}") };
+            }
         };
         let patch = async |deployment: &String, change: &ReplicaChange| {
             let desired = ScalePatch {
@@ -190,12 +192,14 @@ fn check_ownership(
         let owner = run.rsplit_once("-g").map_or(run, |(service, _)| service);
         (owner != service.as_str()).then_some((deployment, owner))
     });
-    other.map(|(deployment, owner)| ResourceObservation::blocked(format!(
-            "deployment {} was last scaled for service {owner}: name each service's own under `deployments`, or, if {owner} \
-             has nothing to do with it any more, remove the annotation {}",
+    other.map(|(deployment, owner)| {
+        ResourceObservation::blocked(format!(
+            "deployment {} was last scaled for service {owner}: list each service's own under `deployments`, or, \
+             if {owner} no longer uses it, remove the annotation {}",
             deployment.name,
             objects::RUN_ANNOTATION
-        )))
+        ))
+    })
 }
 
 /// Compares a deployment's token with `ours`. Returns an observation if the token is newer or invalid.
@@ -207,8 +211,8 @@ fn check_token(current: &Deployment, own_token: mesh_core::model::ids::Token) ->
         }),
         Ok(_) => None,
         Err(_) => Some(ResourceObservation::blocked(format!(
-            "the annotation {} of deployment {} is {annotation:?}, which is no token: find out who wrote it, then remove \
-             it",
+            "the annotation {} of deployment {} is {annotation:?}, which is not a valid token: find out who \
+             wrote it, then remove it",
             objects::TOKEN_ANNOTATION,
             current.name
         ))),
@@ -218,7 +222,7 @@ fn check_token(current: &Deployment, own_token: mesh_core::model::ids::Token) ->
 fn ready(changes: BTreeMap<String, ReplicaChange>) -> ResourceObservation {
     match serde_json::to_string(&CallParams { deployments: changes }) {
         Ok(before) => ResourceObservation::Ready { before },
-        Err(error) => ResourceObservation::blocked(format!("what is there cannot be written down: {error}")),
+        Err(error) => ResourceObservation::blocked(format!("cannot serialize the state of the deployments: {error}")),
     }
 }
 

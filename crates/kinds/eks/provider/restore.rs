@@ -55,7 +55,7 @@ pub(super) fn observe(
          they were before, or retry to leave them as they are",
         format_sizes(sizes),
         format_sizes(before),
-        scaled.map(|scaled| format!(", and it left {}", format_sizes(scaled))).unwrap_or_default()
+        scaled.map(|scaled| format!(", and the run set {}", format_sizes(scaled))).unwrap_or_default()
     ))
 }
 

@@ -23,7 +23,7 @@ pub(super) fn observe(current: &NodeGroup, minimum: ScalingConfig) -> ResourceOb
         true => ResourceObservation::Satisfied { read_back: read_back(current).to_string() },
         false => ResourceObservation::Pending {
             note: format!(
-                "the sizes are in force, and the node group is {}: {}",
+                "the sizes are in effect, but the node group is {}: {}",
                 current.status,
                 format_issues(current)
             ),

@@ -19,14 +19,14 @@ const HEADER_BYTES: usize = 9;
 
 /// The server asked for the password in a form that the mesh never sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the server asks for {form}, which the mesh never sends")]
+#[error("the server requests {form}, which the mesh never sends")]
 pub(super) struct InsecureAuthError {
     form: &'static str,
 }
 
 impl InsecureAuthError {
-    pub(super) const HINT: &str =
-        "let pg_hba.conf ask for scram-sha-256, and set the password again with password_encryption = scram-sha-256";
+    pub(super) const HINT: &str = "require scram-sha-256 in pg_hba.conf, and set the password again with password_encryption = \
+         scram-sha-256";
 
     pub(super) fn is_cause_of(error: &tokio_postgres::Error) -> bool {
         let cause = error.source().and_then(|source| source.downcast_ref::<io::Error>());

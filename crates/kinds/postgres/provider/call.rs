@@ -64,7 +64,7 @@ impl Call {
             }
             tokio::time::sleep(TERMINATE_POLL_INTERVAL).await;
         }
-        Err(CallResult::NotApplied { reason: "the session of an older call does not end".to_owned() })
+        Err(CallResult::NotApplied { reason: "the session of an older call did not terminate".to_owned() })
     }
 
     /// Runs a statement that makes no change that the mesh must account for, and returns its single value.

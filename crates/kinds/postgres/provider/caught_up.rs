@@ -24,7 +24,7 @@ pub(super) fn observe(
     }
     if state.timeline > fence.timeline {
         return ResourceObservation::blocked(format!(
-            "the target follows timeline {}, and the fenced primary writes timeline {}: another server was promoted",
+            "the target is on timeline {}, but the fenced primary is on timeline {}: another server was promoted",
             state.timeline, fence.timeline
         ));
     }
@@ -39,7 +39,7 @@ pub(super) fn observe(
             ResourceObservation::Satisfied { read_back: read_back.to_string() }
         }
         replayed => {
-            let streams = if state.streaming { "" } else { "; it does not stream at this moment" };
+            let streams = if state.streaming { "" } else { "; it is not currently streaming" };
             ResourceObservation::Pending {
                 note: format!(
                     "replayed {}, the primary's last is {}{streams}",
@@ -72,7 +72,7 @@ pub(super) fn describe_missing_writes(state: &ServerState, switch_point: Option<
         "the target accepts writes of its own: somebody promoted it to timeline {} at {}, and the fenced primary \
          wrote timeline {} up to {}; writes of the primary are missing there",
         state.timeline,
-        switch_point.map_or_else(|| "an unknown place".to_owned(), format_lsn),
+        switch_point.map_or_else(|| "an unknown position".to_owned(), format_lsn),
         fence.timeline,
         format_lsn(fence.last_lsn)
     )

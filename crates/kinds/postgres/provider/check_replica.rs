@@ -37,22 +37,22 @@ pub(super) fn observe(observed: &TargetState, promoted_ok: bool) -> ResourceObse
     }
     if !state.in_recovery && !promoted_ok {
         return ResourceObservation::blocked(
-            "the target is not a replica but a former writer, with outdated data: \
-             make it a replica of the present writer first (rejoin)",
+            "the target is not a replica but a former writer, with outdated data: make it a replica of the \
+             current writer first (rejoin)",
         );
     }
     // Each promotion begins a timeline; a server on the first one has never been a replica that was promoted.
     if !state.in_recovery && !is_source && primary.is_none() && state.timeline <= 1 {
         return ResourceObservation::blocked(
-            "the target is a standalone server that never replicated: make it a replica of the present writer \
+            "the target is a standalone server that never replicated: make it a replica of the current writer \
              first (rejoin)",
         );
     }
     if !is_upstream_verified {
         let reason = Problem::new(
-            "cannot tell which primary the target replicates from: its primary does not answer, this agent \
-             never heard of it, and the target's primary_conninfo names another address",
-            "compare pg_control_system() of both; a held run continues with `meshctl run retry`",
+            "cannot determine which primary the target replicates from: its primary does not answer, this agent \
+             has never reached it, and the target's primary_conninfo names another address",
+            "compare pg_control_system() of both; resume a blocked run with `meshctl run retry`",
         );
         return match state.in_recovery {
             true => ResourceObservation::blocked(reason),
@@ -74,8 +74,8 @@ pub(super) fn observe(observed: &TargetState, promoted_ok: bool) -> ResourceObse
     }
     if state.in_recovery && !state.streaming && state.received_timeline < state.timeline {
         return ResourceObservation::blocked(format!(
-            "the target has WAL of timeline {} and cannot follow timeline {}: writes of the present writer are \
-             missing there (rejoin)",
+            "the target has WAL of timeline {} and cannot switch to timeline {}: writes of the current writer \
+             are missing there (rejoin)",
             state.received_timeline, state.timeline
         ));
     }
@@ -116,11 +116,11 @@ fn wrong_upstream(state: &ServerState, primary: &PrimaryInfo) -> Option<Problem>
         (state.in_recovery && state.timeline < primary.timeline).then(|| {
             Problem::new(
                 format!(
-                    "the target follows timeline {}, and the present writer writes timeline {}: it replicates from \
+                    "the target is on timeline {}, but the current writer is on timeline {}: it replicates from \
                      another server, and writes are missing there",
                     state.received_timeline, primary.timeline
                 ),
-                "make it a replica of the present writer (rejoin)",
+                "make it a replica of the current writer (rejoin)",
             )
         })
     })
@@ -138,11 +138,11 @@ fn explain_paused_replay(promotion: &PromotionInfo, primary: Option<&PrimaryInfo
                  primary: {}",
                 lower.join(", ")
             ),
-            "do not resume it, that ends the server; raise them on the target to the primary's values and \
-             restart it",
+            "do not resume it, which would shut down the server; raise them on the target to the primary's \
+             values and restart it",
         ),
         None => Problem::new(
-            "the replay of WAL is paused on the target, and its primary cannot be asked why",
+            "the replay of WAL is paused on the target, and its primary cannot be queried to find the cause",
             "compare max_connections, max_worker_processes, max_wal_senders, max_prepared_transactions and \
              max_locks_per_transaction first; where the target's are lower, raise them and restart it; else \
              SELECT pg_wal_replay_resume()",

@@ -102,8 +102,8 @@ impl Session {
     /// Runs a statement and parses its single value as JSON.
     pub(super) async fn json<T: DeserializeOwned>(&self, statement: &str) -> Result<T, ConnectError> {
         let rows = self.run(statement).await?;
-        let text = rows.into_iter().flatten().next().ok_or_else(|| ConnectError::target("an empty answer"))?;
-        let malformed = |error| ConnectError::target(format!("an answer that is not understood: {error}"));
+        let text = rows.into_iter().flatten().next().ok_or_else(|| ConnectError::target("an empty response"))?;
+        let malformed = |error| ConnectError::target(format!("cannot parse the response: {error}"));
         serde_json::from_str(&text).map_err(malformed)
     }
 }

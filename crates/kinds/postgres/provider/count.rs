@@ -32,7 +32,7 @@ impl PostgresProvider {
         );
         let rows = session.run(&statements).await.map_err(|error| format!("{address}: {}", error.text()))?;
         let count = rows.into_iter().flatten().next().and_then(|text| text.parse().ok());
-        count.ok_or_else(|| format!("{address}: the answer is not a number"))
+        count.ok_or_else(|| format!("{address}: the result is not a number"))
     }
 }
 

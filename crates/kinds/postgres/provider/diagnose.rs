@@ -18,7 +18,7 @@ pub(super) async fn check_server(
     // A manifest may name any host and any file of credentials.
     if !request.probe {
         let text = "was not checked: agents connect only to servers in an applied manifest, or in an admin's draft";
-        return vec![Diagnostic::warning(subject, text, "apply the manifest, or ask as an admin")];
+        return vec![Diagnostic::warning(subject, text, "apply the manifest, or run the check as an admin")];
     }
     // The active region's server need not be a replica.
     let promoted_ok = request.active == *context.region;

@@ -93,7 +93,7 @@ pub(super) fn observe(status: &FenceStatus, replica_ok: bool, token: Token) -> R
     if state.in_recovery {
         return ResourceObservation::blocked(Problem::new(
             "the server is a replica, not a primary: somebody made it one",
-            "find out what it follows",
+            "find out which server it replicates from",
         ));
     }
     let Some(record) = record else {

@@ -28,7 +28,7 @@ impl PostgresqlProbe {
         let timeline = status.timeline;
         match (self.is_primary, status.in_recovery) {
             (Some(true), true) => {
-                return Err(format!("it is in recovery (timeline {timeline}), where the primary belongs"));
+                return Err(format!("it is in recovery (timeline {timeline}), but should be the primary"));
             }
             (Some(false), false) => {
                 return Err(format!("it is a primary (timeline {timeline}), where the service is not active"));

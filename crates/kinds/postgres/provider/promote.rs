@@ -95,7 +95,7 @@ pub(super) fn observe(observed: &PromotionState, token: Token, accepted: bool) -
 fn observe_in_recovery(state: &ServerState, preflight: &PreflightOutput, accepted: bool) -> ResourceObservation {
     if !preflight.in_recovery || state.timeline != preflight.timeline {
         return ResourceObservation::blocked(format!(
-            "the server follows timeline {} now, and was on {} when it was checked: another server was promoted",
+            "the server is on timeline {} now, and was on {} when it was checked: another server was promoted",
             state.timeline, preflight.timeline
         ));
     }
@@ -148,7 +148,7 @@ async fn promote(
         let started = call.execute(&statement(&call, &state, preflight)).await?;
         if started != "t" {
             return Err(CallResult::NotApplied {
-                reason: "the server's timeline, identity or token is no longer what the check saw".to_owned(),
+                reason: "the server's timeline, identity or token has changed since the check".to_owned(),
             });
         }
         if !await_end_of_recovery(&call).await? {

@@ -191,7 +191,7 @@ impl PromotionInfo {
         let (worst, retained_mib) = self.idle_slots.iter().max_by_key(|(_, retained_mib)| **retained_mib)?;
         let others = match self.idle_slots.len() {
             1 => String::new(),
-            count => format!(" ({} more have none, either)", count - 1),
+            count => format!(" ({} more slots have no reader)", count - 1),
         };
         Some(Problem::new(
             format!(

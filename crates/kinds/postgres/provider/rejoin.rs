@@ -106,7 +106,7 @@ impl RejoinManager {
         }
         let mut attempts = self.attempts();
         match attempts.get(&directory) {
-            Some(RejoinProgress::Running) => return CallResult::Accepted { reference: "begun before".to_owned() },
+            Some(RejoinProgress::Running) => return CallResult::Accepted { reference: "started earlier".to_owned() },
             Some(RejoinProgress::Failed { token: failed_token, reason }) if *failed_token == token => {
                 return CallResult::Rejected { reason: reason.clone() };
             }
@@ -129,7 +129,7 @@ impl RejoinManager {
     }
 
     fn directory(&self, instance: &PostgresInstance) -> Result<(PathBuf, PathBuf), String> {
-        let disabled = "rejoining is off: this agent's [postgresql] names no bin_dir and data_directories";
+        let disabled = "rejoining is disabled: this agent's [postgresql] sets no bin_dir and data_directories";
         let bin_dir = self.bin_dir.clone().ok_or(disabled)?;
         let configured = instance.data_directory.as_deref().ok_or("the manifest names no data-directory to rebuild")?;
         let directory = Path::new(configured);
@@ -216,7 +216,7 @@ fn observe_replication(
 ) -> ResourceObservation {
     if !local.streaming {
         return ResourceObservation::Pending {
-            note: "it follows the source's timeline, and does not stream yet".to_owned(),
+            note: "it is on the source's timeline, but is not streaming yet".to_owned(),
         };
     }
     let method = match progress {

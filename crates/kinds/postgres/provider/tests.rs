@@ -170,7 +170,7 @@ fn a_replica_with_an_unknown_primary_blocks_the_run() {
     let unknown = check_replica::TargetState { primary: None, is_upstream_verified: false, ..target_state(replica()) };
     assert!(
         reason(&check_replica::observe(&unknown, false))
-            .contains("cannot tell which primary the target replicates from")
+            .contains("cannot determine which primary the target replicates from")
     );
     let known = check_replica::TargetState { is_upstream_verified: true, ..unknown };
     assert_eq!(kind(&check_replica::observe(&known, false)), "satisfied");

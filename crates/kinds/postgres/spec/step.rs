@@ -104,7 +104,7 @@ impl StepSpec for PostgresStep {
     fn details(&self, duration: fn(Duration) -> String) -> String {
         match self {
             Self::CheckReplica { instance, source, .. } => format!(
-                "see that {} is a replica of {} that can be promoted; changes nothing",
+                "check that {} is a replica of {} that can be promoted; changes nothing",
                 instance.address(),
                 source.address()
             ),
@@ -113,7 +113,7 @@ impl StepSpec for PostgresStep {
                 instance.address()
             ),
             Self::Unfence { instance } => {
-                format!("{}: the limits and settings that the fence noted", instance.address())
+                format!("{}: restore the limits and settings that the fence recorded", instance.address())
             }
             Self::AwaitCaughtUp { instance } => {
                 format!("wait until {} has replayed the last WAL of the fenced primary", instance.address())
@@ -125,7 +125,7 @@ impl StepSpec for PostgresStep {
                 source.address()
             ),
             Self::Clients { instance, source, percent } => format!(
-                "wait until {percent} % of the sessions of {} belong to applications that are at {}",
+                "wait until {percent} % of the sessions of {} belong to applications that are connected to {}",
                 source.address(),
                 instance.address()
             ),
@@ -144,12 +144,13 @@ impl StepSpec for PostgresStep {
         match self {
             Self::CheckReplica { .. } => "none",
             Self::Fence { .. } | Self::Unfence { .. } => {
-                "the server is a primary, and no newer fence or un-fence was there"
+                "the server is a primary, and no newer fence or unfence was applied"
             }
             Self::AwaitCaughtUp { .. } => "the fence's read-back names the last WAL of the primary",
             Self::AwaitLag { .. } => "the server is in recovery",
             Self::Promote { .. } => {
-                "the server is in recovery on the timeline that the look saw, or was promoted from it"
+                "the server is in recovery on the timeline that the preflight check recorded, or was promoted \
+                 from it"
             }
             Self::Rejoin { .. } => {
                 "the agent runs on the server's host and may rebuild the data directory; the source is a primary of the \
@@ -163,9 +164,10 @@ impl StepSpec for PostgresStep {
         match self {
             Self::CheckReplica { .. } => "in recovery, with its timeline, its lag and whether it streams",
             Self::Fence { .. } => {
-                "no database takes sessions, none is open, a write is refused; the last WAL is recorded"
+                "no database accepts sessions, none is open, a write is refused; the last WAL position is \
+                 recorded"
             }
-            Self::Unfence { .. } => "the former limits and settings are in force",
+            Self::Unfence { .. } => "the previous limits and settings are in effect",
             Self::AwaitCaughtUp { .. } => "the replayed WAL reaches the fenced primary's last",
             Self::AwaitLag { .. } => "in recovery, with a lag that is small enough",
             Self::Promote { .. } => "out of recovery, on a newer timeline, sessions admitted, writable",
@@ -198,6 +200,8 @@ impl StepSpec for PostgresStep {
 
     fn replication_problem(&self, output: &StepOutput) -> Option<String> {
         let Self::CheckReplica { source, .. } = self else { return None };
-        output.standalone.then(|| format!("it is not a replica, and gets no more writes of {}", source.address()))
+        output
+            .standalone
+            .then(|| format!("it is not a replica, and no longer receives writes from {}", source.address()))
     }
 }

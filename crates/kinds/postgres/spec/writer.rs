@@ -37,7 +37,7 @@ impl Writer for PostgresWriter<'_> {
 
     fn preflight(&self, promoted_ok: bool) -> StepDraft {
         let step = PostgresStep::CheckReplica { instance: self.new.clone(), source: self.old.clone(), promoted_ok };
-        draft(format!("look whether {} can take over", self.new.address()), step)
+        draft(format!("check that {} can be promoted", self.new.address()), step)
     }
 
     fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep) {
@@ -67,7 +67,8 @@ impl Writer for PostgresWriter<'_> {
     }
 
     fn watch_clients(&self, percent: u32) -> Option<StepDraft> {
-        let title = format!("see {percent} % of the clients of {} at {}", self.old.address(), self.new.address());
+        let title =
+            format!("wait until {percent} % of the clients of {} use {}", self.old.address(), self.new.address());
         Some(draft(title, PostgresStep::Clients { instance: self.new.clone(), source: self.old.clone(), percent }))
     }
 
@@ -75,7 +76,7 @@ impl Writer for PostgresWriter<'_> {
         let warning = self.new.data_directory.as_ref().map(|directory| {
             format!(
                 "if {} has writes that {} lacks, its data directory is first copied to {directory}{}N on its \
-                 host (N is the new timeline). Without room for that copy, the rejoin is refused",
+                 host (N is the new timeline). Without disk space for that copy, the rejoin is refused",
                 self.new.address(),
                 self.old.address(),
                 PostgresStep::RETAINED_SUFFIX

@@ -52,7 +52,7 @@ pub(super) fn diagnose(
         defects.push((ReplicaDefect::InCluster, Problem::new(message, hint)));
     }
     if observed.security_groups.get(fence_group).is_some_and(|state| state != "removing") {
-        let message = format!("the instance is fenced: it has the closed security group {fence_group}");
+        let message = format!("the instance is fenced: it has the fence security group {fence_group}");
         defects.push((ReplicaDefect::Fenced, message.into()));
     }
     defects.extend(source.and_then(|source| check_replication(observed, source)));

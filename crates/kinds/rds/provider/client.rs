@@ -112,9 +112,9 @@ impl RdsClient {
             .find(|raw| raw.db_instance_identifier().is_some_and(|id| id.eq_ignore_ascii_case(instance)))
             .ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no instance {instance}")))?;
         let observed_at =
-            date.get().ok_or_else(|| ReadError::Unreadable(format!("{operation}: the answer carries no Date")))?;
+            date.get().ok_or_else(|| ReadError::Unreadable(format!("{operation}: the response has no Date header")))?;
         let id = raw.db_instance_arn().and_then(ResourceId::from_arn);
-        let id = id.ok_or_else(|| ReadError::Unreadable(format!("{operation}: the answer carries no ARN")))?;
+        let id = id.ok_or_else(|| ReadError::Unreadable(format!("{operation}: the response contains no ARN")))?;
         Ok(convert_instance(raw, id, observed_at))
     }
 
@@ -144,7 +144,7 @@ impl RdsClient {
                 return Ok(events);
             }
         }
-        Err(ReadError::Unreadable(format!("{operation}: {instance} has more events than {EVENT_PAGES_MAX} pages hold")))
+        Err(ReadError::Unreadable(format!("{operation}: {instance} has more than {EVENT_PAGES_MAX} pages of events")))
     }
 
     pub(crate) async fn set_security_groups(&self, instance: &str, groups: &BTreeSet<String>) -> CallResult {

@@ -20,8 +20,8 @@ use super::client::{Instance, InstanceSettings, RdsClient, replica_lag};
 /// Parameter groups that nobody can change are named `default.FAMILY`.
 const DEFAULT_GROUP_PREFIX: &str = "default.";
 
-const LEAVE_FENCED_HINT: &str = "leave it closed: another region serves, and if opened it would accept writes, too. \
-                            `meshctl service reprotect` makes a new replica in its place";
+const LEAVE_FENCED_HINT: &str = "leave it fenced: another region is active, and if unfenced it would accept writes, too. `meshctl service \
+ reprotect` replaces it with a new replica";
 
 /// The expected configuration of an instance in this region.
 struct Expected<'a> {
@@ -93,11 +93,12 @@ fn compare_settings(
         differences.push(format!("with RDS's default parameters instead of those of {desired}"));
     }
     (!differences.is_empty()).then(|| {
-        let text = format!("is not like {source}: {}; after a failover the service runs on it", differences.join(", "));
+        let text =
+            format!("differs from {source}: {}; after a failover the service runs on it", differences.join(", "));
         Diagnostic::warning(
             subject,
             text,
-            "make it alike now (aws rds modify-db-instance), or plan the time for it after a failover",
+            "match the settings now (aws rds modify-db-instance), or allow time for that after a failover",
         )
     })
 }
@@ -154,7 +155,8 @@ fn check_status(subject: &str, observed: &Instance) -> Option<Diagnostic> {
             format!(
                 "{text}, which lasts {BUSY_DURATION_TEXT}: it serves, and RDS may refuse to promote or reboot it until then"
             ),
-            "leave planned moves until it is available; in an outage the mesh repeats the call for `promote-timeout`",
+            "postpone planned moves until it is available; in an outage the mesh repeats the call for \
+             `promote-timeout`",
         )),
         DbStatus::Changing | DbStatus::Down | DbStatus::Unknown | DbStatus::Stuck => None,
     }
@@ -162,8 +164,8 @@ fn check_status(subject: &str, observed: &Instance) -> Option<Diagnostic> {
 
 fn unfence_hint(Expected { region, declared, .. }: &Expected<'_>) -> String {
     format!(
-        "if it should serve, open it: aws rds modify-db-instance --region {region} --db-instance-identifier {} \
-         --vpc-security-group-ids {} --apply-immediately",
+        "if it should serve, unfence it: aws rds modify-db-instance --region {region} --db-instance-identifier \
+         {} --vpc-security-group-ids {} --apply-immediately",
         declared.instance,
         declared.security_groups.iter().map(String::as_str).collect::<Vec<_>>().join(" ")
     )
@@ -212,9 +214,9 @@ fn check_security_groups(subject: &str, observed: &Instance, expected: &Expected
         );
     }
     let actual = join(&mut actual.into_iter());
-    let text = format!("has the security groups {actual}, and the manifest says {}", join(&mut declared.iter()));
+    let text = format!("has the security groups {actual}, but the manifest specifies {}", join(&mut declared.iter()));
     let hint = format!(
-        "write `security-groups: [{actual}]` for {} if those are right: un-fence restores exactly these groups",
+        "write `security-groups: [{actual}]` for {} if those are correct: unfencing restores exactly these groups",
         expected.region
     );
     Diagnostic::problem(subject, text, hint)
@@ -232,7 +234,7 @@ fn check_lag(subject: &str, read: Result<Vec<LagPoint>, ReadError>, rpo: Duratio
             Some(point) if point.lag > rpo => Diagnostic::warning(
                 subject,
                 format!("is {} s behind, and the loss objective is {} s", point.lag.as_secs(), rpo.as_secs()),
-                "find out what holds it up (write load, long queries), or raise `objectives.rpo`",
+                "find the cause of the lag (write load, long queries), or raise `objectives.rpo`",
             ),
             Some(point) => Diagnostic::ok(subject, format!("is {} ms behind", point.lag.as_millis())),
         },

@@ -74,8 +74,8 @@ pub(super) fn check(
         && !matches!(state, IdentifierState::Replicating { .. })
     {
         return ResourceObservation::blocked(
-            "an encrypted replica of another region needs a pre-signed URL in this partition of AWS, which the mesh \
-             does not make: create the replica with the AWS CLI (--source-region), then protect again",
+            "an encrypted cross-region replica needs a pre-signed URL in this AWS partition, which the mesh does \
+             not create: create the replica with the AWS CLI (--source-region), then reprotect again",
         );
     }
     match state {
@@ -99,7 +99,8 @@ pub(super) fn check_same_instance(
     let IdentifierState::Former(observed) = state else { return None };
     let checked_id = preflight_output?.resource_id.filter(|checked_id| *checked_id != observed.resource_id)?;
     Some(ResourceObservation::blocked(format!(
-        "{} is another instance now ({}, not {checked_id}): somebody replaced it. Protect again, so that it is checked first",
+        "{} is another instance now ({}, not {checked_id}): somebody replaced it. Reprotect again, so that it is \
+         checked first",
         observed.id, observed.resource_id
     )))
 }
@@ -196,19 +197,21 @@ fn rename_blocker(former: &FormerInstance, observed: &Instance) -> Option<Resour
     }
     if let Some(source) = observed.source.as_ref().filter(|_| !has_source_in_service(former, observed)) {
         return Some(ResourceObservation::blocked(format!(
-            "{} replicates from {source}, which is not a database of this service: it is not what the mesh left there. Correct the \
-             manifest, or free the name yourself",
+            "{} replicates from {source}, which is not a database of this service: the mesh does not manage this \
+             instance. Correct the manifest, or free the name yourself",
             observed.id
         )));
     }
     let fence_groups = BTreeSet::from([former.fence_security_group.clone()]);
     let is_unfenced = observed.source.is_none() && !are_active(observed, &fence_groups);
-    is_unfenced.then(|| ResourceObservation::blocked(format!(
-            "{} may take writes: its security groups are {}, not {} alone. Nothing is changed there before it is closed",
+    is_unfenced.then(|| {
+        ResourceObservation::blocked(format!(
+            "{} may accept writes: its security groups are {}, not {} alone. It is not changed until it is fenced",
             former.instance,
             observed.security_groups.keys().cloned().collect::<Vec<_>>().join(", "),
             former.fence_security_group
-        )))
+        ))
+    })
 }
 
 /// Whether the instance's source is this database in another region, or an instance that was set aside there.
@@ -226,19 +229,21 @@ fn has_source_in_service(former: &FormerInstance, observed: &Instance) -> bool {
 fn name_conflict(former: &FormerInstance) -> ResourceObservation {
     let FormerInstance { instance, retained_name, source_instance, .. } = former;
     ResourceObservation::blocked(format!(
-        "{instance} is not a replica of {source_instance}, and the old instance is kept as {retained_name}: rename or delete {instance}, \
-         then protect again"
+        "{instance} is not a replica of {source_instance}, and the old instance is kept as {retained_name}: \
+         rename or delete {instance}, then reprotect again"
     ))
 }
 
 /// Blocks the step if neither instance exists and the manifest does not say where to create a new replica.
 fn check_placement(former: &FormerInstance) -> Option<ResourceObservation> {
     let FormerInstance { instance, retained_name, source_instance, source_region, placement, .. } = former;
-    placement.subnet_group.is_none().then(|| ResourceObservation::blocked(format!(
-            "there is neither {instance} nor {retained_name}, and the manifest does not say in which `subnet-group` a new replica \
-             belongs: add it to the instance, with its `kms-key`, or create {instance} as a replica of {source_instance} of \
-             {source_region} yourself. Then protect again"
-        )))
+    placement.subnet_group.is_none().then(|| {
+        ResourceObservation::blocked(format!(
+            "there is neither {instance} nor {retained_name}, and the manifest specifies no `subnet-group` for a \
+             new replica: add it to the instance, with its `kms-key`, or create {instance} as a replica of \
+             {source_instance} of {source_region} yourself. Then reprotect again"
+        ))
+    })
 }
 
 fn describe(observed: &Instance, settings: Option<&InstanceSettings>) -> serde_json::Value {

@@ -53,7 +53,8 @@ fn evaluate(
         return None;
     }
     let text = format!(
-        "has {}, by name or tags of this service and not in its manifest: a failover from or to {region} leaves its data as it is",
+        "has {}, which matches this service by name or tags but is not in its manifest: a failover from or to \
+         {region} does not move its data",
         unlisted.join(", ")
     );
     let hint =

@@ -191,7 +191,8 @@ impl StepSpec for RdsStep {
             Self::Reboot { instance } => format!("reboot {instance}, which ends its sessions"),
             Self::CheckReplica { instance, source_instance, source_region, .. } => {
                 format!(
-                    "see that {instance} is available and replicates from {source_instance} of {source_region}; changes nothing"
+                    "check that {instance} is available and replicates from {source_instance} of \
+                     {source_region}; changes nothing"
                 )
             }
             Self::AwaitCaughtUp { instance } => format!("wait until {instance} has caught up with the fenced primary"),
@@ -203,11 +204,11 @@ impl StepSpec for RdsStep {
                 format!("wait until {instance} replicates and is at most {} behind", duration(*lag_max))
             }
             Self::CheckFormer { former } => format!(
-                "see that {} takes no writes, or is set aside as {} already; changes nothing",
+                "check that {} accepts no writes, or is already renamed to {}; changes nothing",
                 former.instance, former.retained_name
             ),
             Self::Rename { former } => {
-                format!("{} becomes {}, and its name is free", former.instance, former.retained_name)
+                format!("rename {} to {}, which frees its identifier", former.instance, former.retained_name)
             }
             Self::CreateReplica { former } => format!(
                 "create {}, a replica of {} of {}, with the settings of {}",
@@ -227,14 +228,14 @@ impl StepSpec for RdsStep {
         match self {
             Self::SetSecurityGroups { .. } => "the instance exists and is available",
             Self::CheckReplica { .. } => "none",
-            Self::Reboot { .. } => "the instance is available and its security groups are the closed one",
+            Self::Reboot { .. } => "the instance is available and has only the fence security group",
             Self::AwaitCaughtUp { .. } => "the instance is a replica that replicates",
             Self::Promote { .. } => "the instance is an available replica, or already promoted",
-            Self::SetBackupRetention { .. } => "the instance is available and is no replica",
+            Self::SetBackupRetention { .. } => "the instance is available and is not a replica",
             Self::Snapshot { .. } => "the instance is available",
             Self::AwaitLag { .. } => "the instance is a replica",
             Self::CheckFormer { .. } => "none",
-            Self::Rename { .. } => "the instance is closed to everybody, or a replica of another source",
+            Self::Rename { .. } => "the instance is fenced, or is a replica of another source",
             Self::CreateReplica { .. } => "the identifier is free, and the source keeps automated backups",
             Self::SetParameterGroup { .. } => "the instance is available",
         }
@@ -249,13 +250,15 @@ impl StepSpec for RdsStep {
             Self::Reboot { .. } => "a restart event later than the fence, and the instance is available",
             Self::AwaitCaughtUp { .. } => "a lag of zero, measured after the fence",
             Self::Promote { .. } => "the instance is available and names no source",
-            Self::SetBackupRetention { .. } => "the retention in force is this one",
+            Self::SetBackupRetention { .. } => "this retention period is in effect",
             Self::Snapshot { .. } => "the snapshot is available",
-            Self::AwaitLag { .. } => "the instance is available and replicates, and a lag that is small enough",
-            Self::CheckFormer { .. } => "the instance takes no writes; its settings are recorded",
-            Self::Rename { .. } => "the instance is available under its other identifier, and the first one is free",
-            Self::CreateReplica { .. } => "an instance of this name replicates from the source, or is being made to",
-            Self::SetParameterGroup { .. } => "the parameter group is in force, and the instance replicates",
+            Self::AwaitLag { .. } => "the instance is available and replicates, and its lag is within the limit",
+            Self::CheckFormer { .. } => "the instance accepts no writes; its settings are recorded",
+            Self::Rename { .. } => "the instance is available under its new identifier, and the old one is free",
+            Self::CreateReplica { .. } => {
+                "an instance of this name replicates from the source, or is being created as its replica"
+            }
+            Self::SetParameterGroup { .. } => "the parameter group is in effect, and the instance replicates",
         }
     }
 
@@ -302,6 +305,8 @@ impl StepSpec for RdsStep {
         if let Some(broken) = &output.replication_broken {
             return Some(format!("its replication from {source_instance} is broken ({broken})"));
         }
-        output.standalone.then(|| format!("it was promoted by hand, and gets no more writes of {source_instance}"))
+        output
+            .standalone
+            .then(|| format!("it was promoted manually, and no longer receives writes from {source_instance}"))
     }
 }

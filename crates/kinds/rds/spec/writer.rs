@@ -53,7 +53,7 @@ impl Writer for RdsWriter<'_> {
             fence_security_group: self.new.fence_security_group.clone(),
             standalone_ok: promoted_ok,
         };
-        draft(format!("look whether {} can take over", self.new.instance), step)
+        draft(format!("check that {} can be promoted", self.new.instance), step)
     }
 
     fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep) {
@@ -67,7 +67,7 @@ impl Writer for RdsWriter<'_> {
             ResourceStep::Rds(RdsStep::SetSecurityGroups { instance: instance.clone(), security_groups, purpose })
         };
         let fence = StepDraft {
-            title: format!("fence {instance}: only the closed security group"),
+            title: format!("fence {instance}: only the fence security group"),
             action: set(BTreeSet::from([fence_security_group.clone()]), SecurityGroupPurpose::Fence),
             undo: Some(set(security_groups.clone(), SecurityGroupPurpose::Unfence)),
         };
@@ -139,9 +139,9 @@ fn reprotect_steps(context: &ServiceContext<'_>, former: &FormerInstance, days: 
         attempts_max: None,
     };
 
-    let title = format!("look whether {instance} is closed, and at its settings");
+    let title = format!("check that {instance} is fenced, and read its settings");
     let preflight = rebuild(title, RdsStep::CheckFormer { former: former() }, None, preflight_timeout);
-    let title = format!("see that {source_instance} has backups: RDS makes replicas from them");
+    let title = format!("ensure that {source_instance} has backups: RDS creates replicas from them");
     let step = RdsStep::SetBackupRetention { instance: source_instance.clone(), days };
     let back_up = RebuildStep { at_source: true, ..rebuild(title, step, Some(&preflight), change_timeout) };
     let title = format!("rename the old {instance} to {retained_name}");
@@ -152,7 +152,7 @@ fn reprotect_steps(context: &ServiceContext<'_>, former: &FormerInstance, days: 
     let create = rebuild(title, RdsStep::CreateReplica { former: former() }, Some(&rename), change_timeout);
     let step = RdsStep::AwaitLag { instance: instance.clone(), lag_max: context.rpo };
     let await_lag = rebuild(format!("wait until {instance} replicates"), step, Some(&create), COPY_TIMEOUT);
-    let title = format!("give {instance} its parameter group");
+    let title = format!("set the parameter group of {instance}");
     let set_parameters =
         rebuild(title, RdsStep::SetParameterGroup { former: former() }, Some(&await_lag), change_timeout);
     vec![preflight, back_up, rename, snapshot, create, await_lag, set_parameters]

@@ -80,8 +80,7 @@ impl Connection {
     async fn exchange(&mut self, mut message: Message) -> Result<Message, SendResult> {
         let server = self.server;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let unsent =
-            |error: String| SendResult::NotSent(format!("the message to {server} could not be written: {error}"));
+        let unsent = |error: String| SendResult::NotSent(format!("cannot encode the message to {server}: {error}"));
         let verifier = message.finalize(&self.signer, now).map_err(|error| unsent(error.to_string()))?;
         let bytes = message.to_vec().map_err(|error| unsent(error.to_string()))?;
         let length = u16::try_from(bytes.len()).map_err(|_| unsent("it is too long".to_owned()))?;
@@ -95,9 +94,8 @@ impl Connection {
         });
         let bytes =
             exchanged.await.map_err(|_| SendResult::NoResponse(format!("{server} did not answer in time")))??;
-        let response = answer::read(&message, &bytes).ok_or_else(|| {
-            SendResult::NoResponse(format!("{server} sent an answer that does not match the question"))
-        })?;
+        let response = answer::read(&message, &bytes)
+            .ok_or_else(|| SendResult::NoResponse(format!("{server} sent a response that does not match the query")))?;
         if is_trusted(&response, &bytes, verifier) {
             return Ok(response);
         }

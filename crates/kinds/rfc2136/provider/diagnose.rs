@@ -31,7 +31,8 @@ pub(super) async fn run(
         }
         Err(diagnostic) => return vec![diagnostic],
     };
-    let mut diagnostics = vec![Diagnostic::ok(subject, format!("zone {} takes updates from here", traffic.zone_id))];
+    let mut diagnostics =
+        vec![Diagnostic::ok(subject, format!("zone {} accepts updates from this agent", traffic.zone_id))];
     if request.include_dns {
         let subject = format!("dns {}", traffic.record);
         diagnostics.push(check_current_records(

@@ -8,7 +8,7 @@ use mesh_core::model::problem::Problem;
 
 /// How far the clocks of agent and server may be apart: what BIND, Knot DNS and PowerDNS use themselves.
 const FUDGE_S: u16 = 300;
-const FORMAT_HINT: &str = "it must hold one line ALGORITHM:NAME:SECRET, like hmac-sha256:mesh:BASE64";
+const FORMAT_HINT: &str = "it must contain one line ALGORITHM:NAME:SECRET, like hmac-sha256:mesh:BASE64";
 
 /// The error never shows the secret.
 pub(super) fn parse(bytes: &[u8]) -> Result<TSigner, Problem> {

@@ -86,7 +86,7 @@ impl RrSet {
             }
             ChangeItem::Set(set) => {
                 let RecordData::Values { ttl_seconds, values } = &set.data else {
-                    return Err("only Route 53 knows an alias; write `type`, `ttl` and `values`".to_owned());
+                    return Err("only Route 53 supports aliases; write `type`, `ttl` and `values`".to_owned());
                 };
                 let data = values.iter().map(|value| data(set, value)).collect::<Result<_, String>>()?;
                 Ok(Self { name, kind: kind(set.kind), ttl: *ttl_seconds, data })

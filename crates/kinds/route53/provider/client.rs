@@ -128,7 +128,7 @@ impl Route53Client {
             }
             return Ok(listing);
         }
-        Err(ReadError::Unreadable(format!("{record} has more record sets than {PAGES_MAX} pages hold")))
+        Err(ReadError::Unreadable(format!("{record} has more than {PAGES_MAX} pages of record sets")))
     }
 
     async fn page(
@@ -157,14 +157,14 @@ impl Route53Client {
     pub(crate) async fn change(&self, zone_id: &str, changes: &[RecordChange<'_>], comment: &str) -> CallResult {
         let batch = match convert::batch(changes, comment) {
             Ok(batch) => batch,
-            Err(error) => return CallResult::Rejected { reason: format!("the batch cannot be written: {error}") },
+            Err(error) => return CallResult::Rejected { reason: format!("cannot build the change batch: {error}") },
         };
         let result = self.client.change_resource_record_sets().hosted_zone_id(zone_id).change_batch(batch).send().await;
         let operation = "route53:ChangeResourceRecordSets";
         match result {
             Ok(output) => match output.change_info() {
                 Some(info) => CallResult::Accepted { reference: info.id().to_owned() },
-                None => CallResult::Unknown { reason: format!("{operation}: the answer names no change") },
+                None => CallResult::Unknown { reason: format!("{operation}: the response contains no change id") },
             },
             Err(error) => match invalid_batch(&error) {
                 Some(details) => {

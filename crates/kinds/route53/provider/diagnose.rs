@@ -115,7 +115,8 @@ fn check_vpc_association(subject: &str, region: &RegionId, zone_id: &str, zone: 
     let is_unassociated =
         zone.is_private && !zone.vpc_regions.is_empty() && !zone.vpc_regions.contains(region.as_str());
     is_unassociated.then(|| {
-        let text = format!("lies in a private zone that answers in no VPC of {region}: nothing there finds the name");
+        let text =
+            format!("is in a private zone that is associated with no VPC of {region}: clients there cannot resolve it");
         let hint = format!(
             "aws route53 associate-vpc-with-hosted-zone --hosted-zone-id {zone_id} --vpc VPCRegion={region},VPCId=VPC"
         );

@@ -55,7 +55,8 @@ fn unread_zones_warning(zones: &[Zone], read: usize) -> Option<Diagnostic> {
     let listed: Vec<&str> = rest.iter().take(LISTED_MAX).map(|zone| zone.name.as_str()).collect();
     let more = if rest.len() > LISTED_MAX { format!(" and {} more", rest.len() - LISTED_MAX) } else { String::new() };
     let text = format!(
-        "the records of {} of {} hosted zones were not read in time ({}{more}): Route 53 answers an account five times a second",
+        "the records of {} of {} hosted zones were not read in time ({}{more}): Route 53 allows an account five \
+         requests per second",
         rest.len(),
         zones.len(),
         listed.join(", ")

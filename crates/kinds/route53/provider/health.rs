@@ -75,14 +75,14 @@ pub(crate) fn as_replace(job: &Job, now: Timestamp) -> Result<Job, ResourceObser
     let Action::Resource(ResourceStep::Dns(DnsStep::Route53SetUp { zone_id, record, sets, health_check_steps })) =
         &job.action
     else {
-        return Err(ResourceObservation::blocked(format!("{} does not set up a name", job.action.name())));
+        return Err(ResourceObservation::blocked(format!("{} does not set up a DNS name", job.action.name())));
     };
     let mut sets = sets.clone();
     for set in sets.iter_mut().filter(|set| set.health_check_id.is_none()) {
         let step = set.set_identifier.as_ref().and_then(|identifier| health_check_steps.get(identifier));
         let created = step.and_then(|step| serde_json::from_str::<HealthCheckOutput>(job.evidence.get(step)?).ok());
         let Some(HealthCheckOutput { id, refused_at }) = created else {
-            let note = format!("{record} follows once its health checks exist");
+            let note = format!("{record} waits until its health checks exist");
             return Err(ResourceObservation::Pending { note });
         };
         // A PRIMARY that still counts as healthy would lead clients to a region that does not serve.
@@ -129,7 +129,7 @@ pub(crate) fn failover_set_mismatch(record: &str, desired: &[&RecordSet], listin
     if missing == 0 && surplus == 0 {
         return None;
     }
-    let mut text = format!("{record} does not follow health checks");
+    let mut text = format!("{record} is not routed by health checks");
     if missing > 0 {
         // Writing to a `String` cannot fail.
         let _ = write!(text, ": {missing} of {} failover sets are missing or changed", desired.len());
@@ -156,8 +156,8 @@ impl Route53Provider {
             let Some(id) = existing else {
                 if is_private(url) {
                     let reason = format!(
-                        "no health check asks {url}, and the mesh creates none for a private address; \
-                         `meshctl generate health-checks FILE` prints the commands that do"
+                        "no health check probes {url}, and the mesh creates none for a private address; `meshctl \
+                         generate health-checks FILE` prints the commands that do"
                     );
                     return Ok(ResourceObservation::blocked(reason));
                 }
@@ -198,12 +198,12 @@ fn observe_convergence(id: &str, url: &str, passes: bool, reports: &[String], no
             let read_back = json!({ "id": id, "refused_at": refused_at, "note": format!("{id} {status}") });
             ResourceObservation::Satisfied { read_back: read_back.to_string() }
         }
-        (CheckerStatus::NoData, _) => pending(format!("no health checker has asked {url} yet")),
+        (CheckerStatus::NoData, _) => pending(format!("no health checker has probed {url} yet")),
         (CheckerStatus::Pass, false) => pending(format!("health check {id} still counts {url} as healthy")),
         (CheckerStatus::Refused, true) => pending(format!("the agents answer 503 at {url}, and traffic goes there")),
         (CheckerStatus::Fail(reason), _) => pending(format!(
-            "Route 53 gets no answer from an agent from {url}: {reason}. Open the port for its health checkers, and set `[traffic] \
-             listen` of the agents"
+            "Route 53 gets no answer from an agent at {url}: {reason}. Open the port for its health checkers, \
+             and set `[traffic] listen` of the agents"
         )),
     }
 }

@@ -36,8 +36,8 @@ impl Route53Provider {
         let has_own_check = |set: &RecordSet| set.health_check_id.is_some();
         if !self.serves_health_checks && !sets.iter().all(has_own_check) {
             return ResourceObservation::blocked(format!(
-                "this agent answers no health checks, so {record} would not follow: set `[traffic] listen` in the \
-                 configuration of every agent"
+                "this agent answers no health checks, so {record} would not be rerouted: set `[traffic] listen` \
+                 in the configuration of every agent"
             ));
         }
         let servers = match self.reachable_authorities(record).await {
@@ -92,8 +92,8 @@ impl Route53Provider {
             Comparison::Equal { .. } => None,
             // Without the answer, which varies for a load balancer: a new text would be a new commit.
             Comparison::Different { .. } => Some(DnsDrift::from(format!(
-                "{record} does not lead to {active}, although its failover sets are intact. Check that its health checks are \
-                 enabled and reach the agents"
+                "{record} does not resolve to {active}, although its failover sets are intact. Check that its \
+                 health checks are enabled and reach the agents"
             ))),
         })
     }
@@ -155,7 +155,7 @@ impl Route53Provider {
             }
             zone = match zone.split_once('.') {
                 Some((_, parent)) if parent.contains('.') => parent,
-                _ => return Err(format!("no resolver knows the name servers of {record}")),
+                _ => return Err(format!("no resolver returned the name servers of {record}")),
             };
         }
     }

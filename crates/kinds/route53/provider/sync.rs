@@ -33,7 +33,7 @@ impl Route53Provider {
             Ok(_) => {
                 return Ok(SyncStatus::Unknown {
                     reason: format!(
-                        "zone {zone_id} has no public name servers to ask for token {token}: set \
+                        "zone {zone_id} has no public name servers to query for token {token}: set \
                          dns.route53_nameservers of the agents"
                     ),
                 });
@@ -90,7 +90,7 @@ async fn query_all(servers: BTreeSet<SocketAddr>, name: &str, value: &str) -> Sy
             }
             Ok((server, Ok(values))) => format!("{server} shows {values:?} at {name}, not yet {value}"),
             Ok((_, Err(note))) => note,
-            Err(error) => format!("asking for {name} failed: {error}"),
+            Err(error) => format!("the query for {name} failed: {error}"),
         };
         return SyncStatus::Pending { note };
     }

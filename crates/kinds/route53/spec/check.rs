@@ -16,7 +16,7 @@ pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: 
         context.regions.len() == REGIONS,
         &format!("{path}.routing"),
         format!("{} regions", context.regions.len()),
-        "route53-health is for two regions: Route 53 knows one PRIMARY and one SECONDARY. Use route53-records",
+        "route53-health is for two regions: Route 53 supports one PRIMARY and one SECONDARY. Use route53-records",
     );
     context.require_accepted(
         Risk::Route53HealthFailOpen,
@@ -29,7 +29,7 @@ pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: 
         record.variants.is_empty(),
         &format!("{path}.variants"),
         "variants beside `routing: route53-health`",
-        "health checks know no shares: use route53-records for a name whose traffic is shifted",
+        "health checks do not support weights: use route53-records for a DNS name whose traffic is shifted",
     );
     let kinds = |sets: &[RecordSet]| sets.iter().map(|set| set.kind).collect::<Vec<RecordKind>>();
     let all: BTreeSet<Vec<RecordKind>> = record.active.values().map(|sets| kinds(sets)).collect();
@@ -48,7 +48,8 @@ pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: 
             checked || record.health_endpoints.contains_key(region),
             &format!("{path}.health-endpoints"),
             format!("none for {region}"),
-            "say where Route 53 reaches the agents of each region (host:port), or name a `health-check-id` of your own",
+            "specify where Route 53 reaches the agents of each region (host:port), or name a `health-check-id` \
+             of your own",
         );
     }
     let at = format!("{path}.health-endpoints");
@@ -69,7 +70,7 @@ fn check_set(set: &RecordSet, path: &str, problems: &mut Problems) {
     problems.require(
         !evaluates_target_health,
         &format!("{path}.alias.evaluate-target-health"),
-        "Route 53 would move the name by the target's health, too",
+        "Route 53 would also route by the target's health",
         "write false: with route53-health the agents alone decide, so that no client reaches a region that cannot write",
     );
 }

@@ -47,7 +47,7 @@ fn of_region(context: &ServiceContext<'_>, region: &RegionId) -> Vec<String> {
             "aws route53 create-health-check-source --caller-reference \"mesh-{other}-$(date +%s)\" \
              --health-check-source-config '{source}'"
         ),
-        "# Repeat until the status is CREATE_COMPLETED. After CREATE_FAILED, StatusReason says why.".to_owned(),
+        "# Repeat until the status is CREATE_COMPLETED. After CREATE_FAILED, StatusReason contains the cause.".to_owned(),
         format!("aws route53 get-health-check-source --health-check-source-id '{id}'"),
     ];
     let checks = endpoints.into_iter().filter_map(|endpoint| check(&url(endpoint, context.service, region), &id));

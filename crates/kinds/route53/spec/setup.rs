@@ -48,11 +48,7 @@ pub(super) fn set_up(context: &ServiceContext<'_>, active: &RegionId) -> Result<
             health_check_steps,
         });
         let id = StepId::new(format!("{}-{}", action.name(), record.name))?;
-        steps.push((
-            id,
-            StepDraft::new(format!("let health checks decide what {} answers", record.record), action),
-            after,
-        ));
+        steps.push((id, StepDraft::new(format!("route {} by health checks", record.record), action), after));
     }
     let urls = checks.keys().map(|(region, endpoint)| url(endpoint, context.service, region));
     Ok(DnsSetup { steps, warnings: warnings(urls) })
@@ -61,7 +57,7 @@ pub(super) fn set_up(context: &ServiceContext<'_>, active: &RegionId) -> Result<
 fn health_check(region: &RegionId, url: String, passes: bool) -> StepDraft {
     let expectation = if passes { "pass" } else { "fail with 503, as it must while traffic goes elsewhere" };
     let verb = if is_private(&url) { "find" } else { "create" };
-    let title = format!("{verb} the health check of {region} and see it {expectation}");
+    let title = format!("{verb} the health check of {region} and wait for it to {expectation}");
     StepDraft::new(title, ResourceStep::Dns(DnsStep::Route53HealthCheck { region: region.clone(), url, passes }))
 }
 

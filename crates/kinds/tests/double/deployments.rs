@@ -59,7 +59,7 @@ async fn every_deployment_is_scaled_in_one_call_and_restored_to_its_baseline() {
         assert!(patch["metadata"]["resourceVersion"].is_string(), "{patch}");
     }
     let (_, calls) = harness.execute(&scale(4)).await;
-    assert!(calls.is_empty(), "it is as wanted already");
+    assert!(calls.is_empty(), "it is already in the desired state");
     let (restored, calls) = harness.execute(&restore(&preflight_output)).await;
     assert_eq!((restored, calls.len()), (preflight_output, 1));
 }

@@ -43,7 +43,10 @@ async fn a_rule_of_the_preflight_check_is_reported_once_with_its_hint() {
 async fn a_token_that_would_block_a_failover_is_a_problem() {
     let harness = Harness::start(|file| add_record(file, "_mesh.api.shop.example.com", "TXT", "\"hello\"")).await;
     let actual = blockers(&diagnose(&harness, KEY, SHOP).await);
-    assert!(matches!(actual.as_slice(), [blocker] if blocker.contains("is not one token")), "{actual:#?}");
+    assert!(
+        matches!(actual.as_slice(), [blocker] if blocker.contains("is not a single GENERATION.INTENT token")),
+        "{actual:#?}"
+    );
 }
 
 #[tokio::test]
@@ -53,7 +56,7 @@ async fn an_unreadable_zone_does_not_hide_the_findings_about_its_records() {
         "service": "route53", "operation": "GetHostedZone", "kind": "error", "code": "AccessDenied", "status": 403, "count": 0
     }));
     let actual = blockers(&diagnose(&harness, KEY, SHOP).await);
-    for text in ["route53:GetHostedZone", "is not one token"] {
+    for text in ["route53:GetHostedZone", "is not a single GENERATION.INTENT token"] {
         assert!(actual.iter().any(|blocker| blocker.contains(text)), "{text}: {actual:#?}");
     }
 }

@@ -125,7 +125,7 @@ async fn a_duplicate_zone_that_resolvers_do_not_query_blocks_the_run_only_on_pro
 
     let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a port");
     resolve_at(&mut harness, silent.local_addr().ok()).await;
-    until_warned(&harness, &preflight(SHADOWED_ZONE, RECORD), "it is not known which one resolvers ask").await;
+    until_warned(&harness, &preflight(SHADOWED_ZONE, RECORD), "it is not known which one resolvers query").await;
 
     // During a move to another zone, a manifest names both.
     resolve_at(&mut harness, None).await;

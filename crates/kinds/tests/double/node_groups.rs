@@ -32,7 +32,7 @@ async fn a_node_group_is_scaled_once_and_restored_to_its_baseline() {
     assert_eq!(scaled, json!({ "min": 4, "max": 20, "desired": 8, "status": "ACTIVE" }), "the greatest is not lowered");
     assert!(matches!(calls.as_slice(), [CallResult::Accepted { .. }]), "{calls:?}");
     let (again, calls) = harness.execute(&scale(4, 12, 8)).await;
-    assert_eq!((again, calls.len()), (scaled.clone(), 0), "it is as wanted already");
+    assert_eq!((again, calls.len()), (scaled.clone(), 0), "it is already in the desired state");
     let (restored, calls) = harness.execute(&restore(&preflight_output, Some(&scaled))).await;
     assert_eq!((restored, calls.len()), (preflight_output, 1));
 }

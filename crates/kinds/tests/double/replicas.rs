@@ -162,7 +162,7 @@ async fn a_database_that_may_accept_writes_is_not_changed() {
         let ResourceObservation::Blocked { reason } = harness.observe(&job).await else {
             panic!("{job:?} must be blocked")
         };
-        assert!(reason.to_string().contains("may take writes"), "{reason}");
+        assert!(reason.to_string().contains("may accept writes"), "{reason}");
     }
     assert_eq!(harness.applied("ModifyDBInstance").len(), 0);
 }

@@ -83,7 +83,7 @@ async fn a_count_that_someone_set_since_is_not_undone() {
     harness.execute(&scale(6)).await;
     let observation = harness.observe(&restore(&preflight_output, &scaled)).await;
     assert!(
-        matches!(&observation, ResourceObservation::Blocked { reason } if reason.to_string().contains("wants 6 tasks")),
+        matches!(&observation, ResourceObservation::Blocked { reason } if reason.to_string().contains("desired count is 6,")),
         "{observation:?}"
     );
 }

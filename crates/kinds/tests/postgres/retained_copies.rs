@@ -135,7 +135,7 @@ async fn only_a_server_with_writes_of_its_own_needs_room_for_a_copy() {
         large.set_len(disk.f_blocks * disk.f_frsize).expect("it is sparse");
         if has_writes {
             harness.pair.primary.sql(LATE_ROWS).await.expect("written");
-            assert_refused(&mut run, "no room for its copy").await;
+            assert_refused(&mut run, "not enough disk space to copy it").await;
             assert_eq!(Pair::stored_ids(&harness.pair.primary).await.0.len(), 131, "it still runs, with its rows");
         } else {
             let maintenance = "BEGIN READ WRITE; ANALYZE ledger; UPDATE mesh.fence SET intent = intent; COMMIT";

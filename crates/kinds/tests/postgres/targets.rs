@@ -130,7 +130,7 @@ async fn a_replay_that_postgresql_paused_for_a_low_setting_is_refused_with_that_
     let refusal = loop {
         // A primary that is slow to answer cannot be compared.
         match refusal(&harness).await.expect("refused") {
-            refusal if refusal.contains("its primary cannot be asked") => {}
+            refusal if refusal.contains("its primary cannot be queried") => {}
             refusal => break refusal,
         }
     };

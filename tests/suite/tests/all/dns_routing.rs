@@ -89,7 +89,7 @@ async fn people_are_alerted_if_health_checks_send_clients_back_to_the_fenced_reg
 
     ExternalClient::new(&harness).await.disable_health_checks().await;
     agents.iter().for_each(|name| harness.restart(name));
-    until_alert(&harness, "does not lead to us-west-2").await;
+    until_alert(&harness, "does not resolve to us-west-2").await;
     assert_eq!(harness.resolved_region().await, OLD);
 }
 
@@ -159,7 +159,7 @@ async fn a_name_on_another_server_follows_a_failover() {
     assert!(before.stdout.contains("traffic init"), "{before:?}");
     harness.ctl(&["traffic", "init", "web", "--yes"]).await.expect(0);
     let doctor = harness.ctl(&["--json", "doctor", "web"]).await.stdout;
-    assert!(doctor.contains("takes updates from here"), "{doctor}");
+    assert!(doctor.contains("accepts updates from this agent"), "{doctor}");
     harness.ctl(&["failover", "web", "--to", NEW, "--yes"]).await.expect(0);
     until_answered(server.address, name_server::RECORD, "192.0.2.2").await;
 }

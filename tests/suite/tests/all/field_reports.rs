@@ -90,7 +90,7 @@ async fn status_reports_that_somebody_changed_a_moved_name_back_and_the_command_
     external.upsert(set(&format!("a-{RECORD}"), RrType::Txt).values(60, &[mark]).build()).await;
     external.upsert(set(RECORD, RrType::A).alias(OLD_ALB, true).build()).await;
     let cause = format!(
-        "{RECORD} answers {OLD}, and {NEW} is active. A DNS controller (external-dns/owner=use1) owns the name"
+        "{RECORD} points to {OLD}, but {NEW} is active. A DNS controller (external-dns/owner=use1) owns the record"
     );
     let output = until_output_contains(&harness, &["status", "shop"], &cause).await;
     assert!(words(&output).contains(": meshctl traffic repair shop"), "{output:?}");

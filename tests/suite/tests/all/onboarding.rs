@@ -84,7 +84,7 @@ async fn a_healthy_mesh_has_no_problems_and_each_problem_is_reported_with_its_re
     for words in [
         &["rds shop-prod-postgres-replica", "replicates from shop-prod-postgres"][..],
         &["rds shop-prod-postgres", "security groups of the manifest"],
-        &["route53 api.shop.example.com", "answers what the manifest says for us-east-1"],
+        &["route53 api.shop.example.com", "matches the manifest for us-east-1"],
         &["route53 api.shop.example.com", "fencing token"],
         &["agent use1-a", "AWS account 123456789012"],
         &["sns shop-prod-alerts.fifo"],

@@ -157,7 +157,7 @@ fn aws_makes_the_old_cluster_a_replica_and_reprotect_waits_for_it() {
     let plan = plan_reprotect(&single_writer(vec![aurora()]), Some(&region(WEST))).expect("a plan");
     let steps: Vec<&str> = plan.steps.iter().map(|step| step.id.as_str()).collect();
     assert_eq!(steps, ["aurora-await-replica-aurora"]);
-    assert_eq!(plan.steps[0].title, "wait until shop-west follows shop-east again");
+    assert_eq!(plan.steps[0].title, "wait until shop-west replicates from shop-east again");
 }
 
 #[test]

@@ -198,7 +198,7 @@ async fn exchange(client: &Client, request: http::Request<Vec<u8>>) -> Result<By
         return Err(RequestError::from_response(head.status.as_u16(), &body.unwrap_or_default()));
     }
     body.map_err(|error| match error.is::<LengthLimitError>() {
-        true => RequestError::NoResponse(format!("the answer is longer than {RESPONSE_BYTES_MAX} bytes")),
+        true => RequestError::NoResponse(format!("the response is longer than {RESPONSE_BYTES_MAX} bytes")),
         false => RequestError::NoResponse(chain(error.as_ref())),
     })
 }

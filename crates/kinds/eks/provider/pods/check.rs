@@ -81,8 +81,8 @@ pub(super) fn observe(
     if !idle.is_empty() {
         warnings.push(Problem::new(
             format!("stateful sets without pods: {idle}"),
-            "a failover to this region starts its deployments alone: give them pods, or start them by a \
-             command under `steps` (docs/steps.md)",
+            "a failover to this region scales only deployments: scale the stateful sets now, or with a command \
+             under `steps` (docs/steps.md)",
         ));
     }
     let rollouts = constraints.rollouts.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ");
@@ -96,7 +96,7 @@ pub(super) fn observe(
     let baseline = DeploymentBaseline { warnings, ..baseline };
     match serde_json::to_string(&baseline) {
         Ok(read_back) => ResourceObservation::Satisfied { read_back },
-        Err(error) => ResourceObservation::blocked(format!("the look cannot be written down: {error}")),
+        Err(error) => ResourceObservation::blocked(format!("cannot serialize the result of the check: {error}")),
     }
 }
 
@@ -112,7 +112,7 @@ fn warnings(
     if minimum.per_deployment.is_empty() && !idle.is_empty() && !busy.is_empty() {
         warnings.push(Problem::new(
             format!(
-                "a failover also starts deployments that have no pods today: {}",
+                "a failover also starts deployments that currently have no pods: {}",
                 idle.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
             ),
             "if one is meant to have none (a Rollout's template), name the others under `deployments`",
@@ -121,10 +121,10 @@ fn warnings(
     if !baseline.not_ready.is_empty() {
         warnings.push(Problem::new(
             format!(
-                "not ready today: {}",
+                "currently not ready: {}",
                 baseline.not_ready.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
             ),
-            "look at its pods (kubectl describe), and mend it before it is needed: a failover starts it, and \
+            "inspect its pods (kubectl describe), and fix it before it is needed: a failover starts it, and \
              waits for it only if nothing else is ready there",
         ));
     }
@@ -137,8 +137,8 @@ fn warnings(
     warnings.extend(by_tool.into_iter().map(|(tool, names)| {
         Problem::new(
             format!(
-                "{tool} puts the replicas of {} back to what Git says: it would end the pods that a failover \
-                 starts",
+                "{tool} resets the replicas of {} to the value in Git: it would terminate the pods that a \
+                 failover starts",
                 names.join(", ")
             ),
             "take `replicas` out of the manifests in Git, or have the difference ignored (Argo CD: \
@@ -163,7 +163,8 @@ pub(super) fn check_missing<'a>(
 ) -> Option<ResourceObservation> {
     if current.is_empty() {
         let reason = format!(
-            "namespace {namespace} has no deployments (or is not there): deploy the service, or correct the manifest"
+            "namespace {namespace} has no deployments (or does not exist): deploy the service, or correct the \
+             manifest"
         );
         return Some(ResourceObservation::blocked(reason));
     }

@@ -45,7 +45,9 @@ pub(super) fn observe(
     if let Some(unobserved) =
         current.iter().find(|entry| baseline.deployments.contains_key(&entry.name) && !entry.observed)
     {
-        return ResourceObservation::Pending { note: format!("{} is not yet seen by its controller", unobserved.name) };
+        return ResourceObservation::Pending {
+            note: format!("{} is not yet observed by its controller", unobserved.name),
+        };
     }
     let replicas: BTreeMap<_, _> = current
         .iter()
@@ -91,8 +93,8 @@ fn last_change(job: &Job, deployment: &Deployment, before: u32, autoscaled: bool
 fn changed_externally(deployment: &Deployment, before: u32) -> ResourceObservation {
     let set = deployment.set_by_run.map_or_else(|| "another number".to_owned(), |set| set.to_string());
     ResourceObservation::blocked(format!(
-        "deployment {} has {} replicas, and this run set {set}: someone changed it since. Set it to {before}, as it \
-         was before, or retry to leave it is",
+        "deployment {} has {} replicas, and this run set {set}: someone changed it since. Set it to {before}, as \
+         it was before, or retry to leave it unchanged",
         deployment.name, deployment.replicas
     ))
 }

@@ -110,7 +110,7 @@ pub(super) fn check_autoscaler_max(target: &ScaleTarget<'_>) -> Option<ResourceO
     let autoscaler = target.autoscaler.filter(|autoscaler| autoscaler.max < target.min_replicas)?;
     Some(ResourceObservation::blocked(Problem::new(
         format!(
-            "autoscaler {} allows deployment {} at most {} replicas, and the manifest wants {}",
+            "autoscaler {} allows deployment {} at most {} replicas, but the manifest requires {}",
             autoscaler.name, target.deployment.name, autoscaler.max, target.min_replicas
         ),
         "raise its maxReplicas",
@@ -151,7 +151,7 @@ pub(super) fn pending_reason(unready: &[ScaleTarget<'_>], pods: &Result<Vec<Wait
         unready.iter().map(|target| describe_unready(target, pods.as_deref().unwrap_or_default())).collect();
     let mut note = reasons.join("; ");
     if let Err(error) = pods {
-        note.push_str(&format!("; why is not known: {}", error.clone().reason()));
+        note.push_str(&format!("; the cause is unknown: {}", error.clone().reason()));
     }
     note
 }
@@ -165,7 +165,7 @@ fn describe_unready(target: &ScaleTarget<'_>, pods: &[WaitingPod]) -> String {
         note.push_str(&text);
     };
     if !deployment.observed {
-        append("not yet seen by its controller".to_owned());
+        append("not yet observed by its controller".to_owned());
     }
     if deployment.updated < target.min_replicas {
         append(format!("{} updated", deployment.updated));
@@ -174,7 +174,7 @@ fn describe_unready(target: &ScaleTarget<'_>, pods: &[WaitingPod]) -> String {
         append("paused".to_owned());
     }
     if let Some(failure) = &deployment.replica_failure {
-        append(format!("no pods can be made: {failure}"));
+        append(format!("cannot create pods: {failure}"));
     }
     let own_pods = || pods.iter().filter(|pod| pod.deployment.as_deref() == Some(&deployment.name));
     let unscheduled = own_pods().filter(|pod| pod.unschedulable).count();

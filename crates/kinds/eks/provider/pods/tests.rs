@@ -59,7 +59,10 @@ fn the_preflight_check_records_the_replicas_of_the_listed_or_all_deployments() {
     let all = preflight(&[]);
     let ResourceObservation::Satisfied { read_back } = all else { panic!("{all:?}") };
     assert!(read_back.starts_with(r#"{"deployments":{"api":2,"worker":0}"#), "{read_back}");
-    assert!(read_back.contains(r#"no pods today: worker","hint":"if one is meant to have none"#), "{read_back}");
+    assert!(
+        read_back.contains(r#"currently have no pods: worker","hint":"if one is meant to have none"#),
+        "{read_back}"
+    );
     let single = preflight(&["api"]);
     assert_eq!(single, ResourceObservation::Satisfied { read_back: r#"{"deployments":{"api":2}}"#.to_owned() });
     let ResourceObservation::Blocked { reason } = preflight(&["api", "gone"]) else { panic!("one is missing") };
@@ -193,7 +196,7 @@ fn a_gitops_controller_that_reverts_replicas_is_reported() {
         let ResourceObservation::Satisfied { read_back } = preflight_with(manager, "f:replicas") else {
             panic!("it stops nothing")
         };
-        assert!(read_back.contains(&format!("{tool} puts the replicas of api back")), "{read_back}");
+        assert!(read_back.contains(&format!("{tool} resets the replicas of api to")), "{read_back}");
     }
     for (manager, field) in
         [("argocd-controller", "f:template"), ("kubectl", "f:replicas"), ("failover-mesh", "f:replicas")]
@@ -201,7 +204,7 @@ fn a_gitops_controller_that_reverts_replicas_is_reported() {
         let ResourceObservation::Satisfied { read_back } = preflight_with(manager, field) else {
             panic!("it stops nothing")
         };
-        assert!(!read_back.contains("puts the replicas"), "{manager} {field}: {read_back}");
+        assert!(!read_back.contains("resets the replicas"), "{manager} {field}: {read_back}");
     }
 }
 

@@ -56,8 +56,9 @@ impl DirectoryCopies {
     /// Refuses if a copy would not fit.
     pub(super) fn check_disk_space(&self) -> Result<(), String> {
         let parent = self.parent();
-        let unknown =
-            |error: io::Error| format!("the room for a copy of {} is unknown: {error}", self.directory.display());
+        let unknown = |error: io::Error| {
+            format!("cannot determine the disk space for a copy of {}: {error}", self.directory.display())
+        };
         let disk = rustix::fs::statvfs(parent).map_err(|error| unknown(error.into()))?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(size(&self.partial()).unwrap_or(0));
         let needed = size(&self.directory).map_err(unknown)?.saturating_add(RESERVE_BYTES);
@@ -65,8 +66,9 @@ impl DirectoryCopies {
             return Ok(());
         }
         Err(format!(
-            "{} may have writes that the source lacks, and there is no room for its copy: {} MiB are needed in {}, {} MiB \
-             are free. Make room, or move the directory to another disk yourself, then retry",
+            "{} may have writes that the source lacks, and there is not enough disk space to copy it: {} MiB are \
+             needed in {}, {} MiB are free. Free some space, or move the directory to another disk yourself, \
+             then retry",
             self.directory.display(),
             needed >> 20,
             parent.display(),

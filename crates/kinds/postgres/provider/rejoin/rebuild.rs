@@ -273,9 +273,7 @@ async fn restore(directory: &Path, config_files: ConfigFiles) -> Result<(), Stri
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|error| format!("the work on the files was interrupted: {error}"))?
+    tokio::task::spawn_blocking(work).await.map_err(|error| format!("the file operation was interrupted: {error}"))?
 }
 
 /// The end of a program's output.

@@ -52,7 +52,7 @@ impl InstanceSettings {
         let ReplicaPlacement { subnet_group, kms_key, parameter_group: _ } = placement.clone();
         if self.kms_key.is_some() && kms_key.is_none() {
             return Err(
-                "the database is encrypted, and a key is of one region: name `kms-key` in the manifest".to_owned()
+                "the database is encrypted, and KMS keys are regional: set `kms-key` in the manifest".to_owned()
             );
         }
         let kms_key = kms_key.filter(|_| self.kms_key.is_some());
@@ -98,7 +98,7 @@ impl RdsClient {
     /// Creates a replica with the settings of the instance that it replaces.
     pub(crate) async fn create_replica(&self, former: &FormerInstance, settings: &InstanceSettings) -> CallResult {
         let Some(source) = settings.arn_of(former.source_region.as_str(), &former.source_instance) else {
-            return CallResult::Rejected { reason: format!("{} is no ARN of a DB instance", settings.arn) };
+            return CallResult::Rejected { reason: format!("{} is not the ARN of a DB instance", settings.arn) };
         };
         let (storage_type, iops) = settings.provisioned.clone().unzip();
         let tags: Vec<Tag> =

@@ -73,7 +73,7 @@ impl Route53Client {
                 return Ok(None);
             }
         }
-        Err(ReadError::Unreadable(format!("the account has more health checks than {PAGES_MAX} pages hold")))
+        Err(ReadError::Unreadable(format!("the account has more than {PAGES_MAX} pages of health checks")))
     }
 
     /// Whether the health check `id` matches `asked` exactly.
@@ -98,14 +98,16 @@ impl Route53Client {
         let config = match target.config() {
             Ok(config) => config,
             Err(error) => {
-                return CallResult::Rejected { reason: format!("the health check cannot be written: {error}") };
+                return CallResult::Rejected { reason: format!("cannot build the health check request: {error}") };
             }
         };
         let result = self.client.create_health_check().caller_reference(reference).health_check_config(config).send();
         match result.await {
             Ok(output) => match output.health_check() {
                 Some(check) => CallResult::Accepted { reference: check.id().to_owned() },
-                None => CallResult::Unknown { reason: "route53:CreateHealthCheck: the answer names none".to_owned() },
+                None => CallResult::Unknown {
+                    reason: "route53:CreateHealthCheck: the response contains no health check".to_owned(),
+                },
             },
             Err(error) => call_failure(&CODES, "route53:CreateHealthCheck", &error),
         }

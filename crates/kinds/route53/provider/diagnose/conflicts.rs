@@ -31,7 +31,8 @@ fn evaluate_owners(subject: &str, record: &str, neighbours: &Listing<NearbyRecor
             "it is not known whether a DNS controller owns the name: its zone has more than the {} record sets that were read",
             neighbours.items.len()
         );
-        let hint = "look for a TXT record with `heritage=external-dns` and a similar name: aws route53 list-resource-record-sets";
+        let hint = "check for a TXT record with `heritage=external-dns` and a similar name: aws route53 \
+         list-resource-record-sets";
         return vec![Diagnostic::warning(subject, text, hint)];
     }
     owners.iter().map(|owner| controller_warning(subject, owner)).collect()
@@ -55,8 +56,8 @@ fn evaluate_registry(subject: &str, read: Result<(), ReadError>) -> Option<Diagn
             "is the registry of a DNS controller, which marks nothing in the zone: it may own names of this service, and would then \
              undo a failover within minutes",
             format!(
-                "look for them: aws dynamodb scan --table-name {REGISTRY}; take them away from it (annotate the Ingress or Service with \
-                 external-dns.alpha.kubernetes.io/controller: none)"
+                "list them: aws dynamodb scan --table-name {REGISTRY}; exclude them from the controller \
+                 (annotate the Ingress or Service with external-dns.alpha.kubernetes.io/controller: none)"
             ),
         )),
         Err(ReadError::NotFound(_)) => None,
@@ -72,10 +73,11 @@ fn evaluate_registry(subject: &str, read: Result<(), ReadError>) -> Option<Diagn
 
 fn controller_warning(subject: &str, owner: &str) -> Diagnostic {
     let text = format!(
-        "is owned by a DNS controller ({owner}), which puts its own records back: it would undo a failover within minutes"
+        "is owned by a DNS controller ({owner}), which restores its own records: it would undo a failover within \
+         minutes"
     );
-    let hint = "take the name away from it (external-dns: annotate the Ingress or Service with \
-                external-dns.alpha.kubernetes.io/controller: none, or use --policy=create-only), then delete its TXT record";
+    let hint = "exclude the record from the controller (external-dns: annotate the Ingress or Service with \
+     external-dns.alpha.kubernetes.io/controller: none, or use --policy=create-only), then delete its TXT record";
     Diagnostic::warning(subject, text, hint)
 }
 

@@ -28,7 +28,7 @@ pub(super) fn check_endpoint(context: &DiagnosticContext<'_>, request: &Diagnose
     } else {
         Diagnostic::problem(
             subject,
-            "this agent answers no health checks, so the name would not follow a failover",
+            "this agent answers no health checks, so a failover would not reroute the DNS name",
             "set `[traffic] listen` in the configuration of every agent, and restart it",
         )
     })
@@ -44,7 +44,7 @@ pub(super) async fn name_servers(
     match with_timeout(&subject, records.reachable_authorities(record)).await {
         Ok(Ok(_)) => None,
         Ok(Err(reason)) => {
-            Some(Diagnostic::unknown(subject, reason, "let this region's agents reach them, then ask again"))
+            Some(Diagnostic::unknown(subject, reason, "let this region's agents reach them, then check again"))
         }
         Err(diagnostic) => Some(diagnostic),
     }
@@ -92,7 +92,7 @@ pub(super) async fn check_health_checks(
         diagnostics.push(match with_timeout(&subject, read).await {
             Ok(Ok((Some(expected), false, _))) => Diagnostic::problem(
                 subject,
-                format!("{check} does not ask {expected}"),
+                format!("{check} does not probe {expected}"),
                 format!("meshctl traffic init --service {}", request.manifest.service),
             ),
             Ok(Ok((_, _, reports))) => evaluate(&subject, check, request.active.as_str() == region, &reports),
@@ -110,24 +110,26 @@ fn evaluate(subject: &str, check: &str, is_active: bool, reports: &[String]) -> 
         (CheckerStatus::Pass, true) => Diagnostic::ok(subject, format!("{check} passes: traffic goes there")),
         (CheckerStatus::Refused, false) => Diagnostic::ok(subject, format!("{check} gets 503: traffic goes elsewhere")),
         (CheckerStatus::NoData, _) => {
-            Diagnostic::unknown(subject, format!("{check} has sent no request yet"), "ask again in a minute")
+            Diagnostic::unknown(subject, format!("{check} has sent no request yet"), "check again in a minute")
         }
         (CheckerStatus::Pass, false) => Diagnostic::problem(
             subject,
             format!("{check} passes, and the service is active elsewhere"),
-            "ask again in a minute; if nothing has changed, an agent there does not hear the leader: meshctl doctor",
+            "check again in a minute; if nothing has changed, an agent there has no contact with the leader: \
+             meshctl doctor",
         ),
         (CheckerStatus::Refused, true) => Diagnostic::problem(
             subject,
             format!("{check} gets 503, and the service is active there"),
-            "ask again in a minute; if nothing has changed, see why the region has no lease: meshctl status",
+            "check again in a minute; if nothing has changed, find out why the region has no lease: meshctl \
+             status",
         ),
         (CheckerStatus::Fail(reason), true) => {
             Diagnostic::problem(subject, format!("{check} gets no answer from an agent: {reason}"), hint)
         }
         (CheckerStatus::Fail(reason), false) => Diagnostic::problem(
             subject,
-            format!("{check} gets no answer from an agent, so the name could not move there: {reason}"),
+            format!("{check} gets no answer from an agent, so traffic could not be routed there: {reason}"),
             hint,
         ),
     }

@@ -59,7 +59,11 @@ fn requests_stop_beside_the_fence_and_are_admitted_after_the_promotion() {
         matches!(block_again, Action::Resource(ResourceStep::ApiGateway(StageStep::Fence { api, .. })) if api == "awest")
     );
     assert_eq!(block.reversibility, Reversibility::Reversible);
-    assert!(plan.warnings.iter().any(|text| text.contains("closes nothing automatically")), "{:?}", plan.warnings);
+    assert!(
+        plan.warnings.iter().any(|text| text.contains("does not prove that the region is fenced")),
+        "{:?}",
+        plan.warnings
+    );
 }
 
 #[test]
