@@ -18,7 +18,7 @@ fn checklist_item(step: &'static str, passed: bool, evidence: String) -> Checkli
     ChecklistItem { step, evidence, passed }
 }
 
-/// What the clients, the queue and the public name said.
+/// Observations from the clients, the notification queue and public DNS.
 #[derive(Clone, Copy, Debug)]
 pub struct ExternalState<'a> {
     pub writers_max: Option<u32>,
@@ -65,7 +65,7 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or("nothing")
 }
 
-/// The runbook asks whether it is down; what matters is that it takes no writes.
+/// The runbook asks whether it is down; what matters is that it accepts no writes.
 fn check_primary_fenced(state: &Value, external: ExternalState<'_>, old: &str) -> ChecklistItem {
     let groups: Vec<&str> = entries_in_region(state, "instances", old)
         .flat_map(|instance| instance["security_groups"].as_array().into_iter().flatten())

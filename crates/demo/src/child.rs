@@ -95,7 +95,7 @@ pub fn tail(log: &Path) -> Vec<String> {
     lines.iter().skip(lines.len().saturating_sub(TAIL_LINES)).map(|line| (*line).to_owned()).collect()
 }
 
-/// The started processes; all are ended when this is dropped, unless they were let go.
+/// The started processes. Dropping this terminates them, unless they were detached.
 pub struct Processes {
     /// The program that ties a child's life to ours; `None` lets children live on.
     guard: Option<PathBuf>,

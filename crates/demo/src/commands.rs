@@ -26,7 +26,7 @@ const MARKER_FILES: [&str; 2] = ["world.json", "pki"];
 const END_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Where a demo is if nobody says otherwise.
+/// The default directory of a demo.
 fn default_dir() -> Option<PathBuf> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let state = state.or_else(|| std::env::var_os("HOME").map(|home_dir| PathBuf::from(home_dir).join(".local/state")));
@@ -48,7 +48,7 @@ pub fn command(dir: &Path, subcommand: &str) -> String {
     format!("mesh-demo {subcommand} --dir {}", quoted(&dir.display().to_string()))
 }
 
-/// As a shell takes it for one word.
+/// Quotes a word for the shell.
 fn quoted(word: &str) -> String {
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+:@%".contains(letter);
     if word.chars().all(plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
@@ -58,7 +58,7 @@ fn not_running_error(dir: &Path) -> Failure {
     Failure::refused(format!("no demo runs in {}", dir.display())).hint(format!("`{}` starts one", command(dir, "up")))
 }
 
-/// Asks the running demo; the hints of a refusal are for its directory.
+/// Sends a request to the running demo. Error hints refer to its directory.
 async fn send(dir: &Path, request: Request) -> Result<DemoState, Failure> {
     let response = control::send(dir, &request).await?.ok_or_else(|| not_running_error(dir))?;
     Ok(response?)
@@ -118,7 +118,7 @@ fn start(dir: &Path, empty: bool) -> Result<Child, Failure> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(fail)
 }
 
-/// Passes on what the host says until it is up, or cannot come up.
+/// Forwards the host's output until its startup has succeeded or failed.
 async fn wait_for_startup(output: &Output, host: &mut Child) -> Result<StartupResult, Failure> {
     let (stdout, stderr) = (host.stdout.take(), host.stderr.take());
     let mut result = String::new();
@@ -129,7 +129,7 @@ async fn wait_for_startup(output: &Output, host: &mut Child) -> Result<StartupRe
     };
     let mut stderr_lines = Vec::new();
     tokio::select! {
-        // What was said before the result comes before it.
+        // Print earlier output before the result.
         biased;
         () = forward_stderr(output, stderr, &mut stderr_lines) => {}
         () = read => {}

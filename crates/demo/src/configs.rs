@@ -23,7 +23,7 @@ const LIFETIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// Programs get a short one, so that a long demo renews it as a real mesh does.
 const PROGRAM_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Where things are.
+/// The paths of the demo's files.
 #[derive(Clone, Debug)]
 pub struct Layout {
     pub dir: PathBuf,
@@ -85,7 +85,7 @@ impl Layout {
         timing.map(Some).map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
     }
 
-    /// Profile of the person who may do everything.
+    /// Profile of the admin.
     pub fn profile(&self) -> PathBuf {
         self.profile_of("profile")
     }
@@ -108,7 +108,7 @@ impl Layout {
         json!({ "certificate": tls_files.certificate, "key": tls_files.key, "authorities": self.pki().join("ca.pem") })
     }
 
-    /// The mesh's authority, made once.
+    /// The mesh's CA, created once.
     pub fn authority(&self) -> Result<Authority, Failure> {
         if !self.pki().join("ca.pem").exists() {
             init(&self.pki(), MESH)?;

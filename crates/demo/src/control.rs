@@ -1,5 +1,5 @@
-//! What `mesh-demo kill` and similar commands ask of the process that keeps a demo alive: a line of JSON each way, over
-//! a socket in the demo's directory.
+//! The control protocol between commands such as `mesh-demo kill` and the demo's host process: one line of JSON each
+//! way, over a socket in the demo's directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -28,7 +28,7 @@ pub enum Request {
         region: String,
         /// Leave the region's coordinator and agents alive.
         aws_only: bool,
-        /// Refuse connections instead of answering nobody.
+        /// Refuse connections instead of dropping packets.
         refuse: bool,
     },
     Revive {
@@ -42,7 +42,7 @@ pub enum Request {
     Shutdown,
 }
 
-/// How the demo is after the request.
+/// The demo's state after the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DemoState {
     /// The processes, and whether each runs.

@@ -1,4 +1,4 @@
-//! Raising the mesh: double, coordinators, agents, then the service, each step waited for and bounded.
+//! Starts the mesh: the double, coordinators, agents, then the service. Each step has a timeout.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -45,7 +45,7 @@ pub struct Deployment {
     pub mesh: Processes,
     pub world: World,
     pub ready: DoubleEndpoints,
-    /// Of each region: who says whether it may write the service.
+    /// The lease endpoint URLs of each region.
     pub leases: BTreeMap<String, Vec<String>>,
     /// Of each region: where an agent answers the health checks of Route 53.
     pub health_endpoints: BTreeMap<String, String>,
@@ -179,7 +179,7 @@ impl Deployment {
         Ok(listening)
     }
 
-    /// Lets every agent answer health checks. That of a region asks its first agent.
+    /// Enables the health endpoint of every agent. A region's health check queries its first agent.
     fn enable_health_endpoints(&mut self, agents: &[(String, PathBuf)]) -> Result<(), Failure> {
         for ((name, config), address) in agents.iter().zip(ports::free(agents.len())?) {
             let region = self
@@ -301,7 +301,7 @@ impl Deployment {
         all.filter(|(_, process_region)| process_region == region).map(|(name, _)| name).collect()
     }
 
-    /// Runs meshctl to its end; an error shows what it said.
+    /// Runs meshctl to completion. An error includes its output.
     async fn meshctl(&mut self, profile: &Path, args: &[&str]) -> Result<(), Failure> {
         let mut command = self.programs.meshctl(profile);
         command.args(["--timeout", CONNECT_TIMEOUT_SECONDS]).args(args).env("NO_COLOR", "1");

@@ -1,5 +1,5 @@
-//! Who opened a connection to us: found by the inode of its socket among the open files of processes we started. So one
-//! address can behave differently for each of them, as a network does.
+//! Identifies the process that opened a connection, by finding the socket's inode among the open files of our child
+//! processes. One address can then behave differently for each of them, as a network does.
 //!
 //! The kernel is asked for the one socket. Its table of all of them (/proc/net/tcp) takes tens of milliseconds to read.
 
@@ -12,7 +12,7 @@ use netlink_packet_sock_diag::SockDiagMessage;
 use netlink_packet_sock_diag::constants::{AF_INET, IPPROTO_TCP};
 use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, StateFlags};
 use netlink_sys::protocols::NETLINK_SOCK_DIAG;
-use netlink_sys::{Socket, SocketAddr as Kernel};
+use netlink_sys::{Socket, SocketAddr as NetlinkAddr};
 
 /// Of one socket without extensions; longer answers are cut off, which their header shows.
 const RESPONSE_BYTES: usize = 4096;
@@ -69,7 +69,7 @@ fn inode(from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
     message.serialize(&mut bytes);
 
     let socket = Socket::new(NETLINK_SOCK_DIAG)?;
-    socket.connect(&Kernel::new(0, 0))?;
+    socket.connect(&NetlinkAddr::new(0, 0))?;
     socket.send(&bytes, 0)?;
     let mut response = Vec::with_capacity(RESPONSE_BYTES);
     socket.recv(&mut response, 0)?;

@@ -107,7 +107,7 @@ impl DoubleClient {
         self.post(&format!("regions/{region}"), &serde_json::json!({ "state": state })).await
     }
 
-    /// How lost regions meet callers from now on: `silent`, as a real loss, or `reset`.
+    /// Sets how lost regions treat callers: `silent`, as in a real outage, or `reset`.
     pub async fn set_unreachable_mode(&self, mode: &str) -> Result<(), String> {
         self.post("settings", &serde_json::json!({ "unreachable": mode })).await
     }

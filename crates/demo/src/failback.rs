@@ -79,7 +79,7 @@ impl FailbackReport {
         self.two_writers_ms = Some(two_writers_ms(spans, (started_at, u64::MAX)));
     }
 
-    /// Why the service did not come home as it should, if so.
+    /// The failed checks of the failback.
     pub fn failures(&self) -> Vec<String> {
         let checks = [
             (self.first_write_ms.is_some(), "the old region accepted no write after `meshctl failback`"),

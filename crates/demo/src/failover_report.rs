@@ -1,4 +1,4 @@
-//! What was observed, and whether the promise held. Pure arithmetic on what clients and the double recorded.
+//! The measurements of a failover and their checks. Pure arithmetic on what clients and the double recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub struct FailoverReport {
     pub lost_writes: Option<usize>,
     pub accepted_before: usize,
     pub accepted_after: usize,
-    /// The region that answers the public name.
+    /// The region that answers the public DNS name.
     pub api_region: Option<String>,
     /// From nothing to a mesh with a service.
     pub up_ms: Option<u64>,
@@ -65,7 +65,7 @@ impl FailoverReport {
         }
     }
 
-    /// Fills in what the accepted writes say. `command` is when the failover was asked for.
+    /// Computes the write metrics. `command` is the time of the failover request.
     pub fn check_writes(&mut self, accepted: &[AcceptedWrite], old: &str, new: &str, command: Duration) {
         let first = first_in(accepted, new);
         self.accepted_before = accepted.iter().filter(|write| write.region == old).count();
@@ -76,7 +76,7 @@ impl FailoverReport {
         self.writers_max = writers_max(accepted, old, new);
     }
 
-    /// Concludes: every promise that did not hold becomes a failure in words.
+    /// Records a failure message for every violated guarantee.
     pub fn finalize_for(&mut self, new: &str) {
         self.overhead_ms =
             self.run_ms.zip(self.provider_ms).map(|(run, provider_time)| run.saturating_sub(provider_time));

@@ -51,7 +51,7 @@ enum OutageMode {
     Refusing,
 }
 
-/// `mesh-demo host`: raises the demo, says so, and serves until it is asked to end.
+/// `mesh-demo host`: starts the demo, reports the result, and serves requests until shutdown.
 pub async fn run(context: &Context, dir: &Path, empty: bool) -> CommandResult {
     let progress = ProgressLog { output: &context.output, started_at: Instant::now() };
     let startup = tokio::select! {

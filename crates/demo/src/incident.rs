@@ -38,9 +38,9 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(240);
 const FENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Clients try many times a second: a database that accepted nothing for this long counts as closed.
+/// Clients try many times a second: a database that accepted nothing for this long counts as fenced.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
-/// What every view says of a region whose writer is not proven closed.
+/// The warning in every view for a region whose writer is not verified as fenced.
 const WARNING: &str = "may still accept writes";
 
 /// Milliseconds, counted from the region's death unless they say otherwise. What was not observed is null.
@@ -62,10 +62,10 @@ pub struct IncidentReport {
     /// The longest time in which two databases accepted writes, before the region's return and after it.
     pub two_writers_before_ms: Option<u64>,
     pub two_writers_after_ms: Option<u64>,
-    /// `status` said so while the old region was not proven closed, and no longer once it was.
+    /// `status` warned while the old region was not verified as fenced, and stopped once it was.
     pub warned: Option<bool>,
     pub warning_ended: Option<bool>,
-    /// The way back, once the old region was fenced.
+    /// The failback, once the old region was fenced.
     pub failback: FailbackReport,
     pub failures: Vec<String>,
 }
@@ -166,7 +166,7 @@ pub(crate) async fn until_application_writes(writers: &Writers, region: &str) ->
     Ok(())
 }
 
-/// The public name and the address of the new region's application.
+/// The public DNS name and the address of the new region's application.
 fn names(deployment: &Deployment) -> Result<(String, IpAddr), Failure> {
     let address = deployment.ready.apps.get(NEW).and_then(|app| app.rsplit_once(':')?.0.parse().ok());
     let name = deployment.world.public_name().map(str::to_owned);

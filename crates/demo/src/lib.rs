@@ -1,5 +1,5 @@
-//! `mesh-demo`: a whole mesh on one machine, as real processes, against the AWS double; and scenarios that are
-//! judged from outside. The whole-mesh tests and the benchmarks start their meshes with this library, too.
+//! `mesh-demo`: a whole mesh on one machine, as real processes, against the AWS double; and scenarios that are checked
+//! from outside. The whole-mesh tests and the benchmarks start their meshes with this library, too.
 
 pub mod args;
 pub mod checklist;

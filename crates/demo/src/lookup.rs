@@ -1,4 +1,4 @@
-//! The service's names as a client sees them: asked of the zone's name server, then over HTTP.
+//! Resolves the service's DNS names as a client does: at the zone's name server, then over HTTP.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -13,7 +13,7 @@ const TRY_TIMEOUT: Duration = Duration::from_secs(1);
 const TRIES: u32 = 5;
 const DATAGRAM_MAX: usize = 4096;
 
-/// What the sample application says of itself.
+/// The sample application's health response.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Health {
     pub region: String,

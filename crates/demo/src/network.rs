@@ -94,7 +94,7 @@ impl Network {
         Ok(local_address)
     }
 
-    /// Who is who, as they run now.
+    /// Registers the current process ids.
     pub fn register_processes(&self, processes: &Processes) {
         self.dialers.set_processes(processes.all.iter().map(|process| (process.name.clone(), process.pid())).collect());
     }
@@ -174,7 +174,7 @@ enum Direction {
 struct Connection<'r> {
     relay: &'r Relay,
     from: SocketAddr,
-    /// Where the dialler is; `None`: it was gone before anybody asked. Nobody asks while no link is cut: it takes time.
+    /// The dialler's region; `None` if it exited before the lookup. The lookup is slow, so it runs only during a cut.
     source_region: OnceCell<Option<String>>,
 }
 
@@ -242,7 +242,7 @@ mod tests {
     const NO_REPLY_TIMEOUT: Duration = Duration::from_millis(200);
     const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// Says back what it hears.
+    /// Starts an echo server.
     async fn echo() -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound").to_string();

@@ -1,5 +1,5 @@
-//! A network that breaks in ways which must not move the service: each time the mesh says what it sees, and which rule
-//! kept it from acting.
+//! Network partitions that must not cause a failover. For each, the mesh reports its observations and the blocking
+//! rule.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,7 +26,7 @@ use crate::runner::{ScenarioReport, format_summary, run_meshctl, run_scenario, w
 use crate::shop::{self, ManifestOptions, NEW, OLD, SERVICE, WITNESS};
 use crate::writers::Writers;
 
-/// What the manifest says.
+/// The manifest's `sustained`.
 const SUSTAINED: Duration = Duration::from_secs(3);
 const POLICY: &str = "policy:\n  automatic: full\n  sustained: 3s\n  cooldown: 10m\n";
 /// A cut is observed for this multiple of the time that an outage must last before the mesh acts.
@@ -162,8 +162,8 @@ async fn start(dir: &Path, programs: Programs, progress: &ProgressLog<'_>) -> Re
     Ok((deployment, network))
 }
 
-/// Waits until somebody has seen the primary fail, without a pause, for far longer than an outage has to last. That is by our
-/// own clock: an observer that doubts itself reports a failure, and no duration.
+/// Waits until an observer has reported the primary as failing, continuously, for much longer than `sustained`. This
+/// uses our own clock, because a degraded observer reports a failure without a duration.
 async fn until_failure_sustained(
     mesh: &Mesh,
     service: &ServiceId,

@@ -1,5 +1,5 @@
-//! A region dies with everything in it: its application, its database, its control plane, its agents and its coordinator,
-//! which leads. Nobody gives a command. Judged from outside.
+//! A region dies with everything in it: its application, its database, its control plane, its agents and its
+//! coordinator, which leads. Nobody gives a command. Checked from outside.
 //!
 //! Scenario `control-plane-loss` is the same with us-east-1: the control plane of Route 53 dies with it. No record can
 //! be changed, and the name must still follow.
@@ -52,7 +52,7 @@ const DNS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The leader may be gone: ask the next one soon.
 const CALL_LIMITS: CallLimits = CallLimits { per_try: Duration::from_secs(1), total: Duration::from_secs(3) };
 
-/// A probe a second, three seconds of failure. Nobody can prove that a database in a lost region takes no writes,
+/// A probe a second, three seconds of failure. Nobody can prove that a database in a lost region accepts no writes,
 /// unless every writer there asks the lease endpoint, as these clients do: its yes is at most half a second old, and a
 /// write that got no reply within two is given up.
 pub const POLICY: &str = "fence:\n  - lease-endpoint: { reaction: 3s }\nlease: { length: 5s, margin: 2s }\npolicy:\n  \
@@ -71,13 +71,14 @@ pub struct RegionLossReport {
     pub scenario: &'static str,
     pub lost: &'static str,
     pub passed: bool,
-    /// From the region's death to the verdict `down` on which the mesh acted.
+    /// From the region's loss to the `down` status on which the mesh acted.
     pub detection_ms: Option<u64>,
     /// To the committed decision.
     pub decision_ms: Option<u64>,
     /// To the first write accepted in the other region.
     pub first_write_ms: Option<u64>,
-    /// From the commit that changes what agents answer to health checks until the public name was answered by the other region.
+    /// From the commit that changes what agents answer to health checks until the public DNS name was answered by the
+    /// other region.
     pub dns_moved_ms: Option<u64>,
     /// Changes of Route 53 that were sent after the loss.
     pub record_changes: Option<usize>,
@@ -245,7 +246,7 @@ fn routing_changed_at(run: &Run) -> Option<Timestamp> {
     run.steps.get(&step.id)?.forward.started_at
 }
 
-/// The public name as the zone's name server answers it, watched all the time.
+/// The public DNS name as the zone's name server answers it, watched all the time.
 struct DnsWatcher {
     moved: Arc<OnceLock<Timestamp>>,
     task: JoinHandle<()>,
@@ -305,12 +306,13 @@ pub async fn until_healthy(mesh: &Mesh, service: &ServiceId) -> Result<(), Failu
     }
 }
 
-/// According to every observer, including those that doubt themselves.
+/// According to every observer, including degraded ones.
 fn is_healthy(region: &RegionHealth) -> bool {
     region.health == HealthStatus::Healthy && region.reports.iter().all(|view| view.result == ObservedResult::Passing)
 }
 
-/// Makes the coordinator of the region lead. On a busy machine one that was not heard for a moment is refused.
+/// Transfers leadership to the region's coordinator. On a busy machine the transfer can be refused after a missed
+/// heartbeat.
 async fn transfer_leadership(mesh: &Mesh) -> Result<(), Failure> {
     let deadline = Instant::now() + HEALTHY_TIMEOUT;
     loop {
@@ -322,7 +324,7 @@ async fn transfer_leadership(mesh: &Mesh) -> Result<(), Failure> {
     }
 }
 
-/// Waits for a run that nobody asked for; prints the leader's evaluation meanwhile.
+/// Waits for an automatic run, and prints the leader's evaluation meanwhile.
 async fn until_failover_starts(mesh: &Mesh, service: &ServiceId, progress: &ProgressLog<'_>) -> Result<RunId, Failure> {
     let mesh = mesh.with_limits(CALL_LIMITS);
     let deadline = Instant::now() + START_TIMEOUT;

@@ -1,4 +1,4 @@
-//! What every scenario shares: its place, its end, a verdict that is printed whatever happened, and the real commands.
+//! Code shared by all scenarios: the directory, shutdown, a report that is always printed, and running `meshctl`.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -24,7 +24,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub trait ScenarioReport: Serialize {
     fn fail(&mut self, reason: String);
 
-    /// Every promise that did not hold becomes a failure in words. True if there is none.
+    /// Records a failure message for every violated guarantee. Returns true if there is none.
     fn finalize(&mut self) -> bool;
 
     fn report(&self) -> String;
@@ -106,7 +106,7 @@ pub async fn run_meshctl(
     if status.success() { Ok(()) } else { Err(fail(format!("exited with {status}"))) }
 }
 
-/// The lines at the end of a verdict's report.
+/// The last lines of a report.
 pub fn format_summary(failures: &[String]) -> String {
     if failures.is_empty() {
         return "\nAll checks passed.\n".to_owned();

@@ -1,4 +1,4 @@
-//! The scenario: a real failover under real writes, judged from outside the mesh.
+//! The scenario: a real failover under real writes, checked from outside the mesh.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -110,7 +110,7 @@ async fn last_run(deployment: &Deployment) -> Result<Run, Failure> {
     mesh.run(&id).await
 }
 
-/// Fills in what was observed; what could not be observed is a failure that says why.
+/// Fills in what was observed; what could not be observed is a failure that reports why.
 struct ReportBuilder<'a> {
     result: &'a mut FailoverReport,
 }

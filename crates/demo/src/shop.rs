@@ -8,7 +8,7 @@ use crate::double::DoubleEndpoints;
 
 pub mod resources;
 
-/// The double's world, as it stands in its own tests.
+/// The double's world, shared with its own tests.
 pub const WORLD: &str = include_str!("../../../tests/double/worlds/shop.json");
 
 /// The same for `demo up`, where us-east-1 dies and the control plane of Route 53 with it: its recovery elsewhere is switched
@@ -32,8 +32,8 @@ pub const NEW: &str = "us-west-2";
 pub const WITNESS: &str = "eu-central-1";
 /// If one dies during its work, the other continues.
 pub const AGENTS_PER_REGION: usize = 2;
-/// Where an application says that it runs. It does so in an idle standby, too, whose `/actuator/health` fails because its
-/// database takes no writes.
+/// Where an application reports that it runs. It does so in an idle standby, too, whose `/actuator/health` fails
+/// because its database accepts no writes.
 pub const LIVENESS: &str = "/actuator/health/liveness";
 pub const REGIONS: [&str; 3] = [OLD, NEW, WITNESS];
 
@@ -200,7 +200,7 @@ pub fn app_port(ready: &DoubleEndpoints) -> Option<u16> {
     ready.apps.values().find_map(|address| address.rsplit_once(':')?.1.parse().ok())
 }
 
-/// What a scenario says of health and of automatic failover.
+/// A scenario's settings for health checks and automatic failover.
 #[derive(Clone, Debug, Default)]
 pub struct ManifestOptions {
     /// Where the agents ask each region's application, if not at its own address.
@@ -256,7 +256,8 @@ pub fn manifest_with(
                  evaluate-target-health: {}\n",
                 app.alb_zone,
                 app.alb_name,
-                // The standby's health check fails while its database takes no writes: it would never get a share of the traffic.
+                // The standby's health check fails while its database accepts no writes: it would never get a share of
+                // the traffic.
                 region == old
             ),
         );

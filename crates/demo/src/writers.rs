@@ -40,7 +40,7 @@ pub struct WriterName {
     pub databases: BTreeMap<String, (String, String)>,
 }
 
-/// A write that a database said OK to.
+/// A write that a database acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AcceptedWrite {
     pub region: String,
@@ -188,7 +188,7 @@ impl Client {
         }
     }
 
-    /// Asked before each write: the session outlives the right to use it.
+    /// Checked before each write, because a session outlives the write lease.
     async fn may_write(&self) -> bool {
         let Some(leases) = &self.leases else { return true };
         for url in leases {
@@ -250,7 +250,7 @@ mod tests {
         }
     }
 
-    /// Says yes or no to whoever asks.
+    /// A lease endpoint that always responds with `status`.
     async fn endpoint(status: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}/v1/lease/shop", listener.local_addr().expect("an address"));

@@ -1,4 +1,4 @@
-//! An agent: its probes, its session, its right to let its region write. The core's hysteresis and lease holder decide.
+//! An agent: its probes, its session and its write lease. The core's hysteresis and lease holder decide.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,14 +35,14 @@ const WELCOME_TIMEOUT: Micros = 3 * SECOND;
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 const LEASE_CHECK_INTERVAL: Micros = 250 * MILLI;
 const PROMISE_TIMEOUT: Micros = SECOND;
-/// How long a slip is reported.
+/// How long a timer delay is reported.
 const TIMER_DELAY_SLOTS: usize = 10;
 /// Redirections that are followed at once.
 const REDIRECTS_MAX: u32 = 3;
 
 /// What survives a crash.
 pub struct Disk {
-    /// What the agent's name stands for.
+    /// The journal that the agent's name is bound to.
     pub journal: JournalId,
     pub state: JournalState,
     /// The service with leases.
@@ -117,7 +117,7 @@ pub struct Agent {
     /// Notifications that were sent, by their keys, since the process began.
     pub published_at: BTreeMap<String, ClockReading>,
     pub mesh_time: MeshTime,
-    /// What a leader said last of its right to write.
+    /// The last lease update from a leader.
     last_lease_update: Option<LeaseUpdate>,
 }
 
@@ -235,7 +235,7 @@ impl World {
         perceived_stamp(self.agents[agent].clocks.stamp(at), self.planted_bug)
     }
 
-    // What it says of itself.
+    // Self-reports.
 
     /// As `agent/src/prober/delay.rs`: the greatest lateness of each of the last seconds.
     pub fn record_timer_delay(&mut self, agent: usize, delay: Duration) {
@@ -298,7 +298,7 @@ impl World {
         self.send_to_node(conn, AgentMessage::Ping { nonce, report, ack });
     }
 
-    /// No floor that is not on disk.
+    /// Acknowledges only a minimum generation that is on disk.
     fn lease_ack(&self, agent: usize) -> LeaseAck {
         let state = &self.agents[agent];
         let mut ack = state.holder.ack(self.stamp(agent));
@@ -439,7 +439,7 @@ impl World {
         self.wake_tasks(agent);
     }
 
-    // The right to write.
+    // The write lease.
 
     fn schedule_lease_check(&mut self, agent: usize) {
         if self.agents[agent].lease_check_scheduled || !self.needs_promises(agent) {
@@ -560,7 +560,7 @@ pub fn whole_millis(duration: Duration) -> Duration {
     Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// What a process makes of its clocks.
+/// The clock reading as the process perceives it.
 fn perceived_stamp(stamp: ClockReading, planted_bug: Option<Bug>) -> ClockReading {
     match planted_bug {
         Some(Bug::SuspendUnseen) => ClockReading { boottime: stamp.monotonic, realtime: stamp.monotonic, ..stamp },

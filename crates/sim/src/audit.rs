@@ -20,7 +20,7 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// The next record, or the same that another replica has made of the same.
+    /// Appends the next record, or reuses the one that another replica made from the same input.
     pub fn append(
         &mut self,
         index: usize,
@@ -48,7 +48,7 @@ impl World {
         !(applied.summary.refused && self.bug(Bug::RefusedUnaudited))
     }
 
-    /// What `meshctl admin audit verify` says of an export, where `known` was the head of an earlier one.
+    /// What `meshctl admin audit verify` reports about an export, where `known` was the head of an earlier one.
     pub fn verify_audit(&self, exported_head: &ChainHead, records: &[AuditRecord]) -> Option<ChainHead> {
         let exported_head = if self.bug(Bug::TruncationUnseen) { ChainHead::default() } else { *exported_head };
         let mut records = records.to_vec();

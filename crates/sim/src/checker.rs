@@ -1,4 +1,5 @@
-//! The judges. They see everything, decide nothing, and share no code with what they judge. One rule of docs/invariants.md a file.
+//! The invariant checkers. They see everything, decide nothing, and share no code with what they check. One file for
+//! each rule of docs/internals/invariants.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -55,12 +56,12 @@ pub struct Violation {
     pub text: String,
 }
 
-/// Unbroken rows of failed answers, first and last: the present one, and the one before.
+/// Start and end of the current and the previous streak of failed probes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FailureStreaks {
     pub current: Option<(Micros, Micros)>,
     pub previous: Option<(Micros, Micros)>,
-    /// When the last three rows began, the newest first.
+    /// When the last three streaks began, the newest first.
     pub started_at: [Option<Micros>; 3],
 }
 
@@ -80,12 +81,12 @@ pub struct Checker {
     pub refused: BTreeSet<IntentSeq>,
     /// Intents whose committed outcome is done.
     pub done: BTreeSet<IntentSeq>,
-    /// Interesting situations that came about.
+    /// Interesting situations that occurred.
     pub sometimes: BTreeMap<&'static str, u64>,
     pub starts: Vec<Micros>,
     /// When somebody began to lead last.
     pub leader_since: Micros,
-    /// When a region other than the first took writes first.
+    /// When a region other than the first accepted writes first.
     pub first_write: Option<Micros>,
     pub last_health: Option<(HealthStatus, FailurePattern)>,
     pub granted: BTreeSet<(usize, Generation)>,
@@ -106,7 +107,7 @@ pub struct Checker {
     pub run_starts: preflight_complete::RunStarts,
     /// By run: what its target lacked when it began.
     pub missing_writes: BTreeMap<RunId, Micros>,
-    /// Regions that count as closed by consent.
+    /// Regions that count as fenced by data-loss approval.
     pub loss_approved: BTreeSet<usize>,
     pub promised: durable_ack::PromiseExpiries,
     pub journals: durable_ack::Journals,
@@ -166,7 +167,7 @@ impl World {
         }
     }
 
-    /// A situation in which something could go wrong came about.
+    /// A situation in which something could go wrong occurred.
     pub fn record_coverage(&mut self, situation: &'static str) {
         *self.checker.sometimes.entry(situation).or_default() += 1;
     }

@@ -1,4 +1,4 @@
-//! The clocks of one machine: they drift, the wall clock is stepped, a suspended machine's monotonic clock stands still.
+//! The clocks of one machine: they drift, the wall clock is stepped, a suspended machine's monotonic clock stops.
 
 use std::time::Duration;
 

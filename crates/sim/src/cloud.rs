@@ -34,7 +34,7 @@ pub struct Server {
     pub fenced: bool,
     pub timeline: u64,
     pub promoting: bool,
-    /// Health questions that its faults met.
+    /// Health probes that its faults met.
     pub fault_hits: u64,
     /// The newest generation that changed anything here.
     pub last_generation: Generation,
@@ -53,7 +53,7 @@ pub struct Server {
     /// Answers are late by up to this.
     pub max_delay: Micros,
     pub proxy_open: bool,
-    /// When the proxy will be shut, if nobody says yes before.
+    /// When the proxy blocks writes, unless a lease endpoint permits them first.
     blocks_at: Option<Micros>,
 }
 
@@ -117,7 +117,7 @@ impl Cloud {
         Self { servers, replies_lost: 0, calls_late: 0, errors: 0, provider: Provider::default() }
     }
 
-    /// Does the workload answer a health question, and how late?
+    /// Does the workload answer a health probe, and how late?
     pub fn response_time(&mut self, region: usize, rng: &mut Rng) -> Option<Micros> {
         let server = &mut self.servers[region];
         if server.down > 0 || rng.per_mille(server.failure_rate) {
@@ -188,7 +188,7 @@ impl World {
         }
     }
 
-    /// What an agent's lease endpoint says now; nothing, if it stands still.
+    /// What an agent's lease endpoint says now; nothing, if it is paused.
     fn endpoint_allows(&self, agent: usize) -> bool {
         let is_saturated = self.cloud.servers[self.agents[agent].region].clients > 0;
         !(is_saturated && self.bug(Bug::EndpointWithoutBounds)) && self.permits_writes(agent)
@@ -343,7 +343,7 @@ impl World {
         }
     }
 
-    /// How long a call is on its way, if it arrives at all; and is its reply lost?
+    /// How long a call is in flight, if it arrives at all; and is its reply lost?
     pub fn sample_call_delivery(&mut self, agent: usize, job: &Job) -> (Option<Micros>, bool) {
         let region = self.names.region(&job.region);
         let from = Self::agents_of(self.agents[agent].region);

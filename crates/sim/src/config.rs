@@ -63,7 +63,7 @@ pub struct SimConfig {
     pub features: Features,
     /// A user's manifest in place of the one that is made of the above.
     pub input: Option<Arc<SimulationInput>>,
-    /// The delay before the leader judges new reports.
+    /// The delay before the leader evaluates new reports.
     pub evaluation_delay: Micros,
     /// The time until a write reaches the replicas.
     pub lag: Micros,
@@ -340,7 +340,7 @@ fn enrolment(index: usize, key: &str, owner: &str) -> Command {
     Command::EnrollKey { key, owner: owner.to_owned(), public_key, approvals, by: "admin".to_owned() }
 }
 
-/// After the founding commands, on every replica.
+/// After the bootstrap commands, on every replica.
 pub fn offset_intent_seqs(cluster: &mut ClusterState, names: &Names) {
     for (index, id) in names.services.iter().enumerate() {
         let spread = IntentSeq(index as u64 * INTENT_SEQ_STRIDE);

@@ -1,7 +1,7 @@
 //! A replicated log: elections with pre-vote, quorum commit, an isolated old leader that still believes, ReadIndex.
 //!
-//! Heartbeats are not events: a follower hears its leader as long as both run and a connection is possible between them,
-//! so that only a change of that begins a silence. Everything that a commit needs is a message.
+//! Heartbeats are not events: a follower receives them as long as it and its leader run and are connected, so only a
+//! topology change starts an election timer. Everything that a commit needs is a message.
 
 use std::rc::Rc;
 
@@ -173,7 +173,8 @@ impl World {
             && self.is_linked(node, leader)
     }
 
-    /// Links or processes have changed: who hears its leader no more, which old leader hears of a newer one?
+    /// After a change of links or processes, finds followers that lost their leader and old leaders that learn of a
+    /// newer one.
     pub fn handle_topology_change(&mut self) {
         self.record_quorum();
         for node in 0..self.nodes.len() {
@@ -254,7 +255,7 @@ impl World {
             && self.votes_for(node).len() >= self.quorum()
     }
 
-    /// Pre-vote: a node that hears a leader refuses.
+    /// Pre-vote: a node that receives a leader's heartbeats refuses.
     fn would_vote(&self, voter: usize, node: usize) -> bool {
         if voter == node {
             return true;
@@ -431,7 +432,7 @@ impl World {
         self.commit(to, commit);
     }
 
-    /// A follower that hears from its leader what its leader knows.
+    /// Whether the node is an up-to-date follower of this leader.
     pub fn follows(&self, node: usize, leader: usize, term: u64) -> bool {
         let state = &self.nodes[node];
         state.role == Role::Follower && state.term == term && state.leader == Some(leader)
@@ -498,7 +499,7 @@ impl World {
 
     fn commit(&mut self, node: usize, commit: usize) {
         let state = &mut self.nodes[node];
-        // What was cut off is committed no more by this node; the judge sees that it never was.
+        // What was cut off is committed no more by this node; the checker sees that it never was.
         state.commit = state.commit.max(commit.min(state.log.len()));
         while self.nodes[node].applied < self.nodes[node].commit {
             self.apply_next(node);

@@ -56,15 +56,15 @@ pub struct LeaderState {
     pub leader_since: Option<Timestamp>,
     /// By agent.
     pub sessions: Vec<Option<Session>>,
-    /// By agent: when one without a session was heard last.
+    /// By agent: when one without a session was last seen.
     disconnected: Vec<Option<Duration>>,
-    /// Agents whose hosts were replaced: their regions, and when they were heard last.
+    /// Agents whose hosts were replaced: their regions, and when they were last seen.
     replaced: BTreeMap<AgentId, (usize, Duration)>,
     /// By agent and region.
     checks: Vec<Option<CheckSignal>>,
     lags: Vec<Option<LatestSignal>>,
     reports: Vec<Option<SelfReport>>,
-    /// Up to which index of the log the state was looked at, and whether it needs no action.
+    /// The last log index that was checked, and whether its state needs no action.
     quiescent: (usize, bool),
     proposals: Proposals,
     /// The subjects of its own proposals, by the index at which they will be applied.
@@ -100,7 +100,7 @@ impl LeaderState {
         self.quiescent == (applied, true) && self.leader_since.is_some()
     }
 
-    /// Whether any agent's latest report says that the region fails.
+    /// Whether any agent's latest report reports that the region fails.
     pub fn has_failure_report(&self, region: usize) -> bool {
         self.checks.iter().skip(region).step_by(REGIONS_MAX).flatten().any(CheckSignal::is_failing)
     }
@@ -125,7 +125,7 @@ impl LeaderState {
         }
     }
 
-    /// When the agent in this place was heard last.
+    /// When the agent in this place was last seen.
     pub fn last_seen(&self, agent: usize) -> Option<Duration> {
         self.session(agent).map(|session| session.last_seen).or(self.disconnected[agent])
     }
@@ -135,8 +135,8 @@ impl LeaderState {
         self.replaced.get(former).map(|(_, last_seen)| *last_seen)
     }
 
-    /// What an agent said. True if something fails, or does no longer. Other news waits for the next round, so that a session
-    /// that rests causes the same rounds as one that is played.
+    /// Records an agent's signals. Returns true if a check starts or stops failing. Other changes wait for the next
+    /// round, so that an idle session causes the same rounds as a simulated one.
     pub fn record_signals(&mut self, agent: usize, signals: Vec<SentSignal>, now: Duration) -> bool {
         let mut changed = false;
         for reported in signals {
@@ -244,7 +244,7 @@ impl World {
         self.wake(node, 1);
     }
 
-    // What agents say.
+    // Messages from agents.
 
     pub fn handle_agent_message(&mut self, conn: usize, message: AgentMessage) {
         let (agent, node) = (self.conns[conn].agent, self.conns[conn].node);
@@ -325,7 +325,7 @@ impl World {
         }
     }
 
-    /// What a leader answers to a ping at `at`: which runs stand still, and what it says of the right to write.
+    /// The leader's response to a ping at `at`: the halted runs and the lease update.
     pub fn pong(&mut self, node: usize, conn: usize, at: Micros) -> Option<(BTreeSet<RunId>, Option<LeaseUpdate>)> {
         let agent = self.conns[conn].agent;
         let state = &mut self.nodes[node];
@@ -439,7 +439,7 @@ impl World {
         }
     }
 
-    /// A resting agent counts as just heard by its leader.
+    /// An idle agent counts as just seen by its leader.
     fn last_seen(&self, node: usize, agent: usize, session: &Session, monotonic: Duration) -> Duration {
         let is_idle =
             self.agents[agent].is_idle() && self.conns[session.conn].node == node && !self.conns[session.conn].ended;
@@ -454,15 +454,15 @@ impl World {
         })
     }
 
-    /// No run, one ask list that has everybody, everybody was heard: engine and leases have nothing to do. One check in
-    /// many is still made.
+    /// With no run, one complete lease peer list and all agents recently seen, nothing is due. A sample of checks still
+    /// runs.
     fn has_nothing_due(&mut self, node: usize, now: Timestamp) -> bool {
         let monotonic = self.monotonic(node);
         let state = &mut self.nodes[node];
         if state.leader_state.quiescent.0 != state.applied {
             state.leader_state.quiescent = (state.applied, is_quiescent(&state.cluster, &self.names));
         }
-        // No entry of the log says that an agent has heard of something newer.
+        // The log does not record that an agent has seen a newer generation.
         let has_newer_generation = || {
             let mut services = state.cluster.services.iter();
             services.any(|(id, service)| {
@@ -691,10 +691,10 @@ fn is_quiescent(cluster: &ClusterState, names: &Names) -> bool {
         members.len() == names.agents.len() && names.agents.iter().all(|agent| members.contains(agent))
     };
     let ending = |authority: &Authority| matches!(authority.state, AuthorityState::Revoking { .. });
-    // One that waits for consent continues automatically once its old region is heard.
+    // A run that waits for data-loss approval continues automatically once its old region is reachable.
     let waits = |run: &Run| match &run.state {
         RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. } => false,
-        // The mesh gives the service back to the old region, if it may.
+        // The mesh rolls back to the old region, if it may.
         RunState::Blocked { .. } => {
             run.open_intents().next().is_none() && !engine::switchover_rollback::is_allowed(run)
         }

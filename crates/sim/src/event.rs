@@ -32,7 +32,7 @@ pub struct Entry {
 
 pub type Log = Rc<Vec<Rc<Entry>>>;
 
-/// What an agent says in its session.
+/// A message from an agent to its coordinator.
 #[derive(Clone, Debug)]
 pub enum AgentMessage {
     Hello,
@@ -61,7 +61,7 @@ pub struct OutcomeReport {
     pub outcome: Outcome,
 }
 
-/// What a coordinator says in it.
+/// A message from a coordinator to an agent.
 #[derive(Clone, Debug)]
 pub enum CoordinatorMessage {
     Welcome { term: u64 },
@@ -73,7 +73,7 @@ pub enum CoordinatorMessage {
     Halt { request_id: u64, run: RunId },
 }
 
-/// What agents say to each other.
+/// A message between agents.
 #[derive(Clone, Debug)]
 pub enum PeerMessage {
     PromiseRequest(PromiseRequest),
@@ -105,7 +105,7 @@ pub enum DiskWrite {
     Work(IntentSeq, journal::JournalRecord),
 }
 
-/// A mutating call on its way to a provider.
+/// A mutating call in flight to a provider.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub agent: usize,
@@ -135,7 +135,7 @@ pub enum Event {
         agent: usize,
         epoch: u32,
     },
-    /// Is a right running out that nobody renews?
+    /// Is a write lease running out that nobody renews?
     LeaseCheck {
         agent: usize,
         epoch: u32,

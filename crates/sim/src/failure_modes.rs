@@ -1,5 +1,5 @@
-//! The rows of docs/failure-model.md: each a fault, what may be said of the primary's region meanwhile, and whether the
-//! service moves.
+//! The rows of docs/failure-model.md: a fault, the allowed health of the primary's region, and whether the service
+//! fails over.
 
 use mesh_core::health::HealthStatus;
 
@@ -29,7 +29,7 @@ pub struct FailureMode {
     /// Who leads when it begins; `None`: each in turn.
     pub leader: Option<usize>,
     pub sustained_s: u64,
-    /// Nobody can say what is seen: no quorum.
+    /// There is no quorum, so no health is reported.
     pub no_quorum: bool,
     pub duration: Micros,
     /// Do those in the primary's region write at the end of it? `None`: as it happens.
@@ -238,7 +238,7 @@ impl FailureMode {
         for fault in (self.faults)() {
             world.schedule_fault(ScheduledFault { fault, from, until });
         }
-        // The verdict that counts is that before anything has moved.
+        // Health is evaluated before any failover.
         let evaluated_at = if self.moves { from + (self.sustained_s + 10) * SECOND } else { until - SECOND };
         world.run(evaluated_at);
         let health = world.health_of(PRIMARY);
@@ -269,7 +269,7 @@ impl FailureMode {
             .iter()
             .map(|violation| format!("{} at {} s: {}", violation.rule, violation.at / SECOND, violation.text))
             .collect();
-        // A leader on the primary's side of a cut does not hear those who see it fail.
+        // A leader on the primary's side of a partition receives no failure reports.
         let expected_health = if self.expected_health == SUSPECT && leader == PRIMARY {
             HEALTHY_OR_SUSPECT
         } else {

@@ -30,7 +30,7 @@ pub enum Fault {
     Flaky(usize, u64),
     /// A workload that answers late by up to this.
     SlowResponses(usize, Micros),
-    /// A process that stands still while all clocks continue.
+    /// A process that is paused while all clocks continue.
     Pause(Process),
     /// A machine that is suspended: its monotonic clock stands.
     Suspend(Process),
@@ -172,7 +172,7 @@ impl World {
         self.fired.push(false);
     }
 
-    /// What met nothing is tried again, as long as there is time: a fault of the plan is to strike.
+    /// Reschedules a fault that had no effect while there is time, because every planned fault must fire.
     fn reschedule(&mut self, index: usize) -> bool {
         let ScheduledFault { fault, from, until } = self.faults[index].clone();
         if self.fired[index] || self.heals_at == Micros::MAX || matches!(fault, Fault::Flap(..)) {
@@ -198,7 +198,7 @@ impl World {
         true
     }
 
-    /// A process that is dead or stands still already does not stand still or die once more.
+    /// A process that is dead or is paused already does not pause or die once more.
     fn has_no_target(&self, fault: &Fault) -> bool {
         match fault {
             Fault::Pause(process) | Fault::Suspend(process) | Fault::Freeze(process) => match process {
@@ -471,7 +471,7 @@ impl World {
         }
     }
 
-    /// Does an armed fault strike here?
+    /// Whether a pending crash fires at this point.
     pub fn crashes_here(&mut self, agent: usize, at: CrashPoint) -> bool {
         let matches_point =
             |index: &&usize| matches!(self.faults[**index].fault, Fault::CrashAt(point, _) if point == at);

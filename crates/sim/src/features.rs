@@ -1,5 +1,5 @@
-//! What of the wider world is in a seed: published names, services without a database, people, meddlers, a lost region.
-//! Drawn first, like the kinds of faults, so that each seed has a mix of its own.
+//! The optional features of a seed: DNS names, stateless services, operators, external edits, a region outage. They are
+//! drawn first, like the fault kinds, so that each seed has its own mix.
 
 use crate::lifecycle::Lifecycle;
 use crate::nemesis::targeted_fault::TargetedFault;
@@ -24,17 +24,17 @@ pub struct Features {
     pub external_edits: bool,
     /// The active region is lost for a while.
     pub region_outage: bool,
-    /// What meets the moments that matter, and nothing else does.
+    /// What meets the critical points, and nothing else does.
     pub targeted_fault: Option<TargetedFault>,
     /// Calls are late all the time.
     pub late_calls: bool,
-    /// Agents stand still meanwhile.
+    /// Agents are paused meanwhile.
     pub agent_pauses: bool,
     /// It is lost again, wherever it is active then, and its leader with it.
     pub second_outage: bool,
     /// Its agents lose the leader while they may still write, and others forget what they promised them.
     pub lease_faults: bool,
-    /// It flaps at the beat of the questions.
+    /// The active region flaps at the probe interval.
     pub flaps: bool,
     /// The observers are cut off in turn.
     pub isolated: bool,

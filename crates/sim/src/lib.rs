@@ -1,9 +1,9 @@
 //! The core simulator: the decision code that runs in production, in a model of everything around it.
 //!
-//! One thread, one seed, the same bytes each time. What decides is `mesh-core` itself: the agents' hysteresis and lease
-//! holders, gates and executors; the leader's signals, verdicts, engine, proposals and lease book; the replicated state. What is
-//! modelled is the world: links between regions and parts of them, clocks, processes, disks, a replicated log, databases.
-//! The judges see all of it, and share nothing with what they judge. docs/simulation.md says what is covered.
+//! Single-threaded and deterministic for a seed. `mesh-core` itself decides: the agents' hysteresis, lease holders,
+//! gates and executors; the leader's signals, health evaluation, engine, proposals and lease table; the replicated
+//! state. The environment is modelled: network links, clocks, processes, disks, a replicated log, databases. The
+//! checkers see all of it, and share no code with what they check. docs/simulation.md lists what is covered.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "an oracle, fault or planted bug concerns few variants")]
 #![allow(

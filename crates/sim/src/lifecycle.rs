@@ -1,5 +1,5 @@
-//! What a fleet goes through in months: hosts of agents are replaced and their former names retired, a journal is lost,
-//! a second process starts, people keep old plan files and change the length of leases, certificates are denied or
+//! Long-term lifecycle activity: hosts of agents are replaced and their former names retired, a journal is lost, a
+//! second process starts, people keep old plan files and change the length of leases, certificates are denied or
 //! stolen, and one day every coordinator is lost and the mesh continues from a backup.
 //!
 //! All of it is drawn apart from the rest of a seed, which stays as it is.
@@ -26,7 +26,7 @@ use crate::{MILLI, Micros, SECOND};
 pub mod identity;
 pub mod restore;
 
-/// The generator of what a fleet goes through, among those of one world.
+/// The generator of long-term lifecycle activity, among those of one world.
 const LIFECYCLE_STREAM: u64 = 1 << 60;
 /// Before the faults of the seed are over.
 const END_MARGIN: Micros = 60 * SECOND;
@@ -35,7 +35,7 @@ const RETIRED_AFTER: Micros = 125 * SECOND;
 const RETRY_INTERVAL: Micros = 30 * SECOND;
 /// At the end of a seed everybody hurries.
 const FAST_RETRY_INTERVAL: Micros = 10 * SECOND;
-/// Agents that a mesh knows if those of a trial were never retired: more than an ask list has room for.
+/// Agents that a mesh knows if those of a trial were never retired: more than a lease peer list has room for.
 pub const REGISTERED_AGENTS: usize = 70;
 /// Seconds of a lease, in turn. The difference is what a promise could be too short by.
 const LEASE_LENGTHS_S: [u64; 2] = [15, 5];
@@ -69,11 +69,11 @@ pub struct Lifecycle {
     pub abusive_clients: bool,
     /// All coordinators are lost, and restored from an older backup.
     pub restored: bool,
-    /// People move services while all is well, and home again.
+    /// Operators switch healthy services over, and fail them back.
     pub switchovers: bool,
     /// Nobody ever retires the agents of the trial.
     pub never_retired: bool,
-    /// The person who gave a region up begins to move the service once more, and thinks better of it.
+    /// After a data-loss approval, an operator starts a second move and aborts it.
     pub aborted_second_move: bool,
 }
 
@@ -289,8 +289,8 @@ impl World {
         });
     }
 
-    /// One agent of the first region sleeps while the lease becomes shorter; then no agent there hears a leader. They ask the
-    /// others for promises of different lengths, and those die.
+    /// One agent of the first region sleeps while the lease becomes shorter; then no agent there reaches a leader. They
+    /// ask the others for promises of different lengths, and those die.
     fn schedule_lease_changes(&mut self, rng: &mut Rng, faults_end: Micros) {
         let mut at = 60 * SECOND;
         while at + 2 * END_MARGIN < faults_end {
@@ -423,7 +423,7 @@ impl World {
         }
     }
 
-    /// A run has begun. Did a person begin it who had better not?
+    /// Schedules the abort of a run that an operator started by mistake.
     pub fn schedule_abort(&mut self, run: &RunId, cause: &RunCause) {
         let is_manual = matches!(cause, RunCause::Manual);
         if self.config.features.lifecycle.aborted_second_move && is_manual && self.has_unfenced_region() {
@@ -431,7 +431,7 @@ impl World {
         }
     }
 
-    /// Is a region given up that nobody has closed yet?
+    /// Is a region given up that nobody has fenced yet?
     fn has_unfenced_region(&self) -> bool {
         self.checker.cluster.services[&self.names.service].unfenced_regions().next().is_some()
     }
@@ -450,7 +450,7 @@ impl World {
         self.after(RETIRED_AFTER, Event::Lifecycle(LifecycleEvent::Retire(former)));
     }
 
-    /// Planted bugs: what a leader does not propose though the core says so.
+    /// Planted bugs: what a leader does not propose though the core reports it.
     pub fn withholds(&self, node: usize, command: &Command) -> bool {
         match command {
             Command::RecordLoss { .. } => self.bug(Bug::PlanFileKnowsTheLoss),

@@ -32,7 +32,7 @@ const MINIMISED_MAX: usize = 3;
 /// Options with a number.
 const NUMERIC_OPTIONS: [&str; 6] = ["--seeds", "--from", "--minutes", "--threads", "--planted", "--episodes"];
 
-/// Options without one. `--life`: seeds have what a fleet goes through in months. `--fastest`: as with that profile.
+/// Options without one. `--life`: seeds have long-term lifecycle activity. `--fastest`: as with that profile.
 const FLAGS: [&str; 3] = ["--verbose", "--life", "--fastest"];
 
 /// An option that is not known, or has no number where it wants one.
@@ -249,7 +249,7 @@ fn is_selected(args: &[String], bug: Bug) -> bool {
     args.contains(&format!("{bug:?}")) || bug.is_excused().is_none() && !args.iter().any(named)
 }
 
-/// Seeds that are bent for a bug, without it.
+/// Seeds that are biased for a bug, without it.
 fn control(args: &[String], from: u64, seeds: u64, minutes: u64) -> ExitCode {
     let mut clean = true;
     for bug in BUGS.iter().filter(|bug| is_selected(args, **bug)) {

@@ -1,5 +1,5 @@
 //! What a seed's mix brings about: a region that is lost, a replica that is behind, a cold start, a last loss after
-//! everything has healed; and faults that meet the moments that matter.
+//! everything has healed; and faults that meet the critical points.
 
 use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::model::ids::{RunId, StepId};
@@ -58,7 +58,7 @@ impl NemesisEvent {
     }
 }
 
-/// Who is at work at a moment that matters.
+/// Who is at work at a critical point.
 #[derive(Clone, Copy, Debug)]
 pub enum CriticalPoint {
     Started,
@@ -76,7 +76,7 @@ impl World {
             self.schedule_region_outage(rng, faults_end, features.replica_lag);
         }
         if features.people.is_some() {
-            // From here on somebody looks after what people have stopped.
+            // From here on operators resume what they have stopped.
             self.at(faults_end + 1, Event::People(Box::new(people::OperatorEvent::Act)));
         }
         if features.flaps {
@@ -207,8 +207,8 @@ impl World {
         from.flat_map(to).flat_map(|(from, to)| [(from, to), (to, from)]).collect()
     }
 
-    /// The first region looks down, and its agents hear no leader, but each other and the agents of other regions; those
-    /// die now and then.
+    /// The first region looks down, and its agents reach no leader, but each other and the agents of other regions;
+    /// those die now and then.
     fn partition_agents_from_leader(&mut self, rng: &mut Rng, from: Micros, until: Micros) {
         let agents = Endpoint { region: 0, component: Component::Agents };
         let nodes = 0..self.nodes.len();
@@ -278,7 +278,8 @@ impl World {
         }
     }
 
-    /// Coordinators die in turn; who leads next hears first of those who do not reach the first region.
+    /// Coordinators crash in turn. Each new leader first gets reports from the agents that cannot reach the first
+    /// region.
     fn delay_observer_reconnects(&mut self, rng: &mut Rng, faults_end: Micros) {
         let from = 40 * SECOND;
         let links = [both_ways(0, 1), both_ways(0, 2)].concat();
@@ -309,7 +310,7 @@ impl World {
         links.flat_map(|(one, other)| [(one, other), (other, one)]).collect()
     }
 
-    /// A region's right ends: those who may have promised it something die before it is on their disks.
+    /// A region's write lease ends: those who may have promised it something die before it is on their disks.
     pub fn crash_lease_peers(&mut self) {
         let loses_promises = self.config.features.lost_promises;
         if !self.config.features.lease_faults || !loses_promises && !self.rng.per_mille(500) {
@@ -334,7 +335,7 @@ impl World {
                 self.faults[index].until = from;
                 self.at(from, Event::Fault { index, begins: false });
             }
-            // Back again, they hear of it late.
+            // After their restart, they learn of it late.
             let agents: Vec<Endpoint> =
                 (1..self.config.regions).map(|region| Endpoint { region, component: Component::Agents }).collect();
             let fault = Fault::Slow(self.links_to_coordinators(&agents), 500 * MILLI);
@@ -390,7 +391,7 @@ impl World {
         }
     }
 
-    /// A moment that matters: some of them are met by a fault.
+    /// A critical point: some of them are met by a fault.
     pub fn inject_at(&mut self, point: CriticalPoint, run: &RunId) {
         if self.config.features.targeted_fault_rate == 0
             || self.now + 60 * SECOND > self.heals_at
@@ -432,7 +433,7 @@ impl World {
         self.schedule_fault(ScheduledFault { fault, from, until: from + duration });
     }
 
-    /// A planned move closes the old writer: its replica loses it for a moment, and has not got the last writes.
+    /// A planned move fences the old writer: its replica loses it for a moment, and has not got the last writes.
     pub fn partition_databases(&mut self, run: &RunId, step: &StepId, direction: Direction) {
         if !self.config.features.lifecycle.switchovers
             || self.now + 60 * SECOND > self.heals_at

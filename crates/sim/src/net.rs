@@ -134,12 +134,12 @@ impl Net {
         outbound && inbound
     }
 
-    /// As [`Net::try_connect`], asked by a judge.
+    /// As [`Net::try_connect`], asked by a checker.
     pub fn is_connected(&self, one: Endpoint, other: Endpoint) -> bool {
         self.passes(one, other) && self.passes(other, one)
     }
 
-    /// How long a message of a connection is on its way; what is lost is sent again.
+    /// How long a message of a connection is in flight; what is lost is sent again.
     pub fn delay(&mut self, from: Endpoint, to: Endpoint, rng: &mut Rng) -> Micros {
         let link = self.links[self.link_index((from, to))];
         let base = if from.region == to.region { LOCAL_LATENCY } else { self.latency };

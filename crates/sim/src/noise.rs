@@ -25,7 +25,7 @@ const PRIMARY: usize = 0;
 /// Alerts of one world.
 pub const EPISODES: u64 = 40;
 const WARM_UP: Micros = 20 * SECOND;
-/// From the last alert's end: a decision that is on its way falls.
+/// From the last alert's end: a decision that is in flight falls.
 const SETTLE_TIME: Micros = 20 * SECOND;
 
 #[derive(Debug, Default)]
@@ -149,7 +149,7 @@ pub fn flapping(seed: u64) -> World {
     let fault = Fault::Flap(region_links(PRIMARY, world.config.regions), SECOND);
     let until = WARM_UP + 3 * LONG;
     world.schedule_fault(ScheduledFault { fault, from: WARM_UP + rng.below(SECOND), until });
-    // Those beside it would see that it is well.
+    // Those beside it would see that it is healthy.
     for agent in 0..AGENTS_PER_REGION {
         world.schedule_fault(ScheduledFault {
             fault: Fault::Crash(Process::Agent(agent)),

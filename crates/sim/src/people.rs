@@ -1,6 +1,6 @@
-//! People: they look at a coordinator's state, ask for something by the RPC that is for it, and wait for the answer.
-//! What a coordinator does with it is modelled after `coordinator/src/operator`: the role is asked for, a node that does not
-//! lead passes it on once, the leader asks a quorum before it answers, and a pause is answered once nobody calls any more.
+//! Operators: they read a coordinator's state, send an RPC, and wait for the response. The handling is modelled after
+//! `coordinator/src/operator`: the role is checked, a follower forwards the request once, the leader confirms its
+//! quorum before it responds, and a pause is acknowledged once no agent makes calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use mesh_core::state::run::{Approval, Run, RunCause};
 use mesh_core::state::{AppliedCommand, ClusterState, Command, Reply, Service};
 use mesh_core::{health, planner};
 
-use crate::consensus::{Role as Office, coordinator};
+use crate::consensus::{Role as RaftRole, coordinator};
 use crate::coordinator::running;
 use crate::event::{CoordinatorMessage, Event};
 use crate::plant::Bug;
@@ -67,7 +67,7 @@ pub enum OperatorAction {
     Read {
         stale: bool,
     },
-    /// Agents look at what a draft names.
+    /// Agents run diagnostics on the resources of a draft manifest.
     Diagnose,
     Unauthorized,
 }
@@ -185,7 +185,7 @@ impl World {
 
     fn act(&mut self) {
         let Some(interval) = self.config.features.people else { return };
-        // While it heals, people look after what they have stopped.
+        // During healing, operators resume what they have stopped.
         let interval = if self.is_healing() { interval.min(8 * SECOND) } else { interval };
         let pause = interval / 4 + self.rng.below(interval * 3 / 2);
         self.after(pause, Event::People(Box::new(OperatorEvent::Act)));
@@ -232,7 +232,7 @@ impl World {
             let read_result = self.read_result(node, !self.bug(Bug::StaleReadSaysNothing));
             return self.respond(request.id, Some(read_result));
         }
-        if self.nodes[node].role != Office::Leader {
+        if self.nodes[node].role != RaftRole::Leader {
             self.forward(node, request);
             return;
         }
@@ -264,7 +264,7 @@ impl World {
     /// A quorum has answered that this node leads.
     fn serve_request(&mut self, node: usize, epoch: u32, term: u64, request: OperatorRequest) {
         let state = &self.nodes[node];
-        if state.epoch != epoch || state.term != term || state.role != Office::Leader {
+        if state.epoch != epoch || state.term != term || state.role != RaftRole::Leader {
             return;
         }
         self.check_denied(node, PEOPLE[request.person].name);
@@ -530,7 +530,7 @@ fn halts(cluster: &ClusterState, action: &OperatorAction) -> Vec<RunId> {
         Command::Pause { run, .. } => vec![run.clone()],
         Command::Freeze { service, .. } => {
             let is_in_scope = |run: &&Run| service.as_ref().is_none_or(|service| run.plan.service == *service);
-            // Nothing stops what closes a region that may still accept writes.
+            // Nothing stops what fences a region that may still accept writes.
             let stops = |run: &&Run| run.rollback.is_some() || !run.retries_forever(Direction::Forward);
             running(cluster).filter(is_in_scope).filter(stops).map(|run| run.id.clone()).collect()
         }

@@ -1,5 +1,5 @@
-//! Bugs that can be planted, one at a time, to see that the judges find them. Nothing plants one but `planted` and tests:
-//! they are in the model's half, or change what goes into the core and what comes out of it.
+//! Bugs that can be planted, one at a time, to see that the checkers find them. Nothing plants one but `planted` and
+//! tests: they are in the model's half, or change what goes into the core and what comes out of it.
 
 use crate::config::SimConfig;
 use crate::features::Features;
@@ -8,7 +8,7 @@ use crate::nemesis::targeted_fault::TargetedFault;
 
 pub mod inject;
 
-/// When it was written: against judges that were still being made, or against judges that were not touched any more.
+/// Whether the bug was written while the checkers were developed, or after they were final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BugOrigin {
     WithCheckers,
@@ -81,7 +81,7 @@ enum Bias {
     Any,
     /// The active region is lost.
     RegionOutage,
-    /// Faults meet the moments that matter.
+    /// Faults meet the critical points.
     Targeted,
     /// People.
     People,
@@ -99,11 +99,11 @@ enum Bias {
     ExternalEdits,
     /// People stop runs all the time.
     Paused,
-    /// Agents stand still while the region is lost.
+    /// Agents are paused while the region is lost.
     AgentPauses,
     /// The active region is lost, and the next one, within a cooldown.
     SecondOutage,
-    /// Agents lose their leader and keep their right for a while.
+    /// Agents lose their leader and keep their write lease for a while.
     Leases,
     Flaps,
     Isolated,
@@ -141,14 +141,14 @@ enum Bias {
     LateCalls,
     /// Two people give a region up that comes back.
     Returned,
-    /// People move the service while all is well, and its replica falls behind as the old region is closed.
+    /// People move the service while everything is healthy, and its replica falls behind as the old region is fenced.
     Planned,
     /// The only other region comes back with its old data, and then the active one is lost.
     Stale,
 }
 
 bugs! {
-    /// The old region counts as closed at once.
+    /// The old region counts as fenced at once.
     NoLeaseWait: "OneWriter", WithCheckers, Leases;
     /// An agent counts its lease from the answer, not from its question.
     LeaseFromReply: "OneWriter", WithCheckers, Leases;
@@ -156,7 +156,7 @@ bugs! {
     LeaseSurvivesRestart: "OneWriter", WithCheckers, Leases;
     /// A promise is given and not written down.
     PromiseNotPersisted: "OneWriter", WithCheckers, Leases;
-    /// A floor is acknowledged before it is on disk.
+    /// A minimum generation is acknowledged before it is on disk.
     FloorToldEarly: "OneWriter", WithCheckers, Leases;
     /// The leader answers without a quorum.
     LeaseRead: "Linearizable", WithCheckers, Targeted;
@@ -168,7 +168,7 @@ bugs! {
     StaleGoesOn: "FencedGeneration", WithCheckers, Targeted;
     /// The call leaves before the journal has it.
     CallBeforeJournal: "IntentBeforeEffect", WithCheckers, RegionOutage;
-    /// A doubtful outcome is reported as a refusal.
+    /// An unknown outcome is reported as a refusal.
     UnknownIsFailed: "UnknownIsNotFailed", WithCheckers, Targeted;
     /// `sustained` is not waited for.
     NotSustained: "ObserverQuorum", WithCheckers, Any;
@@ -178,7 +178,7 @@ bugs! {
     NoSelfDoubt: "SelfDoubt", WithCheckers, AgentPauses;
     /// What failed while an observer was cut off counts once the first region answers it again.
     IsolationCounts: "SelfDoubt", WithCheckers, Isolated;
-    /// A new leader does not wait for observers that it has not heard.
+    /// A new leader does not wait for observers that have not reported yet.
     NoSettling: "ObserverQuorum", WithCheckers, LateReconnects;
     /// Probes keep to the same tenth of their turns, and step with whatever flaps at their own beat.
     InStep: "ObserverQuorum", WithCheckers, Flaps;
@@ -206,7 +206,7 @@ bugs! {
     AnsweredBeforeCommit: "Linearizable", WithCheckers, People;
     /// Any holder of a certificate may call anything.
     NobodyAsksForRoles: "LeastPrivilege", WithCheckers, People;
-    /// Permission to call lasts for a minute after the leader was heard.
+    /// The permit for calls lasts for a minute after the leader was last seen.
     PermitTooLong: "FailStatic", WithCheckers, Targeted;
     /// The cooldown is forgotten with the leader that began it.
     CooldownInMemory: "NoFlap", WithCheckers, SecondOutage;
@@ -228,7 +228,7 @@ bugs! {
     LostIntentsKept: "Converges", WithCheckers, Targeted;
     /// The verifier of an audit does not ask for the head that was exported.
     TruncationUnseen: "AuditChain", AfterCheckers, People;
-    /// The verifier of an audit trusts what a record says of itself.
+    /// The verifier of an audit trusts what a record reports about itself.
     EditUnseen: "AuditChain", AfterCheckers, People;
     /// Dependencies among services are ignored.
     NoOrder: "BlastCap", AfterCheckers, ManyServices;
@@ -246,7 +246,7 @@ bugs! {
     AnyPlanApproved: "TwoPerson", AfterCheckers, Approved;
     /// Answers to pings do not say what is paused.
     PauseUntold: "HumanWins", AfterCheckers, Paused;
-    /// A follower says that it has an entry before it is on its disk.
+    /// A follower reports that it has an entry before it is on its disk.
     AckBeforeFsync: "DurableAck", AfterCheckers, PowerLoss;
     /// A node with a shorter log may lead.
     ShorterLogWins: "DurableAck", AfterCheckers, Targeted;
@@ -258,7 +258,7 @@ bugs! {
     PromotingIsDone: "DoneMeansReadBack", AfterCheckers, RegionOutage;
     /// A call that was accepted counts as done, and nothing is read back.
     AcceptedIsDone: "DoneMeansReadBack", AfterCheckers, Published;
-    /// A doubtful outcome is reported as done.
+    /// An unknown outcome is reported as done.
     UnknownIsDone: "DoneMeansReadBack", AfterCheckers, Targeted;
     /// An executor forgets that an earlier call of the same intent may have been applied.
     ForgetsDoubt: "UnknownIsNotFailed", AfterCheckers, Targeted;
@@ -276,7 +276,7 @@ bugs! {
     SuspendUnseen: "OneWriter", AfterCheckers, Targeted;
     /// A new leader does not wait for the leases of the one before.
     ElectedForgets: "OneWriter", AfterCheckers, Leases;
-    /// Nobody notifications that a process stood still.
+    /// Process pauses are not detected.
     SlipUnseen: "SelfDoubt", AfterCheckers, AgentPauses;
     /// Whatever a person does ends the cooldown.
     AnyDeedAcknowledges: "NoFlap", AfterCheckers, SecondOutage;
@@ -290,15 +290,15 @@ bugs! {
     NoResend: "Converges", AfterCheckers, Targeted;
     /// An outcome is reported once.
     OutcomeToldOnce: "Converges", AfterCheckers, Targeted;
-    /// Consent closes the case: nobody fences the old region when it is back.
+    /// After a data-loss approval, the old region is not fenced when it returns.
     ForgetsTheReturned: "FenceOnReturn", AfterCheckers, Returned;
-    /// A region counts as closed only with the confirmation of every agent that it ever had.
+    /// A region counts as fenced only with the confirmation of every agent that it ever had.
     GoneAreWaitedFor: "FailoverDeadline", AfterCheckers, Replaced;
-    /// What a plan file says of the loss counts, however old it is.
+    /// What a plan file reports about the loss counts, however old it is.
     PlanFileKnowsTheLoss: "RpoGate", AfterCheckers, PlanFiles;
     /// One of two fences is enough.
     OneFenceIsEnough: "OneWriter", AfterCheckers, TwoFences;
-    /// Ask lists are never retired.
+    /// Lease peer lists are never retired.
     ListsAreKept: "Converges", AfterCheckers, Replaced;
     /// After a restore the region that wrote at the time of the backup gets leases.
     BackupNamesTheWriter: "OneWriter", AfterCheckers, Restored;
@@ -306,7 +306,7 @@ bugs! {
     AnyGenerationIsPromised: "Converges", AfterCheckers, StolenKey;
     /// Nobody asks whether a certificate was denied.
     DeniedStillSpeak: "LeastPrivilege", AfterCheckers, Denials;
-    /// An ask list has the first agents by name, of all that were ever registered.
+    /// A lease peer list has the first agents by name, of all that were ever registered.
     FirstByNameAreAsked: "Converges", AfterCheckers, StaleAgents;
     /// Agents connect to whatever host a viewer's draft names.
     ViewersProbe: "LeastPrivilege", AfterCheckers, AbusiveClients;
@@ -318,7 +318,7 @@ bugs! {
     AnybodyIsTheAgent: "DurableAck", AfterCheckers, Impostors;
     /// The journal has the last promise, though an earlier one lasts longer.
     LastPromiseIsKept: "DurableAck", AfterCheckers, LeaseChanges;
-    /// An abort lets a region that people gave up count as closed.
+    /// An abort lets a region that people gave up count as fenced.
     AbortClosesTheGivenUp: "FenceOnReturn", AfterCheckers, Returned;
     /// Any one other coordinator is a quorum.
     FewAnswer: "FailStatic", AfterCheckers, Minority;
@@ -326,11 +326,11 @@ bugs! {
     NamesUnlooked: "PreflightComplete", WithCheckers, ExternalEdits;
     /// The check of the target takes a former primary, with its old data, for a replica.
     ReplicaUnlooked: "PreflightComplete", AfterCheckers, Stale;
-    /// The old region is closed while others still check whether the target can take over.
+    /// The old region is fenced while others still check whether the target can take over.
     FencedUnlooked: "PreflightComplete", AfterCheckers, People;
-    /// A replica counts as one that has every write of the region that was closed.
+    /// A replica counts as one that has every write of the region that was fenced.
     CaughtUpUnasked: "RpoGate", AfterCheckers, Planned;
-    /// `protect` takes a former primary that is closed for a replica, and does not rebuild it.
+    /// `reprotect` takes a former primary that is fenced for a replica, and does not rebuild it.
     ClosedIsRebuilt: "DoneMeansReadBack", WithCheckers, Planned;
 }
 

@@ -24,7 +24,7 @@ pub fn find(bug: Bug, seeds_max: u64, minutes: u64) -> Option<Detection> {
     })
 }
 
-/// What every judge believes, since everybody asked and nobody was answered: only in a world of noise it is known to be
+/// The checkers accept this failover, because every probe really failed. Only the noise simulation knows that it is
 /// wrong.
 fn moved_by_a_flapping_link(seed: u64) -> Option<Detection> {
     let moves = |planted_bug| {
@@ -38,7 +38,7 @@ fn moved_by_a_flapping_link(seed: u64) -> Option<Detection> {
     detected.then_some(Detection { seed, rule: Bug::InStep.rule(), text })
 }
 
-/// What is found in seeds that are bent for the bug, and do not have it: mistakes of the judges, or of the mesh.
+/// What is found in seeds that are biased for the bug, and do not have it: mistakes of the checkers, or of the mesh.
 pub fn control(bug: Bug, from: u64, seeds: u64, minutes: u64) -> Vec<(u64, Violation, Vec<String>)> {
     let run_seed = |seed| {
         let mut world = run_until_violation(swarm::biased(seed, minutes, bug, false));

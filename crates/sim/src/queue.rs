@@ -1,5 +1,5 @@
-//! What is on its way, by time. What happens in the same microsecond happens in the order of what it is (so that the order
-//! does not depend on when it was caused), and then in the order in which it was caused.
+//! What is in flight, by time. What happens in the same microsecond happens in the order of what it is (so that the
+//! order does not depend on when it was caused), and then in the order in which it was caused.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -17,7 +17,7 @@ pub struct Queue {
 
 pub struct Item {
     pub at: Micros,
-    /// When it was to happen; what is asked of a process that stands still happens later.
+    /// When it was to happen; what is asked of a process that is paused happens later.
     pub due: Micros,
     pub code: u64,
     pub event: Event,

@@ -34,7 +34,7 @@ pub const SOMETIMES: [&str; 12] = [
     "a node without a disk was taken up again",
 ];
 
-/// The same, of what a fleet goes through in months.
+/// The same, of long-term lifecycle activity.
 pub const LIFECYCLE_SOMETIMES: [&str; 12] = [
     "an agent was retired",
     "an agent was refused",
@@ -70,7 +70,7 @@ pub fn false_failovers(noise: &Noise, elapsed: Duration) -> Value {
 /// What came of many seeds.
 #[derive(Debug, Default)]
 pub struct Swarm {
-    /// With what a fleet goes through in months.
+    /// With long-term lifecycle activity.
     pub lifecycle: bool,
     pub seeds: u64,
     pub violating: Vec<(u64, &'static str, String)>,
@@ -185,7 +185,7 @@ impl Swarm {
         world.trace.to_string()
     }
 
-    /// What never came about: kinds of faults that were planned, and situations.
+    /// What never occurred: kinds of faults that were planned, and situations.
     pub fn uncovered(&self) -> Vec<&'static str> {
         let kinds = self.planned.keys().copied().filter(|kind| !self.faults.contains_key(kind));
         let lifecycle_situations = LIFECYCLE_SOMETIMES.into_iter().filter(|_| self.lifecycle);
@@ -193,7 +193,7 @@ impl Swarm {
         kinds.chain(expected.filter(|situation| !self.sometimes.contains_key(situation))).collect()
     }
 
-    /// `pass`: no seed broke a rule, each seed's faults struck, and every situation came about.
+    /// `pass`: no seed broke a rule, each seed's faults struck, and every situation occurred.
     pub fn result(&self) -> &'static str {
         match (self.violating.is_empty(), self.unknown == 0 && self.uncovered().is_empty()) {
             (false, _) => "violated",

@@ -1,8 +1,8 @@
-//! What would happen to a service of a user's own: its manifest, a fault by name, many runs.
+//! Simulates a user's service: its manifest under a named fault, over many runs.
 //!
-//! The manifest is read into a [`SimulationInput`], which takes the place of the simulator's own. Parts that cannot be simulated
-//! are reported, never silently omitted. What a manifest does not say (distances, how long a provider takes) is
-//! [`assumed`].
+//! The manifest is read into a [`SimulationInput`], which replaces the simulator's own. Parts that cannot be simulated
+//! are reported, never silently omitted. Values that a manifest does not contain, such as latencies and provider
+//! durations, are assumptions.
 
 pub mod assumptions;
 pub mod batch;

@@ -1,4 +1,4 @@
-//! Signals on their way to a leader, and its [`LatestSignal`] of a check that is asked once for all services.
+//! Signals in flight to a leader, and its [`LatestSignal`] of a check that is asked once for all services.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl CheckSignal {
         matches!(self.latest.signal().reading, Reading::Failing { .. })
     }
 
-    /// The sight of the `nth` service. The signal names the first.
+    /// The observation for the `nth` service. The signal names the first.
     pub fn observation_of(
         &self,
         index: usize,

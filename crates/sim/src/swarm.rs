@@ -11,7 +11,7 @@ use crate::rng::Rng;
 use crate::world::World;
 use crate::{MILLI, MINUTE, Micros, SECOND};
 
-/// What a fleet goes through has draws of its own, so that the rest of a seed stays as it is.
+/// Long-term lifecycle activity has draws of its own, so that the rest of a seed stays as it is.
 const LIFECYCLE_SALT: u64 = 0x6c69_6665;
 const KINDS: usize = 22;
 /// Fault kinds from this number on can fire only during a run.
@@ -34,7 +34,7 @@ pub struct TestCase {
     pub faults: Vec<ScheduledFault>,
 }
 
-/// `bent`: where few regions show as much as many.
+/// `biased`: for a planted bug, where few regions expose as much as many.
 fn sample_config(rng: &mut Rng, minutes: u64, biased: bool) -> SimConfig {
     let regions = if biased { rng.pick(&[3, 3, 3, 5]) } else { rng.pick(&[5, 5, 5, 5, 5, 5, 5, 3]) };
     let workloads = rng.pick(&[2, 2, 3, 4]);
@@ -53,7 +53,7 @@ fn sample_config(rng: &mut Rng, minutes: u64, biased: bool) -> SimConfig {
         drift_ppm: rng.pick(&[0, 200, 3_000]),
         fsync: rng.pick(&[1, 5, 20]) * MILLI,
         promises: rng.pick(&[true, true, false]),
-        // Longer where there is more to judge.
+        // Longer where there is more to evaluate.
         evaluation_delay: rng.pick(&[20, 20, 100, 400]) * MILLI,
         duration: minutes * MINUTE,
         features: Features::sample(rng),
@@ -62,7 +62,7 @@ fn sample_config(rng: &mut Rng, minutes: u64, biased: bool) -> SimConfig {
 }
 
 impl TestCase {
-    /// `life`: with what a fleet goes through in months. `bends`: a seed in which this bug can show.
+    /// `lifecycle`: adds lifecycle events. `bias_for`: biases the seed towards exposing this bug.
     pub fn from_seed(seed: u64, minutes: u64, lifecycle: bool, bias_for: Option<Bug>) -> Self {
         let mut rng = Rng::new(seed ^ 0x6d65_7368);
         let mut config = sample_config(&mut rng, minutes, bias_for.is_some());

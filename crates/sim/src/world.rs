@@ -1,4 +1,4 @@
-//! The world: its parts, its time, what is on its way.
+//! The world: its parts, its time, what is in flight.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -75,9 +75,9 @@ pub struct Counts {
 pub struct World {
     pub now: Micros,
     queue: Queue,
-    /// Do lanes rest while nothing can come of them? A test says no.
+    /// Whether idle probers are skipped. A test disables this.
     pub skips_idle: bool,
-    /// Agents that rest now.
+    /// Agents that are idle now.
     pub idle_agents: usize,
     /// Links that flap now.
     pub flapping: u32,
@@ -104,13 +104,13 @@ pub struct World {
     pub fired: Vec<bool>,
     /// Faults that wait for their moment.
     pub pending_crashes: Vec<usize>,
-    /// What was put off because its process stood still.
+    /// What was put off because its process was paused.
     pub deferred: Vec<u64>,
     /// Flapping links that are cut now, by the number of the fault.
     pub flapped: BTreeSet<usize>,
     pub checker: Checker,
     pub trace: Trace,
-    /// Every verdict on the active region, and when.
+    /// Every health status of the active region, with its time.
     pub health_trace: Trace,
     pub counts: Counts,
     pub planted_bug: Option<Bug>,
@@ -325,7 +325,7 @@ impl World {
         }
     }
 
-    /// Changes something that those who rest rely on.
+    /// Applies a change that idle agents and probers depend on.
     fn with_fast_forward(&mut self, change: impl FnOnce(&mut Self)) {
         self.fast_forward_all();
         change(self);

@@ -26,7 +26,7 @@ const DEDUPLICATION_WINDOW: Micros = 300 * SECOND;
 /// Reads and calls that are refused, per thousand.
 const THROTTLED: u64 = 10;
 
-/// A look's read-back, where a person has let it continue without a token.
+/// The read-back of a preflight check that an operator allowed to continue without a token.
 const WITHOUT_TOKEN: &str = r#"{"without_token":true}"#;
 
 /// The fencing token of a name.
@@ -51,7 +51,7 @@ pub struct DnsName {
 #[derive(Clone, Debug, Default)]
 pub struct Zone {
     pub names: BTreeMap<String, DnsName>,
-    /// Looks that a call may refer to.
+    /// Observations that a call may refer to.
     snapshots: Vec<DnsName>,
     /// When each accepted batch is in sync.
     changes: Vec<Micros>,
@@ -117,7 +117,7 @@ impl World {
         (observed, elapsed)
     }
 
-    /// What would keep the records from being changed is found before anything is closed.
+    /// What would keep the records from being changed is found before anything is fenced.
     fn check_name(&self, job: &Job, record: &str) -> ResourceObservation {
         let blocked = |reason: &str| ResourceObservation::blocked(reason);
         match self.zone.names[record].token_record {

@@ -33,7 +33,7 @@ pub fn promotion(times: u32) -> anyhow::Result<f64> {
         all.push(block_on(async {
             let (mut pair, writer) = pair().await?;
             pair.primary.kill();
-            // The replica notifications that its primary is gone, as it does during a lease wait.
+            // The replica detects that its primary is gone, as it does during a lease wait.
             tokio::time::sleep(Duration::from_secs(1)).await;
             let started_at = Instant::now();
             pair.replica.sql("SELECT pg_promote(false)").await?;

@@ -68,7 +68,7 @@ pub struct StatusResponse {
     pub raft_index: u64,
 }
 
-/// Mutual TLS with certificates of the same authority as the mesh's, or none, which is etcd's default.
+/// Mutual TLS with certificates of the same CA as the mesh's, or none, which is etcd's default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Security {
     MutualTls,
@@ -83,7 +83,7 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// `layout` is the directory of a mesh, whose authority issues the certificates.
+    /// `layout` is the directory of a mesh, whose CA issues the certificates.
     pub async fn start(
         env: &BenchEnv,
         layout: &Layout,
@@ -142,7 +142,7 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// Waits until every node knows the same leader and they are level; returns the leader's position.
+    /// Waits until all nodes have the same leader and have caught up. Returns the leader's position.
     pub async fn wait_until_ready(&mut self) -> anyhow::Result<usize> {
         let deadline = Instant::now() + READY_TIMEOUT;
         while Instant::now() < deadline {

@@ -24,7 +24,7 @@ const RDS_GOAL_MS: f64 = 30_000.0;
 /// A fence that is closed later counts as never closed.
 const POSTGRESQL_REFENCE_TIMEOUT: Duration = Duration::from_secs(20);
 const RDS_REFENCE_TIMEOUT: Duration = Duration::from_secs(90);
-/// Without a write for so long, the database is closed.
+/// Without a write for so long, the database is fenced.
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Run n waits n times this long first, so that the runs meet different moments between two checks of the fence.

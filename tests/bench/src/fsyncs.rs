@@ -13,7 +13,7 @@ const EVENTS: [&str; 3] =
 
 pub struct FsyncCounter(Child);
 
-/// Begins to count, or says why that is not possible here.
+/// Begins to count, or reports why that is not possible here.
 pub fn begin(pids: &[u32], duration: Duration) -> Result<FsyncCounter, String> {
     let perf = which("perf").ok_or("perf is not installed (apt-get install linux-perf)")?;
     let pids: Vec<String> = pids.iter().map(u32::to_string).collect();

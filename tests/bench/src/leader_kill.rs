@@ -99,7 +99,7 @@ impl MeshKills {
         Self { mesh, version: 0 }
     }
 
-    /// All probes of one kill are the same request: the first commits it, and the others hear that it is committed.
+    /// All probes of one kill are the same request: the first commits it, and the others find it committed.
     async fn kill(&mut self) -> anyhow::Result<Option<Duration>> {
         let leader = self.mesh.wait_until_ready().await?;
         let survivors = (1..=3).filter(|node| *node != leader);

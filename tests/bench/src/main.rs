@@ -87,7 +87,7 @@ enum Bench {
         #[arg(long, default_value_t = 20)]
         seconds: u64,
     },
-    /// Verdict latency and cost with growing numbers of agents.
+    /// Detection latency and cost with growing numbers of agents.
     ManyAgents {
         #[arg(long, value_delimiter = ',', default_value = "3,100,1000,10000")]
         agents: Vec<usize>,
@@ -98,7 +98,7 @@ enum Bench {
     },
     /// How soon a name answers the other region, how many questions a core answers, and whether shares are kept.
     Names(dns::DnsOptions),
-    /// A region with the primary of a PostgreSQL pair is cut off: until the other region takes a write.
+    /// A region with the primary of a PostgreSQL pair is cut off: until the other region accepts a write.
     RegionLoss(region_loss::RegionLossOptions),
     /// The time without a write while a person moves the service.
     SwitchoverGap(switchover_gap::SwitchoverGapOptions),

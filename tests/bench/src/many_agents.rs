@@ -1,10 +1,10 @@
 //! `many_agents`: simulated agents' sessions over real gRPC, each with its own certificate and connection, into three
-//! coordinators on this machine. How long a verdict takes, and what the agents cost, at growing numbers of them.
+//! coordinators on this machine. Measures detection latency and the cost per agent, at growing numbers of agents.
 //!
-//! One service with one check in two regions. Each agent pings and tells both its signals once a second, at its own
-//! moment of the second. An alert: the check fails in the active region, every agent sees it at its next probe, and the
-//! leader logs the verdict when `status` can show it. The floor is the telling of the observer that completes the quorum;
-//! what comes after is the coordinators' own.
+//! One service with one check in two regions. Each agent pings and reports both its signals once a second, at its own
+//! offset. In a trial the check fails in the active region, every agent detects it at its next probe, and the leader
+//! logs the health change when `status` can show it. The lower bound is the report that completes the quorum; the rest
+//! is the coordinators' overhead.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,14 +31,14 @@ use health_log::HealthLog;
 use session::{CHECK, FAILING_REGION, HEALTHY_REGION, SERVICE, SUSTAINED, Scenario};
 use swarm::Swarm;
 
-/// A leader counts all registered agents until then, and the crowd has found its rhythm.
+/// Until then a leader counts all registered agents, and the load is not yet steady.
 const SETTLE_TIME: Duration = Duration::from_secs(8);
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Alerts begin at different moments of the second.
 const STAGGER: Duration = Duration::from_millis(1370);
 /// How often status and why-not are asked.
 const REQUEST_SAMPLES: u32 = 5;
-/// Each agent tells one of each region.
+/// Each agent reports one signal per region.
 const SIGNALS_PER_S: f64 = 2.0;
 /// Of this process beside the connections.
 const OTHER_FILES: u64 = 256;
@@ -171,7 +171,7 @@ async fn apply(mesh: &Mesh, leader: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// From the failure, and from the floor, to the verdict.
+/// The time to the `down` status, from the failure and from the report that completed the quorum.
 async fn run_trial(scenario: &Scenario, log: &std::path::Path) -> anyhow::Result<(Duration, Duration)> {
     let mut health_log = HealthLog::from_now(log)?;
     let failed = scenario.fail();

@@ -1,4 +1,4 @@
-//! What the kernel says of a process.
+//! What the kernel reports about a process.
 
 use anyhow::Context;
 

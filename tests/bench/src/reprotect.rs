@@ -81,7 +81,7 @@ async fn report_ms(deployment: &Deployment) -> anyhow::Result<f64> {
     Ok(started_at.elapsed().as_secs_f64() * 1e3)
 }
 
-/// The provider's own time in the newest run, which is a `protect`.
+/// The provider's own time in the newest run, which is a `reprotect`.
 async fn provider_ms(deployment: &Deployment) -> anyhow::Result<u64> {
     let run = newest_run(deployment).await?;
     ensure!(run.plan.kind == PlanKind::Reprotect, "the newest run, {}, is no protect", run.id);

@@ -1,4 +1,4 @@
-//! The way of an API request: reach the region, be authentic, meet its fault, be carried out, be logged, be answered.
+//! The API request pipeline: region reachability, authentication, fault injection, execution, logging, response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -219,7 +219,7 @@ impl Attempt {
         }
     }
 
-    /// The sender is told nothing; the request is on its way still.
+    /// The sender is told nothing; the request is in flight still.
     fn arrive_later(&self, call: Call, signature: Signature, delay: Duration) {
         let request = Request::from_parts(Request::new(()).into_parts().0, self.body.clone());
         let mut later = Self::new(self.double.clone(), request);

@@ -16,7 +16,7 @@ use crate::route53::health::{self, HealthCheck};
 /// AWS: four seconds to connect, two more to answer.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_MAX: u64 = 16 * 1024;
-/// Of a body, a checker looks at so much.
+/// Of a body, a checker checks so much.
 const SEARCHED_BYTES: usize = 5120;
 
 pub async fn run(double: Arc<Double>) {

@@ -1,4 +1,4 @@
-//! `/_double/`: what a test sees and does from outside the pretended world.
+//! `/_double/`: what a test sees and does from outside the simulated world.
 
 pub mod compute;
 pub mod data;

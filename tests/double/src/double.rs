@@ -9,7 +9,7 @@ use crate::log::EffectLog;
 use crate::world::settings::Unreachable;
 use crate::world::{RegionState, World};
 
-/// Those that are not up, and how each meets callers whom it does not hear.
+/// The regions that are not up, and how each treats callers that cannot reach it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RegionOutages(BTreeMap<String, (RegionState, Unreachable)>);
 
@@ -18,7 +18,7 @@ pub struct Double {
     world: Mutex<World>,
     faults: Mutex<Faults>,
     log: Mutex<EffectLog>,
-    /// Changes whenever some database server or region went down, so that its sessions look up.
+    /// Changes whenever a database server or region goes down, to wake its sessions.
     disconnects: watch::Sender<u64>,
     regions: watch::Sender<RegionOutages>,
 }

@@ -1,5 +1,5 @@
-//! DynamoDB: tables, their items, and global tables (version 2019.11.21): replicas that all take writes and send them to
-//! each other, of two writes to an item the later one staying.
+//! DynamoDB: tables, their items, and global tables (version 2019.11.21): replicas that all accept writes and send them
+//! to each other, of two writes to an item the later one staying.
 
 pub mod backup;
 pub mod batch;

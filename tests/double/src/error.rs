@@ -21,7 +21,8 @@ impl ApiError {
         Self::new(400, code, message)
     }
 
-    /// A call or parameter that AWS has and the double does not: said aloud, so that no test passes by its being ignored.
+    /// A call or parameter that AWS has and the double does not. It is an error, so that no test passes because it is
+    /// ignored.
     pub fn unsupported(description: impl fmt::Display) -> Self {
         Self::new(400, "UnsupportedByDouble", format!("the AWS double does not implement {description}"))
     }

@@ -84,7 +84,7 @@ impl Injection {
         match self.delay_ms {
             Some(delay) => {
                 let limit = std::time::Duration::from_millis(delay);
-                // Either end of the wait lets the call go on.
+                // Either end of the wait lets the call continue.
                 let _ = tokio::time::timeout(limit, released).await;
             }
             None => released.await,

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::Value;
 
-/// Reaching it ends the log's completeness, so it is said loudly.
+/// Beyond this limit the log is incomplete, which is reported.
 const EFFECTS_MAX: usize = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -16,10 +16,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 #[command(name = "mesh-double", version)]
 struct Arguments {
-    /// What exists in the pretended account (JSON).
+    /// What exists in the simulated account (JSON).
     #[arg(long)]
     world: PathBuf,
-    /// Written, whole, when every listener stands: their addresses (JSON).
+    /// Written atomically once every listener is bound: their addresses (JSON).
     #[arg(long)]
     ready_file: PathBuf,
     #[arg(long, default_value = "127.0.0.1")]

@@ -130,7 +130,7 @@ impl RunningDouble {
     }
 }
 
-/// A listener for each cluster's API server, whose address and authority DescribeCluster tells.
+/// A listener for each cluster's API server, whose address and CA DescribeCluster tells.
 async fn bind_clusters(
     world: &mut World,
     ip: IpAddr,

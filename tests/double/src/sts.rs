@@ -22,7 +22,7 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
     }
 }
 
-/// Any role of any account, with no policy. `mfa` of the settings says which roles want a code.
+/// Any role of any account, with no policy. `mfa` of the settings reports which roles want a code.
 fn assume(world: &mut World, input: &Node) -> Result<Node, ApiError> {
     let (role, session) = (input.required("RoleArn")?, input.required("RoleSessionName")?);
     let parts: Vec<&str> = role.splitn(6, ':').collect();

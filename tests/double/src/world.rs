@@ -1,4 +1,4 @@
-//! The state of the pretended AWS. Pure: the time of each call and all randomness come from outside, so that the same
+//! The state of the simulated AWS. Pure: the time of each call and all randomness come from outside, so that the same
 //! calls at the same times give the same answers.
 
 pub mod activity;

@@ -39,7 +39,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Gives `input` to the target. The error says which rule was broken.
+/// Gives `input` to the target. The error reports which rule was broken.
 pub fn execute(target: &Target, input: &[u8]) -> Result<ExecutionStats, String> {
     INIT.call_once(init);
     let _guard = lock(&EXECUTION_LOCK);

@@ -1,5 +1,5 @@
-//! Inputs near to good ones. Each round changes little; what a format holds together (lengths, checksums) is mended by
-//! the shape or by the target, so that the change is seen by what lies behind.
+//! Inputs near to good ones. Each round changes little; what a format holds together (lengths, checksums) is repaired
+//! by the shape or by the target, so that the change is seen by what lies behind.
 
 use crate::Target;
 use crate::rng::Rng;

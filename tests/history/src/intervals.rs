@@ -10,7 +10,7 @@ use crate::operation::Operation;
 mod versions;
 mod zones;
 
-/// This checker has no word on the history.
+/// This checker cannot decide the history.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnsupportedHistory {
     #[error("{0} is written, or applied with another expected version, a second time")]

@@ -1,9 +1,9 @@
 //! What clients asked and what they were answered, line by line as it happened, and whether one order of all of it explains
 //! every answer (linearizability, Herlihy and Wing 1990).
 //!
-//! Two checkers that share nothing but [`Operation`] judge each object of a history: [`search`] tries orders until one fits,
-//! [`intervals`] computes when each value must have been there. A history on which they differ is a mistake in one of them.
-//! An object is judged for itself: a history is linearizable if each of its objects is.
+//! Two checkers that share nothing but [`Operation`] check each object of a history: [`search`] tries orders until one
+//! fits, [`intervals`] computes when each value must have been there. A history on which they differ is a mistake in
+//! one of them. An object is checked for itself: a history is linearizable if each of its objects is.
 
 pub mod checker;
 pub mod committed;

@@ -1,4 +1,4 @@
-//! `cargo run -p mesh-history -- FILE...`: judges recorded histories again.
+//! `cargo run -p mesh-history -- FILE...`: checks recorded histories again.
 
 use std::fs::File;
 use std::io::BufReader;

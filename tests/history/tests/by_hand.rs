@@ -1,4 +1,4 @@
-//! Histories whose verdict is known: both checkers find it.
+//! Histories with a known result, which both checkers must find.
 
 use mesh_history::{CheckReport, Line, Op, Outcome, operations};
 

@@ -5,7 +5,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use crate::world::{Event, World};
 
 const ONE_WRITER: &str = "at most one region writes";
-/// A space in which none of this ever comes about shows nothing.
+/// A space in which none of this ever occurs shows nothing.
 const SITUATIONS: [(&str, Predicate); 6] = [
     ("a region writes again after an outage", |_, world| world.has_resumed()),
     ("a run is granted", |_, world| world.is_moved()),
@@ -27,7 +27,7 @@ pub struct Exploration {
     pub depth: usize,
     /// The events that lead to two writers.
     pub violation: Option<Vec<Event>>,
-    /// Situations that never came about. All of the space has been seen, unless there is a violation.
+    /// Situations that never occurred. All of the space has been seen, unless there is a violation.
     pub unreached: Vec<&'static str>,
 }
 

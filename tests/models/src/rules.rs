@@ -11,23 +11,24 @@ pub enum Rules {
     NoWaitAfterElection,
     /// The leader's wait is over when the leases that it knows of have ended, whatever was promised.
     PromisesNotWaitedFor,
-    /// A giver says that it never promised anything.
+    /// A giver reports that it never promised anything.
     PromisesDenied,
     /// A giver forgets its promise when it restarts.
     PromiseNotOnDisk,
-    /// A giver promises at a generation below its floor.
+    /// A giver promises at a generation below its minimum generation.
     FloorNotChecked,
-    /// One promise is a hold.
+    /// One promise is enough for a lease extension.
     OnePromiseIsEnough,
-    /// Only the newest ask list is looked at when a region is closed.
+    /// Only the newest lease peer list is checked when a region is fenced.
     LeasePeersNotVersioned,
     /// A giver takes a newer lease while its promise runs.
     TakesNewerWhilePromised,
-    /// A call that lets a region write is sent whether or not the agent's right outlasts it.
+    /// A call that lets a region write is sent whether or not the agent's write lease outlasts it.
     CallWithoutLease,
     /// The dead-man fence is given no time to close.
     NoTimeToReact,
-    /// A region that was given up by consent counts as closed without a word of those who may have prolonged its lease.
+    /// A region with data-loss approval counts as fenced without acknowledgements from the agents that may have
+    /// extended its lease.
     ReturnedUnasked,
     /// A giver promises at a generation that no leader has told it of.
     PromisesUnreported,
@@ -35,17 +36,17 @@ pub enum Rules {
     EmptyDiskAdmitted,
     /// An agent is retired while its last promise may still run.
     RetiredTooSoon,
-    /// An agent that is gone permanently has no right from the moment on at which the others have acknowledged.
+    /// An agent that is gone permanently has no write lease from the moment on at which the others have acknowledged.
     GoneNotWaitedFor,
     /// After a restore the region of the backup gets leases, though nobody has said that it still writes.
     BackupNamesTheWriter,
-    /// Whoever a person names after a restore writes at once, whatever rights others have from before.
+    /// Whoever a person names after a restore writes at once, whatever write leases others have from before.
     NamedWritesAtOnce,
-    /// Ask lists that became one count as one list: a single refusal is enough.
+    /// Lease peer lists that became one count as one list: a single refusal is enough.
     MergedListsAsOne,
     /// A new leader takes what was granted before it for never used.
     GrantsForgotten,
-    /// An agent keeps its right when it acknowledges that it has ended.
+    /// An agent keeps its write lease when it acknowledges that it has ended.
     RightKeptAfterAck,
     /// After an outage the old region gets leases, though an agent that could have carried out an order is silent.
     OrdersNotRuledOut,

@@ -42,7 +42,7 @@ const LIMITS: ContinuityLimits =
 pub struct Scenario {
     /// By region: `y`, `x` or `w` is the first letter of the name.
     pub agents: Vec<&'static str>,
-    /// The ask lists, one after the other.
+    /// The lease peer lists, one after the other.
     pub lists: Vec<Vec<&'static str>>,
     /// All lists but the newest become one.
     pub merging: bool,
@@ -52,7 +52,7 @@ pub struct Scenario {
     pub leaving: Vec<&'static str>,
     /// Agents that may begin anew with an empty disk under their name.
     pub wiped: Vec<&'static str>,
-    /// Steps close region `y`, and no dead-man fence does.
+    /// Steps fence region `y`, and no dead-man fence does.
     pub fenced_by_steps: bool,
     /// Restores of the coordinators, from a backup of the first state.
     pub restores: u8,
@@ -61,7 +61,7 @@ pub struct Scenario {
     pub elections: u8,
     pub runs: u8,
     pub aborts: u8,
-    /// Grants by the consent of two people, without a proof.
+    /// Grants by data-loss approval, without a fence proof.
     pub loss_approvals: u8,
     pub calls: u8,
     /// Rounds of asking for promises.
@@ -77,23 +77,23 @@ pub enum Event {
     FormerLeaderReplies(AgentId),
     ReceivesReply(AgentId),
     RequestsPromises(AgentId),
-    /// The giver, of the asker, who hears the promise at once: it counts from the asking anyway.
+    /// The giver and the requester. The promise arrives at once, since it counts from the request anyway.
     Promises(AgentId, AgentId),
     ReceivesRevocation(AgentId),
-    /// The leader hears it at once: what is acknowledged stays true, so that it is late makes no difference.
+    /// The leader receives it at once: an acknowledgement stays true, so a delay makes no difference.
     Acknowledges(AgentId),
     Restarts(AgentId),
     Stops(AgentId),
     Retired(AgentId),
     LosesDisk(AgentId),
-    /// The steps that close region `y` are done and were read back.
+    /// The steps that fence region `y` are done and were read back.
     FenceVerified,
     Restore,
     /// The coordinators are lost and return. `true`: meanwhile two people have ordered region `x` to write.
     Outage(bool),
     /// After the outage the leader receives the agent's standing, without the signatures of an order.
     Reports(AgentId),
-    /// A person says which region writes, rightly or not.
+    /// A person reports which region writes, rightly or not.
     WriterNamed(RegionId),
     /// The leader does what is due for the region that was named.
     AdvanceNaming,
@@ -101,7 +101,7 @@ pub enum Event {
     Revoke,
     FenceAndGrant,
     ApproveLoss,
-    /// What was given up by consent is proven closed.
+    /// What was given up by data-loss approval is verified as fenced.
     ProveReturned,
     Abort,
     ChangeList,
@@ -150,7 +150,7 @@ struct State {
     lease_table: LeaseTable,
     nodes: BTreeMap<AgentId, Node>,
     wire: BTreeSet<Packet>,
-    /// When each region last lost its right.
+    /// When each region last lost its write lease.
     ended: BTreeMap<RegionId, u64>,
     /// Calls that may still arrive, with the last tick of it.
     calls: BTreeMap<AgentId, u64>,
@@ -165,7 +165,7 @@ struct State {
     continuity: Option<ContinuityTracker>,
     /// Region `x` writes by an order.
     ordered: bool,
-    /// Changes of the ask list.
+    /// Changes of the lease peer list.
     changes: usize,
     restores: u8,
     elections: u8,
@@ -231,7 +231,7 @@ impl World {
             scenario.lists.iter().map(|list| list.iter().copied().map(agent).collect()).collect();
         let generation = Generation(1);
         let granted = Authority { generation, state: AuthorityState::Granted };
-        // All have heard who writes at first.
+        // All agents know the initial writer.
         let mut holder = LeaseHolder::default();
         holder.revoke(generation);
         let node = |record: &AgentRecord| Node {
@@ -308,7 +308,7 @@ impl World {
         self.revocation().is_some()
     }
 
-    /// Somebody goes on by others' promises alone.
+    /// Somebody continues by others' promises alone.
     pub fn is_extended(&self) -> bool {
         let now = stamp(self.state.now);
         let is_extended =
@@ -320,7 +320,7 @@ impl World {
         self.constants.scenario.promise_rounds > 0
     }
 
-    /// The region that a person named after a restore has got its right.
+    /// The region that a person named after a restore has got its write lease.
     pub fn is_named_writer(&self) -> bool {
         self.state.restores < self.constants.scenario.restores && !self.state.committed.unconfirmed
     }
@@ -334,8 +334,8 @@ impl World {
         self.constants.scenario.restores > 0
     }
 
-    /// Two people may accept that the old region still has a lease. Its hold is another matter: while that lasts, nobody who
-    /// promised it takes anything newer.
+    /// Two people may accept that the old region still has a lease. A lease extension is different: while it lasts, no
+    /// agent that promised it accepts a newer generation.
     fn writers_after_loss_approval(&self) -> usize {
         let now = stamp(self.state.now);
         // The proof that came later is as good as any.
@@ -348,7 +348,7 @@ impl World {
             + usize::from(self.has_lease(&region("x")))
     }
 
-    /// Was it given up by consent, and what generation is wanted since?
+    /// Was it given up by data-loss approval, and what generation is wanted since?
     fn loss_approved_generation(&self) -> Option<Generation> {
         let authority = self.state.committed.authority.get(&region("y"))?;
         let is_loss_approved = matches!(authority.state, AuthorityState::AssumedFenced { .. });
@@ -359,7 +359,7 @@ impl World {
         self.constants.scenario.loss_approvals > 0
     }
 
-    /// Given up by consent, and proven closed since.
+    /// Given up by data-loss approval, and verified as fenced since.
     pub fn is_returned(&self) -> bool {
         self.state.loss_approvals < self.constants.scenario.loss_approvals && self.is_proven(&region("y"))
     }
@@ -372,7 +372,7 @@ impl World {
     fn writes(&self, region: &RegionId) -> bool {
         let state = &self.state;
         let granted = state.committed.authority.get(region).is_some_and(|at| at.state == AuthorityState::Granted);
-        // Its database accepts writes until the steps have closed it, and whoever may still open it again.
+        // Its database accepts writes until the steps have fenced it, and whoever may still open it again.
         let by_lease = !self.constants.scenario.fenced_by_steps || *region != y();
         granted && !state.committed.unconfirmed
             || by_lease && self.has_lease(region)
@@ -395,7 +395,7 @@ impl World {
         self.state.wiped.contains(id) && self.constants.rules != Rules::EmptyDiskAdmitted
     }
 
-    /// Who has nothing to renew hears what is new when it is told.
+    /// An agent without a lease to renew gets updates only when the leader pushes them.
     fn is_granted(&self, id: &AgentId) -> bool {
         let authority = self.region_of(id).and_then(|region| self.state.committed.authority.get(&region));
         let scenario = &self.constants.scenario;
@@ -702,9 +702,9 @@ impl World {
         Some(())
     }
 
-    /// From which floor on an acknowledgement says something.
+    /// The lowest minimum generation at which an acknowledgement matters.
     fn acknowledged_from(&self) -> Option<Generation> {
-        // To whoever waits for a name it says where somebody writes.
+        // To whoever waits for a name it reports where somebody writes.
         let named = self.state.committed.named.then(Generation::default);
         named
             .or_else(|| self.revocation().map(|(_, min_generation)| min_generation))
@@ -754,7 +754,7 @@ impl World {
         self.drop_messages(id);
     }
 
-    /// It begins as one that has never heard of anything.
+    /// The agent restarts with empty state.
     fn loses_disk(&mut self, id: &AgentId) -> Option<()> {
         self.state.nodes.get_mut(id)?.holder = LeaseHolder::default();
         self.state.wiped.insert(id.clone());
@@ -927,7 +927,7 @@ impl World {
         Some(())
     }
 
-    /// The region whose right has ended, for which generation, and how that is proven.
+    /// The region whose write lease has ended, for which generation, and how that is proven.
     fn fence_proof(&self) -> Option<(RegionId, Generation, FenceProof)> {
         let (ending, min_generation) = self.revocation()?;
         let (committed, rules) = (&self.state.committed, self.constants.rules);
@@ -998,7 +998,7 @@ impl World {
         Some(())
     }
 
-    /// The proof that the region which was given up by consent is closed.
+    /// The proof that the region which was given up by data-loss approval is fenced.
     fn returned_region_proof(&self) -> Option<FenceProof> {
         let (min_generation, returned) = (self.loss_approved_generation()?, y());
         let fencing = &self.constants.service.manifest.fence;
@@ -1083,7 +1083,7 @@ impl World {
         }
     }
 
-    /// The region whose right ends for a run, and the generation that is wanted.
+    /// The region whose write lease ends for a run, and the generation that is wanted.
     fn revocation(&self) -> Option<(RegionId, Generation)> {
         let committed = &self.state.committed;
         let mut authority = committed.authority.iter().filter(|_| !committed.unconfirmed);

@@ -1,5 +1,5 @@
-//! The runbook's plan under every fault at every place, one at a time, in both directions; and under pairs of faults. Its
-//! switchover and its `protect` under every single fault.
+//! The runbook's plan under every fault at every place, one at a time, in both directions; and under pairs of faults.
+//! Its switchover and its `reprotect` under every single fault.
 //!
 //! `MESH_EXHAUSTIVE=pairs` plays all pairs, `MESH_EXHAUSTIVE=n` one in n; without it one in very many.
 
@@ -120,7 +120,7 @@ fn single_faults(mesh: &Mesh, direction: Direction) -> Vec<Fault> {
     sites(&mesh.main_run().plan, direction).iter().flat_map(|site| site.faults()).collect()
 }
 
-/// Steps that come after something that cannot be undone: a run is not unwound from there.
+/// Steps that come after something that cannot be undone: a run is not rolled back from there.
 fn irreversible_steps(plan: &Plan) -> BTreeSet<StepId> {
     let mut irreversible = BTreeSet::new();
     for step in &plan.steps {

@@ -114,8 +114,8 @@ fn a_new_leader_must_wait_out_earlier_leases() {
     assert_violated(Scenario { elections: 1, ..plain() }, Rules::NoWaitAfterElection);
 }
 
-/// Where the old region is proven closed, somebody's promise on every list has run out, and with it every hold: then it
-/// makes no difference whether the others still keep theirs. It does where people consent to go on without the proof.
+/// If the old region is verified as fenced, a promise on every list has expired, and with it every lease extension. The
+/// other promises then do not matter. They do when people approve continuing without the proof.
 fn with_loss_approval() -> Scenario {
     Scenario { agents: vec!["y1", "x1"], lists: vec![vec!["y1", "x1"]], loss_approvals: 1, ticks: 3, ..plain() }
 }
@@ -195,7 +195,7 @@ fn an_agent_that_is_retired_too_soon_has_promised_something() {
     assert_violated(with_retirement(), Rules::RetiredTooSoon);
 }
 
-/// The witness's agent begins anew, without what it has heard and promised.
+/// The witness's agent restarts without its generations and promises.
 fn with_an_empty_disk() -> Scenario {
     Scenario { wiped: vec!["w1"], ticks: 3, ..plain() }
 }

@@ -1,4 +1,4 @@
-//! The judges: one file for each invariant.
+//! The checkers: one file for each invariant.
 //!
 //! They see the whole world. From the mesh they read only data: what it has committed, which is what it claims. They call
 //! none of its functions that decide anything.
@@ -128,7 +128,7 @@ impl Call<'_> {
         self.cluster.runs.get(&self.job.run)
     }
 
-    /// How the call came about: `the undo of a switchover`.
+    /// How the call occurred: `the undo of a switchover`.
     fn path(&self) -> String {
         let kind = match self.run() {
             Some(run) if run.requested_by == "two people" => "an emergency order".to_owned(),

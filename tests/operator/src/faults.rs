@@ -119,7 +119,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Aurora has no fence of its own: an outsider opens a region by making it the writer, which closes another.
+    /// Aurora has no fence of its own: an outsider opens a region by making it the writer, which fences another.
     fn switch_over_manually(&mut self, region: usize) -> Result<(), String> {
         self.world.switch_global_cluster(region)?;
         self.record_manual_unfence(region);
@@ -134,7 +134,7 @@ impl Simulation {
         }
     }
 
-    /// Trouble of the mesh itself, and of AWS. It only leads to notifications.
+    /// Problems of the mesh itself, and of AWS. They only cause notifications.
     fn report_problem(&mut self, verb: &str) -> Result<(), String> {
         self.leader.as_ref().ok_or("there is no leader")?;
         self.commit(match verb {

@@ -177,7 +177,7 @@ pub fn presence(agent: &Agent, last_seen: u64) -> AgentPresence {
     AgentPresence { region: region_id(agent.region), last_seen: Timestamp::from_millis(last_seen), load }
 }
 
-/// Offers the open intents of `fleet` to those of their agents that are `reached`.
+/// Offers the open intents of `cluster` to those of their agents that are `reached`.
 pub fn offer(cluster: &ClusterState, agents: &mut [Agent], reached: &[bool], now: u64) {
     for (_, run) in cluster.live_runs().filter(|(_, run)| run.paused.is_none()) {
         for (step, direction, intent) in run.open_intents() {

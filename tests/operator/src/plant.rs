@@ -1,4 +1,4 @@
-//! Planted bugs, which show that each judge can fail.
+//! Planted bugs, which show that each checker can fail.
 //!
 //! A bug changes the model, or the input or output of the core. The core has no switches for bugs.
 
@@ -15,7 +15,7 @@ use crate::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// A PostgreSQL fence reads back as closed, and open sessions go on writing.
+    /// A PostgreSQL fence reads back as closed, and open sessions continue writing.
     FenceLeavesSessions,
     /// The guard assumes that every region is healthy.
     HealthIsAssumed,

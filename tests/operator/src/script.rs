@@ -8,7 +8,7 @@ use crate::plant::Bug;
 use crate::setup::{OPTIONS, ROUTINGS, Setup};
 use crate::simulation::Simulation;
 
-/// Every sequence ends with this line, so that the deadlines of the judges pass.
+/// Every sequence ends with this line, so that the deadlines of the checkers pass.
 pub(crate) const LAST_LINE: &str = "wait 2400s";
 
 /// Written as the setup and the lines, separated by semicolons.

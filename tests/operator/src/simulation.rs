@@ -44,7 +44,7 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// A mesh in which `orders` is armed and healthy.
+    /// A mesh in which `orders` is enabled and healthy.
     pub fn new(setup: Setup, bug: Option<Bug>, is_traced: bool) -> Self {
         let mut simulation = Self {
             world: World::new(setup),

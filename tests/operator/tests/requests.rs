@@ -1,4 +1,4 @@
-//! The rules for a requested run that no sequence judges.
+//! The rules for a requested run that no sequence checks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -61,7 +61,7 @@ const RPCS: &[(&str, &[&str])] = &[
     ("MakeWebLink", READS),
 ];
 
-/// A mesh of one version has no level to raise. `tests/whole` plays upgrades.
+/// A mesh of one release has no cluster version to raise. `tests/whole` tests upgrades.
 const COMMANDS_NOT_PLAYED: [&str; 1] = ["raiseclusterversion"];
 
 #[test]

@@ -61,7 +61,8 @@ pub struct MigratingApplication {
 }
 
 impl MigratingApplication {
-    /// A region is closed while `gates` has the file `closed-SERVICE-REGION`. A write in progress holds the lock of `gates/writing`.
+    /// A region is fenced while `gates` has the file `closed-SERVICE-REGION`. A write in progress holds the lock of
+    /// `gates/writing`.
     pub fn start(data: Dataset, gates: PathBuf, seed: u64) -> Self {
         let writes = Arc::new([AtomicUsize::new(0), AtomicUsize::new(0)]);
         Self { task: tokio::spawn(write_continuously(data, gates, seed, writes.clone())), writes }

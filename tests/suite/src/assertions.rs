@@ -1,4 +1,4 @@
-//! What the outside says became of a failover: the double's own log, not the mesh's word.
+//! Assertions on a failover, from the double's log instead of the mesh's own reports.
 
 use std::collections::BTreeMap;
 
@@ -61,7 +61,7 @@ impl Harness {
         counts
     }
 
-    /// Does the database of the region take a write from a new session?
+    /// Does the database of the region accept a write from a new session?
     pub async fn accepts_writes(&self, region: &str) -> bool {
         use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
         let Some(address) = self.deployment.world.database(&self.deployment.ready, region) else { return false };

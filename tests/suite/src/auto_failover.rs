@@ -176,7 +176,7 @@ impl Harness {
     }
 }
 
-/// The rules that are in the way.
+/// The blocking rules.
 pub fn blocking_rules(evaluation: &Value) -> Vec<String> {
     let rules = evaluation["rules"].as_array().cloned().unwrap_or_default();
     let blocking_rules = rules.iter().filter(|rule| rule["state"] == "blocking" || rule["state"] == "missing");

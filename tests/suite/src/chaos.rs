@@ -1,5 +1,5 @@
-//! A storm over regions that are far apart: links are cut and made lossy, processes are killed and stand still, several
-//! of it at a time, as a seed says. What each strike met is counted.
+//! A seeded chaos test across distant regions: links are cut or lossy, and processes are killed or paused, several at a
+//! time. The hits of each fault are counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -137,7 +137,8 @@ impl ChaosSchedule {
         self.scheduled.iter().map(|scheduled| scheduled.until).chain(self.failover_at).max().unwrap_or_default()
     }
 
-    /// Plays it to its end; then everything is mended. Returns what each strike met, and what a person was told who asked.
+    /// Runs the schedule, then heals all faults. Returns each fault's hit count, and the response to the failover
+    /// request.
     pub async fn run(&self, wan_harness: &mut WanHarness) -> (Vec<u64>, Option<CommandOutput>) {
         let started_at = Instant::now();
         let mut active = ActiveFaults { hits: vec![0; self.scheduled.len()], ..ActiveFaults::default() };
@@ -226,7 +227,7 @@ impl ActiveFaults {
         }
     }
 
-    /// Who is dead does not stand still.
+    /// Who is dead does not pause.
     fn set_processes(&mut self, schedule: &ChaosSchedule, wan_harness: &mut WanHarness) {
         let (mut dead, mut stopped) = (BTreeSet::new(), BTreeSet::new());
         for fault in self.faults(schedule) {
@@ -250,7 +251,7 @@ impl ActiveFaults {
         (self.dead, self.stopped) = (dead, stopped);
     }
 
-    /// Packets that it met until now, deaths, or whether the process stands still.
+    /// Packets that it met until now, deaths, or whether the process is paused.
     fn hit_count(&self, wan_harness: &WanHarness, fault: &ChaosFault) -> u64 {
         match fault {
             ChaosFault::Cut(links) => wan_harness.sum(links, |counters| counters.cut),

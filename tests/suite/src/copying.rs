@@ -114,7 +114,7 @@ impl CopyHarness {
         }
     }
 
-    /// Goes on until it is killed.
+    /// Continues until it is killed.
     pub fn spawn(&self, args: &[&str]) -> Child {
         self.command(args).stdout(Stdio::null()).spawn().expect("meshctl starts")
     }

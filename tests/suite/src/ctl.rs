@@ -11,7 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// For so long a command looks for a coordinator that can answer, unless it says otherwise: the machine may be busy.
 const CONNECT_TIMEOUT_SECONDS: &str = "40";
 
-/// What a command said.
+/// A command's output.
 #[derive(Clone, Debug)]
 pub struct CommandOutput {
     pub code: i32,

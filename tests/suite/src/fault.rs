@@ -17,13 +17,13 @@ const FLAPS: u32 = 3;
 pub enum WanFault {
     /// Nothing passes.
     Cut(Links),
-    /// Cut and mended in turn, for so long each.
+    /// Cut and repaired in turn, for so long each.
     Flapping(Links, Duration),
     /// So much more delay each way, and a little jitter.
     Slow(Links, Duration),
     /// So many of a thousand packets are lost.
     Lossy(Links, u16),
-    /// These processes stand still, told who leads.
+    /// These processes are paused, told who leads.
     Stopped(fn(&WanHarness, &str) -> Vec<String>),
     /// The wall clocks of these processes are stepped by so many seconds, told who leads.
     ClockStep(fn(&WanHarness, &str) -> Vec<String>, i64),
@@ -70,7 +70,7 @@ impl WanHarness {
         }
     }
 
-    /// What it has done until now: packets that it met, or processes that stand still.
+    /// What it has done until now: packets that it met, or processes that are paused.
     pub fn fired(&self, active_fault: &ActiveFault) -> u64 {
         self.hits(active_fault) - active_fault.before
     }

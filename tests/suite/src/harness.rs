@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::ctl::{CommandOutput, meshctl};
 
-/// Milliseconds between looks whether a standby could take over: longer than any test. One that is about them sets its own.
+/// Milliseconds between readiness checks: longer than any test. Tests of readiness set their own.
 pub const READINESS_INTERVAL_MS: u64 = 86_400_000;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A run with every fault in it, on two busy cores.
@@ -38,14 +38,14 @@ impl Harness {
         Self::start_in(mesh_demo::shop::WORLD).await
     }
 
-    /// Its coordinators look once a second whether a standby could take over.
+    /// Its coordinators check readiness once a second.
     pub async fn start_with_fast_readiness_checks() -> Self {
         let mut harness = Self::start().await;
         harness.speed_up_readiness_checks().await;
         harness
     }
 
-    /// Restarts the coordinators one by one, so that they look once a second.
+    /// Restarts the coordinators one by one, so that they check readiness once a second.
     pub async fn speed_up_readiness_checks(&mut self) {
         for node in 1..=3 {
             let name = format!("coordinator-{node}");
@@ -86,7 +86,7 @@ impl Harness {
 
     pub(crate) fn prepare() -> (TempDir, Programs, Output) {
         let dir = tempfile::Builder::new().prefix("mesh-suite-").tempdir().expect("a temporary directory");
-        // A look at a standby would meet the fault that a test has set for a failover.
+        // A readiness check would trigger the fault that a test has set for a failover.
         let timing = json!({ "readiness_interval": READINESS_INTERVAL_MS }).to_string();
         std::fs::write(Layout::timing(dir.path()), timing).expect("a file");
         let programs = Programs::next_to(&crate::binaries().join("meshctl")).expect("the programs are built");
@@ -131,7 +131,7 @@ impl Harness {
         self.register_service(&name, &yaml).await;
     }
 
-    /// As the person who may do everything.
+    /// As the admin.
     pub async fn ctl(&self, args: &[&str]) -> CommandOutput {
         meshctl(&self.deployment.layout.profile(), args).await
     }
@@ -271,7 +271,7 @@ impl Harness {
     }
 }
 
-/// What every process said last, for a failing test.
+/// The log tail of every process, for a failing test.
 fn log_tails(logs: &Path) -> String {
     let mut files: Vec<PathBuf> = std::fs::read_dir(logs)
         .map(|entries| entries.filter_map(|entry| Some(entry.ok()?.path())).collect())
@@ -280,7 +280,7 @@ fn log_tails(logs: &Path) -> String {
     files.iter().map(|file| format!("{}:\n{}\n", file.display(), tail(file).join("\n"))).collect()
 }
 
-/// Where a run stands, for a failing test.
+/// The state of a run, for a failing test.
 pub fn describe(run: &Run) -> String {
     let steps: Vec<String> = run
         .plan

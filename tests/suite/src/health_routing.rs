@@ -1,4 +1,4 @@
-//! A mesh whose public name follows health checks that its agents answer.
+//! A mesh whose public DNS name follows health checks that its agents answer.
 
 use std::time::Instant;
 
@@ -11,7 +11,8 @@ use serde_json::Value;
 use crate::Harness;
 use crate::harness::{LONG_TIMEOUT, POLL_INTERVAL};
 
-/// Leases prove within seconds that a lost region is closed, so that nobody has to consent, however late its lag was measured.
+/// Leases prove within seconds that a lost region is fenced, so no data-loss approval is needed, however late its lag
+/// was measured.
 const LEASES: &str =
     "policy: { loss: accept }\nfence:\n  - lease-endpoint: { reaction: 1s }\nlease: { length: 5s, margin: 1s }\n";
 
@@ -42,7 +43,7 @@ impl Harness {
         Self::from_startup(dir, startup)
     }
 
-    /// The region whose application the public name leads to.
+    /// The region whose application the public DNS name leads to.
     pub async fn resolved_region(&self) -> String {
         let name = self.deployment.world.public_name().expect("the world has a public name");
         let address =
@@ -87,7 +88,7 @@ impl Harness {
         response.status().as_u16()
     }
 
-    /// Waits until no agent of the region says that it may write.
+    /// Waits until no agent of the region reports that it may write.
     pub async fn until_without_lease(&self, region: &str) {
         let (http, deadline) = (reqwest::Client::new(), Instant::now() + LONG_TIMEOUT);
         for url in &self.deployment.leases[region] {

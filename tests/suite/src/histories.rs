@@ -1,5 +1,5 @@
-//! Clients that ask real coordinators at the same time while these die, stand still and lose each other, and the history
-//! of what they were answered.
+//! Clients that ask real coordinators at the same time while these die, pause and lose each other, and the history of
+//! what they were answered.
 //!
 //! Two objects of each service are asked: its manifest, which is applied to an expected version, and its freeze, which is
 //! set whatever was there. Both are read together, by themselves and with all services; a reading is recorded on every
@@ -27,7 +27,7 @@ pub mod log;
 pub mod nemesis;
 pub mod objects;
 
-/// Between two faults everybody is well for so long.
+/// Between two faults everybody is healthy for so long.
 const FAULT_INTERVAL_MS: std::ops::Range<u64> = 300..1500;
 
 /// What one history is made of.
@@ -95,7 +95,7 @@ impl Harness {
     }
 }
 
-/// Keeps a history as a file for readers, and says where.
+/// Keeps a history as a file for readers, and reports where.
 pub fn save(dir: &str, name: &str, lines: &[Line]) -> PathBuf {
     let path = PathBuf::from(dir).join(format!("{name}.jsonl"));
     let file = std::fs::File::create(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

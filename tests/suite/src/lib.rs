@@ -1,5 +1,5 @@
 //! A whole mesh for one test: three coordinators, six agents and the AWS double as real processes, which a test may
-//! kill, restart and disturb, and whose double is the judge.
+//! kill, restart and disturb, and whose double is the checker.
 //!
 //! The programs are those beside this test's own executable's directory: `cargo build --workspace --bins` makes them,
 //! `make test` does so first.

@@ -1,5 +1,5 @@
-//! A mesh with many services of one kind, each with a database pair, a record and notifications of its own, whose runs go on
-//! at the same time; and what the outside says became of each.
+//! A mesh with many services of one kind, each with a database pair, a record and notifications of its own, whose runs
+//! continue at the same time; and what the outside says became of each.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

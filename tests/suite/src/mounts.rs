@@ -1,4 +1,5 @@
-//! File systems that belong to one test. Only root may mount; elsewhere a test that needs one says that it was skipped.
+//! File systems that belong to one test. Only root may mount; elsewhere a test that needs one reports that it was
+//! skipped.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -157,7 +157,7 @@ impl OrdersHarness {
         Mesh::open(&profile).expect("the profile is good").with_limits(CALL_LIMITS)
     }
 
-    /// As the person who may do everything; what it printed, if it ended well.
+    /// As the admin; what it printed, if it ended well.
     pub async fn ctl(&self, args: &[&str]) -> Result<String, String> {
         let mut command = self.programs.meshctl(&self.layout.profile());
         command.args(args).env("NO_COLOR", "1");

@@ -23,7 +23,7 @@ const FLAG_FUA: u64 = 2;
 const FLAG_DISCARD: u64 = 4;
 /// Of the record; sparse. A recording that does not fit fails its writes, and so its test.
 const RECORD_BYTES: u64 = 16 * 1024 * 1024 * 1024;
-/// Two looks at the record's end so far apart that agree: no write is half recorded.
+/// If two reads of the log's end agree across this interval, no write is half recorded.
 const SETTLE_TIME: Duration = Duration::from_micros(200);
 const SERVED_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -127,8 +127,8 @@ impl BlockLog {
         }
     }
 
-    /// What the disk holds after a cut at `mark`. Of the writes that no flush covers `survives` says how many sectors
-    /// of so many are there.
+    /// What the disk holds after a cut at `mark`. Of the writes that no flush covers `survives` reports how many
+    /// sectors of so many are there.
     pub fn image(
         &self,
         mark: Mark,

@@ -1,8 +1,8 @@
 //! A random operator on the real programs, with real PostgreSQL servers and a real name server.
 //!
-//! A seed gives a [`Sequence`] of commands and faults. A [`Testbed`] performs it while clients write to every server that
-//! accepts writes. The [`judge`] reads only what clients, a webhook and the output of `meshctl` have shown, and uses no code
-//! of the mesh.
+//! A seed gives a [`Sequence`] of commands and faults. A [`Testbed`] performs it while clients write to every server
+//! that accepts writes. The [`checker`] reads only what clients, a webhook and the output of `meshctl` have shown, and
+//! uses no code of the mesh.
 
 mod advice;
 pub mod checker;
@@ -36,7 +36,7 @@ pub struct Outcome {
     pub transcript: String,
 }
 
-/// Performs the sequence on a new mesh. `bound`: see [`judge::judge`].
+/// Performs the sequence on a new mesh. `bound`: see [`checker::check`].
 pub fn run_sequence(programs: &Programs, sequence: &Sequence, bound: Duration) -> Result<Outcome, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| error.to_string())?.block_on(async {

@@ -1,9 +1,9 @@
 //! Cuts between the processes of the mesh, one direction at a time.
 //!
-//! Each coordinator's advertised address belongs to a relay, which passes bytes on to where it really listens. It knows
-//! which of our own processes dialled, so every (from, to) can be cut for itself. A cut loses nothing and closes nothing:
-//! bytes wait, as TCP lets them, and go on when it is healed. Agents and people are nobody's peer: what they send always
-//! arrives.
+//! Each coordinator's advertised address belongs to a relay, which forwards bytes to where it really listens. It knows
+//! which of our own processes dialled, so every (from, to) can be cut for itself. A cut loses nothing and closes
+//! nothing: bytes wait, as TCP lets them, and continue when it is healed. Agents and people are nobody's peer: what
+//! they send always arrives.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -35,7 +35,7 @@ pub struct Relays {
 }
 
 impl Relays {
-    /// Neither hears the other.
+    /// Cuts both directions.
     pub fn partition(&self, first: &str, other: &str) {
         self.cut(first, other);
         self.cut(other, first);

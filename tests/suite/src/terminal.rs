@@ -1,4 +1,4 @@
-//! A `meshctl` that goes on while the test does something else: a person at a terminal.
+//! A `meshctl` that continues while the test does something else: a person at a terminal.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -311,7 +311,7 @@ fn start_agents(wan: &Wan, clocks: Clocks, harness: &mut Harness) {
     }
 }
 
-/// The demo's agents serve the lease endpoint alone: with one machine's network there is nothing to hold through.
+/// The demo's agents serve only the lease endpoint: on one machine they need no lease extension.
 pub(crate) fn enable_promises(config: &Path, lease: SocketAddr, promises: SocketAddr) {
     let text = std::fs::read_to_string(config).expect("its configuration");
     let own = format!("listen = \"{lease}\"");

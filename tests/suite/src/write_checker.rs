@@ -49,7 +49,7 @@ impl WriteChecker {
         Self { accepted, clients }
     }
 
-    /// No database took a write that was sent after the other region's had taken one. Returns how many writes each
+    /// No database accepted a write that was sent after the other region's had taken one. Returns how many writes each
     /// region's databases took.
     pub async fn assert_one_writer(mut self, old: &str, new: &str) -> (usize, usize) {
         self.clients.shutdown().await;

@@ -73,11 +73,11 @@ pub async fn assert_nothing_is_written(writers: &Writers, region: &str, when: &s
     assert_eq!(writers.accepted_in(region), before, "{when}: {region} still accepts writes");
 }
 
-/// A question that a lease endpoint has been asked and need not have heard yet.
+/// A request that was sent to a lease endpoint, and may not have been read yet.
 pub struct LeaseRequest(TcpStream);
 
 impl LeaseRequest {
-    /// `url`: `http://HOST:PORT/PATH`. The kernel of whoever stands still takes connection and question.
+    /// `url`: `http://HOST:PORT/PATH`. The kernel accepts the connection and the request even for a paused process.
     pub async fn send(url: &str) -> io::Result<Self> {
         let (host, path) = url.trim_start_matches("http://").split_once('/').ok_or(io::ErrorKind::InvalidInput)?;
         let mut stream = TcpStream::connect(host).await?;

@@ -39,7 +39,7 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// `None` where it is not installed: the test is skipped, and says so.
+    /// `None` where it is not installed: the test is skipped, and reports it.
     pub async fn start(kind: Kind) -> Option<Self> {
         Self::start_at(kind, Ipv4Addr::LOCALHOST).await
     }
@@ -128,7 +128,7 @@ impl Kind {
         program(self.program_and_packages().0).filter(|_| is_complete)
     }
 
-    /// Writes the configuration, and says how the server is started with it.
+    /// Writes the configuration, and reports how the server is started with it.
     async fn configure(self, directory: &Path, host: Ipv4Addr, port: u16) -> Vec<String> {
         let here = directory.display();
         let write = |name: &str, text: String| std::fs::write(directory.join(name), text).expect("a file");

@@ -1,4 +1,4 @@
-//! Packets on their way to one site, in the order of their arrival.
+//! Packets in flight to one site, in the order of their arrival.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,7 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::sleep_until;
 
-/// A packet that arrives at a time. Its place bounds how many are on their way.
+/// A packet that arrives at a time. Its place bounds how many are in flight.
 pub struct InFlightPacket {
     pub arrival: Instant,
     /// Those of the same instant keep their order.

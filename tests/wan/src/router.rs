@@ -17,7 +17,7 @@ use crate::delivery::InFlightPacket;
 use crate::link::{Counters, Link, LinkState};
 use crate::{frame, packet};
 
-/// On their way to one site: a second of what a site receives at full speed.
+/// In flight to one site: a second of what a site receives at full speed.
 pub const PACKETS_MAX: usize = 100_000;
 
 /// The way into a site.
@@ -89,7 +89,7 @@ impl Router {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Passes on what one site sends until it ends.
+    /// Forwards what one site sends until it ends.
     pub async fn serve(&self, mut port: ChildStdout, queues: &[DeliveryQueue]) -> io::Result<()> {
         while let Some(packet) = frame::receive(&mut port).await? {
             self.forward(&packet, queues)?;

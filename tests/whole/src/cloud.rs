@@ -1,5 +1,5 @@
-//! What the agents act on: databases, a zone and a topic. A call is on its way for a while, whatever becomes of the agent that
-//! sent it; its answer may be lost, and it may not arrive at all.
+//! What the agents act on: databases, a zone and a topic. A call is in flight for a while, whatever becomes of the
+//! agent that sent it; its answer may be lost, and it may not arrive at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,7 @@ pub use zone::Published;
 mod database;
 mod zone;
 
-/// How long anything is on its way, there or back.
+/// How long anything is in flight, there or back.
 const WAY: std::ops::Range<u64> = 5..60;
 /// So much longer, of a call that is late.
 const LATE: std::ops::Range<u64> = 100..4_000;
@@ -67,7 +67,7 @@ pub struct Bad {
     pub sick: BTreeSet<RegionId>,
     /// They are down as a whole.
     pub down: BTreeSet<RegionId>,
-    /// They are parted from all others.
+    /// They are partitioned from all others.
     pub cut: BTreeSet<RegionId>,
 }
 

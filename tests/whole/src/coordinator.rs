@@ -23,13 +23,13 @@ use crate::planted::Planted;
 use crate::site::{MESH, PORT, REGIONS, Site, address, home, name, now, region};
 use crate::upkeep::Upkeep;
 
-/// Where the person asks who founds the mesh.
+/// The node that receives the bootstrap request.
 const FOUNDED_AT: u64 = 1;
 const FOUND_AGAIN: Duration = Duration::from_millis(500);
 const COUNT_SESSIONS_EVERY: Duration = Duration::from_millis(250);
 /// Where snapshots matter: some seconds of a seed.
 const SNAPSHOT_EVERY: u64 = 20;
-/// Longer than any run: looks at standbys change nothing outside.
+/// Longer than any run: readiness checks change nothing outside.
 const PROTECTION: Duration = Duration::from_secs(24 * 3600);
 
 /// Asks until there is a mesh: this one, or the one that was there.

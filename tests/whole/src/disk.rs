@@ -40,7 +40,7 @@ struct State {
     synced: BTreeMap<PathBuf, u64>,
     reached: Vec<u8>,
     stalls: bool,
-    /// Says that it has synced, and has not.
+    /// Reports that it has synced, and has not.
     lies: bool,
     syncs: u64,
 }

@@ -1,5 +1,5 @@
-//! What must hold of what is done outside. The judge knows what is committed from the replicas, what was sent and applied from
-//! the cloud, what is on disk from the agents' journals, and who may write from their leases.
+//! What must hold of what is done outside. The checker knows what is committed from the replicas, what was sent and
+//! applied from the cloud, what is on disk from the agents' journals, and who may write from their leases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub struct Effects {
     rights: BTreeSet<RegionId>,
     /// The intent of each notification about what was decided automatically.
     asked: BTreeMap<String, Id>,
-    /// Since when each region's right ends, for which generation.
+    /// Since when each region's write lease ends, for which generation.
     ending: BTreeMap<(RegionId, Generation), Duration>,
     /// Runs that granted once the old region's lease had run out.
     waited: BTreeSet<RunId>,
@@ -86,7 +86,7 @@ impl Judge {
         }
     }
 
-    /// How the old region was closed before another had its right.
+    /// How the old region was fenced before another had its write lease.
     fn look_at_closed(&mut self, at: Duration, service: &Service) {
         for (region, authority) in &service.authority {
             if let AuthorityState::Revoking { next_generation } = authority.state {
@@ -210,8 +210,7 @@ impl Judge {
         (!as_told).then(|| format!("{region} is {shown:?}"))
     }
 
-    /// An agent sends a mutating call. `journal` is what its disk has; `right` the generation of its own right to let its
-    /// region write.
+    /// An agent sends a mutating call. `journal` is what its disk has; `right` the generation of its own write lease.
     pub fn called(
         &mut self,
         at: Duration,

@@ -17,7 +17,7 @@ pub enum Kind {
     OneWay,
     /// Messages wait, and arrive when it is over.
     Hold,
-    /// One coordinator is parted from everybody, people included.
+    /// One coordinator is partitioned from everybody, people included.
     Isolate,
     /// A link becomes slow.
     Slow,
@@ -31,13 +31,13 @@ pub enum Kind {
     Clock,
     /// An agent's machine loses its power.
     AgentCrash,
-    /// An agent is parted from every coordinator.
+    /// An agent is partitioned from every coordinator.
     AgentCut,
     /// An agent is cut off from the current leader only, so another coordinator forwards its session.
     LeaderCut,
     /// An agent's disk takes long to sync.
     AgentStall,
-    /// All of a region is parted from all others, people included.
+    /// All of a region is partitioned from all others, people included.
     RegionCut,
     /// All of a region loses its power, its database included.
     RegionLost,
@@ -144,7 +144,7 @@ pub fn draw(rng: &mut StdRng, count: u64, from: Duration, to: Duration) -> Vec<F
         let one = rng.random_range(1..=count);
         let other = (one + rng.random_range(1..count) - 1) % count + 1;
         let at = rng.random_range(from..to);
-        // A lease has run out, and its region is taken as closed, after eight seconds.
+        // A lease has run out, and its region is taken as fenced, after eight seconds.
         let longest = if matches!(kind, Kind::AgentCut | Kind::RegionCut | Kind::RegionLost) { 12_000 } else { 5_000 };
         let lasts = Duration::from_millis(rng.random_range(200..longest)).min(to - at);
         let agent = AGENTS_AFTER + rng.random_range(1..=AGENTS.len() as u64);

@@ -1,4 +1,4 @@
-//! What must hold of the whole, looked at after every step of the simulation, and at its end.
+//! What must hold of the whole, checked after every step of the simulation, and at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub struct Judge {
     broken: BTreeMap<String, u64>,
     /// The first time that somebody was told of a commit after everything had healed.
     pub whole_since: Option<Duration>,
-    /// The coordinator whose state is another one, until the mesh has noticed.
+    /// The coordinator with a divergent state, until the mesh has detected it.
     pub astray: Option<u64>,
     /// The coordinator whose clock is hours ahead.
     pub wrong_clock: Option<u64>,
@@ -87,7 +87,7 @@ impl Judge {
         }
     }
 
-    /// Hosts that no leader can have heard lately, and since when.
+    /// Hosts that no leader can have seen recently, and since when.
     pub fn long_dark(&self, at: Duration) -> BTreeSet<(u64, Duration)> {
         let dark = self.dark.iter().filter(|(_, since)| **since + LONG_DARK <= at);
         dark.map(|(id, since)| (*id, *since)).collect()

@@ -1,5 +1,5 @@
-//! A person who looks after the coordinators: gives one that lost its disk a successor, and in an outage asks for what would
-//! end the mesh.
+//! An operator who maintains the coordinators: replaces one that lost its disk, and during an outage requests a removal
+//! that would destroy the quorum.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -39,10 +39,10 @@ enum Command {
     /// One seed; ends with its trace.
     Run {
         seed: u64,
-        /// Tell what happens.
+        /// Print each event.
         #[arg(long)]
         verbose: bool,
-        /// A defect that the judges must find.
+        /// A defect that the checkers must find.
         #[arg(long, default_value_t, value_enum)]
         planted: Planted,
         /// For the swarm: one JSON object.

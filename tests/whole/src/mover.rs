@@ -15,10 +15,10 @@ use crate::service::MOVED;
 use crate::site::{REGIONS, now};
 
 const LOOKS_EVERY: Duration = Duration::from_millis(300);
-/// Of a hundred looks at a run that is going, so many end with an abort, or with a pause.
+/// The percentage of polls of an active run that lead to an abort, or to a pause.
 const ABORTS: u32 = 2;
 const PAUSES: u32 = 4;
-/// Once everything has healed, of a run that stays held.
+/// Once everything has healed, of a run that stays blocked.
 const RETRIES_MAX: u32 = 20;
 
 async fn ask<T, F, Fut>(client: &MeshClient, call: F) -> Result<T, CallError>
@@ -55,7 +55,8 @@ impl Person {
         }
     }
 
-    /// Nobody moves it but the mesh itself. What it has left is made a replica, and a run that is held is seen to its end.
+    /// Nobody moves it but the mesh itself. What it has left is made a replica, and a run that is blocked is seen to
+    /// its end.
     pub async fn look_after(mut self) {
         self.found_service().await;
         let mut follows = false;

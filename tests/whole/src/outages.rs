@@ -11,9 +11,9 @@ use crate::service::SUSTAINED;
 
 /// What nobody may have asked about: a question is asked once in each second, at any moment of it.
 const UNSEEN: Duration = Duration::from_secs(2);
-/// An answer has a vote for 3.5 s, on its way to the leader and its log.
+/// An answer has a vote for 3.5 s, in flight to the leader and its log.
 const OLD: Duration = Duration::from_secs(6);
-/// After the proof that a region is closed, for a region that comes back then.
+/// After the proof that a region is fenced, for a region that comes back then.
 const GRANTED_WITHIN: Duration = Duration::from_secs(1);
 /// Outages are noted once in a step.
 const ROUNDING: Duration = Duration::from_millis(10);
@@ -34,7 +34,7 @@ impl Outages {
 }
 
 impl Judge {
-    /// These regions are lost, or parted from all others.
+    /// These regions are lost, or partitioned from all others.
     pub fn out_of_reach<'r>(&mut self, at: Duration, regions: impl Iterator<Item = &'r RegionId>) {
         for region in regions {
             let (since, until) = self.outages.last.entry(region.clone()).or_insert((at, at));

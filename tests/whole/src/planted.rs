@@ -1,4 +1,4 @@
-//! Defects that are planted in what stands around the programs, for the judges to find.
+//! Defects that are planted in what stands around the programs, for the checkers to find.
 
 use clap::ValueEnum;
 
@@ -22,9 +22,9 @@ pub enum Planted {
     AcceptedIsDone,
     /// A batch is made in two halves, the deletion first.
     BatchInTwo,
-    /// The look at the published names finds nothing wrong, whatever is there.
+    /// The preflight check of the DNS names always passes.
     NamesUnlooked,
-    /// Probes of the primary's region fail though it is well.
+    /// Probes of the primary's region fail though it is healthy.
     FalseAlarms,
     /// The agents' clocks go at a third of their speed.
     SlowClocks,

@@ -75,8 +75,7 @@ policy:
   notification-timeout: 40s
 ";
 
-/// What is added to the policy of a service that nobody moves but the mesh itself. It is armed for one move: the cooldown is
-/// an hour.
+/// The policy of a service that only fails over automatically. The cooldown of an hour allows one failover.
 const AUTOMATICALLY: &str = "  automatic: full\n  sustained: 2s\n";
 pub const SUSTAINED: Duration = Duration::from_secs(2);
 

@@ -48,7 +48,7 @@ pub struct Site {
     /// What each coordinator's wall clock is off by, in milliseconds.
     clocks: BTreeMap<u64, Arc<AtomicI64>>,
     running: Mutex<BTreeMap<u64, Weak<Consensus>>>,
-    /// The rights of the agents that run now.
+    /// The write leases of the agents that run now.
     acting: Mutex<BTreeMap<AgentId, (RegionId, Weak<Leases>)>>,
     /// What each coordinator's version can apply.
     levels: BTreeMap<u64, AtomicU32>,

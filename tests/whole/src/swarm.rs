@@ -17,7 +17,7 @@ use crate::planted::Planted;
 const TWICE_EVERY: u64 = 100;
 /// Fewer seeds than this need not have every kind of fault.
 const ALL_KINDS_FROM: u64 = 100;
-/// What came about in none of so many seeds was not looked at.
+/// Situations that must occur in some seed; otherwise they were not tested.
 const SOMETIMES: [&str; 18] = [
     "leader-cut",
     "session forwarded",

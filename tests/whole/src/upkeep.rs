@@ -20,9 +20,9 @@ pub const AHEAD_MS: i64 = 2 * 3600 * 1000;
 pub enum Upkeep {
     #[default]
     Nothing,
-    /// A founder loses its disk and starts again without it. Another coordinator takes its place.
+    /// An initial member restarts without its disk. Another coordinator replaces it.
     LostDisk,
-    /// In every outage somebody asks to remove a coordinator that is well.
+    /// In every outage somebody asks to remove a coordinator that is healthy.
     WrongRemovals,
     /// The wall clock of one is hours ahead, and the others lose their power in turn, so that it leads.
     WrongClock,
@@ -76,7 +76,7 @@ pub fn draw(seed: u64, planted: Planted, count: u64) -> (Upkeep, Vec<Fault>) {
         }
         Upkeep::OtherState => {
             let late = Fault::of(Kind::OtherState, Duration::from_secs(10), Duration::from_millis(400), order[0]);
-            // The judge itself compares states, not histories.
+            // The checker itself compares states, not histories.
             let much = if planted == Planted::Nothing { rng.random_range(0..3) } else { 0 };
             vec![Fault { much, ..late }]
         }

@@ -1,4 +1,4 @@
-//! One simulation from beginning to end: hosts, faults as they fall due, judges after every step.
+//! One simulation from beginning to end: hosts, faults as they fall due, checkers after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,14 +23,13 @@ use crate::planted::Planted;
 use crate::site::{AGENTS, AGENTS_AFTER, REGIONS, SPARE, Site, address, name, region};
 use crate::upkeep::{self, Upkeep};
 
-/// Messages arrive, and judges look, this often.
+/// Messages are delivered and checkers run at this interval.
 const TICK: Duration = Duration::from_millis(5);
 const FAULTS_FROM: Duration = Duration::from_secs(3);
 const FAULTS_TO: Duration = Duration::from_secs(16);
-/// For everybody to be of one mind after everything has healed: dead connections are found within ten seconds, and what runs
-/// has to end.
+/// The time to converge after healing: dead connections are detected within ten seconds, and runs have to finish.
 const CONVERGES_WITHIN: Duration = Duration::from_secs(90);
-/// They stay of one mind for so long.
+/// They must stay converged for this long.
 const STAYS: Duration = Duration::from_secs(1);
 /// In so many seeds nobody moves the service but the mesh itself.
 const AUTOMATIC_ONE_IN: u32 = 4;
@@ -38,16 +37,16 @@ const COUNT: u64 = REGIONS.len() as u64;
 const PEOPLE: [&str; 4] = ["ann", "ben", "cem", MOVER];
 /// Who moves a service; the others do not touch it.
 const MOVER: &str = "mia";
-/// Who looks after the coordinators.
+/// The operator who maintains the coordinators.
 const KEEPER: &str = "kim";
-/// The founder that loses its disk.
+/// The initial member that loses its disk.
 const LOST: u64 = 1;
 const PEOPLES_HOST: &str = "people";
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wanted {
     pub seed: u64,
-    /// Tell what happens.
+    /// Print each event.
     pub verbose: bool,
     pub planted: Planted,
 }
@@ -229,7 +228,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Nothing is wrong any more: somebody is told of a commit, then everybody rests, and all are of one mind.
+    /// After healing: a commit is acknowledged, operators stop, and all nodes converge.
     fn converge(&mut self) -> anyhow::Result<()> {
         self.site.judge().whole_since = None;
         self.site.heal();
@@ -417,7 +416,7 @@ impl World<'_> {
                 Kind::AgentCrash | Kind::AgentStall | Kind::RegionLost | Kind::Provider => {}
             }
         }
-        // Turmoil takes one state a link: what is parted is not also held.
+        // Turmoil takes one state a link: what is partitioned is not also held.
         let parted: BTreeSet<(u64, u64)> =
             wanted.iter().filter(|(_, link)| **link == Link::Parted).map(|(way, _)| *way).collect();
         let one_way: BTreeSet<(u64, u64)> = wanted

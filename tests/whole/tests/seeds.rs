@@ -1,4 +1,4 @@
-//! The seeds of `make test`, and that the judges can fail.
+//! The seeds of `make test`, and that the checkers can fail.
 
 use std::process::{Command, Output};
 use std::sync::{Mutex, PoisonError};

@@ -1,5 +1,5 @@
-//! The shell around the core's gate, journal book and executor, as `agent/src/executor` is in production: it waits for the disk,
-//! looks, calls and sleeps by events.
+//! The shell around the core's gate, journal and executor, like `agent/src/executor` in production. Disk writes,
+//! observations, calls and sleeps are events.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::{MILLI, Micros, SECOND};
 /// The outcome of a call is unknown after this long without an answer.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 const OBSERVE_DEADLINE: Micros = 5 * SECOND;
-/// A provider that refuses says so.
+/// The latency of a provider's error response.
 const ERROR_LATENCY: Micros = 50 * MILLI;
 const REPORT_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// A statement names the time of the server's clock after which it does nothing.
@@ -184,7 +184,7 @@ impl World {
         }
     }
 
-    /// It looks.
+    /// Observes the resource.
     pub fn work(&mut self, agent: usize, epoch: u32, seq: IntentSeq) {
         if !self.is_at(agent, epoch, seq, Stage::Waiting) {
             return;
@@ -369,7 +369,7 @@ impl World {
         self.journal(agent, seq, event);
     }
 
-    /// `again`: those too that were reported a while ago.
+    /// `resend`: includes outcomes that were reported earlier.
     pub fn report_outcomes(&mut self, agent: usize, resend: bool) {
         let (now, once) = (self.stamp(agent), self.bug(Bug::OutcomeToldOnce));
         let state = &mut self.agents[agent];

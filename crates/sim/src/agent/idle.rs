@@ -1,9 +1,9 @@
-//! Sessions that rest: while nothing changes, a turn of an agent renews what the turn before renewed.
+//! Idle sessions: while nothing changes, each tick of an agent only renews what the previous tick renewed.
 //!
-//! An agent whose lanes all rest, whose way to a calm leader is untouched, and whose last turns changed nothing, is not
-//! played until something happens that could look at it or change it. Then its last turns are played after all, each at
-//! its own time and with its own draws, before the event is handled: what they leave behind is what all of them would
-//! have left, as each overwrites the one before. Only measured lags add up; those are computed.
+//! An agent is not simulated while all its probers are idle, its link to a quiescent leader is fault-free, and its last
+//! ticks changed nothing. Before an event that could read or change its state, its last ticks are replayed, each at its
+//! own time and with its own random numbers. Each tick overwrites the previous one, so the result equals that of a full
+//! simulation. Only lag measurements accumulate; those are computed.
 
 use mesh_core::health::latest_signal::LAGS_MAX;
 use mesh_core::lease::ActiveLease;
@@ -16,7 +16,7 @@ use crate::rng::Rng;
 use crate::signals::SentSignal;
 use crate::world::World;
 
-/// Turns that are played when it wakes: of the first the answer is there, of the last it may be on its way.
+/// Ticks replayed on wake-up: the response to the first has arrived, that to the last may be in flight.
 const REPLAYED_TICKS: u64 = 2;
 
 /// Since its last turn that was played.
@@ -24,7 +24,7 @@ pub struct IdleSession {
     next: Micros,
     /// The first turn that was not yet reported to the leader.
     unreported: Micros,
-    /// The right to write that each turn renews.
+    /// The write lease that each turn renews.
     lease: Option<ActiveLease>,
 }
 
@@ -35,7 +35,7 @@ impl Agent {
 }
 
 impl World {
-    /// The right that an agent has now.
+    /// The write lease that an agent has now.
     pub fn lease_of(&self, agent: usize) -> Option<ActiveLease> {
         let state = &self.agents[agent];
         match &state.idle {
@@ -62,7 +62,7 @@ impl World {
         self.idle_agents += 1;
     }
 
-    /// Its session, and the leader's state that it lives by, if nothing would come of its next turn.
+    /// The session and the leader's applied index, if the agent's next tick would change nothing.
     fn quiescent_state(&self, agent: usize) -> Option<(usize, usize)> {
         let conn = self.agents[agent].conn.as_ref().filter(|conn| conn.welcomed)?;
         let node = self.conns[conn.conn].node;
@@ -125,7 +125,7 @@ impl World {
                 .all(|other| !leader_state.has_failure_report(self.names.region(&other.active)))
     }
 
-    /// Does it change, or look at, what somebody who rests would have done?
+    /// Whether the event changes or reads state that an idle agent would have updated.
     pub fn affects_idle_agents(&self, event: &Event) -> bool {
         match event {
             Event::Probe { .. }
@@ -194,7 +194,7 @@ impl World {
         }
     }
 
-    /// The turn before `first`: the right that it renewed, and that both were heard.
+    /// Applies the tick before `first`: its lease renewal and both last-seen times.
     fn renew(&mut self, agent: usize, first: Micros) {
         let state = &mut self.agents[agent];
         let (sent, now) = (state.clocks.stamp(first - TICK), state.clocks.stamp(first));
@@ -219,7 +219,7 @@ impl World {
     /// What the skipped turns would have reported: the lags that are kept, and the last value of everything else.
     fn deliver_skipped_ticks(&mut self, agent: usize, next: Micros, first: Micros) {
         let has_lag = self.agents[agent].probers.iter().any(|prober| prober.is_lag);
-        // Between two answers of one lane there are at most an interval and a half.
+        // Between two answers of one prober there are at most an interval and a half.
         let interval = self.config.interval.div_ceil(TICK);
         let probe_gap = (interval * 3 / 2 + 2) * TICK;
         let retention = if has_lag { (LAGS_MAX as u64 + 1) * interval * TICK + probe_gap } else { probe_gap };
@@ -272,7 +272,7 @@ impl World {
         (ping, signals_at.max(ping + 1))
     }
 
-    /// As the leader hears it.
+    /// Delivers a tick's messages to the leader.
     fn receive_tick(&mut self, agent: usize, ping: Micros, signals_at: Micros, reported: Option<Vec<SentSignal>>) {
         let Some(conn) = &self.agents[agent].conn else { return };
         let state = &mut self.nodes[self.conns[conn.conn].node];
@@ -285,7 +285,7 @@ impl World {
         }
     }
 
-    /// What a turn's messages meet on their way does not depend on what was said before.
+    /// A generator per tick, so that message delays do not depend on earlier messages.
     pub const fn tick_rng(&self, agent: usize, at: Micros) -> Rng {
         Rng::for_stream(self.seed, 1 << 63 | (agent as u64) << 48 | at)
     }

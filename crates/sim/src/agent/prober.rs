@@ -1,8 +1,8 @@
-//! Probes: a lane for each thing that an agent asks again and again.
+//! Probes: one prober for each target that an agent polls.
 //!
-//! A lane *rests* while nothing can come of it: its way and what it asks are untouched by any fault, its process runs,
-//! and it passes. Its answers are then not simulated but computed, with the same draws, when they are read or before
-//! anything changes. `tests/all/idle.rs` plays seeds with and without.
+//! A prober is *idle* while its result cannot change: no fault affects its link or target, its process runs, and it
+//! passes. Its results are then computed instead of simulated, with the same random numbers, when they are read or
+//! before anything changes. `tests/all/idle.rs` compares seeds with and without this optimization.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,20 +35,20 @@ pub struct Prober {
     /// Number of its last publication; 0: none.
     sequence: u64,
     lags: VecDeque<LagSample>,
-    /// The grid of its turns, and when in its turn it was asked last.
+    /// The origin of its schedule, and the offset of the last probe within its interval.
     anchor: Micros,
     offset: Micros,
     rng: Rng,
-    /// Questions whose answers are being played.
+    /// Probes in flight.
     in_flight: u32,
     idle: Option<IdleSchedule>,
 }
 
 #[derive(Clone, Copy)]
 struct IdleSchedule {
-    /// What was asked is answered then.
+    /// When the pending probe completes.
     result_at: Option<Micros>,
-    /// It asks again.
+    /// The time of the next probe.
     next: Micros,
 }
 
@@ -101,7 +101,7 @@ impl Prober {
 }
 
 impl World {
-    /// A number of its own for a lane in each life of its process.
+    /// A number of its own for a prober in each life of its process.
     pub fn new_prober(&self, agent: usize, region: usize, is_lag: bool, epoch: u32) -> Prober {
         let gap = Duration::from_micros(self.config.interval * 3 + self.config.timeout);
         let signal = Signal {
@@ -151,7 +151,7 @@ impl World {
         let interval = self.config.probe_interval(self.agents[agent].probers[subject].is_lag);
         let (now, in_lockstep) = (self.now, self.bug(Bug::InStep));
         let next = self.agents[agent].probers[subject].next_probe_at(now, elapsed, interval, in_lockstep);
-        // To a process that stood still, an older answer may come after the question.
+        // To a process that was paused, an older answer may come after the question.
         if self.agents[agent].probers[subject].in_flight == 0 && self.may_idle(agent, subject) {
             let result_at = Some(now + elapsed);
             self.agents[agent].probers[subject].idle = Some(IdleSchedule { result_at, next });
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// Nothing can come of it until a fault begins: what was asked just now passes, and so does all that follows.
+    /// Whether the current probe and all later ones pass until a fault begins.
     fn may_idle(&self, agent: usize, subject: usize) -> bool {
         let state = &self.agents[agent];
         let prober = &state.probers[subject];
@@ -195,7 +195,7 @@ impl World {
         self.skips_idle
             && !state.paused
             && state.dns_faults == 0
-            // While most look dead, each answer says how long that lasted.
+            // While the agent is isolated, each result updates the duration of the isolation.
             && !self.self_report(agent).is_isolated()
             && (prober.is_lag || prober.hysteresis.is_steady())
             && self.cloud.servers[prober.region].is_fault_free()
@@ -207,7 +207,7 @@ impl World {
             return;
         }
         self.agents[agent].probers[subject].in_flight -= 1;
-        // What was answered while the process stood still may have been a timeout to it.
+        // What was answered while the process was paused may have been a timeout to it.
         let result =
             if delay > self.config.timeout && self.rng.per_mille(500) { ProbeResult::Unknown } else { probe_result };
         let (now, stamp) = (self.now, self.stamp(agent));
@@ -257,7 +257,7 @@ impl World {
         }
     }
 
-    // Lanes that rest.
+    // Idle probers.
 
     /// What their answers were up to now.
     pub fn fast_forward_probers(&mut self, agent: usize) {
@@ -320,7 +320,7 @@ impl World {
         prober.sequence = state.published;
     }
 
-    /// Something has changed: lanes that can no longer rest are simulated again.
+    /// Resumes the simulation of probers that can no longer be idle.
     pub fn wake_probers(&mut self) {
         (0..self.agents.len()).for_each(|agent| self.wake_probers_of(agent));
     }

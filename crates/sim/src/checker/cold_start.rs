@@ -1,5 +1,5 @@
-//! ColdStart: after everything was without power at once there is soon a leader with everybody's session, nobody asks
-//! more often than the pauses between attempts allow, and nothing moves that was well.
+//! ColdStart: after a total power loss there is soon a leader with a session for every agent, reconnects respect the
+//! backoff, and no healthy service fails over.
 
 use crate::world::World;
 use crate::{Micros, SECOND};

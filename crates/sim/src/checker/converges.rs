@@ -74,7 +74,7 @@ impl World {
         }
     }
 
-    /// No agent has a right to write, and nothing is under way that could give it one.
+    /// No agent has a write lease, and nothing is under way that could give it one.
     fn report_no_lease_holder(&mut self) {
         let service = &self.checker.cluster.services[&self.names.service];
         let active = self.names.region(&service.active);

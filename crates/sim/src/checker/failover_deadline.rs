@@ -8,9 +8,9 @@ use crate::world::World;
 use crate::zone::TokenRecord;
 use crate::{Micros, SECOND};
 
-/// An election, and a new leader's wait for observers that it has not heard.
+/// An election, and a new leader's wait for observers that have not reported yet.
 const ELECTION_BUDGET: Micros = (3 + 6 + 6) * SECOND;
-/// Looks, fences that nobody answers, a promotion, an agent that is asked in vain, ways.
+/// Preflight checks, fence timeouts, a promotion, an unresponsive agent, and network latency.
 const STEPS_BUDGET: Micros = 60 * SECOND;
 
 /// The number of recent answers in which an observer counts changes to failure.

@@ -1,5 +1,5 @@
-//! FenceOnReturn: consent promotes the target, it does not close the old region. With the faults over, that region is
-//! closed, and until then every view says that it may write.
+//! FenceOnReturn: data-loss approval promotes the target, but does not fence the old region. After the faults end, that
+//! region is fenced. Until then every view warns that it may accept writes.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::lifecycle::LifecycleEvent;
 use crate::world::World;
 
 impl World {
-    /// A region that people gave up counts as closed from now on. Is it?
+    /// Checks that a region with data-loss approval is really fenced once it counts as fenced.
     pub fn check_loss_approved_regions(&mut self) {
         let authority = &self.checker.cluster.services[&self.names.service].authority;
         let is_loss_approved = |state: &AuthorityState| matches!(state, AuthorityState::AssumedFenced { .. });
@@ -36,7 +36,7 @@ impl World {
         }
     }
 
-    /// Two servers that both take writes: is that on record?
+    /// Two servers that both accept writes: is that on record?
     pub fn check_split_brain_reported(&mut self, writing: &[usize]) {
         let region = |server: &usize| &self.names.regions[*server];
         let service = &self.checker.cluster.services[&self.names.service];

@@ -15,7 +15,7 @@ impl World {
         let generation = call.job.token.generation;
         let server = &self.cloud.servers[region];
         let last_generation = server.last_generation;
-        // A failover ends a planned move that was closing the same server: whose fence comes last makes no difference.
+        // A failover ends a planned move that was fencing the same server: whose fence comes last makes no difference.
         let changes = !server.fenced
             || !matches!(call.job.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })));
         if generation < last_generation && changes {
@@ -28,7 +28,7 @@ impl World {
         self.check_fence(call);
         if call.job.action.enables_writes() {
             let service = &self.checker.cluster.services[&self.names.service];
-            // What opens the old region again after an abort may arrive when the next run has begun to close it.
+            // The unfence after an abort may arrive when the next run has begun to fence the old region.
             let unfences =
                 matches!(call.job.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })));
             let granted = service.authority.get(&call.job.region).is_some_and(|authority| {

@@ -87,7 +87,7 @@ impl World {
     pub fn check_human_wins(&mut self, job: &Job) {
         let Some(halts) = self.checker.halted.runs.get(&job.run) else { return };
         let now = self.now;
-        // A freeze is over when the latest of the coordinators' clocks says so.
+        // A freeze is over when the latest of the coordinators' clocks reports it.
         let latest = self.nodes.iter().map(|node| node.latest_time(now)).max().unwrap_or_default();
         let is_in_force = |halt: &&Halt| now > halt.from && halt.until.is_none_or(|until| latest < until);
         if let Some(halt) = halts.iter().find(is_in_force) {

@@ -61,7 +61,8 @@ impl World {
         }
     }
 
-    /// A node serves somebody whose certificate says `name`. One that led until a moment ago may not have heard of the denial.
+    /// A node serves a caller whose certificate contains `name`. A recently deposed leader may not have received the
+    /// denial.
     pub fn check_denied(&mut self, node: usize, name: &str) {
         let was_denied = self.checker.denied.get(name).is_some_and(|denied| self.now > *denied + DENIAL_GRACE);
         if was_denied && self.leader() == Some(node) {
@@ -77,7 +78,7 @@ impl World {
         }
     }
 
-    /// A proxy of the region says no to writers. Does any agent that it reaches say yes?
+    /// A proxy of the region rejects writers. Checks whether an agent that it reaches would permit writes.
     pub fn check_denial_of_service(&mut self, region: usize) {
         let is_saturated = self.cloud.servers[region].clients > 0;
         if is_saturated && self.agents_in(region).iter().any(|agent| self.permits_writes(*agent)) {

@@ -1,5 +1,5 @@
 //! Linearizable: once an answer reflects an entry, no later request gets an older one, and each answer is the state at
-//! the entry that it names. An answer that may be older says so.
+//! the entry that it names. An answer that may be older reports it.
 //!
 //! Every operation takes effect at one entry of the log, so that a history is linearizable if the entries respect the
 //! order in which operations ended and others began.

@@ -30,7 +30,7 @@ pub struct ProposalEvidence {
 
 /// A view that is older has no vote: three intervals, the timeout, the way to the leader and a commit.
 const SIGNAL_AGE_MAX: Micros = 8 * SECOND;
-/// How long a new leader waits for observers that it has not heard yet.
+/// How long a new leader waits for observers that have not reported yet.
 const NEW_LEADER_GRACE: Micros = 5 * SECOND;
 /// Clocks run apart, and ages are reported in milliseconds.
 const TOLERANCE: Micros = 100_000;
@@ -126,7 +126,7 @@ impl World {
         state.region != region && is_probing && streaks.current.is_none()
     }
 
-    /// The row of failures, up to a moment ago, that was as long as the policy asks.
+    /// The recent failure streak that lasted for `sustained`.
     pub fn sustained_streak(&self, agent: usize, region: usize) -> Option<(Micros, Micros)> {
         let streaks = self.checker.streaks[agent * self.checker.workloads + region];
         let required = self.config.sustained.saturating_sub(TOLERANCE);

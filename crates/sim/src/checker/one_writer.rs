@@ -17,15 +17,15 @@ impl World {
         }
     }
 
-    /// People accepted that nobody proved it closed: two of them in a run, or the one who said after a restore which region
-    /// writes, where only steps close the others.
+    /// Whether people accepted an unverified fence: two approvers of a run, or the person who designated the writer
+    /// after a restore, where only steps fence the other regions.
     fn is_loss_approved(&self, region: usize) -> bool {
         let authority = &self.checker.cluster.services[&self.names.service].authority;
         let existing = authority.get(&self.names.regions[region]);
         existing.is_some_and(|authority| matches!(authority.state, AuthorityState::AssumedFenced { .. }))
     }
 
-    /// An agent has a right that it may not have had before.
+    /// An agent has a write lease that it may not have had before.
     pub fn check_lease(&mut self, agent: usize) {
         let Some(lease) = self.agents[agent].holder.active_lease(self.stamp(agent)) else { return };
         let region = self.agents[agent].region;
@@ -54,7 +54,8 @@ impl World {
         }
     }
 
-    /// A server of `to` accepts writes from now on: where clients can pass the proxy, the others' databases are closed too.
+    /// A server of `to` accepts writes from now on: where clients can pass the proxy, the others' databases are fenced
+    /// too.
     pub fn check_second_fence(&mut self, to: usize) {
         let is_unfenced = |region: &usize| {
             let server = &self.cloud.servers[*region];

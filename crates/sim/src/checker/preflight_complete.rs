@@ -1,5 +1,6 @@
-//! PreflightComplete: nothing is closed for a move that cannot be finished, if that could be known before. Every check
-//! of the target and of the names has said yes, and none of them has missed what was wrong already when the run began.
+//! PreflightComplete: nothing is fenced for a move that cannot finish, if that could be known in advance. Every
+//! preflight check of the target and the DNS names has passed, and none missed a problem that existed when the run
+//! began.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +32,7 @@ impl World {
         self.checker.run_starts.0.entry(id.clone()).or_insert(RunStart { at: self.now, primary });
     }
 
-    /// A call closes the old region's database.
+    /// A call fences the old region's database.
     pub fn check_fence(&mut self, call: &Call) {
         if matches!(call.job.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })))
             && call.job.direction == Direction::Forward
@@ -40,12 +41,12 @@ impl World {
         }
     }
 
-    /// The old region of a move is being closed, by its lease or by a call.
+    /// The old region of a move is being fenced, by its lease or by a call.
     pub fn check_preflight_complete(&mut self, id: &RunId) {
         let (Some(run), Some(before)) = (self.checker.cluster.runs.get(id), self.checker.run_starts.0.get(id)) else {
             return;
         };
-        // A run that continues to another region had closed the old one for the target before.
+        // A run that continues to another region had fenced the old one for the target before.
         if !run.plan.kind.moves() || !run.former_targets.is_empty() {
             return;
         }

@@ -1,5 +1,5 @@
-//! RepairsAny: whatever somebody else has made of the outside, the mesh reconciles it or holds. It never takes over what it
-//! does not guard, and never tries the same again and again.
+//! RepairsAny: after any external change, the mesh repairs the drift or blocks the run. It never takes over a resource
+//! that it does not guard, and never retries without bound.
 
 use std::collections::{BTreeMap, BTreeSet};
 

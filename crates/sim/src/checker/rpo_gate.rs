@@ -49,7 +49,7 @@ impl World {
         let loss_approvals = ["accept-loss", "skip-step", "proceed"];
         let is_loss_approval = |subject: &str| loss_approvals.iter().any(|prefix| subject.starts_with(prefix));
         let approved = run.approvals.iter().any(|approval| is_loss_approval(&approval.subject));
-        // A region that nobody hears accepts writes until its lease is over. No objective counts those.
+        // An isolated region accepts writes until its lease expires. No objective counts those.
         let isolated_s = self.lease_s().max(service.longest_lease.as_secs()) + self.config.slowest_reaction_s();
         let from = &self.cloud.servers[self.names.region(&run.plan.from)];
         let missing = from.last_write.saturating_sub(self.cloud.servers[to].last_write);

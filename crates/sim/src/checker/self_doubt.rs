@@ -1,4 +1,4 @@
-//! SelfDoubt: an observer that stood still a moment ago, or to which most regions look dead, has no vote.
+//! SelfDoubt: an observer that was recently paused, or that cannot reach most regions, is degraded and has no vote.
 
 use std::collections::BTreeSet;
 
@@ -8,14 +8,14 @@ use crate::config::AGENTS_PER_REGION;
 use crate::world::World;
 use crate::{MILLI, Micros, SECOND};
 
-/// A timer that is later is a slip.
+/// A longer timer delay degrades the observer.
 const TIMER_DELAY_MAX: Micros = SECOND;
 /// This long after it resumes, its report has reached everybody.
 const REPORTED_WITHIN: Micros = 2_500 * MILLI;
-/// How long a slip is remembered, by any clock.
+/// How long a timer delay is remembered, by any clock.
 const DEGRADED_FOR: Micros = 9 * SECOND;
 
-/// Each agent's last standstill that it can notification, and when most regions looked dead to it last.
+/// Each agent's last detectable pause, and when it was last isolated.
 pub struct ObserverHistory {
     last_pause: Vec<Option<(Micros, Micros)>>,
     /// When its process began.
@@ -35,7 +35,7 @@ impl World {
         history.last_pause[agent] = Some((from.max(history.started_at[agent]), self.now));
     }
 
-    /// A new process has not stood still.
+    /// A new process has not been paused.
     pub fn record_agent_start(&mut self, agent: usize) {
         let history = &mut self.checker.observers;
         (history.last_pause[agent], history.started_at[agent]) = (None, self.now);
@@ -48,7 +48,7 @@ impl World {
         }
     }
 
-    /// At the proposal, since the commit may be later than what it was judged from.
+    /// At the proposal, since the commit may be later than what it was evaluated from.
     pub fn check_degraded_observers(&mut self, node: usize, plan: &Plan) {
         let from = self.names.region(&plan.from);
         let observers = self.failure_observers(from);
@@ -74,7 +74,7 @@ impl World {
         self.was_paused(agent) || self.is_isolated(agent) || self.observed_while_isolated(agent, from)
     }
 
-    /// Without the time in which most regions looked dead to it, the row is shorter than the policy asks.
+    /// Whether the failure streak is shorter than `sustained` without the time in which the agent was isolated.
     fn observed_while_isolated(&self, agent: usize, from: usize) -> bool {
         let (Some(isolated_at), Some((_, last))) =
             (self.checker.observers.isolated_at[agent], self.sustained_streak(agent, from))

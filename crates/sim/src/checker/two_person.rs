@@ -125,7 +125,7 @@ impl World {
         }
     }
 
-    /// A region that counts as closed because people say so; a run of mode `fence` that continues.
+    /// Checks the approvals of a region that counts as fenced by approval, and of a run of mode `fence` that continues.
     fn check_loss_approvals(&mut self, at: Timestamp) {
         let mut problems = Vec::new();
         let (cluster, keyring) = (&self.checker.cluster, &self.checker.keyring);
@@ -134,7 +134,7 @@ impl World {
             for authority in service.authority.values() {
                 if let AuthorityState::AssumedFenced { run, .. } = &authority.state
                     && !keyring.loss_approved.contains(run)
-                    // One person says after a restore which region writes, and the mesh closes the others.
+                    // One person says after a restore which region writes, and the mesh fences the others.
                     && let Some(run) = cluster.runs.get(run).filter(|run| run.plan.kind != PlanKind::Fence)
                 {
                     loss_approved.push(run.id.clone());

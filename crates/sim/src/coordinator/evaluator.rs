@@ -1,4 +1,4 @@
-//! A leader's check of the reports about the active region, and the commands that become due. The core judges the
+//! A leader's check of the reports about the active region, and the commands that become due. The core evaluates the
 //! reports.
 
 use std::collections::BTreeMap;
@@ -99,7 +99,7 @@ impl World {
         triage
     }
 
-    /// Will this round look at what every agent said?
+    /// Whether this round evaluates the signals of all agents.
     pub(super) fn will_evaluate(&self, node: usize) -> bool {
         let forced = (self.nodes[node].leader_state.check_count + 1).is_multiple_of(FORCED_CHECK_PERIOD);
         forced || self.triage(node) != Triage::Quiet
@@ -125,7 +125,7 @@ impl World {
             let quick_health = self.quick_health(node, &service, now, leader_since, &observers);
             let mut full_health = None;
             if quick_health.is_none_or(|(health, _)| forced || health == HealthStatus::Down) {
-                // No verdict depends on a measured lag.
+                // Health does not depend on measured lag.
                 let evidence =
                     evidence_without_lags.get_or_insert_with(|| self.evidence_of(node, now, leader_since, false));
                 full_health = Some(self.region_health(node, &service, evidence));
@@ -141,7 +141,7 @@ impl World {
             );
             if service == self.names.service {
                 self.record_health(active_health);
-                // The timing of a skippable check depends on which sessions rest.
+                // The timing of a skippable check depends on which sessions are idle.
                 let at = if triage == Triage::Quiet { 0 } else { self.now };
                 self.health_trace.record(at);
                 self.health_trace
@@ -190,7 +190,7 @@ impl World {
         )
     }
 
-    /// The reports about a region, in the order in which they are judged.
+    /// The reports about a region, in the order in which they are checked.
     fn checks_of_region<'a>(
         &'a self,
         leader_state: &'a LeaderState,
@@ -304,7 +304,7 @@ impl World {
         Observers::from(observers)
     }
 
-    /// In the order in which they are looked at, so that nothing is left to sort.
+    /// In evaluation order, so that no sorting is needed.
     fn observations(
         &self,
         leader_state: &LeaderState,

@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    /// A leader that has asked a quorum lets the agent in, or looks again, or sends it away. True: it is let in.
+    /// After confirming its quorum, the leader admits, defers or rejects the agent. Returns true if it is admitted.
     pub fn admit(&mut self, node: usize, conn: usize) -> bool {
         let agent = self.conns[conn].agent;
         match self.admission(node, agent, self.agents[agent].disk.journal) {

@@ -95,14 +95,14 @@ impl World {
         self.record_coverage("a mesh was restored");
     }
 
-    /// The person who restores looks at more than one clock.
+    /// The operator who restores compares several clocks.
     fn median_clock(&self) -> Timestamp {
         let mut clocks: Vec<_> = self.nodes.iter().map(|node| node.clocks.stamp(self.now).unix()).collect();
         clocks.sort_unstable();
         clocks[clocks.len() / 2]
     }
 
-    /// A person sees which region's database accepts writes, closes any other, and says so to the mesh.
+    /// An operator finds the database that accepts writes, fences any other, and designates its region as the writer.
     pub fn name_writer(&mut self) {
         let waits = |id: &&ServiceId| {
             let service = &self.checker.cluster.services[*id];

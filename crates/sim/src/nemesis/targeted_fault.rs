@@ -1,4 +1,4 @@
-//! Faults that meet a moment in the one way in which a mistake could show.
+//! Faults that are timed to expose a specific kind of bug.
 
 use super::CriticalPoint;
 use crate::event::Process;

@@ -1,4 +1,4 @@
-//! What people do at what they see: some of it helps, some of it is wrong, and some is done by those who may not.
+//! Operator actions: some are helpful, some are mistakes, and some are unauthorized.
 
 use mesh_core::auth;
 use mesh_core::model::ids::{RegionId, ServiceId};
@@ -58,7 +58,7 @@ impl World {
         }
     }
 
-    /// Whatever stands still because of people continues.
+    /// Whatever is paused because of people continues.
     fn repair_action(&mut self, node: usize) -> Option<RequestParams> {
         let cluster = &self.nodes[node].cluster;
         let stuck = |run: &&Run| run.paused.is_some() || matches!(run.state, RunState::Blocked { .. });
@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// Something is to be called: what stands still continues, or the first service is moved, if there is anybody.
+    /// Something is to be called: what is paused continues, or the first service is moved, if there is anybody.
     pub fn trigger_run(&mut self) {
         let up = self.leader().or_else(|| (0..self.nodes.len()).find(|node| self.nodes[*node].is_running()));
         let Some(node) = up.filter(|_| self.config.features.people.is_some()) else { return };
@@ -130,7 +130,7 @@ impl World {
         let run = cluster.services[&service].current_run.as_ref().and_then(|run| cluster.runs.get(run));
         let (person, path, action) = match run {
             Some(run) if run.paused.is_some() => (ANN, CONTROL, commit(resume(run))),
-            // Not always the same: what was tried in vain once may be in vain for ever.
+            // Vary the action, because one that failed once may always fail.
             Some(run @ Run { state: RunState::Blocked { .. }, .. }) => {
                 let run = run.clone();
                 let Some(request) = self.run_action(node, &run) else { return };

@@ -90,7 +90,7 @@ fn mark_loss_approved_as_fenced(service: &mut Service, run: &RunId) {
     }
 }
 
-/// After the founding commands.
+/// After the bootstrap commands.
 pub fn inject_at_bootstrap(planted_bug: Option<Bug>, cluster: &mut ClusterState) {
     match planted_bug {
         Some(Bug::NoOrder) => cluster.services.values_mut().for_each(|service| service.manifest.depends_on.clear()),

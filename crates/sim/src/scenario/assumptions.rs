@@ -1,4 +1,5 @@
-//! What no manifest says: distances, delays, and how long providers take. Each has a name, a default and a reason.
+//! Values that no manifest contains: latencies, delays and provider durations. Each has a name, a default and a
+//! description.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use crate::{MILLI, MINUTE, Micros, SECOND};
 
 const HOUR: Micros = 60 * MINUTE;
 
-/// Drawn again each time, evenly between both ends.
+/// A range that is sampled uniformly on each use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
     pub from: Micros,

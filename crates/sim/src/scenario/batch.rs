@@ -1,4 +1,4 @@
-//! Many runs on all cores. Each run has a seed of its own, so who plays it and when changes nothing.
+//! Runs trials on all cores. Each has its own seed, so scheduling does not affect the results.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -28,7 +28,7 @@ pub fn play_all(batch: &Batch<'_>, progress: &(dyn Fn(usize) + Sync)) -> Vec<Tri
     let (next, completed, ended) = (AtomicUsize::new(0), AtomicUsize::new(0), AtomicBool::new(false));
     let results: Mutex<BTreeMap<usize, TrialResult>> = Mutex::default();
     let work = || {
-        // A Given holds no shared state but the manifest; a copy of its own is not counted across threads.
+        // Each thread gets its own copy of the input, so that threads do not contend on its reference count.
         let input = Arc::new(SimulationInput::clone(batch.input));
         loop {
             let first = next.fetch_add(CHUNK_SIZE, Ordering::Relaxed);
@@ -56,7 +56,7 @@ pub fn play_all(batch: &Batch<'_>, progress: &(dyn Fn(usize) + Sync)) -> Vec<Tri
             }
         });
         for worker in workers {
-            // A run that panics has said why; the scope hands it on.
+            // A thread that panics has already printed its error.
             let _ = worker.join().map_err(|_| std::process::abort());
         }
         ended.store(true, Ordering::Relaxed);

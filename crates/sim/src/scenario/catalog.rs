@@ -106,7 +106,7 @@ fn region_outage(input: &SimulationInput, region: usize) -> Vec<Fault> {
     faults
 }
 
-/// Those that are spelt most like it.
+/// The candidates with the most similar spelling.
 pub fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>, limit: usize) -> Vec<String> {
     let mut ranked: Vec<(usize, &str)> = candidates.map(|other| (distance(name, other), other)).collect();
     ranked.sort_unstable();

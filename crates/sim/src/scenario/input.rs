@@ -15,7 +15,7 @@ use crate::{Micros, SECOND};
 /// Coordinators are a Raft group of three or five.
 const REGIONS_MIN: usize = 3;
 const REGIONS_MAX: usize = 5;
-/// As `agent/src/prober/spec.rs` asks.
+/// The same interval as in `agent/src/prober/spec.rs`.
 const LAG_INTERVAL: Micros = 5 * SECOND;
 const REPLAY_LAG_INTERVAL: Micros = SECOND;
 /// Before a fault begins: sessions, leases, first answers.
@@ -23,12 +23,12 @@ const WARM_UP: Micros = 20 * SECOND;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SimulationInput {
-    /// What is left of it to be simulated.
+    /// The manifest without its unsupported parts.
     pub manifest: Manifest,
     /// The primary first, then the standbys, then a witness.
     pub regions: Vec<RegionId>,
     pub workloads: usize,
-    /// The check that is asked.
+    /// The simulated check.
     pub check: String,
     pub timeout: Micros,
     /// The resource whose lag is measured.
@@ -75,7 +75,7 @@ impl SimulationInput {
         })
     }
 
-    /// `lag` and `calendar` are drawn for each run.
+    /// `lag` and `week_offset` are drawn for each run.
     pub fn config(self: &Arc<Self>, lag: Micros, week_offset: Micros) -> SimConfig {
         let policy = &self.manifest.policy;
         let check = self.manifest.checks.first();
@@ -112,7 +112,7 @@ impl SimulationInput {
         WARM_UP.max(probe_time + 5 * SECOND)
     }
 
-    /// When what can be decided by waiting is decided.
+    /// The time by which the mesh has decided, if it ever does.
     pub fn decision_timeout(&self) -> Micros {
         let check = self.manifest.checks.first();
         let detection_time =
@@ -120,7 +120,7 @@ impl SimulationInput {
         2 * micros(self.manifest.policy.sustained) + detection_time + 30 * SECOND
     }
 
-    /// A write cannot be at a replica before it has gone the way.
+    /// Replication lag is at least the one-way latency.
     pub fn lag(&self) -> Range {
         self.assumptions.range("replication-lag")
     }
@@ -181,7 +181,7 @@ fn keep_one_check(manifest: &mut Manifest, not_simulated: &mut Vec<String>) -> O
     Some(deciding)
 }
 
-/// Asks the workload itself.
+/// Whether the check probes the workload directly.
 const fn probes_workload(check: &Check) -> bool {
     match check.probe {
         Probe::Http { .. } | Probe::Tcp { .. } | Probe::Grpc { .. } | Probe::Postgresql { .. } => true,

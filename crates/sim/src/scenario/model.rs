@@ -1,5 +1,5 @@
-//! Providers other than PostgreSQL, as far as time goes: what is called is in place after a time that is assumed. No
-//! throttling, no foreign edits, no refusals.
+//! A timing model of providers other than PostgreSQL: each call takes effect after an assumed duration. There is no
+//! throttling, no external edit and no refusal.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const TIMEOUT: Micros = 5 * SECOND;
 /// Points of ReplicaLag are a minute apart, each dated by the beginning of its minute.
 const MEASURED_EVERY: Micros = MINUTE;
 
-/// When what was called is in place, by the key of its effect.
+/// When each call takes effect, by the key of its effect.
 #[derive(Debug, Default)]
 pub struct Provider(BTreeMap<String, Micros>);
 
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// Of what takes its time from the first look on.
+    /// Observes a step whose duration counts from its first observation.
     fn observe_wait(&mut self, job: &Job, times: u64) -> ResourceObservation {
         if !self.cloud.provider.0.contains_key(&job.key) {
             let at = self.now + self.action_duration(&job.action) * times;
@@ -146,7 +146,7 @@ impl World {
         !down && self.net.is_connected(Self::agents_of(self.agents[agent].region), workload(control_plane))
     }
 
-    /// One call or look on its way through the provider.
+    /// The latency of one provider call or observation.
     pub fn provider_latency(&mut self, job: &Job) -> Micros {
         let Some(input) =
             self.config.input.as_ref().filter(|_| !matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))))
@@ -163,7 +163,7 @@ impl World {
         }
     }
 
-    /// From a call, or from the first look, until the provider shows the end of it.
+    /// From a call, or the first observation, until the provider reports completion.
     fn action_duration(&mut self, action: &Action) -> Micros {
         let Some(input) = &self.config.input else { return 0 };
         let name = match action {

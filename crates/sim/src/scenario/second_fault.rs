@@ -1,4 +1,4 @@
-//! A second thing that fails while the first is being dealt with.
+//! A second fault during the response to the first.
 
 use super::{Scenario, SimulationInput};
 use crate::config::AGENTS_PER_REGION;
@@ -7,7 +7,7 @@ use crate::fault::Fault;
 use crate::rng::Rng;
 use crate::{MILLI, Micros};
 
-/// Kinds of single things; beside these every scenario can be a second.
+/// Single-component faults. Every scenario can also be a second fault.
 pub const KINDS: [(&str, &str); 7] = [
     ("agent-crash", "one agent stops"),
     ("agent-pause", "one agent is paused"),

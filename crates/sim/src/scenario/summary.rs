@@ -1,4 +1,4 @@
-//! What many runs have in common.
+//! Statistics over many runs.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{TrialOutcome, TrialResult};
 use crate::{MILLI, Micros};
 
-/// Seeds that are named of each thing that is rare.
+/// The number of example seeds that are listed for a rare result.
 const EXAMPLE_SEEDS: usize = 3;
 
 /// Times in order.
@@ -52,7 +52,7 @@ impl Distribution {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub runs: usize,
-    /// As it was said in the first of them.
+    /// The message from the first of these runs.
     pub text: String,
     pub seeds: Vec<u64>,
 }
@@ -103,7 +103,7 @@ pub struct Summary {
     pub to: BTreeMap<String, usize>,
     /// Rules that kept it from acting.
     pub rules: BTreeMap<String, Tally>,
-    /// What a held run waits for.
+    /// What a blocked run waits for.
     pub blocked_on: BTreeMap<String, Tally>,
     pub violations: BTreeMap<String, Tally>,
 }

@@ -17,13 +17,13 @@ use crate::rng::Rng;
 use crate::world::World;
 use crate::{MILLI, MINUTE, Micros, SECOND};
 
-/// Moments are known to this.
+/// The time resolution of the results.
 const STEP: Micros = 20 * MILLI;
 const WEEK: Micros = 7 * 24 * 60 * MINUTE;
 /// A run that takes longer is not followed to its end.
 pub const DURATION_MAX: Micros = 90 * MINUTE;
 
-/// The judges that know nothing of the simulator's own manifest.
+/// The checkers that know nothing of the simulator's own manifest.
 const CHECKED_INVARIANTS: [&str; 8] = [
     "OneWriter",
     "FencedGeneration",
@@ -34,9 +34,9 @@ const CHECKED_INVARIANTS: [&str; 8] = [
     "DurableAck",
     "ReplicaAgreement",
 ];
-/// A leader does not judge a service that never moves automatically; it is asked this often, as a person would.
+/// A leader does not evaluate a service without automatic failover, so it is polled at this interval.
 const POLL_INTERVAL: Micros = SECOND / 2;
-/// A run that is held continues automatically within this time, or not at all: the old region is proven closed
+/// A run that is blocked continues automatically within this time, or not at all: the old region is verified as fenced
 /// meanwhile.
 const BLOCKED_WAIT: Micros = 3 * MINUTE;
 /// After a run is done, a proxy of the new region lets writers through.
@@ -54,7 +54,7 @@ pub enum TrialOutcome {
     NoAction,
     /// Nobody led.
     NoLeader,
-    /// It was still at it when it was no longer followed.
+    /// The run was still in progress at the time limit.
     Unfinished,
 }
 
@@ -62,14 +62,14 @@ pub enum TrialOutcome {
 #[derive(Clone, Debug)]
 pub struct TrialResult {
     pub seed: u64,
-    /// Did the leader go with it?
+    /// Whether the fault hit the leader.
     pub leader_lost: bool,
     pub second_fault: Option<(String, Micros)>,
-    /// The verdict was *down* for the first time.
+    /// The region was first reported as down.
     pub detected: Option<Micros>,
     /// The run was committed.
     pub decided: Option<Micros>,
-    /// The new region was given write authority, the old one being closed.
+    /// The new region was given write authority, the old one being fenced.
     pub granted: Option<Micros>,
     pub first_write: Option<Micros>,
     /// Every traffic step is done.
@@ -77,7 +77,7 @@ pub struct TrialResult {
     pub ended: Option<Micros>,
     pub outcome: TrialOutcome,
     pub to: Option<String>,
-    /// Rules that blocked, or could not be evaluated, and what they said.
+    /// Rules that blocked or could not be evaluated, with their messages.
     pub rules: Vec<(String, String)>,
     /// In the plan's order: each step, when after the decision it began, and how long it took.
     pub steps: Vec<(String, Micros, Micros)>,
@@ -85,7 +85,7 @@ pub struct TrialResult {
     pub lost: Option<Micros>,
     /// What the mesh expected to lose.
     pub expected_loss: Option<Micros>,
-    /// What the simulator's own judges object to.
+    /// Invariant violations.
     pub violations: Vec<String>,
     pub trace: String,
 }
@@ -292,7 +292,7 @@ fn lost(world: &World, to: &mesh_core::model::ids::RegionId) -> Option<Micros> {
     Some(others.map(|(_, server)| server.last_write.saturating_sub(replicated_until)).max().unwrap_or_default())
 }
 
-/// Nothing was begun: what the leader makes of it, rule by rule.
+/// Records the leader's rule results when no run was started.
 fn explain_inaction(world: &mut World, result: &mut TrialResult) {
     let Some(evaluation) = evaluate(world) else {
         result.outcome = TrialOutcome::NoLeader;
@@ -308,7 +308,7 @@ fn explain_inaction(world: &mut World, result: &mut TrialResult) {
 }
 
 fn is_down(evaluation: &FailoverEvaluation) -> bool {
-    // The rule holds for a region that is down, and blocks for any other.
+    // The rule passes for a region that is down, and blocks for any other.
     evaluation.rules.iter().any(|rule| rule.rule == "health" && rule.state == RuleState::Passed)
 }
 

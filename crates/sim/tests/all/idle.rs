@@ -1,4 +1,4 @@
-//! What rests is reckoned as it would have been played: the same seeds with and without give the same.
+//! Skipping idle agents does not change the result of a seed.
 
 use mesh_sim::swarm;
 use mesh_sim::world::World;
@@ -6,7 +6,7 @@ use mesh_sim::world::World;
 const SEEDS: u64 = 12;
 const MINUTES: u64 = 12;
 
-/// All that anybody decided, said or judged, and when.
+/// All decisions, messages and health evaluations, with their times.
 fn history(mut world: World) -> (String, Vec<String>, u64) {
     let duration = world.config.duration;
     world.run(duration);

@@ -1,5 +1,4 @@
-//! What a fleet goes through in months, in seeds that have nothing else of it than one thing each: all of it comes about, and
-//! no rule is broken.
+//! Seeds with one kind of lifecycle event each: every event occurs, and no invariant is violated.
 
 use mesh_sim::plant::Bug;
 use mesh_sim::swarm;
@@ -7,10 +6,10 @@ use mesh_sim::swarm;
 const MINUTES: u64 = 30;
 /// Seeds that each of them gets.
 const SEEDS: u64 = 4;
-/// What is rare gets more, until it has come about.
+/// What is rare gets more, until it has occurred.
 const SEEDS_MAX: u64 = 40;
 
-/// The bug that bends a seed so that it has this, what is counted of it, and under which name.
+/// The bug that biases a seed so that it has this, what is counted of it, and under which name.
 const CASES: [(Bug, &str); 13] = [
     (Bug::BackupNamesTheWriter, "all-coordinators-lost"),
     (Bug::GoneAreWaitedFor, "agent-replaced"),

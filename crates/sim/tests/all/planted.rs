@@ -24,7 +24,7 @@ const SAMPLE: [Bug; 13] = [
     Bug::ClosedIsRebuilt,
 ];
 
-/// What goes wrong in the life of a fleet. `AbortClosesTheGivenUp` needs dozens of seeds, and is left to `make soak`.
+/// What goes wrong in the life of a cluster. `AbortClosesTheGivenUp` needs dozens of seeds, and is left to `make soak`.
 const LIFECYCLE_BUGS: [Bug; 12] = [
     Bug::BackupNamesTheWriter,
     Bug::GoneAreWaitedFor,

@@ -1,4 +1,4 @@
-//! The change of a name automatically: one signed update (RFC 2136), and nobody who decides, guards or looks.
+//! The baseline for a DNS change: one signed update (RFC 2136), without decisions, guards or checks.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{SystemTime, UNIX_EPOCH};

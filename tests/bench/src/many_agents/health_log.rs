@@ -1,4 +1,4 @@
-//! The verdicts that a coordinator logs, each with the moment from which `status` shows it.
+//! The health changes that a coordinator logs, each with the time from which `status` shows it.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -26,7 +26,7 @@ impl HealthLog {
         Ok(Self { log, rest: String::new() })
     }
 
-    /// When the region got this verdict, since the Unix epoch.
+    /// When the region got this health status, since the Unix epoch.
     pub async fn wait_for(&mut self, region: &str, health: &str, timeout: Duration) -> anyhow::Result<Duration> {
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {

@@ -14,9 +14,9 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
-use v1::from_agent::Message as Say;
+use v1::from_agent::Message as FromAgentMessage;
 use v1::signal::Reading;
-use v1::to_agent::Message as Hear;
+use v1::to_agent::Message as ToAgentMessage;
 
 pub const SERVICE: &str = "bench";
 pub const CHECK: &str = "app";
@@ -29,12 +29,12 @@ pub const SUSTAINED: Duration = Duration::from_millis(2500);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const OUTBOUND: usize = 16;
 
-/// What happens to the service, and what the agents told of it.
+/// The service's simulated health, and the agents' reports about it.
 pub struct Scenario {
     failing: Mutex<Option<Instant>>,
     /// Agents outside the failing region.
     pub outside: AtomicU64,
-    /// When they told of a failure that had lasted.
+    /// When the agents reported a sustained failure.
     sustained_at: Mutex<Vec<Instant>>,
     pongs: Mutex<Vec<Duration>>,
     started: (Instant, SystemTime),
@@ -65,7 +65,7 @@ impl Scenario {
         *lock(&self.failing) = None;
     }
 
-    /// When the observer told that completes the majority.
+    /// The time of the report that completed the majority.
     pub fn quorum_at(&self) -> Option<Duration> {
         let mut sustained_at = lock(&self.sustained_at).clone();
         sustained_at.sort_unstable();
@@ -114,7 +114,7 @@ impl<'a> Session<'a> {
     pub async fn open(agent: &'a Agent, address: &str) -> anyhow::Result<OpenOutcome<'a>> {
         let channel = grpc::connect(address, &agent.identities)?;
         let (outbound, messages) = mpsc::channel(OUTBOUND);
-        let hello = Say::Hello(v1::Hello {
+        let hello = FromAgentMessage::Hello(v1::Hello {
             agent: agent.name.clone(),
             region: agent.region.clone(),
             version: "bench".to_owned(),
@@ -124,8 +124,8 @@ impl<'a> Session<'a> {
         let inbound = AgentSessionClient::new(channel).open(ReceiverStream::new(messages)).await?.into_inner();
         let mut session = Self { agent, outbound, inbound };
         match session.inbound.message().await?.and_then(|message| message.message) {
-            Some(Hear::Welcome(_)) => Ok(OpenOutcome::Welcome(Box::new(session))),
-            Some(Hear::NotLeader(redirect)) => Ok(OpenOutcome::NotLeader(redirect.leader)),
+            Some(ToAgentMessage::Welcome(_)) => Ok(OpenOutcome::Welcome(Box::new(session))),
+            Some(ToAgentMessage::NotLeader(redirect)) => Ok(OpenOutcome::NotLeader(redirect.leader)),
             other => bail!("{other:?} instead of a welcome"),
         }
     }
@@ -139,11 +139,11 @@ impl<'a> Session<'a> {
         loop {
             tokio::select! {
                 received = self.inbound.message() => match received?.context("the coordinator ended it")?.message {
-                    Some(Hear::Pong(pong)) => if let Some(at) = pinged.remove(&pong.nonce) {
+                    Some(ToAgentMessage::Pong(pong)) => if let Some(at) = pinged.remove(&pong.nonce) {
                         pinged.retain(|nonce, _| *nonce > pong.nonce);
                         lock(&scenario.pongs).push(Instant::now().saturating_duration_since(at));
                     },
-                    Some(Hear::NotLeader(redirect)) => return Ok(SessionEnd::NotLeader(redirect.leader)),
+                    Some(ToAgentMessage::NotLeader(redirect)) => return Ok(SessionEnd::NotLeader(redirect.leader)),
                     _ => {}
                 },
                 _ = ticks.tick() => {
@@ -151,16 +151,16 @@ impl<'a> Session<'a> {
                     let now = Instant::now();
                     pinged.insert(nonce, now);
                     let self_report = Some(v1::SelfReport { timer_delay_ms: 0, peers: 2, peers_dead: 0 });
-                    self.send(Say::Ping(v1::Ping { nonce, self_report, ..Default::default() })).await?;
+                    self.send(FromAgentMessage::Ping(v1::Ping { nonce, self_report, ..Default::default() })).await?;
                     failing_since = lock(&scenario.failing).map(|_| failing_since.unwrap_or(now));
-                    self.send(Say::Signals(self.signals(failing_since.map(|since| now.saturating_duration_since(since))))).await?;
+                    self.send(FromAgentMessage::Signals(self.signals(failing_since.map(|since| now.saturating_duration_since(since))))).await?;
                     scenario.record(self.agent, failing_since, now);
                 }
             }
         }
     }
 
-    async fn send(&self, message: Say) -> anyhow::Result<()> {
+    async fn send(&self, message: FromAgentMessage) -> anyhow::Result<()> {
         Ok(self.outbound.send(v1::FromAgent { message: Some(message) }).await?)
     }
 

@@ -52,7 +52,7 @@ pub fn put(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErr
     Ok(Node::map())
 }
 
-/// Looks again at every alarm of a living region whose turn it is.
+/// Evaluates every alarm that is due in a live region.
 pub fn evaluate(world: &mut World) {
     let (now_ms, every_ms) = (world.now_ms, world.settings.alarm_evaluation_ms);
     let due = |alarm: &Alarm| alarm.evaluated_ms.saturating_add(every_ms) <= now_ms;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{ControlResult, bad};
 use crate::double::Double;
-use crate::dynamodb::item::{ItemVersion as Written, StoredItem};
+use crate::dynamodb::item::{ItemVersion, StoredItem};
 use crate::dynamodb::key as table_key;
 use crate::dynamodb::value::{Item, Value as Attribute};
 use crate::s3::{Object, ObjectVersion};
@@ -57,9 +57,9 @@ pub fn fill_table(world: &mut World, region: &str, name: &str, fill: FillSpec) -
         ]);
         item.insert(table.schema.hash.name.clone(), Attribute::Text(format!("item-{at}")));
         let key = table.schema.key_of(&item).map_err(|error| error.message)?;
-        table.items.insert(key, StoredItem { item: Some(item), version: Written { at_ms, number } });
+        table.items.insert(key, StoredItem { item: Some(item), version: ItemVersion { at_ms, number } });
     }
-    // DescribeTable tells how many there are.
+    // DescribeTable reports how many there are.
     world.dynamodb.table_mut(region, name).map_err(|error| error.message)?.count_now();
     Ok(())
 }

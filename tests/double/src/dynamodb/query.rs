@@ -1,4 +1,4 @@
-//! Reading many: a page ends at its limit or at one megabyte, and says where the next begins.
+//! Reading many: a page ends at its limit or at one megabyte, and reports where the next begins.
 
 use std::ops::Bound;
 
@@ -130,7 +130,7 @@ impl Page {
                 items.push(self.projection.as_ref().map_or_else(|| item.clone(), |projection| projection.apply(item)));
             }
         }
-        // A page that is full to its limit says that there may be more, even where there is not.
+        // A page that is full to its limit reports that there may be more, even where there is not.
         let full = read == self.limit;
         let last = last.filter(|_| full);
         (self.render(read, items).with_some("LastEvaluatedKey", last.map(rendered)), bytes)

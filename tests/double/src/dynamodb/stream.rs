@@ -1,5 +1,5 @@
-//! The stream of a table: a record for each change, in shards. All changes of a partition key lie in one shard at a time; when
-//! that ends, a child goes on.
+//! The stream of a table: a record for each change, in shards. All changes of a partition key lie in one shard at a
+//! time; when that ends, a child continues.
 
 use super::item::ItemKey;
 use super::value::{Item, Value};

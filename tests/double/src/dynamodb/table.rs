@@ -30,7 +30,7 @@ pub enum Billing {
     Provisioned { reads: i64, writes: i64 },
 }
 
-/// A write on its way to another replica.
+/// A write in flight to another replica.
 #[derive(Clone, Debug)]
 pub struct ItemChange {
     pub key: ItemKey,
@@ -101,7 +101,7 @@ impl Table {
         self.items.get(key).and_then(|stored| stored.item.as_ref())
     }
 
-    /// Takes a write in, and tells the stream.
+    /// Accepts a write in, and tells the stream.
     pub fn store(&mut self, change: ItemChange) {
         let ItemChange { key, stored } = change;
         if self.stream.is_some() {

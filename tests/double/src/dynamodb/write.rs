@@ -139,7 +139,7 @@ impl ItemWrite {
         Ok(WriteEffect { before, after })
     }
 
-    /// The write happens, and is on its way to the other replicas.
+    /// The write happens, and is in flight to the other replicas.
     pub fn commit(&self, world: &mut World, effect: &WriteEffect) -> Result<(), ApiError> {
         capacity::charge(world, &self.table, CapacityKind::Write, effect.units());
         let nothing = effect.before.is_none() && effect.after.is_none();

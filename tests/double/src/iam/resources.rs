@@ -121,7 +121,7 @@ fn rds_of(world: &World, call: &Call) -> Vec<String> {
     }
 }
 
-/// Both the datastore and the group that is to take the writes.
+/// Both the datastore and the group that is to accept the writes.
 fn cache_of(world: &World, call: &Call) -> Vec<String> {
     if !call.operation.contains("Global") {
         return named(world, call, "ReplicationGroupId", "replicationgroup:");

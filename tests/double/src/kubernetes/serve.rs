@@ -1,4 +1,4 @@
-//! The way of a request to a cluster: reach it, be known, meet its fault, be allowed, be carried out, be logged.
+//! The pipeline of a cluster request: reachability, authentication, fault injection, authorization, execution, logging.
 
 pub mod attempt;
 

@@ -56,7 +56,8 @@ impl Status {
         Self::new(422, "Invalid", message).with_details("apps", "Deployment", name)
     }
 
-    /// What Kubernetes has and the double does not: said aloud, so that no test passes by its being ignored.
+    /// A feature that Kubernetes has and the double does not. It is an error, so that no test passes because it is
+    /// ignored.
     pub fn unsupported(feature: &str) -> Self {
         Self::new(501, "UnsupportedByDouble", format!("the AWS double does not implement {feature}"))
     }

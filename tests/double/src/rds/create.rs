@@ -1,4 +1,4 @@
-//! A new read replica: it is a copy of its source at the end of its creation, and follows it from then on.
+//! A new read replica: it is a copy of its source at the end of its creation, and replicates from it afterwards.
 
 use super::{Attachment, Instance, InstanceKey, InstanceStatus, change, data, describe, replication, shape};
 use crate::error::ApiError;
@@ -138,7 +138,7 @@ pub fn check_id(id: &str) -> Result<(), ApiError> {
     ))
 }
 
-/// Nothing is copied while the source does not serve or cannot be reached: the creation goes on when it can.
+/// Nothing is copied while the source does not serve or cannot be reached: the creation continues when it can.
 pub fn copied(world: &mut World, key: &InstanceKey) {
     let (now_ms, delay) = (world.now_ms, world.settings.replica_creation_ms.max(1));
     let from = world.rds.instances.get(key).and_then(|instance| instance.source.clone());

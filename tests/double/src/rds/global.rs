@@ -1,7 +1,7 @@
 //! Aurora Global Databases: DB clusters of several regions, of which one accepts writes.
 //!
-//! A switchover closes the old writer before the new one opens. After a failover AWS tries to close it "on a best-effort basis":
-//! here it stays open while its region cannot be reached, and until it is made a replica anew.
+//! A switchover fences the old writer before the new one opens. After a failover AWS tries to fence it "on a
+//! best-effort basis": here it stays open while its region cannot be reached, and until it is made a replica anew.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ pub struct GlobalClusterEntry {
 pub struct DbCluster {
     pub id: String,
     pub instances: usize,
-    /// It follows the writer, or is it.
+    /// It replicates from the writer, or is the writer.
     pub connected: bool,
     /// Clients can write to it, whatever the global cluster says.
     pub writable: bool,
@@ -264,7 +264,7 @@ fn rebuilt(world: &mut World, due: &AuroraTimer) {
     world.rds.cluster_snapshots.push(snapshot);
 }
 
-/// What the clusters that follow publish. Nothing is published while the writer's region cannot be reached.
+/// The lag metrics of the secondary clusters. Nothing is published while the writer's region is unreachable.
 pub fn lags(world: &World) -> Vec<(MetricKey, Datum)> {
     let value = clock::millis_as_f64(world.settings.replication_lag_ms);
     let mut lags = Vec::new();

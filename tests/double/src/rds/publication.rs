@@ -1,4 +1,4 @@
-//! When everyone can know that a replica has reached the restart of its source. RDS tells it by the metric ReplicaLag
+//! When everyone can know that a replica has reached the restart of its source. RDS reports it by the metric ReplicaLag
 //! alone, once a period: until a lag is published that reaches back behind the restart, waiting is the provider's time.
 
 use super::InstanceKey;

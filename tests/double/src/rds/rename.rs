@@ -32,7 +32,7 @@ pub fn begin(world: &mut World, region: &str, id: &str, name: &str, immediately:
     describe::response(world, region, id)
 }
 
-/// Replicas go on following it, whatever it is called.
+/// Replicas keep replicating from the renamed instance.
 pub fn renamed(world: &mut World, old: &InstanceKey) {
     let now_ms = world.now_ms;
     let Some(mut instance) = world.rds.instances.remove(old) else { return };

@@ -4,7 +4,7 @@
 use super::{Instance, InstanceKey, Write};
 use crate::world::{RegionState, World};
 
-/// Since when a replica has heard nothing of its source, and how many writes had been sent by then.
+/// Since when a replica has received nothing from its source, and how many writes had been sent by then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkLost {
     pub at_ms: u64,
@@ -45,7 +45,7 @@ pub fn drain_for_promotion(world: &mut World, key: &InstanceKey) {
     replay(world, key, lost.sent, lost.at_ms, lost.at_ms);
 }
 
-/// How far behind its source a replica is, as `ReplicaLag` tells it.
+/// How far behind its source a replica is, as `ReplicaLag` reports it.
 pub fn lag_ms(instance: &Instance, now_ms: u64) -> Option<u64> {
     instance.source.as_ref().map(|_| now_ms.saturating_sub(instance.applied_through_ms))
 }

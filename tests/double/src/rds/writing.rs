@@ -1,4 +1,4 @@
-//! Which database accepted writes when, whoever sent them: what a judge of "one writer at every instant" reads.
+//! Which database accepted writes when, whoever sent them: what a checker of "one writer at every instant" reads.
 
 use serde::Serialize;
 

@@ -25,7 +25,7 @@ pub struct DnsAnswer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolution {
     Found(Vec<DnsAnswer>),
-    /// The name exists, this type of it does not; with the zone that says so.
+    /// The name exists, this type of it does not; with the zone that reports it.
     Empty(String),
     NoSuchName(String),
     /// Not a name of ours.

@@ -99,7 +99,7 @@ impl RecordSet {
             .with_some("HealthCheckId", self.health_check.as_ref())
     }
 
-    /// What is wrong with the set automatically, whatever else the zone holds.
+    /// Validates the record set in isolation from the rest of the zone.
     fn check(&self) -> Result<(), ApiError> {
         let subject = format!("[Name={}, Type={}]", self.name, self.kind);
         let fail = |reason: &str| Err(invalid_input(&format!("Invalid request: {reason} in {subject}")));
@@ -178,7 +178,7 @@ pub fn invalid_input(reason: &str) -> ApiError {
     ApiError::bad("InvalidInput", reason)
 }
 
-/// How AWS tells of a refused batch: a list in brackets.
+/// How AWS reports a refused batch: a list in brackets.
 pub fn invalid_batch(reason: &str) -> ApiError {
     ApiError::bad("InvalidChangeBatch", format!("[{reason}]"))
 }

@@ -58,7 +58,7 @@ fn not_found() -> ApiError {
     ApiError::new(404, "NoSuchBucket", "The specified bucket does not exist")
 }
 
-/// Each region answers for its own buckets, and tells where another one is.
+/// Each region answers for its own buckets, and reports where another one is.
 pub fn in_region(world: &World, region: &str, input: &Node) -> Result<(), ApiError> {
     let bucket = find(world, input)?;
     if bucket.region == region {

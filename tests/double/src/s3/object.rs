@@ -143,7 +143,7 @@ pub fn get(world: &World, input: &Node, with_content: bool) -> Result<Node, ApiE
     Ok(if with_content { response.with(BODY, Node::Blob(content)) } else { response })
 }
 
-/// `bytes=0-99`, and what the answer says of it.
+/// `bytes=0-99`, and what the answer reports about it.
 pub fn part(content: &Bytes, range: Option<&str>) -> Result<(Bytes, Option<String>), ApiError> {
     let Some(range) = range else { return Ok((content.clone(), None)) };
     let invalid_value = || ApiError::new(416, "InvalidRange", "The requested range is not satisfiable");

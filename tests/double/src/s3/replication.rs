@@ -1,4 +1,4 @@
-//! Objects on their way to another bucket. Only what is written while a rule is there goes.
+//! Objects in flight to another bucket. Only what is written while a rule is there goes.
 
 use super::settings::{REPLICATION, rules, target};
 use super::{Bucket, ObjectVersion};

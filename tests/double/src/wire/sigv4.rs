@@ -137,7 +137,8 @@ impl Signature {
     }
 }
 
-/// What S3's client says of the body: its hash, or that it is not signed. A hash of another body signs nothing here.
+/// What S3's client reports about the body: its hash, or that it is not signed. A hash of another body signs nothing
+/// here.
 fn payload(received: &SignedRequest<'_>) -> String {
     match header(received.headers, "x-amz-content-sha256") {
         Some(declared) if declared == "UNSIGNED-PAYLOAD" => declared,

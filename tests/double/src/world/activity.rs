@@ -1,4 +1,4 @@
-//! What the provider itself spent time on: promotion, reboot, propagation. It is the floor under any failover's duration.
+//! The provider's own time: promotion, reboot, propagation. It is the lower bound of any failover's duration.
 
 use serde::Serialize;
 

@@ -15,7 +15,7 @@ const NS_TTL: u32 = 172_800;
 const SOA_TTL: u32 = 900;
 
 impl World {
-    /// Everything that the file names, settled: no change is under way. The error says which entry does not fit.
+    /// Everything that the file names, settled: no change is under way. The error reports which entry does not fit.
     pub fn build(file: &WorldFile, now_ms: u64) -> Result<Self, String> {
         let mut world = Self::empty(&file.account, file.seed, now_ms);
         world.settings = file.settings.patched(&serde_json::json!({}))?;

@@ -1,4 +1,4 @@
-//! The world file: what exists in the pretended account when the double starts.
+//! The world file: what exists in the simulated account when the double starts.
 
 use serde::{Deserialize, Serialize};
 

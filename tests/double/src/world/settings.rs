@@ -34,7 +34,7 @@ pub struct Settings {
     /// Accelerated recovery of public zones: so long after the loss of that region the control plane answers in us-west-2.
     /// On AWS within 60 minutes, and only for zones for which it was switched on before; none: it does not.
     pub route53_recovery_ms: Option<u64>,
-    /// Route 53 tells of a refused batch in the common form of errors, or in one of its own: both are seen on AWS.
+    /// Route 53 reports a refused batch in the common form of errors, or in one of its own: both are seen on AWS.
     pub route53_own_batch_error: bool,
     pub replication_lag_ms: u64,
     /// An idle source still writes this often, so that its replicas' lag stays meaningful.
@@ -50,7 +50,8 @@ pub struct Settings {
     pub dynamodb_idle_latency: bool,
     /// `ItemCount` is this old, at most. On AWS it is six hours.
     pub dynamodb_item_count_ms: u64,
-    /// Shards of a new stream; and after so many records a shard ends and a child goes on. On AWS it does after some hours.
+    /// Shards of a new stream; and after so many records a shard ends and a child continues. On AWS it does after some
+    /// hours.
     pub dynamodb_shards: usize,
     pub dynamodb_shard_records: usize,
     /// From a write until its record can be read.
@@ -63,7 +64,7 @@ pub struct Settings {
     pub secret_replica_ms: u64,
     /// From the write of an object until it is in the bucket to which it is replicated.
     pub s3_replication_ms: u64,
-    /// Regions that the account has not opted in to, as Account Management tells it.
+    /// Regions that the account has not opted in to, as Account Management reports it.
     pub disabled_regions: BTreeSet<String>,
     /// Roles that want a code of an MFA device, each with the code.
     pub mfa: BTreeMap<String, String>,
@@ -86,7 +87,7 @@ pub struct Settings {
     pub pods_per_node: usize,
     /// From a change of a deployment until its controller has seen it.
     pub controller_ms: u64,
-    /// From a change of a deployment until its autoscaler, if any, looks at it.
+    /// From a change of a deployment until its autoscaler, if any, checks it.
     pub autoscaler_ms: u64,
     /// From a pod's binding to a node until it is Ready.
     pub pod_ready_ms: u64,

@@ -52,7 +52,7 @@ impl Timer {
 #[derive(Debug, Default)]
 pub struct Timers {
     due: BTreeMap<(u64, u64), Timer>,
-    /// Those that came due in a dead region: they go on when it does.
+    /// Those that came due in a dead region: they continue when it does.
     suspended: Vec<(String, Timer)>,
     count: u64,
 }

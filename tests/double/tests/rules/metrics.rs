@@ -169,7 +169,7 @@ fn unsupported_calls_are_refused() {
     }
 }
 
-/// What GetMetricData says of the one minute that has data.
+/// What GetMetricData reports about the one minute that has data.
 fn statistic(world: &mut World, name: &str) -> Result<Vec<f64>, ApiError> {
     let metric = Node::map().with("Namespace", "Shop").with("MetricName", "Latency");
     let stat = Node::map().with("Metric", metric).with("Period", 60i64).with("Stat", name);

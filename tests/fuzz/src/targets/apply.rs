@@ -97,7 +97,7 @@ fn remove(stored: &mut ClusterState, key: &str) {
     assert!(removed, "{key} was not there");
 }
 
-/// What a leader asks of such a state each time it looks.
+/// Runs the queries that a leader makes on the state in each round.
 fn run_leader(cluster: &ClusterState) {
     let view = view(cluster);
     engine::next_wakeup(cluster, &view);

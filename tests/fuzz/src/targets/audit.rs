@@ -52,7 +52,7 @@ fn check_corruption(input: &[u8]) -> bool {
     if chain.broken.is_none() {
         let (actual, original) = (without_text(records(&file)), without_text(original.clone()));
         let from = original.len().saturating_sub(actual.len());
-        // An export may begin later, and `verify` says so; what it holds is what was exported.
+        // An export may begin later, and `verify` reports it; what it holds is what was exported.
         assert!(actual == original[from..], "damage was not found");
     }
     chain.broken.is_none()

@@ -96,8 +96,8 @@ fn durable(write: impl FnOnce(SyncCallback) -> Result<(), StoreError>) {
     receiver.recv().expect("the write is acknowledged");
 }
 
-/// The first byte says whether the note of its reach is there. With it, whatever opens is whole; without it, the end may
-/// be missing, but nothing is another than it was.
+/// The first byte reports whether the note of its reach is there. With it, whatever opens is whole; without it, the end
+/// may be missing, but nothing is another than it was.
 fn wal(input: &[u8]) -> bool {
     let Some((has_watermark, edits)) = input.split_first() else { return false };
     let has_watermark = has_watermark % 2 == 0;

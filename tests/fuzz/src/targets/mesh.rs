@@ -119,7 +119,7 @@ fn done() -> Outcome {
     }
 }
 
-/// All agents are there and were heard just now.
+/// A view in which all agents are connected and were just seen.
 pub fn view(cluster: &ClusterState) -> LeaderView {
     let presence = |region: &RegionId| AgentPresence { region: region.clone(), last_seen: cluster.now, load: 0 };
     let agents = cluster.agents.iter().map(|(id, record)| (id.clone(), presence(&record.region))).collect();

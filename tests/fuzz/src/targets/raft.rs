@@ -1,10 +1,10 @@
-//! What coordinators say to each other, and what people and agents ask of them.
+//! Messages between coordinators, and requests from operators and agents.
 
 use mesh_coordinator::agents::outcome;
 use mesh_coordinator::consensus::convert;
 use mesh_coordinator::operator::{membership, plans};
 use mesh_proto::v1;
-use mesh_proto::v1::raft_message::Message as Said;
+use mesh_proto::v1::raft_message::Message as RaftPayload;
 use prost::Message;
 
 use super::values;
@@ -25,17 +25,19 @@ pub fn requests() -> Target {
 fn check(input: &[u8]) -> bool {
     let Some(message) = v1::RaftMessage::decode(input).ok().and_then(|message| message.message) else { return false };
     match message {
-        Said::Append(request) => round_trip(request, convert::decode_append_request, convert::encode_append_request),
-        Said::AppendResponse(response) => {
+        RaftPayload::Append(request) => {
+            round_trip(request, convert::decode_append_request, convert::encode_append_request)
+        }
+        RaftPayload::AppendResponse(response) => {
             round_trip(response, convert::decode_append_response, convert::encode_append_response)
         }
-        Said::Vote(request) => {
+        RaftPayload::Vote(request) => {
             round_trip(request, convert::decode_vote_request, |decoded| convert::encode_vote_request(&decoded))
         }
-        Said::VoteResponse(response) => {
+        RaftPayload::VoteResponse(response) => {
             round_trip(response, convert::decode_vote_response, |reply| convert::encode_vote_response(&reply))
         }
-        Said::TransferLeader(request) => {
+        RaftPayload::TransferLeader(request) => {
             round_trip(request, convert::decode_transfer, |decoded| convert::encode_transfer(&decoded))
         }
         _ => false,
@@ -79,12 +81,21 @@ fn seeds() -> Vec<Vec<u8>> {
         Appended::HigherVote(vote),
     ];
     let mut messages = vec![
-        Said::Append(append),
-        Said::Vote(v1::RaftVoteRequest { vote: Some(vote), last_log_id: Some(log_id(9)), leadership_transfer: true }),
-        Said::VoteResponse(v1::RaftVoteResponse { vote: Some(vote), granted: true, last_log_id: None }),
-        Said::TransferLeader(v1::RaftTransferLeader { from_leader: Some(vote), to: 2, last_log_id: Some(log_id(4)) }),
+        RaftPayload::Append(append),
+        RaftPayload::Vote(v1::RaftVoteRequest {
+            vote: Some(vote),
+            last_log_id: Some(log_id(9)),
+            leadership_transfer: true,
+        }),
+        RaftPayload::VoteResponse(v1::RaftVoteResponse { vote: Some(vote), granted: true, last_log_id: None }),
+        RaftPayload::TransferLeader(v1::RaftTransferLeader {
+            from_leader: Some(vote),
+            to: 2,
+            last_log_id: Some(log_id(4)),
+        }),
     ];
-    messages.extend(appended.map(|result| Said::AppendResponse(v1::RaftAppendResponse { result: Some(result) })));
+    messages
+        .extend(appended.map(|result| RaftPayload::AppendResponse(v1::RaftAppendResponse { result: Some(result) })));
     messages.into_iter().map(|message| convert::message(message).encode_to_vec()).collect()
 }
 

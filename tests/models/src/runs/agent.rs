@@ -8,7 +8,7 @@ use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RegionId};
 use mesh_core::plan::job::Job;
 use mesh_core::state::run::Outcome;
 
-/// Without the leader's word for so long no call may start.
+/// No call may start after this long without a message from the leader.
 pub const PERMIT_FOR: u64 = 5_000;
 
 /// An intent as the journal has it.
@@ -37,7 +37,7 @@ pub struct Agent {
     pub region: RegionId,
     /// The process is not there before.
     pub up_at: u64,
-    /// It stands still until then, with all that it has in memory.
+    /// It is paused until then, with all that it has in memory.
     pub wakes_at: u64,
     pub connected_at: u64,
     pub last_contact: Option<u64>,

@@ -1,4 +1,5 @@
-//! What must hold of a run, whatever struck it. The judge looks at the provider's own record and at the committed state.
+//! What must hold of a run, whatever struck it. The checker checks the provider's own record and at the committed
+//! state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,7 +147,7 @@ fn not_restored(before: &Mesh, after: &Mesh) -> Vec<String> {
     differences
 }
 
-/// An outcome that says that nothing was changed by an intent whose call took effect.
+/// An outcome that reports that nothing was changed by an intent whose call took effect.
 fn failed_although_applied(mesh: &Mesh) -> Vec<String> {
     let run = mesh.main_run();
     let mut misreports = Vec::new();

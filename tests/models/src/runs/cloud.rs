@@ -53,7 +53,7 @@ pub struct Cloud {
     pub effects: Vec<Effect>,
     /// Key of each notification that was delivered, and when first.
     pub notifications: BTreeMap<String, u64>,
-    /// Resources of which it takes no change, and says so to whoever looks.
+    /// Resources whose changes the provider refuses. Observations show this.
     pub refused: BTreeSet<String>,
     /// From the restart that ends the old writer's sessions until its replica has the last write.
     pub catch_up: u64,
@@ -108,7 +108,7 @@ impl Cloud {
         }
     }
 
-    /// A step that only looks.
+    /// Observes a read-only step.
     fn observe_check(&self, job: &Job, resource_state: &ResourceState, now: u64) -> ResourceObservation {
         match &job.action {
             Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. }))
@@ -239,7 +239,7 @@ impl Cloud {
     }
 }
 
-/// What a job makes of which aspect of its thing; `None` if it only looks.
+/// The attribute and value that a job sets; `None` if it is read-only.
 pub fn desired_state(job: &Job) -> Option<(&'static str, String)> {
     let recorded = |step: &StepId| job.evidence.get(step).cloned().unwrap_or_else(|| "nothing recorded".to_owned());
     Some(match &job.action {
@@ -306,7 +306,7 @@ fn satisfied(read_back: &str) -> ResourceObservation {
     ResourceObservation::Satisfied { read_back: read_back.to_owned() }
 }
 
-/// As the providers have it: what was accepted is on its way, and a second call would be one too many.
+/// As the providers have it: what was accepted is in flight, and a second call would be one too many.
 fn ready(before: &str, accepted: bool) -> ResourceObservation {
     match accepted {
         true => ResourceObservation::Pending { note: "accepted, and not to be seen yet".to_owned() },

@@ -13,14 +13,14 @@ pub enum FaultPoint {
     AfterOutcome,
 }
 
-/// Who goes on after it.
+/// Who continues after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Recovery {
     /// The process that was struck begins again, under the leader of before.
     SameLeader,
     /// A new leader, and the process that was struck begins again.
     NewLeader,
-    /// Whoever was struck stands still until others have taken over, then goes on where it was.
+    /// Whoever was struck is paused until others have taken over, then continues where it was.
     StaleExecutor,
 }
 

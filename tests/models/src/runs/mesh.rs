@@ -35,7 +35,7 @@ const RESTART: u64 = SECOND;
 const PAUSE: u64 = 30 * SECOND;
 const SILENCE: Duration = Duration::from_secs(6);
 const CALL_DEADLINE: u64 = 5 * SECOND;
-/// After the standstill, before a call's ten minutes are over.
+/// After the pause, before a call's ten minutes are over.
 const LATE: u64 = 500 * SECOND;
 /// A notification, sent by an agent whose clock is right: its signature lives for five minutes.
 const LATE_NOTIFICATION: u64 = 290 * SECOND;
@@ -78,7 +78,7 @@ pub struct Mesh {
     pub abort: Option<Abort>,
     leader_since: u64,
     last_seen: BTreeMap<AgentId, u64>,
-    /// Commands of a leader that stood still, and when it goes on.
+    /// Commands of a leader that was paused, and when it continues.
     late_commands: Vec<(u64, Command)>,
     arrivals: Vec<Arrival>,
     /// The leader's and the agents' sides of the leases, if the service has any.
@@ -236,7 +236,7 @@ impl Mesh {
     }
 
     /// The first region is lost, two people give it up, and the run goes to its end. Then the region is back: what is
-    /// played from here on is the run that closes it.
+    /// played from here on is the run that fences it.
     ///
     /// # Panics
     /// When consent does not let the run go on.
@@ -305,7 +305,7 @@ impl Mesh {
         self.cluster.apply(Timestamp::from_millis(self.now), command).reply
     }
 
-    /// Plays until the run has ended or waits for a person, and every call that is on its way has arrived.
+    /// Plays until the run has ended or waits for a person, and every call that is in flight has arrived.
     ///
     /// # Errors
     /// A run that never comes to that.
@@ -323,7 +323,7 @@ impl Mesh {
             self.turn();
             self.turns += 1;
             let run = self.main_run();
-            // A switchover that is held opens its old region again without a person.
+            // A blocked switchover unfences its old region automatically.
             let rolls_back = engine::switchover_rollback::due(run, Timestamp::from_millis(self.now)).is_some();
             let is_settled = run.state.is_terminal() || (matches!(run.state, RunState::Blocked { .. }) && !rolls_back);
             let asleep = self.agents.iter().any(|agent| agent.up_at != NEVER && !agent.is_running(self.now));
@@ -642,7 +642,8 @@ impl Mesh {
         match self.fire_at(&job.step, job.direction, FaultPoint::AfterJournal) {
             None => {}
             Some(Recovery::StaleExecutor) => {
-                // It stood still between its last look at the permission and the sending: the call leaves when it wakes.
+                // The agent was paused between its last permit check and the call, so the call is sent when it
+                // resumes.
                 let call_outcome = self.call_outcome(job);
                 let wakes = now + PAUSE;
                 self.send(job, before, call_outcome, wakes);

@@ -32,7 +32,7 @@ impl FenceStays {
     pub fn record_round(&mut self, round: &Round<'_>, violations: &mut Violations) {
         let world = round.world;
         let violation = |text: &str| Violation::new("FenceStays", text);
-        // While a run moves the service, its two regions change roles. GuardAtEffect judges that.
+        // While a run moves the service, its two regions change roles. GuardAtEffect checks that.
         let moves = |service: &Service| {
             service.current_run.as_ref().is_some_and(|run| round.cluster.runs[run].plan.kind.moves())
         };

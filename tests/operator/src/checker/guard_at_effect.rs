@@ -9,7 +9,7 @@ use crate::world::SECOND;
 /// A read of a database may be this old when the call is sent.
 const READ_AGE_MAX: u64 = 5 * SECOND;
 
-/// Health checks need `sustained`, and a new leader has to hear its agents.
+/// Health checks need `sustained`, and a new leader needs reports from its agents.
 const HEALTH_AGE_MAX: u64 = 15 * SECOND;
 
 #[derive(Default)]

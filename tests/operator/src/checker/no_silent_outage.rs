@@ -51,7 +51,7 @@ impl NoSilentOutage {
                 application.name.shares[*region] > 0
                     && (application.failing_since[*region].is_some() || is_fenced(*region))
             };
-            // FenceStays judges a record that an outsider has moved.
+            // FenceStays checks a record that an outsider has moved.
             let failing = (0..3).find(fails).filter(|_| !application.name.edited).zip(enabled);
             let is_moving = |state: &Service| {
                 state.current_run.as_ref().is_some_and(|run| round.cluster.runs[run].plan.kind.moves())

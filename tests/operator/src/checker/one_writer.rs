@@ -1,6 +1,6 @@
 //! OneWriter: clients can write in at most one region.
 //!
-//! A region does not count if two people gave it up, or if an outsider opened it. FenceStays judges those.
+//! A region does not count if two people gave it up, or if an outsider opened it. FenceStays checks those.
 
 use super::{Round, Violation, Violations};
 

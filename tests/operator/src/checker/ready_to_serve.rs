@@ -24,7 +24,7 @@ impl Checker {
         if self.is_overruled || !world.setup.has_resources() {
             return;
         }
-        // FenceStays judges a record that an outsider has moved.
+        // FenceStays checks a record that an outsider has moved.
         let service = round.enabled_service(ORDERS).filter(|it| it.current_run.is_none() && !application.name.edited);
         for (resource, name) in Resource::ALL.into_iter().filter(|(it, _)| world.setup.declares(it.option())) {
             let lacks = |region: usize| {

@@ -15,7 +15,7 @@ use super::{ConditionTimer, Round, Violation, Violations};
 use crate::setup::{FRONT, SOAK, region_of, service_id, service_of};
 use crate::world::{Gate, SECOND, World, Writes};
 
-/// The leader notifications a change of a gate within this time, also after an election.
+/// The leader detects a change of a gate within this time, also after an election.
 const GATE_DELAY: u64 = 15 * SECOND;
 
 /// Lost writes are listed this long after their region is back.
@@ -33,7 +33,7 @@ pub struct Truthful {
     watched: [u64; 3],
     /// When the last finished move changed the name.
     moved_at: [u64; 3],
-    /// The drill began to move home before the old answers had expired.
+    /// The drill began its failback before the old DNS answers had expired.
     returned_early: [bool; 3],
 }
 

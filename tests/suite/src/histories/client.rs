@@ -158,7 +158,7 @@ impl HistoryClient {
             self.unanswered = Some((service.to_owned(), expected, value));
         }
         if outcome == Some(Outcome::Refused) {
-            // It looks again.
+            // Read the version again.
             self.known_versions.remove(service);
         }
         self.end(&[(object, outcome)])
@@ -259,7 +259,7 @@ impl HistoryClient {
         *known_version = version.max(*known_version);
     }
 
-    /// Records how it ended. Whoever has no answer goes on as another.
+    /// Records how it ended. Whoever has no answer continues as another.
     fn end(&mut self, ends: &[(String, Option<Outcome>)]) -> bool {
         let mut answered = true;
         for (object, outcome) in ends {

@@ -23,7 +23,7 @@ pub struct Connections(Vec<CoordinatorClient>);
 
 pub enum CallResult<T> {
     Ok(T),
-    /// No connection came about: nothing was sent.
+    /// No connection occurred: nothing was sent.
     NotSent,
     /// It may be carried out, or have been, or not.
     Unknown,

@@ -1,4 +1,4 @@
-//! Who kills, stops and parts the coordinators. Each fault lasts until what it is for has come about.
+//! Kills, pauses and partitions the coordinators. Each fault lasts until it has had its intended effect.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use crate::relay::Relays;
 
 /// After others have gone on without it for so long: time for an old leader to tell what it still believes.
 const STALE_LEADER_MS: std::ops::Range<u64> = 300..2500;
-/// One that nobody waits for stands still, or is away, for so long.
+/// One that nobody waits for is paused, or is away, for so long.
 const DOWNTIME_MS: std::ops::Range<u64> = 100..2500;
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -26,15 +26,15 @@ pub enum CoordinatorFault {
     KillLeader,
     KillFollower,
     KillAll,
-    /// Until another leads: when it goes on it believes to lead.
+    /// Until another leads: when it continues it believes to lead.
     StopLeader,
     StopFollower,
     Transfer,
-    /// Neither hears nor is heard by the others.
+    /// Partitioned in both directions.
     PartitionLeader,
-    /// Hears nobody.
+    /// The leader receives nothing.
     CutLeaderInbound,
-    /// Nobody hears it.
+    /// The leader's messages do not arrive.
     CutLeaderOutbound,
     PartitionFollower,
 }

@@ -8,7 +8,7 @@ use crate::orders::REGIONS;
 
 /// A server follows an outsider's statement within this time, also on a busy machine.
 const EXTERNAL_CHANGE_DELAY: Duration = Duration::from_secs(3);
-/// A proof that a region is closed can be this old at the promotion.
+/// A proof that a region is fenced can be this old at the promotion.
 const PROOF_AGE_MAX: Duration = Duration::from_secs(15);
 /// A problem that returns within this time is not paged again (docs/notifications.md).
 const SAME_PROBLEM_TIMEOUT: Duration = Duration::from_secs(90);
@@ -106,7 +106,7 @@ impl Checker<'_> {
         })
     }
 
-    /// A server that the mesh cannot fence counts as closed when its lease has ended, or when two people have signed.
+    /// A server that the mesh cannot fence counts as fenced when its lease has ended, or when two people have signed.
     fn may_promote_beside(&self, server: usize, at: Duration) -> bool {
         let history = self.history;
         let is_unreachable = |conditions: &Conditions| !conditions.can_fence(server);

@@ -9,7 +9,7 @@ use super::faults::PROCESSES;
 use super::observers::{ADDRESSES, RECEIVER};
 use crate::orders::{OPERATOR_ADDRESS, OrdersHarness, PRIMARY, STANDBY};
 
-/// Drills and an automatic `protect` wait for a readiness check, by default for minutes.
+/// Drills and an automatic `reprotect` wait for a readiness check, by default for minutes.
 const READINESS_INTERVAL_MS: u64 = 4_000;
 
 /// Gives each agent the zone's key and the receiver's URL, and restarts all processes.

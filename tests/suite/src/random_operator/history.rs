@@ -83,7 +83,7 @@ pub struct Move {
 /// A time in which a server certainly refused no write.
 #[derive(Clone, Debug)]
 pub struct Span {
-    /// The server was closed at some time after this.
+    /// The server was fenced at some time after this.
     pub fenced_after: Duration,
     pub from: Duration,
     pub until: Duration,
@@ -125,7 +125,7 @@ impl History {
         last_before(&self.record, at).unwrap_or_default()
     }
 
-    /// The longest part of this time without a new fault or recovery in which the conditions were as wanted.
+    /// The longest part of this time without a new fault or recovery in which the conditions were as expected.
     pub fn longest(&self, from: Duration, until: Duration, predicate: impl Fn(&Conditions) -> bool) -> Duration {
         let changes = self.conditions.iter().map(|(at, _)| *at).filter(|at| from < *at && *at < until);
         let bounds: Vec<Duration> = std::iter::once(from).chain(changes).chain([until]).collect();

@@ -41,7 +41,7 @@ pub enum Action {
     KillLeader,
     /// Ends all cuts, and starts killed processes and the databases of lost regions.
     Recover,
-    /// Until no run makes progress and the judge waits for nothing.
+    /// Until no run makes progress and the checker waits for nothing.
     Wait,
 }
 

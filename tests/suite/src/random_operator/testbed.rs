@@ -18,7 +18,7 @@ use crate::orders::{OPERATOR_ADDRESS, OrdersConfig, OrdersHarness, REGIONS, SERV
 
 /// Makes a run long enough for the next action to meet it.
 const ROUND_TRIP: Duration = Duration::from_millis(60);
-/// Short timeouts, so that a run that cannot continue is held while the operator still watches it.
+/// Short timeouts, so that a run that cannot continue is blocked while the operator still watches it.
 const POLICY: [(&str, &str); 6] = [
     ("automatic", "off"),
     ("sustained", "3s"),
@@ -28,7 +28,7 @@ const POLICY: [(&str, &str); 6] = [
     ("promote-timeout", "30s"),
 ];
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The clients notification the previous action within this time.
+/// The clients detect the previous action within this time.
 const WAIT_MIN: Duration = Duration::from_millis(1_500);
 /// `wait` ends after this time although a run continues.
 const RUN_WAIT_MAX: Duration = Duration::from_secs(15);

@@ -26,7 +26,7 @@ async fn start(mode: &str) -> Harness {
     harness
 }
 
-/// The service moves, and says automatically why.
+/// The service fails over automatically, and the run records why.
 async fn assert_fails_over(harness: &Harness, nth: usize, to: &str) {
     let run = harness.until_failover(WEB, nth).await;
     let done = harness.until_settled(&run).await;
@@ -135,7 +135,7 @@ async fn a_freeze_of_the_whole_mesh_is_ended_by_a_person() {
 #[tokio::test]
 async fn a_cooldown_survives_a_restart_of_all_coordinators_and_ends_with_a_manual_reset() {
     let mut harness = start("full").await;
-    // Its application only: the agents of the region go on, and so can see it come back.
+    // Its application only: the agents of the region continue, and so can see it come back.
     harness.region(LOST, "down").await;
     assert_fails_over(&harness, 1, NEW).await;
     harness.region(LOST, "up").await;

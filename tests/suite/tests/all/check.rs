@@ -1,4 +1,5 @@
-//! `meshctl tools check`: what is wrong is mended by the command beside it, and what could not be looked at is unknown.
+//! `meshctl tools check`: the suggested command fixes each problem, and whatever could not be checked is reported as
+//! unknown.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 const HOUR_MS: u64 = 3_600_000;
 const ROLE: &str = "arn:aws:iam::012345678901:role/deploy";
 const DEVICE: &str = "arn:aws:iam::123456789012:mfa/ann";
-/// Some have to be mended before others can be.
+/// Some have to be repaired before others can be.
 const ROUNDS: usize = 8;
 const MANIFEST: &str = r#"
 apiVersion: mesh/v1

@@ -1,5 +1,6 @@
-//! What happens to a fleet in months: an agent's certificate is refused, its host is replaced under another name, somebody keeps a
-//! plan, a key is stolen. Clients write to both databases all along, and ask nobody: the service has only active fences.
+//! What happens to a cluster in months: an agent's certificate is refused, its host is replaced under another name,
+//! somebody keeps a plan, a key is stolen. Clients write to both databases all along, and ask nobody: the service has
+//! only active fences.
 //!
 //! The test follows "Replacing an agent" and "Revoking a certificate or a key" of docs/operations.md. An agent can be retired after two
 //! minutes of silence, and a plan is refused after two minutes of growing lag. One mesh waits for both at once.
@@ -36,7 +37,7 @@ const WITNESS: &str = "euc1-b";
 const AGENTS: [&str; 6] = ["euw1-a", OLD_AGENT, "usw2-a", "usw2-b", "euc1-a", WITNESS];
 const HOOKED: &str = "fence:\n  - hook: gate\nlease: { length: 5s, margin: 2s }\n";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// More than the expected loss differs by between two looks.
+/// More than the expected loss varies between two plans.
 const SLACK: Duration = Duration::from_secs(5);
 
 async fn until_connected(harness: &Harness, agent: &str, connected: bool) {
@@ -83,7 +84,7 @@ async fn replace(harness: &mut Harness) {
     harness.deployment.mesh.start(&new, &program, &args, &log).expect("it starts");
 }
 
-/// Gives every agent the hook of [`HOOKED`]. It keeps a file for each closed region.
+/// Gives every agent the hook of [`HOOKED`]. It keeps a file for each fenced region.
 async fn install_the_hook(harness: &mut Harness) {
     std::fs::write(harness.path(&format!("closed-{NEW}")), "").expect("the standby is closed");
     let file = harness.path("closed-$MESH_REGION").display().to_string();
@@ -118,7 +119,7 @@ async fn until_leased(harness: &Harness, agents: usize) {
     }
 }
 
-/// Saves the plan of a failover to `file`, again and again until its loss is as wanted.
+/// Saves the plan of a failover to `file`, again and again until its loss is as expected.
 async fn plan_until(harness: &Harness, file: &str, predicate: impl Fn(&PredictedLoss) -> bool) -> Plan {
     let deadline = Instant::now() + LONG_TIMEOUT;
     let to = NEW.parse().expect("a region");

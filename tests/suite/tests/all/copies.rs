@@ -113,7 +113,7 @@ async fn a_request_that_arrives_late_brings_back_nothing_that_was_deleted_meanwh
     let late = serde_json::from_value(late).expect("a fault");
     site.double().faults(|faults| faults.add(late)).expect("there is room for it");
     let mut copy = site.spawn(&with(&COPY_TABLE, &["--follow"]));
-    // It was sent again, and the first request is still on its way.
+    // It was sent again, and the first request is still in flight.
     until("the item is there", || site.read(WEST, "item").is_some()).await;
     site.write(EAST, "item", None);
     until("the item is deleted", || site.read(WEST, "item").is_none()).await;

@@ -125,7 +125,7 @@ async fn a_follower_that_is_cut_off_disturbs_nobody_and_catches_up() {
     assert_eq!(after.term, term, "it came back without an election");
 }
 
-/// The agents of the target hear the old leader only, and it hears no other coordinator: they stop by themselves.
+/// The target's agents reach only the old leader, which reaches no other coordinator. They stop on their own.
 #[tokio::test]
 async fn a_leader_that_is_cut_off_permits_nothing() {
     let mut harness = Harness::start().await;

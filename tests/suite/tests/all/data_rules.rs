@@ -1,5 +1,5 @@
-//! Safety rules about data on real processes: what agents count and measure holds a run back, whoever asks for it, until
-//! two people set the rule aside by its name, for one plan and a time.
+//! Safety rules about data, on real processes: the agents' measurements block any run until two people override the
+//! rule by name, for one plan and a limited time.
 
 #![allow(
     clippy::expect_used,
@@ -43,7 +43,7 @@ async fn until_rule(harness: &Harness, name: &str, state: &str, words: &str) -> 
     rule(&evaluation, name).expect("it was found").1
 }
 
-/// A plan as two people would look at it: its file, and its hash.
+/// A plan as two people would inspect it: its file, and its hash.
 async fn plan(harness: &Harness, name: &str) -> (String, String) {
     let file = harness.path(name).display().to_string();
     let args = ["--json", "failover", "--to", NEW, "--service", SERVICE, "--save-plan", &file];
@@ -55,7 +55,7 @@ async fn plan(harness: &Harness, name: &str) -> (String, String) {
 struct Approvers<'a>(&'a Harness);
 
 impl Approvers<'_> {
-    /// A person's approval that sets the rule aside for a plan, as `meshctl` makes it.
+    /// An approval that overrides the rule for a plan, as `meshctl` creates it.
     async fn sign(&self, person: &str, file: &str, rule: &str, hash: &str) -> String {
         let (path, key) =
             (self.0.path(file).display().to_string(), self.0.deployment.layout.key(person).display().to_string());

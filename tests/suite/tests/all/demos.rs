@@ -1,4 +1,4 @@
-//! Every scenario of `mesh-demo` holds, by its own verdict.
+//! Every scenario of `mesh-demo` passes its own checks.
 
 #![allow(clippy::indexing_slicing, reason = "JSON of a failing test")]
 

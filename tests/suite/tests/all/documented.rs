@@ -32,7 +32,7 @@ const PAGES: &[&str] = &[
 /// It sets up hosts: `tests/deploy/test_install.py` runs it.
 const INSTALL: &str = "docs/install.md";
 const TIMEOUT: Duration = Duration::from_secs(240);
-/// A command that goes on until Ctrl-C gets it after this time.
+/// A command that continues until Ctrl-C gets it after this time.
 const INTERRUPTED_AFTER: &str = "5";
 
 enum RunMode {

@@ -76,7 +76,7 @@ fn run(agent: &str, file: &str) -> Vec<String> {
     ["--json", "emergency", "run", file, "--agent", agent, "--yes"].map(str::to_owned).to_vec()
 }
 
-/// Gives the signed order until nobody has heard a leader for long enough, and waits for its end.
+/// Submits the signed order until no agent has seen a leader for long enough, and waits for its completion.
 async fn execute_order(harness: &Harness, agent: &str, file: &str) -> Value {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {

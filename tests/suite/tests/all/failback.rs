@@ -1,4 +1,4 @@
-//! The way home: after a failover the old region becomes a standby again, and the service switches back without loss.
+//! Failback: after a failover the old region becomes a standby again, and the service switches back without loss.
 
 #![allow(clippy::indexing_slicing, clippy::panic, reason = "a failing test")]
 
@@ -257,7 +257,7 @@ fn manifest_of_three_regions() -> String {
     )
 }
 
-/// The first `protect` of the service, started by a person or by the mesh.
+/// The first `reprotect` of the service, started by a person or by the mesh.
 async fn first_reprotect(harness: &Harness, service: &ServiceId) -> RunId {
     let (mesh, deadline) = (harness.mesh(), Instant::now() + LONG_TIMEOUT);
     loop {

@@ -30,7 +30,7 @@ async fn a_lost_region_left_with_loss_approval_is_fenced_when_it_is_back() {
         .assert_contains("us-east-1 may still accept writes (not proven fenced since");
     harness.ctl(&["why", "shop"]).await.expect(0).assert_contains("us-east-1 may still accept writes");
 
-    // Neither keeps the mesh from closing it.
+    // Neither keeps the mesh from fencing it.
     harness.ctl(&["freeze", "--for", "1h", "--reason", "after the incident"]).await.expect(0);
     let leader = harness.leader().await;
     harness.kill(&leader);
@@ -92,7 +92,7 @@ async fn a_security_group_that_somebody_restores_is_fenced_again_and_needs_a_per
     harness.ctl(&["run", "resolve"]).await.expect(0).assert_contains("us-east-1 may have accepted writes");
 }
 
-/// The other region's database is promoted by consent, while the old region and its agents are dead.
+/// The other region's database is promoted by data-loss approval, while the old region and its agents are dead.
 async fn fail_over_with_loss_approval(harness: &mut Harness) -> RunId {
     harness.region(EAST, "down").await;
     AGENTS.iter().for_each(|agent| harness.kill(agent));

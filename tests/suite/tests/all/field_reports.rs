@@ -26,7 +26,7 @@ fn words(output: &CommandOutput) -> String {
     output.stdout.split_whitespace().chain(output.stderr.split_whitespace()).collect::<Vec<_>>().join(" ")
 }
 
-/// On a slow machine a look gives up on what is only a precaution, so the command is repeated.
+/// On a slow machine an advisory check can time out, so the command is repeated.
 async fn until_output_contains(harness: &Harness, command: &[&str], expected: &str) -> CommandOutput {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
@@ -39,7 +39,7 @@ async fn until_output_contains(harness: &Harness, command: &[&str], expected: &s
     }
 }
 
-/// Polls `meshctl status` until it says so, or not any more.
+/// Polls `meshctl status` until it reports it, or not any more.
 async fn until_status(harness: &Harness, words: &str, is_expected: bool) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {

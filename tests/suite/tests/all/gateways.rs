@@ -1,4 +1,4 @@
-//! A service without a database, closed by commands of the operator's own and, beside them, at API Gateway: there and
+//! A service without a database, fenced by commands of the operator's own and, beside them, at API Gateway: there and
 //! back, on real processes.
 
 #![allow(
@@ -25,7 +25,7 @@ const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
 const AGENTS: [&str; 6] = ["use1-a", "use1-b", "usw2-a", "usw2-b", "euc1-a", "euc1-b"];
 
-/// Its gate is a file for each region, which is there while the region is closed. Each command writes down what it did,
+/// Its gate is a file for each region, which is there while the region is fenced. Each command writes down what it did,
 /// when, and for which generation; an older one is refused.
 fn hook(harness: &Harness) -> Value {
     let dir = harness.path("gates").display().to_string();

@@ -1,5 +1,5 @@
-//! Linearizability of real coordinators: what clients were answered under faults, judged by two independent checkers, and
-//! what was acknowledged, looked up in the log.
+//! Linearizability of real coordinators: what clients were answered under faults, checked by two independent checkers,
+//! and what was acknowledged, looked up in the log.
 //!
 //! One history by default; `make soak` makes many. A seed decides what is asked and which faults come; what the machine's
 //! scheduler adds, no seed repeats, so a history that is wrong is kept as a file.

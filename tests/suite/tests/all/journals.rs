@@ -1,4 +1,4 @@
-//! An agent's name stands for its journal: whoever comes with another is told what to do.
+//! An agent's name is bound to its journal. An agent with another journal is refused with a hint.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
@@ -12,7 +12,7 @@ const NAME: &str = "use1-a";
 const PROCESS: &str = "agent-use1-a";
 const REFUSED: &str = "is registered with another journal";
 
-/// Waits until the leader hears the agent, or does not.
+/// Waits until the agent is connected to the leader, or disconnected.
 async fn until_connected(harness: &Harness, connected: bool) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {

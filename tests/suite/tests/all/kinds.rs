@@ -60,8 +60,8 @@ async fn move_to(harness: &Harness, region: &str) {
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
 }
 
-/// What the outside shows, whatever the mesh believes: which regions' databases take writes, which cache does, and where
-/// functions get events.
+/// What the outside shows, whatever the mesh believes: which regions' databases accept writes, which cache does, and
+/// where functions get events.
 async fn assert_served_from(harness: &Harness, region: &str) {
     let state = harness.get("state").await;
     let regions = |list: &str, flag: &str| -> Vec<String> {
@@ -95,7 +95,7 @@ fn is_promoted(run: &Run) -> bool {
     run.plan.steps.iter().any(|step| step.action.is_promotion() && done(&step.id))
 }
 
-/// Two people accept that the lost region is not proven closed, until the other region's database is promoted.
+/// Two people accept that the lost region is not verified as fenced, until the other region's database is promoted.
 async fn approve_loss(harness: &Harness, run: &RunId) {
     let is_stopped = |run: &Run| {
         is_promoted(run) || matches!(run.state, RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. })

@@ -1,5 +1,5 @@
-//! A packet of an executor of an older generation arrives late, when a newer one has already acted; or the executor itself
-//! does, having stood still.
+//! A packet of an executor of an older generation arrives late, when a newer one has already acted; or the executor
+//! itself does, having been paused.
 //!
 //! The double holds the packet back until the test lets it arrive; its sender has given up long before.
 

@@ -1,5 +1,5 @@
-//! Losing the coordinators alone stops nothing: agents of the other regions promise to want nothing newer, and the writer's
-//! region goes on for as long as all of them can be asked.
+//! Losing the coordinators alone stops nothing: agents of the other regions promise to want nothing newer, and the
+//! writer's region continues for as long as all of them can be asked.
 
 #![allow(
     clippy::expect_used,
@@ -22,7 +22,7 @@ const SUSTAINED: Duration = Duration::from_secs(10);
 /// Longer than a lease of five seconds can last, with all that the leader would add to its wait.
 const AFTER_LEASE_EXPIRY: Duration = Duration::from_secs(12);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Of the region's two clients: one write each that was on its way.
+/// Of the region's two clients: one write each that was in flight.
 const LATE_MAX: usize = 2;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -34,7 +34,7 @@ async fn query_lease(http: &reqwest::Client, url: &str) -> (u16, String) {
     (status, body["state"].as_str().unwrap_or_default().to_owned())
 }
 
-/// Until every agent of the region says so.
+/// Until every agent of the region reports it.
 async fn until(http: &reqwest::Client, wan_harness: &WanHarness, region: &str, status: u16, state: &str) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     for url in &wan_harness.harness.deployment.leases[region] {
@@ -72,7 +72,7 @@ async fn without_coordinators_a_region_keeps_writing_while_every_other_region_pr
         wan_harness.databases().into_iter().map(|(_, region, address)| (region, address)).collect();
     let writers = Writers::start_with_leases(&databases, &wan_harness.harness.deployment.leases);
     until_more_is_written(&writers, PRIMARY).await;
-    // The newest ask list has reached the agents with one of the renewals, which come every second.
+    // The newest lease peer list has reached the agents with one of the renewals, which come every second.
     tokio::time::sleep(AFTER_LEASE_EXPIRY / 2).await;
 
     for node in 1..=3 {

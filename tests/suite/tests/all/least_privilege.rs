@@ -43,8 +43,8 @@ async fn the_policies_are_enough_for_a_failover_and_allow_no_call_that_it_does_n
 
     let operations: BTreeSet<String> =
         calls.iter().filter(|(_, outcome, _)| outcome == "applied").map(|(call, _, _)| call.clone()).collect();
-    // A region that comes back needs the snapshot: `returns` fences one under these policies, and `way_home` makes one a
-    // standby again.
+    // A region that returns needs the snapshot: `fence_on_return` fences one under these policies, and `failback`
+    // reprotects one.
     let later =
         ["KeepWhatAClosedDatabaseHas", "MakeAStandbyAgain", "CopyFromOtherRegions", "GiveTheStandbyItsParameters"];
     let failover = |statement: &Value| later.iter().all(|sid| statement["Sid"] != *sid);

@@ -90,7 +90,7 @@ async fn start(round_trips: [Duration; 3], sustained: Duration) -> Option<(WanHa
     Some((wan_harness, writers))
 }
 
-/// It moves automatically, and never do both regions take writes.
+/// It moves automatically, and never do both regions accept writes.
 async fn assert_moves(wan_harness: &WanHarness, writers: Writers) {
     let run = wan_harness.harness.until_failover(SERVICE, 1).await;
     let done = wan_harness.harness.until_settled(&run).await;

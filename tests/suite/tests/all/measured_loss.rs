@@ -1,5 +1,5 @@
-//! What the mesh says of a loss, beside what the double and the clients count: predicted before, measured after, and an
-//! approval that lapses when more is expected to be lost.
+//! What the mesh reports about a loss, beside what the double and the clients count: predicted before, measured after,
+//! and an approval that lapses when more is expected to be lost.
 
 #![allow(
     clippy::expect_used,
@@ -27,7 +27,7 @@ use serde_json::json;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const WARM_UP_WRITES: usize = 50;
-/// The replica is behind by this, and what is on its way when the region dies is lost.
+/// The replica is behind by this, and what is in flight when the region dies is lost.
 const LAG_MS: u64 = 1_500;
 /// Approvals that lapse one after the other while the loss still grows.
 const ROUNDS_MAX: usize = 20;

@@ -96,7 +96,7 @@ async fn a_coordinator_without_its_disk_is_no_member_until_it_has_a_new_id() {
     assert!(member(lost).await.is_none());
     harness.kill(&name);
 
-    // The newcomer is a full member: it leads a failover, which agents that never heard of it carry out.
+    // The new node is a full member: it leads a failover, executed by agents that were never configured with it.
     let deadline = Instant::now() + LONG_TIMEOUT;
     while harness.leader().await != "coordinator-4" {
         assert!(Instant::now() < deadline, "node 4 never led");
@@ -367,7 +367,8 @@ async fn a_failover_continues_while_every_coordinator_and_agent_is_restarted_in_
     harness.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
-/// `stem`: of certificate and key, below the mesh's directory. All programs and people share one file of authorities.
+/// `stem`: of certificate and key, below the mesh's directory. All programs and people share one file of CA
+/// certificates.
 fn tls_of(harness: &Harness, stem: &str) -> TlsFiles {
     let path = |name: &str| harness.deployment.layout.dir.join(name);
     TlsFiles {
@@ -382,7 +383,7 @@ fn put(path: &Path, contents: &[u8]) {
     mesh_runtime::files::replace(path, contents, mesh_runtime::files::MODE_PRIVATE).expect("written");
 }
 
-/// Replaces a certificate with one of the authority in `pki`, for the same name. It lasts less long than a renewed one.
+/// Replaces a certificate with one of the CA in `pki`, for the same name. It lasts less long than a renewed one.
 async fn reissue(harness: &Harness, pki: &Path, tls: &TlsFiles) {
     let chain = std::fs::read_to_string(&tls.certificate).expect("a certificate");
     let subject = mesh_runtime::pki::inspect(&chain).expect("a certificate");

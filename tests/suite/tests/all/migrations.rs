@@ -1,6 +1,7 @@
-//! `meshctl migrate` on real processes: Terraform, copies and a cutover that go on through kills; one service is taken back with what the
-//! new region has written, and of the other one two people let the old region go. An application that writes all the time loses
-//! nothing, neither in the cutover nor in the rollback. `tests/models/tests/migration.rs` has a kill at every boundary of every step.
+//! `meshctl migrate` on real processes: Terraform, copies and a cutover that continue through kills; one service is
+//! taken back with what the new region has written, and of the other one two people let the old region go. An
+//! application that writes all the time loses nothing, neither in the cutover nor in the rollback.
+//! `tests/models/tests/migration.rs` has a kill at every boundary of every step.
 
 #![allow(
     clippy::expect_used,
@@ -75,8 +76,8 @@ fn terraform() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../cli/tests/fixtures/terraform")
 }
 
-/// What an operator adds to an agent's configuration: the gate of each service is a file for each region, there while it is closed.
-/// A region counts as closed only when no write is in progress.
+/// What an operator adds to an agent's configuration: the gate of each service is a file for each region, there while
+/// it is fenced. A region counts as fenced only when no write is in progress.
 fn configuration(harness: &Harness, aws: &Path) -> String {
     let gate = format!("{}/closed-$MESH_SERVICE-$MESH_REGION", harness.path("gates").display());
     let drain = format!("flock {}/writing true", harness.path("gates").display());
@@ -151,7 +152,7 @@ async fn start(services: &[&str], watch: &str) -> Option<Harness> {
         harness.ctl(&["admin", "key", "generate", "--name", person, "--owner", person, "--file", &key]).await.expect(0);
         harness.ctl(&["admin", "key", "enroll", &format!("{key}.pub"), "--yes"]).await.expect(0);
     }
-    // Only of the new region: a gate that judged the old one would never pass.
+    // Only of the new region: a gate that evaluated the old one would never pass.
     for metric in ["Count", "Latency"] {
         let published = json!({
             "region": WEST, "namespace": "AWS/ApiGateway", "metric": metric, "dimensions": { "ApiId": "new1234567" },

@@ -22,7 +22,7 @@ const CNAME: &str = "login.shop.example.com";
 const WEIGHTED: &str = "orders.shop.example.com";
 const PAIR: &str = "front.shop.example.com";
 
-/// `front` stands on `orders`, which stands on `accounts` and on the demo's own service with its database.
+/// `front` depends on `orders`, which depends on `accounts` and on the demo's own service with its database.
 const SERVICES: [(&str, &str); 3] = [("accounts", "[]"), ("orders", "[accounts, shop]"), ("front", "[orders]")];
 
 fn alb(region: &str) -> (&'static str, &'static str) {
@@ -180,7 +180,7 @@ async fn services_move_in_dependency_order_and_back_with_every_kind_of_record() 
     let twice = harness.ctl(&["failover", "--to", NEW, "--service", "accounts", "--service", "orders", "--yes"]).await;
     assert!(twice.expect(3).stderr.contains("accounts"));
 
-    // The rest, each after what it stands on.
+    // The rest, each after what it depends on.
     let output = harness.ctl(&["--json", "failover", "--to", NEW, "--yes"]).await.expect(0);
     let moved = output.json();
     assert_eq!(names(&moved["skipped"]), ["accounts"], "{moved}");

@@ -1,4 +1,4 @@
-//! Who is told by SNS of what the mesh decided, or was kept from.
+//! SNS notifications about started and blocked failovers.
 
 #![allow(
     clippy::expect_used,
@@ -71,7 +71,7 @@ async fn mode_notify_publishes_once_and_moves_nothing() {
     let alert = until_notified(&harness, "failover-recommended").await;
     assert_eq!(alert["to"], NEW, "{alert}");
     tokio::time::sleep(QUIET_PERIOD).await;
-    // If the verdict is late, the outage has paged before it.
+    // If the health evaluation is late, the outage alert pages first.
     let mut received_notifications = received_notifications(&harness).await;
     let pages = received_notifications.len();
     received_notifications.retain(|message| !message.contains("web is FAILING"));

@@ -1,5 +1,5 @@
-//! The first hour: what `doctor` says of a healthy mesh and of broken ones, and the way from `import` to a failover that
-//! nothing would stop.
+//! The first hour: what `doctor` reports about a healthy mesh and of broken ones, and the way from `import` to a
+//! failover that nothing would stop.
 
 #![allow(clippy::indexing_slicing, reason = "JSON of a failing test")]
 

@@ -1,4 +1,4 @@
-//! What people decide: consent, pause, abort; and what they are refused.
+//! What people decide: data-loss approval, pause, abort; and what they are refused.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use mesh_suite::harness::LONG_TIMEOUT;
 #[tokio::test]
 async fn a_dead_region_moves_only_with_the_loss_approval_of_two_people() {
     let mut harness = Harness::start().await;
-    // Route 53 survives the region: without it the run would be held before anything else.
+    // Route 53 survives the region: without it the run would be blocked before anything else.
     harness.post("settings", &serde_json::json!({ "route53_control_plane_region": "us-west-2" })).await;
     harness.region("us-east-1", "down").await;
     harness.kill("agent-use1-a");
@@ -34,7 +34,8 @@ async fn a_dead_region_moves_only_with_the_loss_approval_of_two_people() {
     let still = harness.until_settled(&run).await;
     assert!(matches!(still.state, RunState::Blocked { .. }), "one person is not two");
     approve("bob").await.expect(0);
-    // On a busy machine more is expected to be lost by now than ann accepted: hers has lapsed, and both look again.
+    // On a busy machine the expected loss now exceeds what ann approved. Her approval has lapsed, so both approve
+    // again.
     let deadline = Instant::now() + LONG_TIMEOUT;
     let mut done = harness.until_settled(&run).await;
     while matches!(done.state, RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. })

@@ -1,5 +1,5 @@
-//! The rows of docs/failure-model.md that must move nothing, though the service would move automatically: links are cut,
-//! slowed or lossy, processes stand still; the mesh answers, says what it sees, and changes nothing outside.
+//! The rows of docs/failure-model.md that must move nothing, though the service would move automatically: links are
+//! cut, slowed or lossy, processes are paused; the mesh answers, says what it sees, and changes nothing outside.
 //!
 //! `make test` runs the rows that are marked so, one mesh going through them one after the other; `MESH_SOAK_ROWS=all`, or
 //! names of rows with semicolons between them, runs others, each for longer, and each with a mesh of its own: agents remember
@@ -36,7 +36,7 @@ const SOAK: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(25)];
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Longer than any answer of one that could answer, over the slowest link of these rows.
 const CALL_LIMITS: CallLimits = CallLimits { per_try: Duration::from_secs(3), total: Duration::from_secs(6) };
-/// Questions to an agent that has woken up and hears nobody.
+/// Lease requests to an agent that has resumed and is isolated.
 const LEASE_REQUESTS: usize = 10;
 /// Of a clock, either way: longer than any wait of the mesh, shorter than a certificate's life.
 const STEP_SECONDS: i64 = 600;
@@ -50,7 +50,7 @@ struct Row {
     without_quorum: Option<&'static str>,
     /// Where the leader is when it begins.
     leader_region: &'static str,
-    /// Whether those that write in the primary's region may go on.
+    /// Whether those that write in the primary's region may continue.
     writes: Writes,
     /// Part of `make test`.
     always: bool,
@@ -90,7 +90,7 @@ impl Row {
         self
     }
 
-    /// The primary's region is parted from the leader's alone.
+    /// The primary's region is partitioned from the leader's alone.
     const fn partitioned_from_leader_in(mut self, region: &'static str) -> Self {
         self.allowed_health = DISPUTED;
         self.leader_region = region;
@@ -210,7 +210,7 @@ fn selected_rows(rows: &'static [Row]) -> (Vec<Vec<&'static Row>>, [Duration; 2]
     }
 }
 
-/// What is made of it, and that a rule says so.
+/// What is made of it, and that a rule reports it.
 async fn assert_health(wan_harness: &WanHarness, row: &Row) -> Value {
     let of = |evaluation: &Value| evaluation["regions"][PRIMARY]["health"].as_str().unwrap_or_default().to_owned();
     let description = format!("{}: {:?} of {PRIMARY}", row.name, row.allowed_health);
@@ -246,8 +246,8 @@ async fn assert_writes(writers: &Writers, row: &Row) {
     assert_eq!(writers.accepted_in(STANDBY), 0, "OneWriter: {}", row.name);
 }
 
-/// Agents that stood still for longer than their lease wake up and hear nobody: every answer is no, from the first, also
-/// to what was asked while they stood still, and whatever word of the leader waited for them.
+/// Agents that were paused for longer than their lease resume in isolation. They deny every lease request, including
+/// those sent during the pause, whatever messages from the leader were queued.
 async fn assert_resumes_without_lease(wan_harness: &WanHarness, row: &Row, active_fault: &ActiveFault) {
     let mut requests = Vec::new();
     for url in &wan_harness.harness.deployment.leases[PRIMARY] {

@@ -1,6 +1,7 @@
-//! A real PostgreSQL pair through the whole mesh: coordinators, agents, servers, proxies and applications in regions far
-//! apart. What an application was told is written stays written through a planned move and back; when a region is lost, the
-//! service moves automatically, and comes home when the region is back; and never do two regions take writes.
+//! A real PostgreSQL pair through the whole mesh: coordinators, agents, servers, proxies and applications in regions
+//! far apart. What an application was told is written stays written through a planned move and back; when a region is
+//! lost, the service moves automatically, and fails back when the region is back; and never do two regions accept
+//! writes.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 
@@ -81,7 +82,7 @@ async fn what_was_acknowledged_outlives_a_planned_move_and_the_failback() {
     orders.ctl(&["admin", "audit", "verify"]).await.unwrap_or_else(|reason| panic!("{reason}"));
 }
 
-/// Waits until the old primary admits no application, and `status` says that it had to be fenced.
+/// Waits until the old primary admits no application, and `status` reports that it had to be fenced.
 async fn until_fenced_again(orders: &OrdersHarness) {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {
@@ -171,7 +172,7 @@ async fn a_lost_region_s_database_moves_automatically_and_fails_back_with_one_wr
     let run = until_done(&orders, &run).await;
     assert!(matches!(run.cause, RunCause::Automatic { .. }), "{:?}", run.cause);
     let lost = missing(&before, &orders.pair.replica).await;
-    // What was on its way when the region was cut off; an application writes a row every 5 ms.
+    // What was in flight when the region was cut off; an application writes a row every 5 ms.
     assert!(lost.len() < 50, "{} of {} writes before the cut are missing", lost.len(), before.0.len());
     let stored = Pair::stored_ids(&orders.pair.replica).await;
     assert!(
@@ -190,7 +191,7 @@ async fn fail_back(orders: &OrdersHarness, kept: RowIds) {
     orders.wan.heal();
     orders.until_healthy().await.unwrap_or_else(|reason| panic!("{reason}"));
     assert_eq!(primary_writer.acknowledged(), left, "{PRIMARY} is back, and must stay closed");
-    // The lease closed only the proxy.
+    // The lease fenced only the proxy.
     until_fenced_again(orders).await;
 
     let entries = async || {

@@ -1,6 +1,7 @@
-//! Links that are cut and lossy, processes that are killed and stand still, several at a time, between regions that are far
-//! apart; then all is mended. Whatever came of it: every effect happened once by the double's own log, never did two regions
-//! take writes, every run ended or is held, all replicas have one state, and somebody may write or says why not.
+//! Links that are cut and lossy, processes that are killed or paused, several at a time, between regions that are far
+//! apart; then all is repaired. Whatever came of it: every effect happened once by the double's own log, never did two
+//! regions accept writes, every run ended or is blocked, all replicas have one state, and somebody may write or reports
+//! why not.
 //!
 //! `make soak` makes storms of it. The seed decides what strikes, and when; what the machine's scheduler adds, no seed repeats.
 
@@ -61,7 +62,7 @@ impl Tally {
     }
 }
 
-/// Says how to repeat the storm, if that panics.
+/// Reports how to repeat the storm, if that panics.
 struct ReplayHint(String);
 
 impl Drop for ReplayHint {

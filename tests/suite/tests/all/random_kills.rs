@@ -1,5 +1,5 @@
-//! Leaders and executors are killed at random while many runs go on: every run ends, every effect happens once, and no
-//! client ever sees two writers.
+//! Leaders and executors are killed at random while many runs continue: every run ends, every effect happens once, and
+//! no client ever sees two writers.
 //!
 //! Few runs by default; `make soak` makes 200 of it. A wave that fails prints the command that repeats it: the seed
 //! decides who is killed, when, and when it comes back. What the machine's scheduler adds, no seed repeats.
@@ -85,7 +85,7 @@ async fn every_run_ends_correctly_whoever_is_killed_and_whenever() {
     assert!(all.runs_without_leader > 0 && all.runs_without_executor > 0, "nobody was hit: this showed nothing");
 }
 
-/// Says how to repeat the wave, if that panics.
+/// Reports how to repeat the wave, if that panics.
 struct ReplayHint(String);
 
 impl Drop for ReplayHint {
@@ -118,7 +118,7 @@ async fn wave(seed: u64, services: usize) -> Tally {
         assert!(Instant::now() < deadline, "{}", now.values().map(describe).collect::<Vec<_>>().join("\n"));
         if tally.leaders + tally.executors < KILLS_MAX && Instant::now() >= next_kill {
             let away_for = Duration::from_millis(rng.random_range(DOWNTIME_MS));
-            // One coordinator at a time: two away are no quorum, and then nothing goes on.
+            // One coordinator at a time: two away are no quorum, and then nothing continues.
             if rng.random_bool(0.5) && !killed.keys().any(|name| name.starts_with("coordinator")) {
                 let leader = harness.leader().await;
                 harness.kill(&leader);

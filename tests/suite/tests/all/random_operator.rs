@@ -16,7 +16,8 @@ const SEED: u64 = 4138;
 const MUST_FIRE: [&str; 6] =
     ["cut", "meshctl failover", "meshctl run approve", "reopen-fence", "meshctl service reprotect", "stop-database"];
 const ACTIONS: usize = 12;
-/// Twice the time between two readings of a DNS record, the slowest thing that the mesh must notification. A mesh that passes does not wait for it.
+/// Twice the time between two readings of a DNS record, the slowest thing that the mesh must detect. A mesh that passes
+/// does not wait for it.
 const BOUND_S: u64 = 60;
 
 fn setting<T: FromStr>(name: &str) -> Option<T> {

@@ -1,4 +1,5 @@
-//! Whether a standby could take over, on real processes: the replica breaks, people are notified once, and it is mended.
+//! Whether a standby could take over, on real processes: the replica breaks, people are notified once, and it is
+//! repaired.
 
 #![allow(
     clippy::expect_used,
@@ -15,10 +16,10 @@ use mesh_suite::harness::LONG_TIMEOUT;
 use serde_json::{Value, json};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Several looks: what has not been sent again by then is not about to.
+/// Several readiness intervals: a repeated notification would have been sent by then.
 const QUIET_PERIOD: Duration = Duration::from_secs(15);
 
-/// What `status --json` says of the service, once it is this.
+/// What `status --json` reports about the service, once it is this.
 async fn until(harness: &Harness, state: &str) -> Value {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {

@@ -1,4 +1,4 @@
-//! A history is recorded while a region dies, and judged again by the policy of then and by others.
+//! A history is recorded while a region dies, and evaluated again by the policy of then and by others.
 
 #![allow(
     clippy::expect_used,
@@ -18,12 +18,12 @@ use mesh_suite::ctl::meshctl;
 use mesh_suite::harness::LONG_TIMEOUT;
 use serde_json::Value;
 
-/// Of a region that is well, before it dies.
+/// Of a region that is healthy, before it dies.
 const HEALTHY_SAMPLES: usize = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The policy sustains for 3 s; a later one for so much longer.
 const LATER_S: u64 = 8;
-/// The recording goes on for longer than that.
+/// The recording continues for longer than that.
 const DURATION: &str = "28s";
 /// Of ten moments: between two of them the leader may have seen more.
 const MATCHES_PER_TEN_MIN: u64 = 8;

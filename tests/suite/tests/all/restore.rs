@@ -1,4 +1,4 @@
-//! All coordinators, or most of them, lose their disks, and the mesh goes on from a backup.
+//! All coordinators, or most of them, lose their disks, and the mesh continues from a backup.
 
 #![allow(
     clippy::expect_used,
@@ -158,7 +158,7 @@ async fn a_service_that_moved_after_the_backup_is_written_in_one_region_once_a_p
     until_three_vote(&harness).await;
     harness.until_all_connected().await;
 
-    // The backup says that the service runs where it did before.
+    // The backup reports that the service runs where it did before.
     let service = SERVICE.parse().expect("a name");
     let wrong = harness.mesh().designate_writer(&service, &LOST.parse().expect("a region"), None).await;
     let wrong = wrong.expect_err("its database is closed");

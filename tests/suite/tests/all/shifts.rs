@@ -170,7 +170,7 @@ async fn the_blue_green_runbook_goes_to_lambda_and_back_when_errors_rise() {
     harness.restart(&leader);
     assert_eq!(until_phase(&harness, "shop", "soaking").await["rollout"]["since"], before);
 
-    // Shorter soak times take effect at once, and the rollout goes on to the end.
+    // Shorter soak times take effect at once, and the rollout continues to the end.
     harness.register_service("shop", &yaml).await;
     until_phase(&harness, "shop", "done").await;
     assert_eq!(weights(&harness, record).await, [lambda(None)]);
@@ -216,7 +216,7 @@ async fn the_failback_returns_in_four_steps_and_makes_the_old_region_active() {
     let web = harness.ctl(&["--json", "status", "web"]).await.expect(0).json();
     assert_eq!(web["active"], "us-east-1", "{web}");
 
-    // The records lead home, and a tenth of the requests still comes to the other load balancer.
+    // The records point to the primary region, and a tenth of the requests still reaches the other load balancer.
     for (region, balancer, requests) in
         [("us-east-1", "app/shop-prod-alb/1", 900.0), ("us-west-2", "app/shop-prod-dr-alb/2", 100.0)]
     {

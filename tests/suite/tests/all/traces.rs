@@ -51,7 +51,7 @@ async fn a_failover_is_one_trace_from_the_command_through_its_commit_to_each_cal
     export_to(&mut harness, &endpoint).await;
     let before = effects(&harness).await.len();
 
-    // Via a follower, which has to pass the trace on.
+    // Via a follower, which has to forward the trace.
     let leader = harness.leader().await;
     let mut followers = harness.addresses().await;
     followers.retain(|(id, _)| format!("coordinator-{id}") != leader);

@@ -1,4 +1,4 @@
-//! A person at a terminal: watching, stopping, mending, going on; and what others did to the account meanwhile.
+//! A person at a terminal: watching, stopping, repairing, going on; and what others did to the account meanwhile.
 
 #![allow(
     clippy::expect_used,
@@ -134,7 +134,7 @@ async fn a_blocked_step_is_fixed_and_retried_and_a_promotion_is_not_aborted() {
     assert!(refused.stderr.contains("rds-promote-database"), "{}", refused.stderr);
     assert!(refused.stderr.contains("cannot be undone"), "{}", refused.stderr);
 
-    // The new application cannot reach its database, until somebody mends it.
+    // The new application cannot reach its database, until somebody repairs it.
     let external = ExternalClient::new(&harness).await;
     external.security_groups("us-west-2", "shop-prod-postgres-replica", "sg-closed-us-west-2").await;
     external.reboot("us-west-2", "shop-prod-postgres-replica").await;
@@ -160,7 +160,7 @@ async fn a_blocked_step_is_fixed_and_retried_and_a_promotion_is_not_aborted() {
 async fn a_record_that_others_changed_since_the_set_up_is_replaced_by_what_the_plan_specifies() {
     let harness = Harness::start().await;
     let external = ExternalClient::new(&harness).await;
-    // Changed before the run, and once more between its look and its change.
+    // Changed before the run, and again between its observation and its change.
     external.upsert(set(RECORD, RrType::A).values(30, &["192.0.2.7", "192.0.2.8"]).build()).await;
     let hold = harness.fault("route53", "us-east-1", "ChangeResourceRecordSets", "hold-before").await;
     let run = harness.begin_failover().await;

@@ -1,5 +1,5 @@
-//! The loss of a region moves its services by themselves, those first on which others depend; and what is held back there
-//! holds back the rest.
+//! A region's loss fails its services over automatically, dependencies first. A blocked dependency blocks its
+//! dependents.
 
 #![allow(
     clippy::expect_used,
@@ -21,7 +21,7 @@ use serde_json::Value;
 
 /// Several times the policy's `sustained`: what has not begun by then is not about to.
 const QUIET_PERIOD: Duration = Duration::from_secs(8);
-/// `front` stands on the two others.
+/// `front` depends on the two others.
 const SERVICES: [(&str, &str); 3] = [("accounts", "[]"), ("orders", "[]"), ("front", "[accounts, orders]")];
 
 fn record(service: &str) -> String {

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 mod actions;
 
-/// A browser that knows the mesh's authority, and goes nowhere without being told.
+/// A browser that knows the mesh's CA, and goes nowhere without being told.
 fn browser(harness: &Harness) -> ClientBuilder {
     let profile = meshctl::profile::load(Some(&harness.deployment.layout.profile())).expect("the profile was written");
     let authorities = std::fs::read(&profile.tls.authorities).expect("the authority's certificate");

@@ -38,7 +38,7 @@ max_wal_size = 256MB
 log_line_prefix = '%m [%p] %a '";
 
 impl Pair {
-    /// `None` where PostgreSQL is not installed: the test is skipped, and says so.
+    /// `None` where PostgreSQL is not installed: the test is skipped, and reports it.
     pub async fn start() -> Option<Self> {
         Self::start_with(&Settings::default()).await
     }

@@ -1,8 +1,9 @@
-//! A proxy on the writers' path that lets them through only while an agent of its region says that the region may write:
-//! the dead-man fence of `lease-endpoint`, as HAProxy with `option httpchk` and `on-marked-down shutdown-sessions` would be.
+//! A proxy on the writers' path that lets them through only while an agent of its region reports that the region may
+//! write: the dead-man fence of `lease-endpoint`, as HAProxy with `option httpchk` and `on-marked-down
+//! shutdown-sessions` would be.
 //!
-//! It closes at the first check that brings no yes, and then cuts every session. It needs at most `every` + `timeout` for
-//! that. Run it on a runtime with one thread: if the checks stand still, so do the sessions.
+//! It closes at the first check that brings no yes, and then cuts every session. It needs at most `every` + `timeout`
+//! for that. Run it on a runtime with one thread: if the checks are paused, so do the sessions.
 
 use std::io;
 use std::net::SocketAddr;

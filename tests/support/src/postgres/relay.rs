@@ -1,4 +1,4 @@
-//! A relay before a server that loses replies: it passes one statement on and cuts the connection.
+//! A relay before a server that loses replies: it forwards one statement and cuts the connection.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -58,7 +58,7 @@ impl Writer {
         Self { log, task }
     }
 
-    /// Waits until the acknowledged writes are as wanted; a minute at most.
+    /// Waits until the acknowledged writes are as expected; a minute at most.
     pub async fn until(&self, predicate: impl Fn(&[(u64, Instant, SocketAddr)]) -> bool) {
         for _ in 0..30_000 {
             if predicate(&self.lock().acknowledged) {

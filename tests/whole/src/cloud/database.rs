@@ -27,12 +27,12 @@ pub struct Server {
     promoted_at: Option<Duration>,
     /// How far it has what was written.
     written: Duration,
-    /// When its proxy last heard yes.
+    /// When a lease endpoint last permitted its proxy to pass writes.
     allowed: Option<Duration>,
     pub proxy_open: bool,
 }
 
-/// What the judges see of one.
+/// What the checkers see of one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
     pub primary: bool,

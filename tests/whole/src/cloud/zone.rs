@@ -59,7 +59,7 @@ impl Zone {
         &self.names
     }
 
-    /// Before anything is closed. By the next intent somebody has mended it.
+    /// Before anything is fenced. By the next intent somebody has repaired it.
     pub fn look(&mut self, job: &Job, rng: &mut StdRng, planted: Planted) -> ResourceObservation {
         let intent = job.token.intent;
         let drawn = || (rng.random_ratio(OBSTACLES.0, OBSTACLES.1), intent);
@@ -71,7 +71,7 @@ impl Zone {
         }
     }
 
-    /// A writer is being closed.
+    /// A writer is being fenced.
     pub fn judge_closing(&self, job: &Job, now: Duration, site: &Site) {
         if job.direction == Direction::Forward && self.obstacles.get(&job.run).is_some_and(|(refused, _)| *refused) {
             let text = format!("{} is closed by {}, whose change of records would be refused", job.region, job.run);

@@ -1,5 +1,5 @@
-//! What openraft uses of the crate of this name: values that are checked when they are looked at. What has been checked is
-//! checked again once it may have changed. Nothing of openraft's changes behind a shared reference.
+//! The part of the crate of this name that openraft uses: values that are validated on access, and again after they may
+//! have changed. Nothing of openraft's changes behind a shared reference.
 
 use std::error::Error;
 use std::fmt::{self, Debug, Display, Formatter};
@@ -72,7 +72,7 @@ impl<T: Validate + PartialEq> PartialEq for Valid<T> {
 
 impl<T: Validate + Eq> Eq for Valid<T> {}
 
-/// Also of what is not valid, to be able to look at it.
+/// Also of what is not valid, to be able to inspect it.
 impl<T: Debug> Debug for Valid<T> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.inner.fmt(f)

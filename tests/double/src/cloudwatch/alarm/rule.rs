@@ -1,4 +1,4 @@
-//! What an alarm looks at, and the state that follows from what it sees.
+//! An alarm's metric and threshold, and the state that follows from the data.
 
 use super::invalid;
 use crate::cloudwatch::{MetricKey, metric};
@@ -11,7 +11,7 @@ const COMPARISONS: [&str; 4] =
     ["GreaterThanThreshold", "GreaterThanOrEqualToThreshold", "LessThanThreshold", "LessThanOrEqualToThreshold"];
 const TREATMENTS: [&str; 4] = ["missing", "breaching", "notBreaching", "ignore"];
 const SPAN_SECONDS_MAX: i64 = 7 * 24 * 3600;
-/// CloudWatch looks at some periods more than asked for, in case that data are late.
+/// CloudWatch checks some periods more than asked for, in case that data are late.
 const EXTRA_PERIODS: u64 = 2;
 
 #[derive(Clone, Debug)]
@@ -80,7 +80,7 @@ impl AlarmRule {
         }
     }
 
-    /// The newest whole periods' values, oldest first: as many as the rule looks at, or fewer where data are missing.
+    /// The newest whole periods' values, oldest first: as many as the rule checks, or fewer where data are missing.
     pub fn recent_values(&self, world: &World) -> Vec<f64> {
         let period_ms = u64::try_from(self.period).unwrap_or(60).saturating_mul(1000);
         let periods = u64::try_from(self.evaluation_periods).unwrap_or(1);

@@ -1,4 +1,5 @@
-//! A namespace's quota, of pods or of what they request: what it does not admit is not made, and the deployment says so.
+//! A namespace's quota, of pods or of what they request: what it does not admit is not made, and the deployment reports
+//! it.
 
 use super::{Deployment, reconcile_pods, touch};
 use crate::eks::{Cluster, ClusterKey};

@@ -1,12 +1,12 @@
-//! Agents with another's papers: the process, and a client that lies in its Hello.
+//! Agents with another's certificate: the real process, and a client with a false Hello.
 
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
 use mesh_proto::v1;
 use mesh_proto::v1::agent_session_client::AgentSessionClient;
-use mesh_proto::v1::from_agent::Message as Say;
-use mesh_proto::v1::to_agent::Message as Heard;
+use mesh_proto::v1::from_agent::Message as FromAgentMessage;
+use mesh_proto::v1::to_agent::Message as ToAgentMessage;
 use mesh_runtime::tls::TlsFiles;
 use mesh_suite::Harness;
 
@@ -116,11 +116,11 @@ async fn hello(
     caller: &str,
     agent: &str,
     region: &str,
-) -> Result<Option<Heard>, Status> {
+) -> Result<Option<ToAgentMessage>, Status> {
     let tls = certificates::issue(harness, "liar", caller, HOUR);
     let identities = mesh_runtime::tls::Identities::load(&tls, "demo").expect("a certificate of the mesh");
     let hello = v1::Hello { agent: agent.to_owned(), region: region.to_owned(), ..Default::default() };
-    let messages = tokio_stream::once(v1::FromAgent { message: Some(Say::Hello(hello)) });
+    let messages = tokio_stream::once(v1::FromAgent { message: Some(FromAgentMessage::Hello(hello)) });
     let mut answers = AgentSessionClient::new(channel(address, &identities)).open(messages).await?.into_inner();
     Ok(answers.message().await?.and_then(|response| response.message))
 }

@@ -1,4 +1,4 @@
-//! The audit, after someone had it in their hands.
+//! Tampering with the audit log.
 
 use mesh_proto::v1::AuditRecord;
 use mesh_suite::Harness;
@@ -35,7 +35,7 @@ pub async fn an_export_proves_what_was_done_to_it(harness: &Harness) {
     let last = records.len() - 1;
     assert_broken_at(harness, &bytes[..bytes.len() - 1], records[last].index).await;
 
-    // Cut between two records, the chain holds automatically: the head that was kept elsewhere tells.
+    // A chain that is truncated between two records is consistent. Only the exported head reveals the truncation.
     let cut = encode(&records[..last]);
     verify(harness, &cut, None).await.expect(0);
     let result = verify(harness, &cut, Some(&head)).await.expect(1);

@@ -16,7 +16,7 @@ pub fn identity(text: &str) -> Identity {
     text.parse().expect("an identity")
 }
 
-/// Of the person who may do everything.
+/// Of the admin.
 pub fn admin(harness: &Harness) -> Profile {
     meshctl::profile::load(Some(&harness.deployment.layout.profile())).expect("the profile was written")
 }
@@ -25,14 +25,14 @@ pub fn coordinators(harness: &Harness) -> Vec<String> {
     admin(harness).coordinators
 }
 
-/// A certificate of the mesh's own authority.
+/// A certificate of the mesh's own CA.
 pub fn issue(harness: &Harness, stem: &str, caller: &str, lifetime: Duration) -> TlsFiles {
     let authority = harness.deployment.layout.authority().expect("the mesh's authority");
     let issued = authority.issue(&identity(caller), &[], lifetime).expect("a certificate");
     write(harness, stem, &issued, &admin(harness).tls.authorities)
 }
 
-/// A certificate of the mesh's own authority whose end is past: it holds through the whole second that it names.
+/// A certificate of the mesh's own CA whose end is past: it holds through the whole second that it names.
 pub async fn issue_expired(harness: &Harness, stem: &str, caller: &str) -> TlsFiles {
     let tls = issue(harness, stem, caller, Duration::ZERO);
     let chain = std::fs::read_to_string(&tls.certificate).expect("a certificate");
@@ -48,7 +48,7 @@ pub fn identities(harness: &Harness, stem: &str, caller: &str) -> std::sync::Arc
     Identities::load(&issue(harness, stem, caller, HOUR), "demo").expect("a certificate of the mesh")
 }
 
-/// A certificate of an authority that nobody here knows; it trusts `authorities`.
+/// A certificate of a CA that nobody here knows; it trusts `authorities`.
 pub fn issue_untrusted(harness: &Harness, stem: &str, caller: &str, authorities: Option<&Path>) -> TlsFiles {
     let root = Authority::create(&identity(caller).mesh).expect("another authority");
     let issued = root.issue(&identity(caller), &[], HOUR).expect("a certificate");
@@ -57,7 +57,7 @@ pub fn issue_untrusted(harness: &Harness, stem: &str, caller: &str, authorities:
     write(harness, stem, &issued, authorities.unwrap_or(&own))
 }
 
-/// A certificate that the mesh's own authority signed for another mesh, as a stolen or shared key would.
+/// A certificate that the mesh's own CA signed for another mesh, as a stolen or shared key would.
 pub fn issue_for_another_mesh(harness: &Harness, stem: &str, caller: &str) -> TlsFiles {
     let authorities = admin(harness).tls.authorities;
     let beside = |name: &str| std::fs::read_to_string(authorities.with_file_name(name)).expect("the issuing pair");
@@ -81,7 +81,7 @@ fn write(harness: &Harness, stem: &str, issued: &IssuedCertificate, authorities:
     TlsFiles { certificate, key, authorities: authorities.to_owned() }
 }
 
-/// A profile that brings these papers to our coordinators.
+/// A profile that brings these credentials to our coordinators.
 pub fn profile(harness: &Harness, stem: &str, mesh: &str, tls: &TlsFiles) -> PathBuf {
     let path = harness.path(&format!("{stem}.profile.toml"));
     let text = format!("mesh = {mesh:?}\ncoordinators = {:?}\n{}", coordinators(harness), tls_table(tls));

@@ -61,7 +61,7 @@ async fn a_coordinator_refuses_a_bad_configuration_before_it_binds_its_port() {
         std::fs::write(config, &bad).expect("writable");
         refused_at(&bad, to, config, "mesh-coordinator", expected_text).await;
     }
-    // What the file names is looked at as well: papers of another role, of another region, of nobody.
+    // Referenced files are validated too: certificates of another role, of another region, or of no one.
     let (certificate, region) = ("coordinator.pem", "us-east-1");
     for (from, to, expected_text) in [
         (certificate, "nothing.pem", "nothing.pem"),

@@ -1,4 +1,4 @@
-//! Approvals of a held run that must not count.
+//! Approvals of a blocked run that must not count.
 
 use std::time::Duration;
 
@@ -97,7 +97,7 @@ async fn blocked_run(harness: &mut Harness) -> RunId {
         "{:?}",
         blocked_run.state
     );
-    // What stands beside the promotion goes on while the run is held.
+    // Steps parallel to the promotion continue while the run is blocked.
     let beside = |step: &StepId| {
         ["eks-scale", "kubernetes-scale", "ecs-scale", "dynamodb-await-lag"]
             .iter()

@@ -1,4 +1,4 @@
-//! The judge finds each kind of violation in a history that was made up, and accepts the same history without it.
+//! The checker finds each kind of violation in a history that was made up, and accepts the same history without it.
 
 use std::ops::Range;
 use std::time::Duration;
