@@ -26,9 +26,9 @@ def test_a_packed_secret_becomes_files_that_the_daemon_accepts(deploy, program, 
     issue = ["admin", "pki", "issue", "--dir", pki, "--role", role, "--region", "us-east-1", "--name", name]
     program("meshctl", *issue, "--out", tmp_path, *san)
     config = (deploy / "ecs" / f"{role}.toml").read_text()
-    founder = '{ id = 1, address = "10.1.0.10:7001", region = "us-east-1" }'
+    member = '{ id = 1, address = "10.1.0.10:7001", region = "us-east-1" }'
     for placeholder, value in [
-        ("MESH", "prod"), ("NODE_ID", "1"), ("REGION", "us-east-1"), ("ADDRESS", "10.1.0.10"), ("FOUNDERS", founder),
+        ("MESH", "prod"), ("NODE_ID", "1"), ("REGION", "us-east-1"), ("ADDRESS", "10.1.0.10"), ("FOUNDERS", member),
         ("COORDINATORS", '"10.1.0.10:7001"'), ("NAME", name), ("/var/lib/mesh/", f"{host}/"),
     ]:
         config = config.replace(placeholder, value)

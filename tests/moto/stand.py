@@ -167,7 +167,7 @@ class Stand:
         )
         addresses = [f"127.0.0.1:{free_port('127.0.0.1')}" for _ in REGIONS]
         listed = json.dumps(addresses)
-        founders = "".join(
+        initial_members = "".join(
             f'[[bootstrap]]\nid = {n}\naddress = "{address}"\nregion = "{region}"\n'
             for n, (address, region) in enumerate(zip(addresses, REGIONS), 1)
         )
@@ -177,7 +177,7 @@ class Stand:
             config = self.dir / f"{name}.toml"
             config.write_text(
                 f'mesh = "moto"\nnode_id = {n}\nregion = "{region}"\nlisten = "{address}"\nadvertise = "{address}"\n'
-                f'data_dir = "{self.dir / name / "data"}"\n{founders}[tls]\n{tls}'
+                f'data_dir = "{self.dir / name / "data"}"\n{initial_members}[tls]\n{tls}'
             )
             self.start(name, [BINARIES / "mesh-coordinator", "--config", config])
         tls = self.issue("admin", "eu-central-1", "ada")

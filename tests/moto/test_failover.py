@@ -148,7 +148,7 @@ policy:
         [run] = [one for one in stand.ctl("run", "list", json_output=True) if one["run"] == "orders-g2"]
         return run["state"] if isinstance(run["state"], str) else run["state"].get("state")
 
-    wait_for("the run is held", lambda: state() == "blocked")
+    wait_for("the run is blocked", lambda: state() == "blocked")
     [replica] = stand.client("rds", NEW).describe_db_instances(DBInstanceIdentifier="orders-replica")["DBInstances"]
     assert replica["ReadReplicaSourceDBInstanceIdentifier"], "nothing was promoted"
     stand.ctl("run", "abort", "orders-g2", "--reason", "moto goes no further", "--yes")

@@ -176,7 +176,7 @@ async fn run_trial(scenario: &Scenario, log: &std::path::Path) -> anyhow::Result
     let mut health_log = HealthLog::from_now(log)?;
     let failed = scenario.fail();
     let down = health_log.wait_for(FAILING_REGION, "down", HEALTH_TIMEOUT).await?;
-    let quorum_at = scenario.quorum_at().context("a verdict before a quorum saw it")?;
+    let quorum_at = scenario.quorum_at().context("the region was down before a quorum reported it")?;
     scenario.heal();
     health_log.wait_for(FAILING_REGION, "healthy", HEALTH_TIMEOUT).await?;
     // A log line has whole microseconds.

@@ -58,7 +58,7 @@ impl fmt::Display for CheckReport {
             CheckResult::Linearizable => "linearizable".to_owned(),
             CheckResult::Violation(reason) => format!("not linearizable ({reason})"),
         };
-        let intervals = self.intervals.as_ref().map_or_else(|reason| format!("no verdict ({reason})"), describe);
+        let intervals = self.intervals.as_ref().map_or_else(|reason| format!("undecided ({reason})"), describe);
         write!(f, "{} operations; search: {}; intervals: {intervals}", self.operations.len(), describe(&self.search))
     }
 }

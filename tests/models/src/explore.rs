@@ -12,7 +12,7 @@ const SITUATIONS: [(&str, Predicate); 6] = [
     ("a hold goes on", |_, world| world.is_extended() || !world.can_extend()),
     ("a region's right ends", |_, world| world.is_ending()),
     ("a region that was named after a restore writes", |_, world| world.is_named_writer() || !world.can_be_restored()),
-    ("a region that was given up is proven closed", |_, world| world.is_returned() || !world.can_approve_loss()),
+    ("a region that was given up is verified as fenced", |_, world| world.is_returned() || !world.can_approve_loss()),
 ];
 
 type Predicate = fn(&StateSpace, &World) -> bool;

@@ -82,7 +82,7 @@ impl Harness {
         }
         for name in &names {
             let own = addresses.iter().find(|(id, _)| format!("coordinator-{id}") == *name);
-            let advertised: SocketAddr = own.expect("a founder").1.parse().expect("an address");
+            let advertised: SocketAddr = own.expect("an initial member").1.parse().expect("an address");
             let listen = self.move_to_free_port(name, advertised);
             let listener = TcpListener::bind(advertised).await.expect("the port of a process that has ended");
             let links = Links {

@@ -335,6 +335,6 @@ impl Probes for Hand {
 #[async_trait]
 impl Diagnostics for Hand {
     async fn inspect(&self, _: &diagnostics::DiagnosticRequest) -> Result<diagnostics::DiagnosticResponse, String> {
-        Err("nobody surveys this cloud".to_owned())
+        Err("this cloud has no diagnostics".to_owned())
     }
 }

@@ -123,15 +123,15 @@ impl Coordinator {
     }
 
     fn config(&self) -> ConsensusConfig {
-        let founders = REGIONS.len() as u64;
-        let founder = |id: u64| NodeInfo { id, address: address(id), region: home(id).to_owned() };
+        let initial_members = REGIONS.len() as u64;
+        let initial_member = |id: u64| NodeInfo { id, address: address(id), region: home(id).to_owned() };
         ConsensusConfig {
             mesh: MESH.to_owned(),
             node_id: self.id,
             region: home(self.id).to_owned(),
             advertise: address(self.id),
             data_dir: self.site.platter(self.id).dir(),
-            bootstrap: if self.id <= founders { (1..=founders).map(founder).collect() } else { Vec::new() },
+            bootstrap: if self.id <= initial_members { (1..=initial_members).map(initial_member).collect() } else { Vec::new() },
             heartbeat: Duration::from_millis(300),
             election_min: Duration::from_millis(1000),
             election_max: Duration::from_millis(1500),

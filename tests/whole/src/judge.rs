@@ -45,7 +45,7 @@ pub struct Judge {
     /// The first time that somebody was told of a commit after everything had healed.
     pub whole_since: Option<Duration>,
     /// The coordinator with a divergent state, until the mesh has detected it.
-    pub astray: Option<u64>,
+    pub divergent_node: Option<u64>,
     /// The coordinator whose clock is hours ahead.
     pub wrong_clock: Option<u64>,
     /// Hosts without power, and since when.
@@ -133,7 +133,7 @@ impl Judge {
             return;
         }
         self.trace.line(at, format!("c{id} applied {index} {hash}"));
-        if self.astray == Some(id) {
+        if self.divergent_node == Some(id) {
             return;
         }
         let first = *self.states.entry(index).or_insert(hash);
@@ -174,11 +174,11 @@ impl Judge {
 
     /// A coordinator ends. True: that is how it has to be, since its state was another one.
     pub fn notifications(&mut self, at: Duration, id: u64, reason: &str) -> bool {
-        let noticed = self.astray == Some(id) && reason.contains("differs from that of the majority");
+        let noticed = self.divergent_node == Some(id) && reason.contains("differs from that of the majority");
         if noticed {
             self.trace.line(at, format!("c{id} ends: {reason}"));
             self.count("another state was noticed");
-            self.astray = None;
+            self.divergent_node = None;
         }
         noticed
     }

@@ -314,7 +314,7 @@ impl World<'_> {
             Upkeep::Upgrade if !members.iter().all(|(_, replica)| upgraded(replica)) => {
                 Some("all coordinators are of the new version, and the level of the mesh is that of the old one")
             }
-            Upkeep::OtherState if self.site.judge().astray.is_some() => Some("nobody has noticed another state"),
+            Upkeep::OtherState if self.site.judge().divergent_node.is_some() => Some("nobody has noticed another state"),
             Upkeep::Nothing
             | Upkeep::LostDisk
             | Upkeep::WrongRemovals
@@ -518,7 +518,7 @@ impl World<'_> {
                 Kind::LostDisk => self.site.platter(fault.one).lose().expect("the files are there"),
                 Kind::OtherState if self.site.platter(fault.one).take_another_state(fault.much) => {
                     let noticed = self.site.planted != Planted::StateUncompared;
-                    self.site.judge().astray = Some(fault.one).filter(|_| noticed);
+                    self.site.judge().divergent_node = Some(fault.one).filter(|_| noticed);
                 }
                 _ => {}
             }

@@ -29,7 +29,7 @@ type Check = fn(&[u8]) -> bool;
 
 pub fn target() -> Target {
     let description =
-        "messages as values of the core: plans, runs, manifests, signals, jobs, outcomes, surveys, entities";
+        "messages as values of the core: plans, runs, manifests, signals, jobs, outcomes, diagnostics, entities";
     Target::new("domain", description, InputFormat::ChosenMessage, seeds, check).inputs(20_000).dictionary(DICTIONARY)
 }
 

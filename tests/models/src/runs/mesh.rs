@@ -239,7 +239,7 @@ impl Mesh {
     /// played from here on is the run that fences it.
     ///
     /// # Panics
-    /// When consent does not let the run go on.
+    /// When data-loss approval does not let the run continue.
     pub fn after_region_returns(&self) -> Self {
         let mut mesh = self.clone();
         let from = mesh.main_run().plan.from.clone();

@@ -239,7 +239,7 @@ async fn a_failover_waits_for_no_replaced_agent_and_ignores_a_client_s_loss_esti
     let run = harness.begin_failover().await;
     let done = harness.until_settled(&run).await;
     assert_eq!(done.state, RunState::Done, "{}", describe(&done));
-    assert!(done.approvals.is_empty(), "nobody had to consent");
+    assert!(done.approvals.is_empty(), "no approval was needed");
     assert!(harness.path(&format!("closed-{LOST}")).exists() && !harness.path(&format!("closed-{NEW}")).exists());
     until_written(&writers, NEW, WRITES).await;
 

@@ -65,7 +65,7 @@ async fn without_a_quorum_the_name_stays_where_it_is_in_either_region() {
     MAJORITY.iter().for_each(|name| harness.kill(name));
     harness.until_without_lease(OLD).await;
     harness
-        .until_health_check(OLD, OLD, "its right to write has ended, and it says no", |checked| !checked.healthy)
+        .until_health_check(OLD, OLD, "its write lease has ended, and it reports unhealthy", |checked| !checked.healthy)
         .await;
 
     MAJORITY.iter().for_each(|name| harness.restart(name));

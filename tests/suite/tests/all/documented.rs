@@ -97,7 +97,7 @@ const SPECIAL: &[(&str, RunMode)] = &[
     ("meshctl status serverless-app --migration", RunMode::ParseOnly("migrations.rs moves two services")),
     ("meshctl tools check", RunMode::ParseOnly("check.rs looks at buckets and tables")),
     ("meshctl tools terraform", RunMode::ParseOnly("cli/tests/all/terraform.rs applies a configuration")),
-    ("meshctl failover shop --to us-west-2 --plan", RunMode::ParseOnly("the demo has no safety rule to set aside")),
+    ("meshctl failover shop --to us-west-2 --plan", RunMode::ParseOnly("the demo has no safety rule to override")),
 ];
 
 fn root() -> PathBuf {

@@ -38,7 +38,7 @@ async fn a_drill_moves_a_service_out_and_back_and_no_client_loses_a_write() {
 
     let rehearsed = harness.ctl(&["--json", "drill", "shop", "--preflight"]).await.expect(0).json();
     assert_eq!((&rehearsed["result"], &rehearsed["runs"]), (&"passed".into(), &serde_json::json!([])), "{rehearsed}");
-    assert_eq!(writers.accepted_in(NEW), 0, "a rehearsal changes nothing");
+    assert_eq!(writers.accepted_in(NEW), 0, "a preflight drill changes nothing");
 
     let drill = harness.ctl(&["--json", "drill", "shop", "--yes"]).await.expect(0).json();
     assert_eq!((&drill["result"], &drill["source"]), (&"passed".into(), &OLD.into()), "{drill}");

@@ -99,7 +99,7 @@ async fn fail_over_with_loss_approval(harness: &mut Harness) -> RunId {
     let run = harness.begin_failover().await;
     let until = Instant::now() + TIMEOUT;
     while !is_promoted(&harness.until(&run, "a promotion or a wait for people", waits_or_is_promoted).await) {
-        assert!(Instant::now() < until, "two people's consent did not move the service");
+        assert!(Instant::now() < until, "two people's approval did not move the service");
         for person in ["ann", "bob"] {
             // Refused, if more is expected to be lost by now: the next round signs that.
             let key = harness.deployment.layout.key(person).display().to_string();

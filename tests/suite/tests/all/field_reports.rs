@@ -63,7 +63,7 @@ async fn a_standby_s_load_balancer_that_is_gone_stops_the_run_before_the_fence()
     std::fs::write(&path, good.replace(NEW_ALB.1, "gone-1.us-west-2.elb.amazonaws.com")).expect("a manifest");
     harness.ctl(&["apply", "-f", &path.display().to_string(), "--yes"]).await.expect(0);
     let dry = harness.ctl(&["failover", "--to", NEW, "--dry-run"]).await.expect(3);
-    assert!(dry.stdout.contains("there is no load balancer gone-1"), "a rehearsal finds it: {}", dry.stdout);
+    assert!(dry.stdout.contains("there is no load balancer gone-1"), "a preflight drill finds it: {}", dry.stdout);
     let run = harness.begin_failover().await;
     let blocked = harness.until_settled(&run).await;
     let is_preflight = |step: &str| step.starts_with("route53-check");

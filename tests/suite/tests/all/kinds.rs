@@ -102,7 +102,7 @@ async fn approve_loss(harness: &Harness, run: &RunId) {
     };
     let until = Instant::now() + TIMEOUT;
     while !is_promoted(&harness.until(run, "a promotion or a wait for people", is_stopped).await) {
-        assert!(Instant::now() < until, "two people's consent did not move the service");
+        assert!(Instant::now() < until, "two people's approval did not move the service");
         for person in ["ann", "bob"] {
             let key = harness.deployment.layout.key(person).display().to_string();
             let _ = harness.ctl_as(person, &["run", "approve", run.as_str(), "--key", &key, "--yes"]).await;

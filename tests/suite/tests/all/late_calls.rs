@@ -107,7 +107,7 @@ async fn a_late_fencing_of_a_security_group_is_waited_out_before_the_group_is_un
     });
     fenced.await;
     assert!(!harness.accepts_writes(OLD).await, "the old database is closed");
-    harness.ctl(&["run", "abort", run.as_str(), "--reason", "a rehearsal", "--yes"]).await.expect(0);
+    harness.ctl(&["run", "abort", run.as_str(), "--reason", "a preflight drill", "--yes"]).await.expect(0);
 
     // The older generation's packet is out, the newer one's opening must wait: before the packet arrives and after.
     let opened = async || {

@@ -180,7 +180,7 @@ async fn a_removed_token_blocks_the_run_with_the_command_that_fixes_it() {
     let external = ExternalClient::new(&harness).await;
     external.remove_token(&harness, RECORD).await;
     let dry = harness.ctl(&["failover", "--to", "us-west-2", "--dry-run"]).await.expect(3);
-    assert!(dry.stdout.contains("meshctl traffic init"), "a rehearsal finds it: {}", dry.stdout);
+    assert!(dry.stdout.contains("meshctl traffic init"), "a preflight drill finds it: {}", dry.stdout);
     let run = harness.begin_failover().await;
     let blocked = harness.until_settled(&run).await;
     assert!(blocked_at(&blocked, "route53-check"), "{}", describe(&blocked));

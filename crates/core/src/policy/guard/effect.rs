@@ -9,8 +9,8 @@ use crate::plan::shift::Shares;
 use crate::plan::{Action, Direction, PlanKind, Program, Step, StepRole};
 use crate::policy::migration::{self, BUILD, CLEANUP};
 use crate::policy::progress::fence::{before_grant, isolates_source, was_fence_skipped};
-use crate::state::{AuthorityState, Service};
 use crate::state::run::{ExecutionState, Run};
+use crate::state::{AuthorityState, Service};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepEffect {
