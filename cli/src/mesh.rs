@@ -262,7 +262,7 @@ impl Mesh {
             async move { client.check_plan(request).await }
         });
         let check = |step: v1::StepCheck| StepCheck {
-            result: step.verdict(),
+            result: step.result(),
             step: step.step,
             detail: step.detail,
             agent: step.agent,

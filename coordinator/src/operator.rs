@@ -58,7 +58,7 @@ macro_rules! at_leader {
 macro_rules! commit_at_leader {
     ($self:ident, $request:ident, $method:ident, $handler:path) => {{
         let asked = CallerRequest::from_request($request)?;
-        if $self.node.leads() {
+        if $self.node.is_leader() {
             return $handler(&$self.node, &asked.caller, asked.body).await.map(Response::new);
         }
         match route::route(&$self.node, asked.forwarded).await? {

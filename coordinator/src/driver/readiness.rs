@@ -237,7 +237,7 @@ async fn run_checks<'a>(node: &Node, plan: &'a Plan) -> Option<Vec<(&'a Step, Pr
 
 async fn check_step<'a>(node: &Node, plan: &Plan, step: &'a Step, position: usize) -> (&'a Step, PreflightResult) {
     let report = check::check_step(node, plan, step, position).await;
-    (step, check_result::interpret(&step.action, report.verdict(), report.detail))
+    (step, check_result::interpret(&step.action, report.result(), report.detail))
 }
 
 /// Stores the result, and commits it if people need to know of a change.

@@ -71,8 +71,8 @@ pub async fn check_steps(node: &Node, plan: &Plan, service: &Service) -> Vec<v1:
 
 /// Operators see a denied check as blocked. The monitoring of standbys has to distinguish the two.
 fn denied_as_blocked(mut check: v1::StepCheck) -> v1::StepCheck {
-    if check.verdict() == CheckResult::Denied {
-        check.set_verdict(CheckResult::Blocked);
+    if check.result() == CheckResult::Denied {
+        check.set_result(CheckResult::Blocked);
     }
     check
 }
@@ -91,7 +91,7 @@ pub async fn check_step(node: &Node, plan: &Plan, step: &Step, position: usize) 
     let job = v1::Job::from(&job);
     match query_agent(node, session, Instant::now() + timeout, |session| session.check(job.clone())).await {
         Ok(report) => {
-            let result = match report.verdict() {
+            let result = match report.result() {
                 CheckResult::Unspecified => CheckResult::Unknown,
                 result @ (CheckResult::Ready
                 | CheckResult::Satisfied

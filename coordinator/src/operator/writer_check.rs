@@ -90,7 +90,7 @@ fn write_state(check: &v1::StepCheck) -> WriteState {
         databases_admitting: Option<u64>,
     }
     let unknown = || WriteState::Unknown(check.detail.clone());
-    match check.verdict() {
+    match check.result() {
         CheckResult::Satisfied => WriteState::NotWritable,
         // A database that was fenced at an older generation is reported as ready to be fenced again, although it is
         // not writable.

@@ -89,9 +89,9 @@ macro_rules! query_leader {
         let answered = if $seen.is_confirmed() {
             let asked = async {
                 match route::route(&$self.node, false).await? {
-                    Route::Local => $handler(&$self.node, &$self.name, request.clone()).await,
+                    Route::Local => $handler(&$self.node, &$self.identity, request.clone()).await,
                     Route::Forward(mut leader) => {
-                        let request = forward_with_timeout(&$self.name, request.clone(), RESPONSE_TIMEOUT);
+                        let request = forward_with_timeout(&$self.identity, request.clone(), RESPONSE_TIMEOUT);
                         leader.$method(request).await.map(Response::into_inner)
                     }
                 }
@@ -103,7 +103,7 @@ macro_rules! query_leader {
         match answered {
             Some(Ok(answer)) => Ok(answer),
             Some(Err(status)) if !is_leader_unavailable(&status) => Err(status),
-            Some(Err(_)) | None => $seen.record_fallback($handler(&$self.node, &$self.name, request).await),
+            Some(Err(_)) | None => $seen.record_fallback($handler(&$self.node, &$self.identity, request).await),
         }
     }};
 }

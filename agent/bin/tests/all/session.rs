@@ -261,7 +261,7 @@ async fn a_check_is_answered_without_a_call() {
     leader.session(0).await;
     leader.send(Outbound::Check(v1::CheckRequest { id: 42, job: Some(job(0)) }));
     let report = leader.wait_for("the report", |state| state.sessions[0].checks.first().cloned()).await;
-    assert_eq!((report.id, report.verdict()), (42, v1::CheckResult::Ready));
+    assert_eq!((report.id, report.result()), (42, v1::CheckResult::Ready));
     assert_eq!(agent.provider.calls(), 0);
 }
 

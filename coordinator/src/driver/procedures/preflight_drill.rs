@@ -27,7 +27,7 @@ pub async fn run(node: &Node, service: &Service, to: &RegionId) -> Result<String
 
 /// Names the steps that a failover does not need, and whose checks did not pass.
 fn unconfirmed(checks: &[StepCheck]) -> String {
-    let failed = checks.iter().filter(|check| !matches!(check.verdict(), CheckResult::Ready | CheckResult::Satisfied));
+    let failed = checks.iter().filter(|check| !matches!(check.result(), CheckResult::Ready | CheckResult::Satisfied));
     let steps: Vec<&str> = failed.map(|check| check.step.as_str()).collect();
     match steps.is_empty() {
         true => String::new(),
@@ -42,7 +42,7 @@ fn is_blocking(plan: &Plan, check: &StepCheck) -> bool {
     let is_optional = steps.any(|step| {
         step.action.role() == StepRole::Notify || matches!(step.action, Action::AwaitDnsPropagation { .. })
     });
-    match check.verdict() {
+    match check.result() {
         CheckResult::Ready | CheckResult::Satisfied => false,
         CheckResult::Blocked | CheckResult::Denied | CheckResult::Unknown | CheckResult::Unspecified => !is_optional,
     }

@@ -134,7 +134,7 @@ async fn a_check_queries_an_agent_per_region_and_reports_regions_without_one() {
     assert_eq!(checked.steps.len(), plan.steps.len());
     for (step, check) in plan.steps.iter().zip(&checked.steps) {
         let expected = if step.region.as_str() == EAST { v1::CheckResult::Unknown } else { v1::CheckResult::Ready };
-        assert_eq!(check.verdict(), expected, "{check:?}");
+        assert_eq!(check.result(), expected, "{check:?}");
     }
     answering.abort();
 }

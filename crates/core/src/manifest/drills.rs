@@ -29,7 +29,7 @@ pub struct DrillPolicy {
     pub every: Duration,
     /// When the mesh starts a drill that is due, in UTC: like sun 03:00-05:00. Without it, people start drills.
     pub window: Option<Window>,
-    /// rehearse: agents check whether each step of a failover could run, and nothing is changed. switchover: the
+    /// preflight: agents check whether each step of a failover could run, and nothing is changed. switchover: the
     /// service moves to another region and back.
     #[serde(default)]
     pub kind: DrillKind,

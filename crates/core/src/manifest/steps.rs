@@ -33,7 +33,7 @@ fn without_save(schema: &mut schemars::Schema) {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepPosition {
-    /// Run it before these steps: look, fence, capacity, data, promotion, traffic, verify, notification, or the id of a step.
+    /// Run it before these steps: preflight, fence, capacity, data, promotion, traffic, verify, notification, or the id of a step.
     Before(#[schemars(with = "Name")] String),
     /// Run it right after these steps. switchover: only after a planned move, to drain the old region.
     After(#[schemars(with = "Name")] String),
@@ -79,7 +79,7 @@ pub struct Task {
     /// Time limit for the step with all its attempts, 1s to 24h.
     #[schemars(extend("default" = STEP_TIMEOUT_DEFAULT))]
     pub timeout: Duration,
-    /// hold: a person decides. continue: the run goes on without it.
+    /// block: a person decides. continue: the run continues without it.
     #[serde(default)]
     pub on_failure: OnFailure,
 }
