@@ -57,7 +57,7 @@ pub fn verify(path: &Path) -> Result<BackupSummary, String> {
         ));
     }
     if !has_full_history(&header) || header.mesh.is_empty() {
-        return Err("it is not a backup that this meshctl knows".to_owned());
+        return Err("it is not in a backup format that this meshctl supports".to_owned());
     }
     let mut summary = summarize_header(&header)?;
     summary.checksum = checksum;
@@ -72,7 +72,7 @@ pub fn verify(path: &Path) -> Result<BackupSummary, String> {
     let head_matches = summary.head.hash.0.as_slice() == header.audit_head.as_slice();
     match head_matches && (summary.head.records == 0 || state_hash == header.state_hash) {
         true if record_count == header.records => Ok(summary),
-        true => Err(format!("it holds {record_count} records, and its header says {}", header.records)),
+        true => Err(format!("it contains {record_count} records, but its header declares {}", header.records)),
         false => Err(format!("its audit ends at record {}, which does not match its header", summary.head.index)),
     }
 }
@@ -97,7 +97,7 @@ fn summarize_header(header: &v1::SnapshotHeader) -> Result<BackupSummary, String
     let meta = v1::RaftSnapshotMeta::decode(header.meta.as_slice()).map_err(|error| error.to_string())?;
     let has_term = |id: &Option<v1::RaftLogId>| id.is_none_or(|id| id.leader_id.is_some());
     if !has_term(&meta.last_log_id) || !has_term(&meta.membership_log_id) {
-        return Err("its header names a place in the log without a term".to_owned());
+        return Err("its header has a log index without a term".to_owned());
     }
     if [&header.state_hash, &header.audit_head].iter().any(|hash| hash.len() != GENESIS.0.len()) {
         return Err("a hash in its header is not 32 bytes long".to_owned());

@@ -66,7 +66,7 @@ impl CheckedResource<'_> {
         self.evaluate("versioning", response, |is_on| match is_on {
             true => Ok("enabled".to_owned()),
             false => Err((
-                "not enabled: what is overwritten or deleted is lost".to_owned(),
+                "not enabled: overwritten or deleted objects are lost".to_owned(),
                 self.s3_command("put-bucket-versioning", "--versioning-configuration Status=Enabled"),
             )),
         })

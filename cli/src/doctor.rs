@@ -82,13 +82,12 @@ impl DoctorReport {
             }
             if !verbose && passed > 0 {
                 let icon = icon(DiagnosticLevel::Ok, style);
-                let label = if passed == section.diagnostics.len() { "all well" } else { "well" };
                 let first_passed =
                     section.diagnostics.iter().find(|diagnostic| diagnostic.level == DiagnosticLevel::Ok);
                 match first_passed.filter(|_| passed == 1) {
                     Some(only) => out.push_str(&format!("  {icon} {}: {}\n", only.subject, only.text)),
                     None => {
-                        out.push_str(&format!("  {icon} {label}: {passed} of {} looks\n", section.diagnostics.len()))
+                        out.push_str(&format!("  {icon} {passed} of {} checks passed\n", section.diagnostics.len()))
                     }
                 }
             }
@@ -105,14 +104,14 @@ impl DoctorReport {
         };
         let counts: Vec<String> = [
             count(DiagnosticLevel::Problem, "problem", "problems"),
-            count(DiagnosticLevel::Unknown, "thing that could not be checked", "things that could not be checked"),
+            count(DiagnosticLevel::Unknown, "inconclusive check", "inconclusive checks"),
             count(DiagnosticLevel::Warning, "warning", "warnings"),
         ]
         .into_iter()
         .flatten()
         .collect();
         if counts.is_empty() {
-            return "Nothing is missing or wrong.".to_owned();
+            return "No problems found.".to_owned();
         }
         let blockers =
             || self.all().filter(|diagnostic| diagnostic.level.is_blocking() && !diagnostic.remediation.is_empty());
@@ -205,7 +204,7 @@ mod tests {
              1 problem, 1 warning.\nFirst, it: mend it\n"
         );
         let passed = report(&[DiagnosticLevel::Ok, DiagnosticLevel::Ok]).render(false, TextStyle::PLAIN);
-        assert_eq!(passed, "Part\n  ✓ all well: 2 of 2 looks\n\nNothing is missing or wrong.\n");
+        assert_eq!(passed, "Part\n  ✓ 2 of 2 checks passed\n\nNo problems found.\n");
     }
 
     #[test]

@@ -75,16 +75,11 @@ struct DraftScope<'a> {
 fn header(scope: &DraftScope<'_>, writer: &str) -> String {
     let DraftScope { service, primary, standby, .. } = scope;
     format!(
-        "# Drafted by `meshctl import` from what the agents saw. Fill in each value in <angle brackets>: the comment\n\
-         # above it explains how, and `meshctl validate -f FILE` lists the remaining blanks. Then review the rest.\n\
-         apiVersion: mesh/v1\n\
-         service: {service}\n\
-         description: {}\n\
-         {writer}\
-         regions:\n  {primary}: primary # serves now\n  {standby}: standby\n\
-         objectives:\n  \
-         # Yours to decide: how long an outage may last, and how much recent data may be lost.\n  \
-         rto: {RTO}\n  rpo: {RPO}\n",
+        "# Drafted by `meshctl import` from discovered resources. Fill in each value in <angle brackets>: the \
+         comment\n# above it explains how, and `meshctl validate -f FILE` lists the remaining placeholders. Then \
+         review the rest.\napiVersion: mesh/v1\nservice: {service}\ndescription: {}\n{writer}regions:\n  \
+         {primary}: primary # serves now\n  {standby}: standby\nobjectives:\n  # Yours to decide: how long an \
+         outage may last, and how much recent data may be lost.\n  rto: {RTO}\n  rpo: {RPO}\n",
         text::quoted(&format!("{service}, active in {primary}, standby in {standby}")),
     )
 }
@@ -95,7 +90,7 @@ fn render_gaps(input: &DraftInput<'_>) -> String {
     let gaps = input.inventories.values().flat_map(Inventory::all_gaps);
     for diagnostic in gaps.filter(|gap| gap.level != DiagnosticLevel::Ok) {
         if out.is_empty() {
-            out.push_str("# Not seen, so not in this draft:\n");
+            out.push_str("# Not discovered, so not in this draft:\n");
         }
         out.push_str(&text::comment(
             0,

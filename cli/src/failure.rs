@@ -111,8 +111,8 @@ impl From<Status> for Failure {
                 failure.hint("the mesh did not accept the certificate of your profile: does it belong to this mesh?")
             }
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => failure.hint(
-                "this command probably started nothing, and it is safe to repeat it. `meshctl status --stale` shows \
-                 what each coordinator knows",
+                "this command probably started nothing, and it is safe to repeat it. `meshctl status --stale` \
+                 shows a coordinator's local state",
             ),
             Code::Aborted => {
                 failure.hint("the state has just changed: check `meshctl status`, then run the command again")

@@ -661,10 +661,10 @@ pub fn call_failure(error: CallError) -> Failure {
 
 /// Some coordinators answer, but there is no leader.
 fn without_quorum(reachable: usize, attempts: &[Attempt]) -> Failure {
-    let (verb, subject) = if reachable == 1 { ("answers", "it knows") } else { ("answer", "each knows") };
+    let (verb, subject) = if reachable == 1 { ("answers", "its local state") } else { ("answer", "their local state") };
     let leaderless = if reachable * 2 > attempts.len() { ", but no leader is elected" } else { "" };
     let message = format!(
-        "{reachable} of {} coordinators {verb}{leaderless}; `meshctl status --stale` shows what {subject}",
+        "{reachable} of {} coordinators {verb}{leaderless}; `meshctl status --stale` shows {subject}",
         attempts.len()
     );
     let unreachable = attempts.iter().filter(|attempt| !attempt.responded).map(describe_attempt).collect();
@@ -708,7 +708,7 @@ mod tests {
     fn quorum_loss_is_explained_with_a_command_that_still_works() {
         let failure = unavailable(vec![unreachable(0), None, unreachable(2)]);
         assert_eq!(failure.exit, Exit::Unreachable);
-        assert_eq!(failure.message, "1 of 3 coordinators answers; `meshctl status --stale` shows what it knows");
+        assert_eq!(failure.message, "1 of 3 coordinators answers; `meshctl status --stale` shows its local state");
         assert!(!failure.to_string().contains("QuorumNotEnough"), "{failure}");
         let election = unavailable(vec![unreachable(0), None, None]);
         assert!(election.message.starts_with("2 of 3 coordinators answer, but no leader is elected"), "{election}");

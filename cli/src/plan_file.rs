@@ -45,7 +45,7 @@ pub fn load(path: &Path, to: Option<&RegionId>, services: &[ServiceId]) -> Resul
     let to_failure = |error: std::io::Error| Failure::file(path, "read", &error);
     let mut bytes = Vec::new();
     std::fs::File::open(path).map_err(to_failure)?.take(PLAN_BYTES_MAX).read_to_end(&mut bytes).map_err(to_failure)?;
-    let no_plan = |reason: String| Failure::usage(format!("{} holds no plan: {reason}", path.display()));
+    let no_plan = |reason: String| Failure::usage(format!("{} contains no plan: {reason}", path.display()));
     let wire = v1::Plan::decode(bytes.as_slice()).map_err(|error| no_plan(error.to_string()))?;
     let plan = Plan::try_from(wire).map_err(|error| no_plan(error.to_string()))?;
     if to.is_some_and(|to| plan.to != *to) || services.iter().any(|service| *service != plan.service) {

@@ -124,7 +124,7 @@ pub fn load_approval(path: &Path) -> Result<Approval, Failure> {
 }
 
 fn not_a_key(path: &Path) -> Failure {
-    Failure::usage(format!("{} holds no complete key", path.display()))
+    Failure::usage(format!("{} contains no complete key", path.display()))
         .hint("`meshctl admin key generate` makes FILE (private) and FILE.pub (public)")
 }
 

@@ -181,5 +181,5 @@ def fill(draft):
         return
     text = draft.read_text()
     for region in ("us-east-1", "us-west-2"):
-        text = text.replace(f'"<closed security group in {region}>"', f"sg-closed-{region}")
+        text = text.replace(f'"<fence security group in {region}>"', f"sg-closed-{region}")
     draft.write_text(text.replace('"<DNS name of the load balancer in us-west-2>"', "shop-prod-dr-alb.us-west-2.elb.amazonaws.com"))

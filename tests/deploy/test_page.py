@@ -39,11 +39,11 @@ def test_a_person_sees_a_region_die_and_the_service_move_without_a_reload(progra
     program("mesh-demo", "up", "--dir", demo, env=env)
     try:
         sign_in(program, browser, demo, "profile")
-        browser.until("Everything is all right")
+        browser.until("Everything is healthy")
         browser.pictures("quiet")
         browser.run("window.untouched = true")
         program("mesh-demo", "kill", "us-east-1", "--dir", demo, env=env)
-        browser.until("shop needs you", "working on shop", "DOWN")
+        browser.until("shop requires action", "in progress for shop", "DOWN")
         browser.pictures("down")
         program("meshctl", "failover", "--to", "us-west-2", "--yes", "--no-wait", env=env)
         browser.until("steps done")

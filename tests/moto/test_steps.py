@@ -157,7 +157,7 @@ def test_a_region_migration_runs_as_a_procedure_through_restarts_of_all_coordina
     text = text.replace(f"https://{new}/health", f"http://127.0.0.2:{stand.port}/health").replace("wait: 24h", "wait: 15s")
     adopt(stand, text)
     rehearsed = stand.ctl("run", "start", "serverless-app", "migrate-region", "--dry-run", code=0)
-    assert "Nothing would stop this procedure now" in rehearsed, rehearsed
+    assert "Nothing would block this procedure now" in rehearsed, rehearsed
     assert not list(stand.client("s3", NEW).list_objects_v2(Bucket=f"serverless-app-data-{NEW}").get("Contents", []))
 
     stand.ctl("run", "start", "serverless-app", "migrate-region", "--yes", "--no-wait")

@@ -219,9 +219,9 @@ fn print_result(context: &Context, chain: ChainVerifier) -> CommandResult {
 fn describe(chain: &ChainVerifier) -> String {
     let head = chain.head;
     let mut text = match &chain.broken {
-        None => format!("the chain holds: {} records, head {} {}", head.records, head.index, head.hash),
+        None => format!("the chain is intact: {} records, head {} {}", head.records, head.index, head.hash),
         Some((index, reason)) => {
-            format!("the chain is BROKEN at index {index}: {reason}\n{} records before it hold", head.records)
+            format!("the chain is BROKEN at index {index}: {reason}\n{} records before it are intact", head.records)
         }
     };
     if chain.erased_records > 0 {

@@ -56,7 +56,7 @@ pub async fn create(context: &Context, path: &Path) -> CommandResult {
 pub fn verify(context: &Context, path: &Path) -> CommandResult {
     match backup_file::verify(path) {
         Ok(summary) => {
-            context.output.emit(&to_json(&summary), || format!("{}\nthe backup is whole", describe(&summary)))?;
+            context.output.emit(&to_json(&summary), || format!("{}\nthe backup is intact", describe(&summary)))?;
             Ok(Exit::Ok)
         }
         Err(reason) => {

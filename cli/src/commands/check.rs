@@ -127,8 +127,8 @@ impl EnvironmentChecker<'_> {
         let procedure =
             procedure_name.and_then(|name| self.manifest.procedures.iter().find(|candidate| candidate.name == *name));
         let people = |people| match people {
-            0 => "asks nobody before its last command".to_owned(),
-            people => format!("asks {people} before its last command"),
+            0 => "requires no approval before its last command".to_owned(),
+            people => format!("approvals required before its last command: {people}"),
         };
         procedure
             .map(|deployment| Diagnostic::ok(format!("procedure {}", deployment.name), people(approvals(deployment))))

@@ -64,14 +64,13 @@ async fn bootstrap(context: &Context) -> CommandResult {
                 Some((_, address)) => {
                     let hint = "to add a coordinator, or one that has lost its disk, use a new id: `meshctl \
                                 admin cluster add`";
-                    return Err(
-                        Failure::refused(format!("{address} is in a mesh already; nothing was founded")).hint(hint)
-                    );
+                    return Err(Failure::refused(format!("{address} is in a mesh already; nothing was bootstrapped"))
+                        .hint(hint));
                 }
             },
             Err(_) if Instant::now() < deadline => tokio::time::sleep(RETRY_INTERVAL).await,
             Err(failure) => {
-                let hint = "every coordinator in your profile must answer before a mesh is founded";
+                let hint = "every coordinator in your profile must answer before a mesh is bootstrapped";
                 return Err(failure.hint(hint));
             }
         }

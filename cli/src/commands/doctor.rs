@@ -109,7 +109,7 @@ async fn check_mesh(
     };
     let conditions =
         view.alert_conditions.iter().filter(|item| args.service.as_ref().is_none_or(|id| *id == item.service));
-    report.add("Needs a person", conditions.map(services::from_alert).collect());
+    report.add("Action required", conditions.map(services::from_alert).collect());
     let selected: Vec<&Service> = match (&args.service, &draft) {
         (_, Some(_)) => Vec::new(),
         (Some(id), None) => view.services.get(id).into_iter().collect(),
@@ -160,7 +160,7 @@ async fn check_mesh(
 fn check_without_quorum(report: &mut DoctorReport, selected: &[&Service], draft: Option<Draft<'_>>) {
     let not_checked = || {
         let text = "agents, keys and AWS resources were not checked: the mesh has no leader";
-        Diagnostic::unknown("the rest", text, "restore the quorum first")
+        Diagnostic::unknown("remaining checks", text, "restore the quorum first")
     };
     for service in selected {
         let diagnostics = [services::check_state(service), services::advice(&service.manifest)].concat();
@@ -174,7 +174,7 @@ fn check_without_quorum(report: &mut DoctorReport, selected: &[&Service], draft:
 pub async fn diagnose(mesh: &Mesh, service: &Service) -> Vec<Diagnostic> {
     match mesh.diagnose(&service.manifest.service).await {
         Ok(responses) => collect_diagnostics(responses),
-        Err(failure) => vec![not_checked("examination")(failure)],
+        Err(failure) => vec![not_checked("diagnostics")(failure)],
     }
 }
 
@@ -196,7 +196,7 @@ async fn check_draft(
     diagnostics.extend(services::advice(&manifest));
     match mesh.diagnose_draft(&manifest).await {
         Ok(responses) => diagnostics.extend(collect_diagnostics(responses)),
-        Err(failure) => diagnostics.push(not_checked("examination")(failure)),
+        Err(failure) => diagnostics.push(not_checked("diagnostics")(failure)),
     }
     diagnostics
 }

@@ -74,10 +74,10 @@ async fn wait_for_result(context: &Context, mesh: &Mesh, id: &ServiceId, run: &R
     }
     let service = get_service(mesh, id).await?;
     let drill = service.drills.iter().find(|drill| drill.run == *run);
-    let drill = drill.ok_or_else(|| Failure::failed(format!("the mesh knows no drill {run} of {id}")))?;
+    let drill = drill.ok_or_else(|| Failure::failed(format!("{run} is not a drill of {id}")))?;
     let Some(end) = &drill.ended else {
         let blocked = drill.runs.last().unwrap_or(run);
-        context.output.note(&format!("the drill waits for a person: `meshctl run show {blocked}` shows why"));
+        context.output.note(&format!("the drill is blocked: `meshctl run show {blocked}` shows why"));
         return Ok(Exit::Blocked);
     };
     context.output.emit(&to_json(id, drill), || render::result(id, drill))?;

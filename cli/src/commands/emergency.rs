@@ -75,8 +75,8 @@ async fn plan(
     let response = with_timeout(response).await.map_err(|status| agent_failure(&status, endpoint))?.into_inner();
     if Duration::from_millis(response.silent_ms) < LEADERLESS_MIN {
         context.output.note(&format!(
-            "Agent {} had contact with a leader {} s ago, or was started then. While a leader answers, use `meshctl \
-             failover`: no agent carries this plan out.",
+            "Agent {} had contact with a leader {} s ago, or was started then. While a leader answers, use \
+             `meshctl failover`: no agent runs this plan.",
             response.agent,
             response.silent_ms / 1000
         ));
@@ -160,8 +160,9 @@ fn render_plan(context: &Context, plan: &Plan) -> String {
 /// The statement that a person confirms by signing.
 fn risk_statement(EmergencyOrder { plan, abandoned_regions, .. }: &EmergencyOrder) -> String {
     let statement = format!(
-        "By signing you confirm that the coordinators are lost, and accept that {from} is closed only if an agent \
-         there answers. Otherwise its clients may continue to write there, and those writes will be missing in {to}.",
+        "By signing you confirm that the coordinators are lost, and accept that {from} is fenced only if an \
+         agent there answers. Otherwise its clients may continue to write there, and those writes will be \
+         missing in {to}.",
         from = plan.from,
         to = plan.to
     );
@@ -237,8 +238,8 @@ async fn run(context: &Context, files: &[PathBuf], endpoint: &AgentEndpoint, yes
     }
     if exit == Exit::Ok {
         context.output.note(&format!(
-            "When the coordinators are back, close the database of {}, then run:  meshctl service enable {service} \
-             --writer {}",
+            "When the coordinators are back, fence the database of {}, then run:  meshctl service enable \
+             {service} --writer {}",
             order.plan.from, order.plan.to
         ));
     }
@@ -286,7 +287,7 @@ impl ProgressPrinter<'_> {
                 | RunState::Compensated
                 | RunState::Refused { .. } => {
                     Err(Failure::new(Exit::Blocked, format!("the agent stopped: {stop_reason}"))
-                        .hint("`meshctl status` shows what the coordinators know, once they answer"))
+                        .hint("`meshctl status` shows the cluster state, once the coordinators answer"))
                 }
             };
         }
@@ -308,12 +309,12 @@ impl ProgressPrinter<'_> {
     fn print_status_if_changed(&mut self, joined: &[String], unreachable: &[String], lease_remaining: Duration) {
         let waits = match lease_remaining.is_zero() {
             true => String::new(),
-            false => "; waiting until the leases of the old region have ended".to_owned(),
+            false => "; waiting until the leases of the old region have expired".to_owned(),
         };
         let unreachable =
             if unreachable.is_empty() { String::new() } else { format!("; no answer from {}", unreachable.join(", ")) };
         let joined = if joined.is_empty() { String::new() } else { format!(" with {}", joined.join(", ")) };
-        let line = format!("  {} carries out the plan{joined}{unreachable}{waits}", self.endpoint.agent);
+        let line = format!("  {} runs the plan{joined}{unreachable}{waits}", self.endpoint.agent);
         if self.last_line.as_ref() != Some(&line) {
             self.context.output.note(&line);
             self.last_line = Some(line);

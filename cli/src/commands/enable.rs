@@ -47,10 +47,10 @@ pub async fn enable(context: &Context, args: &EnableArgs) -> CommandResult {
     let writer =
         if service.awaits_writer() { Some(select_writer(context, args, &service)?) } else { args.writer.as_ref() };
     let question = match blockers.len() {
-        0 => format!("`doctor` found nothing that would stop a failover of {id}. Type yes to let the mesh act for it:"),
-        count => format!("{count} of these would stop a failover of {id}. Type yes to arm it anyway:"),
+        0 => format!("`doctor` found nothing that would block a failover of {id}. Type yes to enable it:"),
+        count => format!("{count} of these would block a failover of {id}. Type yes to enable it anyway:"),
     };
-    confirm(&question, &["yes", id.as_str()], args.yes, "arm a service")?;
+    confirm(&question, &["yes", id.as_str()], args.yes, "enable a service")?;
     match writer {
         Some(writer) => designate_writer(context, &mesh, args, writer).await?,
         None => mesh.set_enabled(id, true).await?,
@@ -78,7 +78,7 @@ fn select_writer<'a>(context: &Context, args: &'a EnableArgs, service: &'a Servi
         ));
     };
     let (criterion, consequence) = match service.manifest.writer {
-        WriterMode::Single => ("whose database accepts writes", "closes the database with the newest writes"),
+        WriterMode::Single => ("whose database accepts writes", "fences the database with the newest writes"),
         WriterMode::Multi => ("that serves clients", "sends clients to a region that may not serve"),
     };
     context.output.note(&format!(
@@ -118,7 +118,8 @@ async fn wait_until_enabled(context: &Context, mesh: &Mesh, id: &ServiceId) -> R
             if since.elapsed() >= FENCE_TIMEOUT {
                 for (region, fence_run) in &service.fence_runs {
                     context.output.note(&format!(
-                        "{region} is not proven closed yet, and no failover to it can start: `meshctl run watch {}`",
+                        "{region} is not proven fenced yet, and no failover to it can start: `meshctl run \
+                         watch {}`",
                         fence_run.run
                     ));
                 }
@@ -129,9 +130,9 @@ async fn wait_until_enabled(context: &Context, mesh: &Mesh, id: &ServiceId) -> R
         }
         if !service.is_writer_designated() {
             return Err(Failure::failed(format!(
-                "{id} is not armed: somebody disarmed it, or changed the service by other means"
+                "{id} is not enabled: somebody disabled it, or changed the service by other means"
             ))
-            .hint(format!("`meshctl status {id}` says what is known")));
+            .hint(format!("`meshctl status {id}` shows its current state")));
         }
         if Instant::now() >= deadline {
             return Err(not_enabled_yet(mesh, &service).await?);
@@ -152,19 +153,23 @@ async fn not_enabled_yet(mesh: &Mesh, service: &Service) -> Result<Failure, Fail
     let disconnected = status.agents.iter().filter(|agent| !agent.connected);
     let disconnected =
         disconnected.map(|agent| format!("agent {} of {} does not answer", agent.agent, agent.region)).collect();
-    Ok(Failure::failed(format!("{writer} is named as the writer of {id}, and {id} is not armed yet")).details(disconnected).hint(
-        "the mesh arms it when these agents have answered, since they may let another region write. If one is gone for \
-         good: `meshctl admin cluster retire-agent NAME`",
-    ))
+    Ok(Failure::failed(format!("{writer} is named as the writer of {id}, but {id} is not enabled yet"))
+        .details(disconnected)
+        .hint(
+            "the mesh enables it when these agents have answered, since they may let another region write. If one is \
+         gone permanently: `meshctl admin cluster retire-agent NAME`",
+        ))
 }
 
 /// A service that could not fail over is not armed: people would rely on a failover that does not work.
 fn not_ready(id: &ServiceId, blockers: &[&Diagnostic]) -> Failure {
     let lines = blockers.iter().map(|diagnostic| findings::line(diagnostic, TextStyle::PLAIN).trim().to_owned());
-    Failure::refused(format!("{id} was not armed: a failover would be stopped")).details(lines.collect()).hint(format!(
-        "fix this first, or enable it anyway: `meshctl service enable {id} --force`. If the fix is \
+    Failure::refused(format!("{id} was not enabled: a failover would be blocked")).details(lines.collect()).hint(
+        format!(
+            "fix this first, or enable it anyway: `meshctl service enable {id} --force`. If the fix is \
          `meshctl service reprotect`, enable the service first"
-    ))
+        ),
+    )
 }
 
 pub async fn disable(context: &Context, args: &ServiceArgs) -> CommandResult {
@@ -174,8 +179,8 @@ pub async fn disable(context: &Context, args: &ServiceArgs) -> CommandResult {
     if !service.enabled && !service.is_writer_designated() {
         return print_result(context, &service, false, false);
     }
-    let question = format!("Type yes to let the mesh only observe {id}; no failover can be started then:");
-    confirm(&question, &["yes", id.as_str()], args.yes, "disarm a service")?;
+    let question = format!("Type yes to disable {id}; it is then only monitored, and no failover can start:");
+    confirm(&question, &["yes", id.as_str()], args.yes, "disable a service")?;
     mesh.set_enabled(id, false).await?;
     print_result(context, &service, false, true)
 }
@@ -185,14 +190,14 @@ fn print_result(context: &Context, service: &Service, enabled: bool, changed: bo
     context.output.emit(&json!({ "service": id, "enabled": enabled, "changed": changed }), || {
         match (enabled, changed) {
             (true, true) if service.manifest.traffic.is_empty() => {
-                format!("{id}: armed\nnext: meshctl failover {id} --to REGION --dry-run")
+                format!("{id}: enabled\nnext: meshctl failover {id} --to REGION --dry-run")
             }
             (true, true) => {
-                format!("{id}: armed\nnext: meshctl traffic init {id}, then a failover with --dry-run")
+                format!("{id}: enabled\nnext: meshctl traffic init {id}, then a failover with --dry-run")
             }
-            (true, false) => format!("{id}: already armed"),
-            (false, true) => format!("{id}: from now on only observed"),
-            (false, false) => format!("{id}: already only observed"),
+            (true, false) => format!("{id}: already enabled"),
+            (false, true) => format!("{id}: disabled (monitoring only)"),
+            (false, false) => format!("{id}: already disabled"),
         }
     })?;
     Ok(Exit::Ok)

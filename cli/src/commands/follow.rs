@@ -227,7 +227,7 @@ async fn follow_one(
         };
         if let Some(failure) = disconnect {
             check_retryable(&failure, last_seen, id)?;
-            screen.note(&format!("  {}", output.style.dim("connection lost; asking another coordinator …")));
+            screen.note(&format!("  {}", output.style.dim("connection lost; trying another coordinator …")));
         }
         if let Some((run, _)) = blocked.as_ref().filter(|(_, until)| *until <= tokio::time::Instant::now()) {
             return Ok(run.clone());

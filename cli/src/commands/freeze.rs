@@ -84,7 +84,7 @@ fn remaining_freezes(view: &MeshStatus, ended: Option<&ServiceId>) -> Vec<String
 pub async fn reset_cooldown(context: &Context, service: &ServiceId) -> CommandResult {
     context.mesh()?.reset_cooldown(service).await?;
     context.output.emit(&json!({ "service": service, "acknowledged": true }), || {
-        format!("{service}: its cooldown is over; `meshctl why {service}` says what would happen now")
+        format!("{service}: its cooldown is over; `meshctl why {service}` shows what would happen now")
     })?;
     Ok(Exit::Ok)
 }

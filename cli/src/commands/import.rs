@@ -25,7 +25,7 @@ pub async fn import(context: &Context, args: &ImportArgs) -> CommandResult {
     }
     let (mut inventories, errors) = collect_inventories(mesh.discover(&[], service).await?);
     for line in &errors {
-        context.output.note(&format!("{} {line}", context.output.style.yellow("not seen:")));
+        context.output.note(&format!("{} {line}", context.output.style.yellow("not discovered:")));
     }
     let regions = match (&args.primary, &args.standby) {
         (Some(primary), Some(standby)) => validate_regions(service, primary, standby, &inventories)?,
@@ -72,7 +72,7 @@ fn validate_regions(
     }
     for region in [primary, standby] {
         if !inventories.contains_key(region) {
-            return Err(Failure::refused(format!("no agent of {region} reported what exists there"))
+            return Err(Failure::refused(format!("no agent of {region} reported its resources"))
                 .hint("`meshctl doctor` shows which agents are connected"));
         }
     }
@@ -114,7 +114,8 @@ fn write(
     context.output.emit(&value, || match &args.output {
         None => yaml.clone(),
         Some(path) => format!(
-            "{}: {service} in {}, standby in {}; {placeholders} blanks to fill\nnext: meshctl validate -f {}",
+            "{}: {service} in {}, standby in {}; {placeholders} placeholders to fill\nnext: meshctl validate -f \
+             {}",
             path.display(),
             regions.primary,
             regions.standby,

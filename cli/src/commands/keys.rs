@@ -158,7 +158,8 @@ pub async fn approve(context: &Context, args: &ApproveArgs) -> CommandResult {
     let value = json!({ "run": shapes::run(&run), "missing": missing });
     context.output.emit(&value, || match missing {
         0 if is_still_fencing => format!(
-            "{} has all signatures it needs. It still tries to close {}, and continues without proof if that fails.",
+            "{} has all signatures it needs. It still tries to fence {}, and continues without proof if that \
+             fails.",
             run.id, run.plan.from
         ),
         0 => format!("{} has all signatures it needs and continues: `meshctl run watch {}`", run.id, run.id),
@@ -218,9 +219,9 @@ fn describe_skip(run: &Run, id: &StepId) -> Result<String, Failure> {
     };
     if step.is_recheck(run.direction()) {
         return Ok(format!(
-            "You are about to state that the database in {target} accepts no writes.\n  run            {}\n  service        \
-             {}\n  plan           {}\n  now            {reason}\n  The mesh then reopens {}. If {target} was promoted, two \
-             databases accept writes.",
+            "You are about to state that the database in {target} accepts no writes.\n  run            {}\n  \
+             service        {}\n  plan           {}\n  now            {reason}\n  The mesh then unfences {}. If \
+             {target} was promoted, two databases accept writes.",
             run.id,
             run.plan.service,
             run.plan_hash,
@@ -236,9 +237,9 @@ fn describe_skip(run: &Run, id: &StepId) -> Result<String, Failure> {
         "Nothing else does the work of this step.".to_owned()
     };
     Ok(format!(
-        "You are about to skip a step: the run continues as if it were done.\n  run            {}\n  service        \
-         {}: {}\n  plan           {}\n  step           {id}: {}\n  does           {}\n  now            {reason}\n  \
-         {consequence}",
+        "You are about to skip a step: the run continues as if it were done.\n  run            {}\n  \
+         service        {}: {}\n  plan           {}\n  step           {id}: {}\n  action         {}\n  \
+         now            {reason}\n  {consequence}",
         run.id,
         run.plan.service,
         crate::render::plan::route(&run.plan),
@@ -258,9 +259,10 @@ fn describe_permanent_loss(run: &Run, id: &StepId) -> Result<String, Failure> {
             .hint(format!("`meshctl run show {}` shows what it waits for", run.id)));
     };
     Ok(format!(
-        "You are about to confirm that the database that this step would close is gone permanently, and never accepts a \
-         write again.\n  run            {}\n  service        {}\n  region         {}\n  step           {id}: {}\n  \
-         does           {}\n  If it comes back anyway, the mesh does not close it, and two regions could accept writes.",
+        "You are about to confirm that the database that this step would fence is gone permanently, and never \
+         accepts a write again.\n  run            {}\n  service        {}\n  region         {}\n  step           \
+         {id}: {}\n  action         {}\n  If it comes back anyway, the mesh does not fence it, and two regions \
+         could accept writes.",
         run.id,
         run.plan.service,
         run.plan.from,

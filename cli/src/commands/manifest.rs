@@ -111,8 +111,8 @@ pub async fn apply(context: &Context, args: &ApplyArgs) -> CommandResult {
     if !enabled {
         let service = &manifest.service;
         context.output.note(&format!(
-            "{service} is only observed: nothing outside is changed, and no failover can be started\n\
-             next: meshctl doctor {service}, then meshctl service enable {service}"
+            "{service} is disabled: the mesh only monitors it, and no failover can be started\nnext: meshctl \
+             doctor {service}, then meshctl service enable {service}"
         ));
     }
     Ok(Exit::Ok)

@@ -43,7 +43,7 @@ pub async fn migrate(context: &Context, command: &MigrateCommand) -> CommandResu
             let exit = run_plans(context, &mesh, &plans, "start this migration", &options).await?;
             context
                 .output
-                .note(&format!("What is done, and who must act:\n  meshctl status {} --migration", target.service));
+                .note(&format!("Progress and pending approvals:\n  meshctl status {} --migration", target.service));
             Ok(exit)
         }
         MigrateCommand::Cutover { service, signing, no_wait } => cutover(context, service, signing, *no_wait).await,
@@ -137,7 +137,7 @@ async fn cutover(context: &Context, id: &ServiceId, signing: &SigningArgs, no_wa
     let (service, snapshot) = active_migration(&mesh, id).await?;
     if migration::has_cut_over(&snapshot.run) {
         return Err(Failure::refused(format!("the cutover of {id} is over, and {} serves it", service.active))
-            .hint(format!("`meshctl status {id} --migration` shows what is left")));
+            .hint(format!("`meshctl status {id} --migration` shows the remaining steps")));
     }
     // Running the command again attaches to the cutover in progress.
     let has_started = migration::child_run(&snapshot.run, MOVE).is_some();
@@ -210,7 +210,7 @@ async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no
     }
     if run.rollback.is_none() {
         context.output.note(&render::describe_rollback(run, &service));
-        let question = format!("Type {id} or yes to undo this migration:");
+        let question = format!("Type {id} or yes to roll back this migration:");
         confirm(&question, &["yes", id.as_str()], yes, "roll back")?;
         mesh.control(&run.id, RunControl::Abort(reason.to_owned())).await?;
     }

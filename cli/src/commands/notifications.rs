@@ -28,7 +28,7 @@ pub async fn list(context: &Context, service: Option<&ServiceId>) -> CommandResu
     let selected = |id: &ServiceId| service.is_none_or(|selected| selected == id);
     let deliveries = notifications::all(&view, &selected);
     context.output.emit(&notifications::json(&deliveries), || match deliveries.is_empty() {
-        true => "No notifications yet. `meshctl alert test SERVICE` sends a test through each channel.".to_owned(),
+        true => "No notifications yet. `meshctl alert test SERVICE` sends a test to each receiver.".to_owned(),
         false => render_table(&deliveries, notifications::count_unknown(&deliveries), context.output.style.width),
     })?;
     Ok(Exit::Ok)
@@ -37,7 +37,7 @@ pub async fn list(context: &Context, service: Option<&ServiceId>) -> CommandResu
 pub async fn test(context: &Context, service: &ServiceId) -> CommandResult {
     let mesh = context.mesh()?;
     mesh.test_notifications(service).await?;
-    context.output.note(&format!("a test notification about {service} goes through each channel"));
+    context.output.note(&format!("sending a test notification about {service} to each receiver"));
     let (started_at, mut refused_since) = (Instant::now(), None);
     let deliveries = loop {
         let state = mesh.find_service(service).await?;
@@ -59,7 +59,7 @@ pub async fn test(context: &Context, service: &ServiceId) -> CommandResult {
     context.output.emit(
         &serde_json::json!({ "service": service, "notifications": deliveries, "all_sent": all_sent }),
         || {
-            let mut table = Table::new(&["channel", "result", "detail"]);
+            let mut table = Table::new(&["receiver", "result", "detail"]);
             for delivery in &deliveries {
                 table.row(vec![delivery.channel.clone(), delivery.state.label().to_owned(), delivery.detail.clone()]);
             }
@@ -72,13 +72,13 @@ pub async fn test(context: &Context, service: &ServiceId) -> CommandResult {
 pub async fn acknowledge(context: &Context, service: &ServiceId) -> CommandResult {
     context.mesh()?.acknowledge_notifications(service).await?;
     context.output.emit(&serde_json::json!({ "service": service, "acknowledged": true }), || {
-        format!("No more reminders about what is open for {service} now. New problems notify people again.")
+        format!("No more reminders for the open alerts of {service}. New alerts still send notifications.")
     })?;
     Ok(Exit::Ok)
 }
 
 fn render_table(deliveries: &[Delivery], unknown: usize, width: usize) -> String {
-    let mut table = Table::new(&["when", "notification", "channel", "result", "detail"]);
+    let mut table = Table::new(&["when", "notification", "receiver", "result", "detail"]);
     for delivery in deliveries {
         table.row(vec![
             text::minute(delivery.at),
@@ -96,7 +96,9 @@ fn render_table(deliveries: &[Delivery], unknown: usize, width: usize) -> String
     }
     let possible_duplicates = notifications::count_possible_duplicates(deliveries);
     if possible_duplicates > 0 {
-        out.push_str(&format!("\n\nMarked: {possible_duplicates} may have arrived twice, and said so."));
+        out.push_str(&format!(
+            "\n\nPossible duplicates: {possible_duplicates} may have arrived twice, and were marked accordingly."
+        ));
     }
     out
 }

@@ -95,7 +95,7 @@ async fn revoke(context: &Context, principal: &Principal, reason: &str, yes: boo
     context.output.note(&format!(
         "Every certificate of {principal} is refused from now on, also one that is issued later. This cannot be undone."
     ));
-    confirm(&format!("Type {name} to deny it:"), &[name], yes, "deny a certificate")?;
+    confirm(&format!("Type {name} to revoke it:"), &[name], yes, "revoke a certificate")?;
     let keys = mesh.deny(principal, reason).await?;
     context.output.emit(&json!({ "denied": principal, "keys": keys }), || {
         let mut message = format!("The certificates of {principal} are refused.");
@@ -118,7 +118,7 @@ pub fn init(dir: &Path, mesh: &str) -> Result<CaFiles, Failure> {
     for path in [&files.ca, &files.ca_key, &files.issuing, &files.issuing_key] {
         if path.exists() {
             return Err(Failure::refused(format!("{} exists already", path.display()))
-                .hint("a mesh keeps its authority. For another mesh, use another --dir"));
+                .hint("the CA of a mesh is never overwritten. For another mesh, use another --dir"));
         }
     }
     let root = Authority::create(mesh).map_err(to_failure)?;
@@ -132,7 +132,7 @@ pub fn init(dir: &Path, mesh: &str) -> Result<CaFiles, Failure> {
 pub fn renew(dir: &Path) -> Result<(CaFiles, Authority), Failure> {
     let files = CaFiles::in_directory(dir);
     let root = Authority::load(&files.ca, &files.ca_key).map_err(|error| {
-        to_failure(error).hint("copy ca.key back into this directory: only the root can issue a new authority")
+        to_failure(error).hint("copy ca.key back into this directory: only the root CA can sign a new issuing CA")
     })?;
     // Certificates expire with their root, so nothing can be renewed under an expired root.
     if root.not_after() <= unix_now() {
@@ -153,7 +153,7 @@ pub fn load_authority(dir: &Path) -> Result<Authority, Failure> {
         if files.issuing_key.exists() { (&files.issuing, &files.issuing_key) } else { (&files.ca, &files.ca_key) };
     Authority::load(certificate, key).map_err(|error| {
         to_failure(error)
-            .hint("`meshctl admin pki init --dir DIR --mesh NAME` makes an authority; --dir must name that directory")
+            .hint("`meshctl admin pki init --dir DIR --mesh NAME` creates a CA; --dir must name that directory")
     })
 }
 

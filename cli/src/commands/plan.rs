@@ -64,7 +64,7 @@ pub fn require_plans(plans: &Plans, requested: &[ServiceId]) -> Result<(), Failu
     }
     Err(Failure::refused("not every service that was named can move")
         .details(omitted)
-        .hint("leave these services out, or fix what stops them"))
+        .hint("omit these services, or fix what blocks them"))
 }
 
 pub async fn render_plans(mesh: &Mesh, plans: &Plans, verbose: bool, style: TextStyle) -> String {
@@ -84,7 +84,7 @@ pub async fn render_plans(mesh: &Mesh, plans: &Plans, verbose: bool, style: Text
         }
     }
     for skipped in &plans.skipped {
-        out.push_str(&format!("{} {}: {}\n", style.yellow("left out:"), skipped.service, skipped.reason));
+        out.push_str(&format!("{} {}: {}\n", style.yellow("skipped:"), skipped.service, skipped.reason));
     }
     out
 }
@@ -177,19 +177,19 @@ pub(super) async fn dry_run_before(
         }));
     }
     text.push_str(&match worst {
-        PreflightOutcome::Passes if unchecked.is_empty() => format!("\nNothing would stop this {operation} now.\n"),
+        PreflightOutcome::Passes if unchecked.is_empty() => format!("\nNothing would block this {operation} now.\n"),
         PreflightOutcome::Passes => format!(
-            "\nNo check found anything that would stop this {operation} now. Not checked: {}.\n",
+            "\nNo check found anything that would block this {operation} now. Not checked: {}.\n",
             unchecked.join(", ")
         ),
         PreflightOutcome::SourceUnreachable => {
-            "\nThe old region does not answer. That does not stop the failover: it closes the region by its lease, or \
-             asks two people to accept the loss of its last writes.\n"
+            "\nThe old region does not answer. That does not block the failover: it fences the region by lease \
+             expiry, or requests a data-loss approval from two people.\n"
                 .to_owned()
         }
-        PreflightOutcome::Blocked if unchecked.is_empty() => format!("\nThis {operation} would be stopped.\n"),
+        PreflightOutcome::Blocked if unchecked.is_empty() => format!("\nThis {operation} would be blocked.\n"),
         PreflightOutcome::Blocked => {
-            format!("\nThis {operation} would be stopped. Not checked: {}.\n", unchecked.join(", "))
+            format!("\nThis {operation} would be blocked. Not checked: {}.\n", unchecked.join(", "))
         }
     });
     let is_blocked = worst == PreflightOutcome::Blocked;

@@ -50,7 +50,7 @@ pub async fn record(context: &Context, args: &RecordArgs) -> CommandResult {
             () = tokio::time::sleep(POLL_INTERVAL.saturating_sub(polled_at.elapsed())) => false,
         };
         if ended || interrupted {
-            context.output.note(&format!("{sample_count} moments of {} in {}", args.service, args.out.display()));
+            context.output.note(&format!("{sample_count} samples of {} in {}", args.service, args.out.display()));
             return Ok(Exit::Ok);
         }
     }

@@ -15,10 +15,10 @@ pub async fn remove(context: &Context, args: &ServiceArgs) -> CommandResult {
     let id = &args.service;
     let service = mesh.find_service(id).await?.ok_or_else(|| service_not_found(id))?;
     context.output.note(&consequences(&service));
-    confirm(&format!("Type {id} to remove it:"), &[id.as_str()], args.yes, "remove a service")?;
+    confirm(&format!("Type {id} to delete it:"), &[id.as_str()], args.yes, "delete a service")?;
     mesh.remove_service(id).await?;
     context.output.emit(&json!({ "service": id, "removed": true }), || {
-        format!("{id} is removed. `meshctl run list {id}` still shows its runs.")
+        format!("{id} is deleted. `meshctl run list {id}` still shows its runs.")
     })?;
     Ok(Exit::Ok)
 }
@@ -26,7 +26,8 @@ pub async fn remove(context: &Context, args: &ServiceArgs) -> CommandResult {
 fn consequences(service: &Service) -> String {
     let id = &service.manifest.service;
     format!(
-        "{id} will no longer be probed, fenced or moved. Nothing outside is changed: it keeps running in {}, and its history stays.",
+        "{id} will no longer be probed, fenced or moved. Its resources are not changed: it keeps running in {}, \
+         and its history stays.",
         service.active
     )
 }

@@ -67,7 +67,7 @@ fn run(mut lines: impl BufRead, path: &Path, changed: Option<&Manifest>) -> Resu
         }
     }
     if result.samples == 0 {
-        return Err(Failure::refused(format!("{} has no moment before a run", path.display())));
+        return Err(Failure::refused(format!("{} has no sample before a run", path.display())));
     }
     Ok(result)
 }

@@ -31,21 +31,21 @@ pub async fn resolve(context: &Context, run: Option<&RunId>, note: Option<&str>)
         return Err(Failure::usage("the note is empty").hint("state what was done with the writes: the audit keeps it"));
     }
     mesh.resolve_lost_writes(run, note).await?;
-    context.output.emit(&json!({ "run": run, "resolved": true }), || {
-        format!("{run}: the writes that it left behind are marked as resolved")
-    })?;
+    context
+        .output
+        .emit(&json!({ "run": run, "resolved": true }), || format!("{run}: its lost writes are marked as resolved"))?;
     Ok(Exit::Ok)
 }
 
 fn render_entries(entries: &[&LostWrites], view: &MeshStatus) -> String {
     let mut out = match entries {
-        [] => "No failover has left unresolved writes behind.".to_owned(),
+        [] => "No failover has unresolved lost writes.".to_owned(),
         entries => entries.iter().map(|entry| text::lost_writes_details(entry)).collect::<Vec<String>>().join("\n"),
     };
     for (id, service) in &view.services {
         for (region, _) in service.unfenced_regions() {
             out.push_str(&format!(
-                "\n{region} may still accept writes of {id}: their amount is known once it is closed."
+                "\n{region} may still accept writes of {id}: their amount is known once it is fenced."
             ));
         }
     }

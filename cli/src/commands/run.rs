@@ -70,14 +70,14 @@ pub async fn pause(context: &Context, name: &RunId) -> CommandResult {
         let commands = running_commands(&response);
         if !commands.is_empty() {
             return format!(
-                "{run} is paused, but a command that has started continues: {}, for up to {remaining}. `meshctl run abort \
-                 {run}` ends it and undoes the run.",
+                "{run} is paused, but a command that has started continues: {}, for up to {remaining}. `meshctl \
+                 run abort {run}` ends it and rolls back the run.",
                 commands.join(", ")
             );
         }
         format!(
             "{run} is paused, but not yet confirmed by {}: a change may still be sent for up to {remaining}. \
-             `meshctl run pause {run}` asks again.",
+             `meshctl run pause {run}` checks again.",
             response.unacknowledged.join(", ")
         )
     })?;
@@ -94,11 +94,11 @@ fn running_commands(response: &ControlResult) -> Vec<String> {
 }
 
 pub async fn resume(context: &Context, run: &RunId) -> CommandResult {
-    control(context, run, RunControl::Resume, "goes on").await
+    control(context, run, RunControl::Resume, "is resumed").await
 }
 
 pub async fn retry(context: &Context, run: &RunId) -> CommandResult {
-    control(context, run, RunControl::Retry, "tries its failed steps again").await
+    control(context, run, RunControl::Retry, "retries its failed steps").await
 }
 
 pub async fn abort(context: &Context, name: &RunId, reason: &str, yes: bool) -> CommandResult {
@@ -112,7 +112,7 @@ pub async fn abort(context: &Context, name: &RunId, reason: &str, yes: bool) -> 
     if !yes {
         context.output.note(&document::write(&mesh_view::report::details(&current), context.output.style));
     }
-    let question = format!("Type yes to abort {run} and undo what can be undone:");
+    let question = format!("Type yes to abort {run} and roll back its reversible steps:");
     confirm(&question, &["yes", run.as_str()], yes, "abort")?;
     let response = mesh.control(run, RunControl::Abort(reason.to_owned())).await?;
     if matches!(current.plan.workflow, Some(Workflow::Drill { .. }))
@@ -156,7 +156,7 @@ pub async fn history(context: &Context, service: Option<&ServiceId>, limit: u32)
     let values: Vec<_> = runs.iter().map(RunSummary::json).collect();
     context.output.emit(&values, || {
         let mut table =
-            Table::new(&["run", "what", "from", "to", "state", "started", "took", "by"]).optional_columns(1);
+            Table::new(&["run", "kind", "from", "to", "state", "started", "took", "by"]).optional_columns(1);
         for run in &runs {
             let took = run.ended_at.map(|end| text::duration(end.since(run.started_at)));
             let state = match run.state.as_str() {

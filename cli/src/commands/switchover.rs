@@ -33,7 +33,7 @@ pub async fn reprotect(context: &Context, args: &ReprotectArgs) -> CommandResult
     let mesh = context.mesh()?;
     let service = get_service(&mesh, id).await?;
     if !state::has_databases(&service) {
-        return print_no_op(context, id, "has no database that needs a replica, so there is nothing to protect");
+        return print_no_op(context, id, "has no database that needs a replica, so there is nothing to reprotect");
     }
     if !args.no_wait && !wait_until_fenced(context, &mesh, &service, args.region.as_ref()).await? {
         return Ok(Exit::Interrupted);
@@ -97,7 +97,7 @@ pub async fn failback(context: &Context, args: &FailbackArgs) -> CommandResult {
                 .await;
         }
         None if service.active == primary => {
-            return print_no_op(context, id, &format!("is already at home, in {primary}"));
+            return print_no_op(context, id, &format!("is already active in its primary region, {primary}"));
         }
         Some(_) | None => {}
     }
@@ -257,7 +257,8 @@ async fn schedule(
 /// By the mesh's clock.
 async fn resolve_time(mesh: &Mesh, when: &ScheduleTime) -> Result<Timestamp, Failure> {
     let now = MeshStatus::from_proto(mesh.status(false).await?)?.now;
-    when.next_after(now).ok_or_else(|| Failure::usage(format!("{when} is over: it is {} now", text::minute(now))))
+    when.next_after(now)
+        .ok_or_else(|| Failure::usage(format!("{when} is in the past: it is {} now", text::minute(now))))
 }
 
 fn describe_schedule(id: &ServiceId, to: &RegionId, at: Timestamp) -> String {
@@ -317,7 +318,7 @@ async fn wait_until_fenced(
     for (fenced_region, fence_run) in
         unfenced.filter(|(fenced_region, _)| region.is_none_or(|region| region == *fenced_region))
     {
-        context.output.note(&format!("waiting for run {}, which is closing {fenced_region}", fence_run.run));
+        context.output.note(&format!("waiting for run {}, which is fencing {fenced_region}", fence_run.run));
         if let FollowResult::Interrupted = follow(mesh, &context.output, std::slice::from_ref(&fence_run.run)).await? {
             return Ok(false);
         }

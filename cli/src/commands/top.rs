@@ -73,7 +73,7 @@ impl Screen<'_> {
                 return true;
             }
             Self::Waiting(_) => {
-                ("Waiting for the mesh …".to_owned(), "Ctrl-C end; a request that was sent still counts")
+                ("Waiting for the mesh …".to_owned(), "Ctrl-C quit; a request that was sent is not cancelled")
             }
             Self::Confirming(dialog) => (dialog.text(), "Enter confirm  Esc cancel"),
             Self::Result(message) => (message.clone(), "Enter or Esc back"),

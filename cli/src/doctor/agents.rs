@@ -28,8 +28,8 @@ pub fn check<'a>(status: &v1::GetStatusResponse, manifests: impl Iterator<Item =
     if !service_regions.is_empty() && connected.keys().all(|region| service_regions.contains(*region)) {
         diagnostics.push(Diagnostic::warning(
             "witness",
-            "no agent is connected outside the services' own regions: without one, a dead region and a broken network \
-             look the same",
+            "no agent is connected outside the services' own regions: without one, a region outage cannot be \
+             distinguished from a network partition",
             "start an agent in a third region",
         ));
     }
@@ -53,7 +53,7 @@ fn by_region(status: &v1::GetStatusResponse) -> BTreeMap<&str, Vec<&v1::AgentSta
 
 fn disconnected(agent: &v1::AgentStatus) -> Diagnostic {
     let since = agent.last_seen_ms_ago.map_or_else(
-        || "the leader has not heard from it yet".to_owned(),
+        || "not yet seen by the leader".to_owned(),
         |ms| format!("last seen {} ago", mesh_view::text::duration(std::time::Duration::from_millis(ms))),
     );
     Diagnostic::warning(
@@ -80,7 +80,7 @@ fn check_certificate(agent: &v1::AgentStatus) -> Option<Diagnostic> {
     Some(Diagnostic::warning(
         format!("{} agent {}", agent.region, agent.agent),
         format!("its certificate expires at {} and was not renewed", mesh_view::text::time(until)),
-        "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new certificate: \
+        "check its log. A coordinator with [tls] issuing_certificate must be up; or issue a new certificate: \
          meshctl admin pki issue --role agent",
     ))
 }

@@ -17,7 +17,7 @@ pub fn keys(keys: &[(KeyId, EnrolledKey)]) -> Diagnostic {
         }
         0 => Diagnostic::problem(
             "approval keys",
-            "none is enrolled: a failover from a dead region would be held, and nobody could approve it",
+            "none is enrolled: a failover from a dead region would be blocked, and nobody could approve it",
             remediation,
         ),
         _ => Diagnostic::problem(

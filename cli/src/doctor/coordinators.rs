@@ -77,8 +77,8 @@ fn check_certificate(subject: &str, status: &v1::GetStatusResponse) -> Option<Di
     let until = Timestamp::from_millis(status.certificate_until);
     status.certificate_overdue.then(|| {
         let text = format!("its certificate expires at {} and was not renewed", text::time(until));
-        let remediation = "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new \
-                    certificate: meshctl admin pki issue --role coordinator";
+        let remediation = "check its log. A coordinator with [tls] issuing_certificate must be up; or issue a new certificate: \
+         meshctl admin pki issue --role coordinator";
         Diagnostic::warning(subject, text, remediation)
     })
 }
@@ -96,10 +96,8 @@ pub fn check_ca_expiry(subject: &str, now: Timestamp, status: &v1::GetStatusResp
     if status.ca_until == 0 || remaining >= CA_EXPIRY_WARNING {
         return None;
     }
-    let text = format!(
-        "the authority that issues the mesh's certificates expires at {}: a day later no program of the mesh can talk to another",
-        text::time(until)
-    );
+    let text =
+        format!("the issuing CA expires at {}: a day later all connections within the mesh fail", text::time(until));
     let remediation = "where ca.key is kept: meshctl admin pki renew --dir DIR; then copy issuing.pem and issuing.key to \
                 every coordinator ([tls] issuing_certificate and issuing_key). Nothing has to be restarted";
     Some(if remaining < CA_EXPIRY_CRITICAL {
@@ -132,7 +130,9 @@ pub fn quorum(coordinators: &[CoordinatorStatus], quorum: &Result<v1::GetStatusR
             let remediation = match failure.exit {
                 Exit::NotAllowed => failure.hint.clone().unwrap_or_default(),
                 _ if up * 2 > coordinators.len() => {
-                    "wait for the election of a leader, then ask again; if it does not end, check their logs".to_owned()
+                    "wait for the leader election, then retry; if no leader is elected, check the coordinators' \
+                     logs"
+                        .to_owned()
                 }
                 Exit::Ok
                 | Exit::Failed

@@ -39,14 +39,14 @@ pub fn check_state(service: &Service) -> Vec<Diagnostic> {
         Diagnostic::ok("enabled", "a failover may be started")
     } else {
         Diagnostic::warning(
-            "observing",
-            "the mesh only observes it: no failover can be started",
+            "disabled",
+            "the mesh only monitors it: no failover can be started",
             format!("meshctl service enable {id}"),
         )
     });
     for entry in service.unresolved_lost_writes() {
         diagnostics.push(Diagnostic::warning(
-            "left behind",
+            "lost writes",
             text::lost_writes(entry),
             format!("meshctl run resolve {} --note \"what was done\"", entry.run),
         ));
@@ -78,7 +78,7 @@ fn missing_checks(manifest: &Manifest) -> Vec<Diagnostic> {
     if manifest.checks.is_empty() {
         diagnostics.push(Diagnostic::warning(
             "checks",
-            "the manifest has none: the agents cannot tell whether a region is healthy",
+            "the manifest has none: the agents cannot determine whether a region is healthy",
             "write an http or tcp check under `checks`",
         ));
     }

@@ -44,7 +44,7 @@ pub fn without_certificate(failure: &Failure) -> Diagnostic {
 pub fn check_certificate(identity: &Identity, not_after: Timestamp, now: Timestamp) -> Vec<Diagnostic> {
     let subject = "your certificate";
     let remediation = format!(
-        "ask the person who keeps the authority for a new one: meshctl admin pki issue --dir DIR --role {} --region {} \
+        "ask the CA's administrator for a new one: meshctl admin pki issue --dir DIR --role {} --region {} \
          --name {} --out DIR",
         identity.role, identity.region, identity.name
     );
@@ -65,7 +65,7 @@ pub fn check_certificate(identity: &Identity, not_after: Timestamp, now: Timesta
 fn check_role(identity: &Identity) -> Diagnostic {
     let subject = "your role";
     let permissions = match identity.role {
-        AccessRole::Admin => "may apply, arm, move services and change the mesh",
+        AccessRole::Admin => "may apply manifests, enable and move services, and change the mesh",
         AccessRole::Operator => "may move services; applying a manifest needs an admin",
         AccessRole::Approver => "may approve; moving a service needs an operator",
         AccessRole::Viewer => "may only read; moving a service needs an operator, applying a manifest an admin",

@@ -76,7 +76,7 @@ pub fn resources(scope: &DraftScope<'_>) -> ResourceSections {
         if entries.len() > ITEMS_MAX {
             yaml.push_str(&text::comment(
                 2,
-                &format!("{} more were found than a manifest holds.", entries.len() - ITEMS_MAX),
+                &format!("{} more were found than a manifest allows.", entries.len() - ITEMS_MAX),
             ));
         }
     }
@@ -138,7 +138,7 @@ fn render_omitted(scope: &DraftScope<'_>, others: &UnrelatedResources<'_>) -> St
     text::comment(
         0,
         &format!(
-            "Left out, since neither name nor tags say that it belongs to {}: {}. If some of it does: meshctl import --service {} \
+            "Left out, since neither name nor tags match {}: {}. To include one: meshctl import --service {} \
              --resource NAME",
             scope.service,
             listed.join("; "),
@@ -171,7 +171,7 @@ fn database(
 ) -> String {
     let mut out = format!(
         "{}  - name: {}\n    rds: # {}\n      backup-retention-days: {}\n      instances:\n",
-        text::comment(2, &format!("{}: taken by {reason}.", primary.instance)),
+        text::comment(2, &format!("{}: matched by {reason}.", primary.instance)),
         names.allocate("database", "database"),
         primary.engine.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', ""),
         primary.backup_retention_days.clamp(1, 35).max(if primary.backup_retention_days == 0 { 7 } else { 1 })
@@ -182,7 +182,8 @@ fn database(
             groups => groups.iter().map(|group| text::scalar(group)).collect(),
         };
         out.push_str(&format!(
-            "        {region}:\n          instance: {}\n          # What it has now. Un-fence restores exactly these.\n          security-groups: [{}]\n",
+            "        {region}:\n          instance: {}\n          # Its current security groups. Unfencing \
+             restores exactly these.\n          security-groups: [{}]\n",
             text::scalar(&instance.instance),
             groups.join(", ")
         ));
@@ -194,7 +195,7 @@ fn database(
                  --description closed --vpc-id VPC"
             ),
         ));
-        let fence_group = text::placeholder(&format!("closed security group in {region}"));
+        let fence_group = text::placeholder(&format!("fence security group in {region}"));
         out.push_str(&format!("          fence-security-group: {fence_group}\n"));
     }
     out
@@ -204,8 +205,8 @@ fn database(
 fn checks(scope: &DraftScope<'_>, databases: &[DatabasePair<'_>]) -> String {
     let mut out = text::comment(
         0,
-        "Check the application of each region directly, not via the public name: an http check with the URL of each \
-         region's load balancer says more than these ports do (docs/manifest.md).",
+        "Check the application of each region directly, not via the public DNS name: an http check with the URL \
+         of each region's load balancer detects more than these port checks (docs/manifest.md).",
     );
     let in_both_regions = databases.iter().zip(1..).filter_map(|(DatabasePair { primary, replica, .. }, nth)| {
         let (in_primary, in_standby) = (primary.endpoint.as_ref()?, replica.endpoint.as_ref()?);
@@ -323,8 +324,8 @@ fn nodes(scope: &DraftScope<'_>, primary_group: Option<&NodeGroup>) -> String {
             let number = |description: &str| text::placeholder(description);
             format!(
                 "{note}          nodes: {{ min: {}, max: {}, desired: {} }}\n",
-                number("least nodes"),
-                number("most nodes"),
+                number("minimum nodes"),
+                number("maximum nodes"),
                 number("nodes")
             )
         }
@@ -372,7 +373,7 @@ fn workload(namespace: &Namespace, in_primary: &DiscoveredCluster) -> String {
         }
         Namespace::Ambiguous(candidates) => {
             let choices = match candidates.as_slice() {
-                [] => "The cluster's own API could not be asked.".to_owned(),
+                [] => "The cluster's Kubernetes API could not be queried.".to_owned(),
                 names => format!("One of: {}", names.join(", ")),
             };
             format!(

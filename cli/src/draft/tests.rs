@@ -153,8 +153,8 @@ fn placeholder_lines(yaml: &str) -> (Vec<usize>, Vec<usize>) {
 }
 
 fn fill_placeholders(yaml: &str) -> String {
-    yaml.replace("\"<closed security group in us-east-1>\"", "sg-closed-us-east-1")
-        .replace("\"<closed security group in us-west-2>\"", "sg-closed-us-west-2")
+    yaml.replace("\"<fence security group in us-east-1>\"", "sg-closed-us-east-1")
+        .replace("\"<fence security group in us-west-2>\"", "sg-closed-us-west-2")
         .replace("\"<DNS name of the load balancer in us-west-2>\"", "shop-prod-dr-alb.us-west-2.elb.amazonaws.com")
 }
 

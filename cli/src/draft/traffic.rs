@@ -116,7 +116,7 @@ fn render_no_records(
          (`route53_role_arn` in their configuration)"
             .to_owned()
     } else {
-        format!("no name of {} points at a load balancer of {}", scope.service, scope.primary)
+        format!("no DNS record of {} points at a load balancer of {}", scope.service, scope.primary)
     };
     let others: Vec<&str> = others.iter().map(|candidate| candidate.name.record.as_str()).collect();
     let others = match others.is_empty() {
@@ -127,9 +127,9 @@ fn render_no_records(
         ),
     };
     let note = format!(
-        "The names by which clients find the service. None was drafted: {reason}.{others} docs/manifest.md shows how to write \
-         one. Without any, clients stay at the closed region after a failover: delete this line only if they find the region \
-         by other means."
+        "The DNS records by which clients find the service. None was drafted: {reason}.{others} docs/manifest.md \
+         shows how to write one. Without any, clients stay at the fenced region after a failover: delete this \
+         line only if they find the region by other means."
     );
     let key = if in_list { "traffic:\n  - " } else { "traffic: " };
     format!("{}{key}{}\n", text::comment(0, &note), text::placeholder("the service's records"))
@@ -149,7 +149,10 @@ fn writer_records(scope: &DraftScope<'_>, zones: &[&Zone]) -> String {
     });
     for ((zone, name, primary, replica), nth) in matches.take(RECORDS_MAX).zip(1..) {
         let id = if nth == 1 { "writer".to_owned() } else { format!("writer-{nth}") };
-        out.push_str(&text::comment(2, "Applications reach the database by this name. It moves with the promotion."));
+        out.push_str(&text::comment(
+            2,
+            "Applications reach the database by this DNS name. It moves with the promotion.",
+        ));
         out.push_str(&format!(
             "  - name: {id}\n    zone-id: {}\n    record: {}\n    writer:\n      {}: {}\n      {}: {}\n",
             text::scalar(&zone.id),
@@ -227,7 +230,7 @@ fn standby_record_sets(scope: &DraftScope<'_>, candidate: &ZoneRecord<'_>, all: 
             RecordSet { routing: other.routing, ..first.clone() },
             RecordSet { routing: first.routing, ..other.clone() },
         ];
-        let note = text::comment(8, "The two change their weights or roles.");
+        let note = text::comment(8, "The two record sets swap their weights or roles.");
         return note + &changed.iter().map(|set| record_set(set, &data(&set.data))).collect::<String>();
     }
     candidate.name.sets.iter().map(|set| record_set(set, &standby_record_data(scope, set, all))).collect()
@@ -256,10 +259,8 @@ fn standby_record_data(scope: &DraftScope<'_>, set: &RecordSet, all: &[ZoneRecor
                     (zone, text::placeholder(&format!("DNS name of the load balancer in {}", scope.standby)), note)
                 }
                 (None, false) => {
-                    let note = format!(
-                        "What the name should point at while {} is active, and its hosted zone.",
-                        scope.standby
-                    );
+                    let note =
+                        format!("The record's alias target while {} is active, and its hosted zone.", scope.standby);
                     (
                         text::placeholder("hosted zone id of the target"),
                         text::placeholder("DNS name of the target"),
@@ -273,7 +274,7 @@ fn standby_record_data(scope: &DraftScope<'_>, set: &RecordSet, all: &[ZoneRecor
             )
         }
         RecordData::Values { ttl_seconds, .. } => {
-            let note = text::comment(10, &format!("What the name should answer while {} is active.", scope.standby));
+            let note = text::comment(10, &format!("The record's value while {} is active.", scope.standby));
             let value = standby_target.map_or_else(
                 || text::placeholder(&format!("value for {}", scope.standby)),
                 |(_, name, _)| text::scalar(&name),
@@ -350,8 +351,8 @@ fn verify(candidate: Option<&ZoneRecord<'_>>) -> String {
     let Some(candidate) = candidate else { return String::new() };
     let mut out = text::comment(
         0,
-        "After traffic has moved, check what clients get. {region} stands for the target region; without a path that says \
-         which region answers, only the status proves it.",
+        "After traffic has moved, check what clients get. {region} is replaced by the target region; without a \
+         path that reports the serving region, only the status code is checked.",
     );
     let host = candidate.name.record.replacen('*', "any", 1);
     out.push_str(&format!(

@@ -100,7 +100,7 @@ pub fn table_comparison(args: &TableArgs, comparison: &table::verify::TableCompa
         let status = match (item.in_source, item.in_target) {
             (true, false) => format!("missing in {to}"),
             (false, _) => format!("only in {to}"),
-            (true, true) => "another content".to_owned(),
+            (true, true) => "different content".to_owned(),
         };
         lines.push(format!("  {}: {status}", item.key));
     }

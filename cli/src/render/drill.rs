@@ -28,13 +28,13 @@ pub fn stage(drill: &Drill) -> String {
     let Drill { source, target, .. } = drill;
     match drill.stage {
         DrillStage::Preflight => format!("agents check whether a failover to {target} could run"),
-        DrillStage::Switchover => format!("out to {target}"),
-        DrillStage::ReprotectSource => format!("the databases of {source} are made to follow {target}"),
+        DrillStage::Switchover => format!("switching over to {target}"),
+        DrillStage::ReprotectSource => format!("rebuilding the databases of {source} as replicas of {target}"),
         DrillStage::Soak => {
             format!("it stays in {target} until its checks have passed there for the TTL and `drills.duration`")
         }
-        DrillStage::Failback => format!("back home to {source}"),
-        DrillStage::ReprotectTarget => format!("the databases of {target} are made to follow {source} again"),
+        DrillStage::Failback => format!("failing back to {source}"),
+        DrillStage::ReprotectTarget => format!("rebuilding the databases of {target} as replicas of {source}"),
     }
 }
 
@@ -60,7 +60,8 @@ pub fn ended_early(service: &Service, is_undone: bool) -> String {
     }
     let undo = format!("meshctl run abort {run} --reason \"the drill is over\"");
     format!(
-        "the drill of {id} has ended, but its run {run} continues: {}. To undo what can still be undone:\n  {undo}",
+        "the drill of {id} has ended, but its run {run} continues: {}. To roll back its reversible steps:\n  \
+         {undo}",
         stage(drill)
     )
 }
@@ -70,7 +71,7 @@ pub fn result(id: &ServiceId, drill: &Drill) -> String {
     let took = text::duration(end.at.since(drill.started_at));
     let reason = if end.reason.is_empty() { String::new() } else { format!(": {}", end.reason) };
     let failback_hint = match end.failback_pending {
-        true => format!("\n{id} is in {}: `meshctl status {id}` shows how to bring it home", drill.target),
+        true => format!("\n{id} is in {}: `meshctl status {id}` shows how to fail back", drill.target),
         false => String::new(),
     };
     format!("{id}: the drill {} after {took}{reason}{failback_hint}", end.result.name())
@@ -84,7 +85,7 @@ pub fn table(drills: &[(&ServiceId, &Drill)], now: Timestamp, style: TextStyle) 
     let mut table = Table::new(&["service", "kind", "to", "result", "age", "started", "by"]).optional_columns(2);
     let mut reasons = Vec::new();
     for (id, drill) in drills {
-        let result = drill.ended.as_ref().map_or("going", |end| end.result.name());
+        let result = drill.ended.as_ref().map_or("running", |end| end.result.name());
         table.row(vec![
             id.to_string(),
             drill.kind.name().to_owned(),

@@ -57,7 +57,7 @@ impl MigrationStatus<'_> {
             self.cutover_run.and_then(|cutover_run| Some((cutover_run, migration::write_downtime(cutover_run)?)))
         {
             out.push_str(&format!(
-                "  cutover  nobody could write for {}{}\n",
+                "  cutover  writes were paused for {}{}\n",
                 text::duration(pause),
                 longest_steps(cutover_run)
             ));
@@ -66,7 +66,7 @@ impl MigrationStatus<'_> {
         out.push_str(&self.phases().render("", style.width));
         if let Some(command) = self.rollback_command(service) {
             let label = match service.active == run.plan.from {
-                true => "Undo the migration",
+                true => "Roll back the migration",
                 false => "Return to the old region, with all new writes",
             };
             out.push_str(&format!("\n{label}:\n  {command}\n"));
@@ -167,12 +167,7 @@ impl MigrationStatus<'_> {
             let commands = condition.remediations.iter().map(|remediation| {
                 format!("           {}:\n             {}\n", remediation.description, remediation.command)
             });
-            return vec![format!(
-                "  {}     {}\n{}",
-                style.red("blocked"),
-                condition.text,
-                commands.collect::<String>()
-            )];
+            return vec![format!("  {}  {}\n{}", style.red("blocked"), condition.text, commands.collect::<String>())];
         }
         if let Some(pause) = &run.paused {
             lines.push(format!(
@@ -321,7 +316,7 @@ pub fn cutover_result(run: &Run, is_done: bool) -> String {
     let pause = migration::write_downtime(run).unwrap_or(Duration::ZERO);
     let rollback_command = format!("To return to the old region: meshctl migrate rollback {service} --reason TEXT");
     let (pause, parts) = (text::duration(pause), longest_steps(run));
-    format!("{service} serves from {}. Nobody could write for {pause}{parts}.\n{rollback_command}\n", run.plan.to)
+    format!("{service} serves from {}. Writes were paused for {pause}{parts}.\n{rollback_command}\n", run.plan.to)
 }
 
 /// The three longest steps of the pause, in parentheses.
@@ -344,8 +339,8 @@ pub fn describe_rollback(run: &Run, service: &Service) -> String {
     }
     match service.unreplicated.contains_key(to) {
         true => format!(
-            "{id} stays in {from}. A failover left {to} without a last copy, so it may have writes that {from} lacks: the \
-             rollback removes nothing there until two people give them up."
+            "{id} stays in {from}. A failover left {to} without a last copy, so it may have writes that {from} \
+             lacks: the rollback removes nothing there until two people approve their loss."
         ),
         false => format!("{id} stays in {from}. The steps that have an `undo` are undone."),
     }

@@ -70,7 +70,7 @@ fn is_irreversible(step: &Step) -> bool {
     step.reversibility == Reversibility::OneWay && step.action.role() != StepRole::Notify
 }
 
-/// `19 steps, 1 one-way, 8 make changes. Expected loss: 3.8 s. Expected time: 9 min.`
+/// `19 steps, 1 irreversible, 8 make changes. Expected loss: 3.8 s. Expected time: 9 min.`
 pub fn summary(plan: &Plan, estimate: &DurationEstimate, style: TextStyle) -> String {
     let one_way = plan.steps.iter().filter(|step| is_irreversible(step)).count();
     let changes = plan.steps.iter().filter(|step| step.action.mutates()).count();
@@ -79,7 +79,7 @@ pub fn summary(plan: &Plan, estimate: &DurationEstimate, style: TextStyle) -> St
         steps => format!("{steps} steps"),
     };
     let verb = if changes == 1 { "makes" } else { "make" };
-    let counts = style.bold(&format!("{steps}, {one_way} one-way, {changes} {verb} changes."));
+    let counts = style.bold(&format!("{steps}, {one_way} irreversible, {changes} {verb} changes."));
     let loss = match &plan.loss {
         PredictedLoss::Nothing => "none".to_owned(),
         PredictedLoss::Lag { lag, age, .. } => text::duration(lag.saturating_add(*age)),
@@ -130,7 +130,7 @@ fn details(step: &Step, style: TextStyle) -> String {
     if !after.is_empty() {
         line("after", &after.join(", "));
     }
-    line("does", &action(&step.action));
+    line("action", &action(&step.action));
     line("needs", step.action.precondition());
     line("read back", step.action.read_back());
     if let Some(undo) = &step.undo {
@@ -142,10 +142,10 @@ fn details(step: &Step, style: TextStyle) -> String {
 /// Describes an action and its parameters.
 pub fn action(action: &Action) -> String {
     match action {
-        Action::Grant => "commit the write authority of the target".to_owned(),
+        Action::Grant => "grant the write lease to the target".to_owned(),
         Action::AwaitDnsPropagation { names } => {
             format!(
-                "wait until the resolvers answer {} as changed",
+                "wait until the resolvers return the new value of {}",
                 names.keys().cloned().collect::<Vec<_>>().join(", ")
             )
         }
@@ -155,22 +155,22 @@ pub fn action(action: &Action) -> String {
         ),
         Action::RunProgram { program } => describe_program(program),
         Action::Wait { duration, gates } if gates.is_empty() => {
-            format!("let {} pass, also while coordinators restart", format_duration(*duration))
+            format!("wait {}, even across coordinator restarts", format_duration(*duration))
         }
         Action::Wait { duration, gates } => {
             format!(
-                "let {} pass; hold the run if one of these checks fails: {}",
+                "wait {}; block the run if one of these checks fails: {}",
                 format_duration(*duration),
                 gates.join(", ")
             )
         }
         Action::Approve { question } => {
-            format!("hold the run until {} with enrolled keys: {}", question.describe_approvers(), question.text)
+            format!("block the run until {} with enrolled keys: {}", question.describe_approvers(), question.text)
         }
         Action::Preflight => "run the preflight checks of a failover".to_owned(),
         Action::ChildRun { kind, to, .. } => format!("start a {kind} to {to}, and wait until it is done"),
-        Action::HookFence { hook } => format!("run the agent's hook {hook} until its check says closed"),
-        Action::HookUnfence { hook } => format!("run the agent's hook {hook} until its check says open"),
+        Action::HookFence { hook } => format!("run the agent's hook {hook} until its check reports fenced"),
+        Action::HookUnfence { hook } => format!("run the agent's hook {hook} until its check reports unfenced"),
         Action::HttpVerify { url, expect_status, body_contains, consecutive } => {
             let body = body_contains.as_ref().map(|text| format!(" and {text:?} in the body")).unwrap_or_default();
             format!("GET {url} until it answers {expect_status}{body}, {consecutive} times in a row")
@@ -191,7 +191,7 @@ fn describe_program(program: &Program) -> String {
     match (program.run.is_empty(), program.check.is_empty()) {
         (true, _) => format!("wait until {done}"),
         (false, true) => format!("run `{run}`"),
-        (false, false) if program.is_undo => format!("run `{run}`, until this no longer holds: {done}"),
+        (false, false) if program.is_undo => format!("run `{run}`, until this is no longer true: {done}"),
         (false, false) => format!("run `{run}`, unless already done, until {done}"),
     }
 }

@@ -69,7 +69,7 @@ fn step_changes(
             lines.push(line(
                 at,
                 style.yellow("…"),
-                format!("will be tried again: {}", text::truncate(reason, REASON_LEN_MAX)),
+                format!("will be retried: {}", text::truncate(reason, REASON_LEN_MAX)),
             ));
         }
         ExecutionState::Done => {
@@ -121,10 +121,10 @@ fn state_change(before: Option<&Run>, now: &Run, style: TextStyle) -> Option<Str
     let took = duration(now).map(text::duration).unwrap_or_default();
     match &now.state {
         RunState::Running => before.is_some().then(|| "  running again".to_owned()),
-        RunState::RollingBack => Some(format!("  {}: undoing what is reversible", style.yellow("rolling-back"))),
+        RunState::RollingBack => Some(format!("  {}: undoing the reversible steps", style.yellow("rolling back"))),
         RunState::Done => Some(format!("  {} {} in {took}", style.green("done:"), now.id)),
         RunState::Compensated => {
-            Some(format!("  {} {} in {took}; {}", style.yellow("compensated:"), now.id, remaining_changes(now)))
+            Some(format!("  {} {} in {took}; {}", style.yellow("rolled back:"), now.id, remaining_changes(now)))
         }
         RunState::Refused { reason } => Some(format!("  {} {reason}", style.red("refused:"))),
         RunState::Blocked { .. } => {

@@ -13,8 +13,8 @@ const DETAILED_MAX: usize = 3;
 pub fn text(result: &ReplayResult, style: TextStyle) -> String {
     let duration = words::duration(result.until.since(result.from));
     let mut out = format!(
-        "{} moments over {duration}, from {}\n\
-         the recorded policy, replayed, decides as the mesh did at {} of them\n",
+        "{} samples over {duration}, from {}\nthe recorded policy, replayed, decides as the mesh did at {} of \
+         them\n",
         result.samples,
         words::time(result.from),
         result.matching_samples
@@ -64,7 +64,7 @@ fn describe(decision: &PolicyDecision) -> String {
     match decision {
         PolicyDecision::NoAction => "nothing to do".to_owned(),
         PolicyDecision::Blocked(rules) => format!("does not act: {}", rules.join(", ")),
-        PolicyDecision::Notify(to) => format!("asks a person to move it to {to}"),
+        PolicyDecision::Notify(to) => format!("recommends a failover to {to}"),
         PolicyDecision::Failover(to) => format!("moves it to {to}"),
     }
 }

@@ -40,8 +40,8 @@ fn reprotect_hint(run: &Run) -> Option<String> {
     let (service, source) = (&run.plan.service, &run.plan.from);
     (moved && promoted).then(|| {
         format!(
-            "\n  next: `meshctl service reprotect {service}` makes {source} a standby again, once it is reachable \
-                 and closed"
+            "\n  next: `meshctl service reprotect {service}` makes {source} a standby again, once it is \
+             reachable and fenced"
         )
     })
 }
@@ -50,7 +50,7 @@ fn reprotect_hint(run: &Run) -> Option<String> {
 pub fn summary(run: &Run) -> String {
     let took = mesh_view::run::duration(run).map(|took| format!(" in {}", text::duration(took))).unwrap_or_default();
     let (state, clients) = match run.has_moved() {
-        true => ("moved", format!("\n  clients are still on their way: `meshctl run watch {}` shows them", run.id)),
+        true => ("moved", format!("\n  clients are still draining: `meshctl run watch {}` shows them", run.id)),
         false => (run.state.name(), String::new()),
     };
     format!(

@@ -19,7 +19,7 @@ pub fn describe_plan(service: &Service, spec: &RolloutSpec) -> String {
     let join_checks = |checks: &[String]| if checks.is_empty() { "none".to_owned() } else { checks.join(", ") };
     out.push_str(&format!("  continues while these pass: {}\n", join_checks(&spec.gates)));
     out.push_str(&format!(
-        "  goes back to {} if one of these fails: {}\n",
+        "  rolls back to {} if one of these fails: {}\n",
         service.current_shares(),
         join_checks(&spec.rollback)
     ));
@@ -53,7 +53,7 @@ pub fn gates(service: &Service, signals: &[&Signal]) -> BTreeMap<String, String>
                 "no answer to a health check".to_owned()
             }
         });
-        (name.clone(), message.unwrap_or_else(|| "not asked yet".to_owned()))
+        (name.clone(), message.unwrap_or_else(|| "not checked yet".to_owned()))
     };
     spec.gates.iter().chain(&spec.rollback).map(gate_status).collect()
 }
@@ -70,7 +70,7 @@ pub fn status(service: &Service, kind: Option<PlanKind>, signals: &[&Signal], no
         out.push_str(&format!(": meshctl run resume {}\n", rollout.run));
     }
     if rollout.blocked {
-        out.push_str(&format!("  HELD: meshctl run retry {}\n", rollout.run));
+        out.push_str(&format!("  BLOCKED: meshctl run retry {}\n", rollout.run));
     }
     if !rollout.note.is_empty() {
         out.push_str(&format!("  {}\n", rollout.note));

@@ -138,7 +138,7 @@ fn millis(recovery: RecoveryTime) -> Option<u64> {
 
 /// When clients follow, which no run of the simulation shows.
 fn clients(input: &SimulationInput, style: TextStyle) -> String {
-    let mut table = Table::new(&["client", "after a planned move", "when the region is lost", "what helps"]);
+    let mut table = Table::new(&["client", "after a planned move", "when the region is lost", "mitigation"]);
     for client in forecast(&input.manifest) {
         let planned = client.planned.describe("stays until its connections end");
         let lost = client.region_loss.describe("fails until it is started again");
@@ -163,9 +163,9 @@ fn outcome(report: &SimulationReport<'_>, style: TextStyle) -> String {
         }
     };
     line(summary.done, &style.green(&format!("it moves to {to}, and every step is done")));
-    line(summary.blocked, &style.yellow("a run begins, and is held for a person"));
+    line(summary.blocked, &style.yellow("a run starts, and is blocked until an operator acts"));
     line(summary.prevented, &style.yellow("the region counts as down, but a rule blocks the failover"));
-    line(summary.no_action, "the mesh sees no reason to act");
+    line(summary.no_action, "the mesh detects no reason to act");
     line(summary.no_leader, &style.red("no quorum is left: nothing can be decided"));
     line(summary.unfinished, &style.red("it had not ended after an hour and a half"));
     for (rule, tally) in &summary.violations {
@@ -180,7 +180,7 @@ fn outcome(report: &SimulationReport<'_>, style: TextStyle) -> String {
     let met = summary.recovery.times().iter().filter(|recovery| Duration::from_micros(**recovery) <= rto).count();
     if summary.recovery.count() > 0 {
         let met = percent(met, summary.runs);
-        out.push_str(&format!("{met:>6}  it is back within the objective (`rto: {}`)\n", text::duration(rto)));
+        out.push_str(&format!("{met:>6}  it recovers within the objective (`rto: {}`)\n", text::duration(rto)));
     }
     out
 }
@@ -196,14 +196,14 @@ fn percent(runs: usize, total: usize) -> String {
 // How long it took.
 
 fn times(summary: &Summary, style: TextStyle) -> String {
-    let mut table = Table::new(&["from the fault on", "runs", "p50", "p95", "p99", "longest"]);
+    let mut table = Table::new(&["time since the fault", "runs", "p50", "p95", "p99", "longest"]);
     let rows = [
-        ("seen to be down", &summary.detected),
+        ("outage detected", &summary.detected),
         ("decided", &summary.decided),
-        ("the old region is closed", &summary.granted),
+        ("the old region is fenced", &summary.granted),
         ("first write in the new one", &summary.first_write),
         ("traffic moved", &summary.traffic_moved),
-        ("back: all of these", &summary.recovery),
+        ("recovered: all of these", &summary.recovery),
         ("  with the leader elsewhere", &summary.recovery_leader_elsewhere),
         ("  with the leader lost too", &summary.recovery_leader_lost),
         ("every step done", &summary.ended),
@@ -276,7 +276,7 @@ fn histogram(distribution: &Distribution, style: TextStyle) -> String {
     if max == 0 {
         return String::new();
     }
-    let mut out = "\nBack after\n".to_owned();
+    let mut out = "\nRecovery time\n".to_owned();
     for bar in &bars {
         let label = match bar.to {
             Some(_) => time_text(bar.from),
@@ -305,7 +305,7 @@ fn losses(report: &SimulationReport<'_>, style: TextStyle) -> String {
     let rpo = report.input.manifest.objectives.rpo;
     let exceeded = summary.lost.times().iter().filter(|lost| Duration::from_micros(**lost) > rpo).count();
     let exceeded = match exceeded {
-        0 => format!("`rpo: {}` is kept in all of them", text::duration(rpo)),
+        0 => format!("`rpo: {}` is met in all of them", text::duration(rpo)),
         exceeded => style.yellow(&format!(
             "`rpo: {}` is exceeded in {exceeded} of {}",
             text::duration(rpo),
@@ -326,7 +326,7 @@ fn blockers(summary: &Summary, style: TextStyle) -> String {
         }
     }
     if !summary.blocked_on.is_empty() {
-        out.push_str("\nHeld runs wait for\n");
+        out.push_str("\nBlocked runs wait for\n");
         for (step, tally) in &summary.blocked_on {
             let runs = percent(tally.runs, summary.runs);
             out.push_str(&format!("{runs:>6}  {}  {}\n", style.bold(step), text::truncate(&tally.text, TEXT_MAX)));
@@ -355,7 +355,8 @@ fn steps(summary: &Summary, style: TextStyle) -> String {
 // A second fault.
 
 fn second_fault_table(second_faults: &SecondFaultSummary, style: TextStyle) -> String {
-    let mut table = Table::new(&["second", "runs", "moved", "back p50", "p95", "blocked", "not begun", "no quorum"]);
+    let mut table =
+        Table::new(&["second", "runs", "moved", "recovery p50", "p95", "blocked", "not started", "no quorum"]);
     let mut worst: Vec<(&String, &Summary)> = second_faults.by_fault.iter().collect();
     worst.sort_by_key(|(name, summary)| {
         (summary.done * 1_000 / summary.runs.max(1), std::cmp::Reverse(summary.recovery.percentile(95)), *name)
@@ -384,10 +385,7 @@ fn second_fault_table(second_faults: &SecondFaultSummary, style: TextStyle) -> S
         })
         .collect();
     let within = time_text(second_faults.within);
-    format!(
-        "\nIf a second thing fails within {within}, permanently\n{}{more}{violations}",
-        table.render("", style.width)
-    )
+    format!("\nWith a second, permanent fault within {within}\n{}{more}{violations}", table.render("", style.width))
 }
 
 fn second_fault_row(name: &str, summary: &Summary) -> Vec<String> {
@@ -413,7 +411,7 @@ fn assumptions(input: &SimulationInput) -> String {
     let assumptions: Vec<String> = assumptions.into_iter().map(|(name, value, _)| format!("{name} {value}")).collect();
     out.push_str(&assumptions.join(", "));
     out.push_str(
-        "\nAlso assumed: armed, not frozen, not moved lately; any time of the week; two agents in each region; ",
+        "\nAlso assumed: enabled, not frozen, not in cooldown; any time of the week; two agents in each region; ",
     );
     let regions: Vec<&str> = input.regions.iter().map(|region| region.as_str()).collect();
     out.push_str(&format!("one coordinator in each of {}\n", regions.join(", ")));

@@ -65,13 +65,13 @@ pub fn lines(view: &MeshStatus) -> BTreeMap<String, String> {
         // The remaining time of a limit is left out, because it changes constantly.
         let subject = format!("{} {}", condition.service, condition.subject);
         lines.insert(
-            format!("attention {}", condition.kind.name()) + &subject,
+            format!("alert {}", condition.kind.name()) + &subject,
             format!("{}: {}", condition.service, commands.join(", ")),
         );
     }
     for (id, service) in &view.services {
         if let Some(evaluation) = view.evaluations.get(id) {
-            lines.insert(format!("{id} verdict"), why::headline(evaluation));
+            lines.insert(format!("{id} health"), why::headline(evaluation));
         }
         let run = service.current_run.as_ref().map_or_else(
             || format!("active in {}, no run in progress", service.active),
@@ -104,7 +104,7 @@ fn service_table(view: &MeshStatus, style: TextStyle) -> String {
     table.render("  ", style.width)
 }
 
-/// The service's run, followed by its state unless it is running: `shop-g2 HELD`.
+/// The service's run, followed by its state unless it is running: `shop-g2 BLOCKED`.
 fn run(view: &MeshStatus, id: &ServiceId, service: &Service) -> String {
     let Some(run) = &service.current_run else { return "-".to_owned() };
     match view.runs.get(id) {
@@ -127,7 +127,7 @@ fn automatic_failover(view: &MeshStatus, style: TextStyle) -> String {
         ));
         let mut lines = match service_view.evaluation {
             Some(record) => evaluation(record, style),
-            None => vec!["not judged yet: this coordinator is not the leader, or has just become it".to_owned()],
+            None => vec!["not evaluated yet: this coordinator is not the leader, or was just elected".to_owned()],
         };
         if let Some((problem, remediations)) = service_view.manual_failover() {
             lines.push(problem + ":");
@@ -165,7 +165,7 @@ fn agent_table(view: &MeshStatus, style: TextStyle) -> String {
     if view.agents.is_empty() {
         return "  none has registered yet\n".to_owned();
     }
-    let mut table = Table::new(&["agent", "region", "state", "heard", "steps", "version"]).optional_columns(2);
+    let mut table = Table::new(&["agent", "region", "state", "last seen", "steps", "version"]).optional_columns(2);
     for agent in &view.agents {
         table.row(vec![
             agent.agent.clone(),
@@ -258,7 +258,7 @@ fn state(agent: &v1::AgentStatus) -> String {
 }
 
 pub fn coordinators(membership: &v1::Membership, style: TextStyle) -> String {
-    let mut table = Table::new(&["node", "address", "region", "role", "log", "heard"]);
+    let mut table = Table::new(&["node", "address", "region", "role", "log", "last seen"]);
     for member in &membership.members {
         let role = match (member.id == membership.leader, member.voter) {
             (true, _) => "leader",
@@ -314,7 +314,7 @@ pub fn service(view: &MeshStatus, service: &Service, style: TextStyle) -> String
             || "none".to_owned(),
             |run| {
                 let blocked = matches!(view.runs.get(id), Some((RunState::Blocked { .. }, _)));
-                format!("{run}{}  (meshctl run watch {run})", if blocked { " HELD" } else { "" })
+                format!("{run}{}  (meshctl run watch {run})", if blocked { " BLOCKED" } else { "" })
             },
         ),
     );
@@ -337,13 +337,13 @@ pub fn service(view: &MeshStatus, service: &Service, style: TextStyle) -> String
             text::time(call.until)
         ));
     }
-    out.push_str(&format!("\nSeen by the agents\n{}", signal_table(&service_view.signals(), now, style)));
+    out.push_str(&format!("\nSignals\n{}", signal_table(&service_view.signals(), now, style)));
     out
 }
 
 /// Whether the service is armed or only observed.
 const fn mode(service: &Service) -> &'static str {
-    if service.enabled { "enabled" } else { "observing" }
+    if service.enabled { "enabled" } else { "disabled" }
 }
 
 fn regions(service: &Service, style: TextStyle) -> String {
@@ -356,11 +356,13 @@ fn regions(service: &Service, style: TextStyle) -> String {
         };
         let authority = service.authority.get(region).map(|authority| match &authority.state {
             AuthorityState::Granted => format!("yes, generation {}", authority.generation),
-            AuthorityState::Fenced { run } => format!("no, closed by {run}"),
-            AuthorityState::Revoking { next_generation } => format!("ending, generation {next_generation} is wanted"),
-            AuthorityState::Proven { run, proof } => format!("no, closed in {run}: {proof}"),
+            AuthorityState::Fenced { run } => format!("no, fenced by {run}"),
+            AuthorityState::Revoking { next_generation } => {
+                format!("expiring, generation {next_generation} is pending")
+            }
+            AuthorityState::Proven { run, proof } => format!("no, fenced in {run}: {proof}"),
             AuthorityState::AssumedFenced { run, .. } => {
-                format!("NOT PROVEN closed: accepted by two people in {run}")
+                format!("NOT PROVEN fenced: accepted by two people in {run}")
             }
         });
         let serves = match (shares.is_empty(), *region == service.active) {

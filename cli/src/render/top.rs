@@ -23,8 +23,8 @@ use crate::wrap::wrap_text;
 /// Maximum number of items shown that need a person; `meshctl status` shows all.
 const ALERTS_MAX: usize = 8;
 const NOTIFICATIONS_MAX: usize = 5;
-const KEYS: &str = "↑↓ choose  Enter open  PgUp PgDn  a approve  p pause  f freeze  F all  q end";
-const KEYS_DETAIL: &str = "↑↓ scroll  Esc back  a approve  p pause  f freeze  F all  q end";
+const KEYS: &str = "↑↓ select  Enter open  PgUp PgDn  a approve  p pause  f freeze  F all  q quit";
+const KEYS_DETAIL: &str = "↑↓ scroll  Esc back  a approve  p pause  f freeze  F all  q quit";
 const TOO_SMALL: &str = "Enlarge the terminal to read all of this.  Esc back";
 
 pub struct Dashboard {
@@ -212,8 +212,7 @@ fn summary(service_view: ServiceView<'_>) -> String {
         |region| service_view.health(region).map_or("not observed", |health| indicator::for_health(health.health).1);
     let regions = std::iter::once(&service_view.service.active).chain(service_view.standbys());
     let regions: Vec<String> = regions.map(|region| format!("{region} {}", health(region))).collect();
-    let readiness =
-        service_view.readiness().map_or_else(|| "only observed".to_owned(), |status| status.state().to_string());
+    let readiness = service_view.readiness().map_or_else(|| "disabled".to_owned(), |status| status.state().to_string());
     let frozen = service_view.freeze().or(service_view.view.active_freeze(None)).map_or("", |_| ", frozen");
     format!("{}  {readiness}{frozen}", regions.join("  "))
 }

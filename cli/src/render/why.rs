@@ -138,7 +138,7 @@ pub fn headline(record: &EvaluationRecord) -> String {
     let action = match &record.conclusion {
         Conclusion::NoAction { .. } => String::new(),
         Conclusion::Blocked { .. } => format!("; does not act: {}", blocking.join(", ")),
-        Conclusion::Notify { to, .. } => format!("; a person should move it to {to}"),
+        Conclusion::Notify { to, .. } => format!("; an operator should move it to {to}"),
         Conclusion::Failover { to, .. } => format!("; moves to {to}"),
     };
     format!("{}: {regions}{action}", record.service)

@@ -241,7 +241,7 @@ fn the_expected_time_is_that_until_the_service_has_moved_and_not_its_clients() {
 fn a_blocking_preflight_result_is_shown_in_full() {
     let plan = sample_plan();
     let remediation = "shop-prod-postgres-replica is missing: create a replica of shop-prod-postgres in us-west-2 and wait until \
-                it is available, since without it there is nothing to promote, and the failover is held";
+                it is available, since without it there is nothing to promote, and the failover is blocked";
     let check = |step: &Step| StepCheck {
         step: step.id.to_string(),
         result: CheckResult::Ready,
@@ -339,7 +339,7 @@ fn a_blocked_run_suggests_skip_only_for_skippable_steps() {
     assert!(!text(&run, "rds-check-replica-database").contains("--skip"));
     assert!(text(&run, "sns-notify-oncall").contains("--skip sns-notify-oncall"));
     run.rollback =
-        Some(Rollback { generation: Generation(3), by: "ann".to_owned(), reason: "a rehearsal".to_owned(), at: at(1) });
+        Some(Rollback { generation: Generation(3), by: "ann".to_owned(), reason: "a drill".to_owned(), at: at(1) });
     assert!(!text(&run, "sns-notify-oncall").contains("--skip"), "an undo leaves nothing out");
 }
 
@@ -429,12 +429,9 @@ fn a_markdown_report_charts_each_step_and_escapes_untrusted_text() {
     let page = markdown::write(&report.title(), &report.full());
     assert_eq!(page.lines().filter(|line| line.contains('█')).count(), report.run.plan.steps.len(), "{page}");
     assert!(page.contains(&format!("````{HOSTILE}````")), "no text ends its own span: {page}");
-    for part in [
-        "## Who decided what",
-        "## Still open on",
-        "meshctl service reprotect shop",
-        "meshctl admin audit verify --head abab",
-    ] {
+    for part in
+        ["## Decisions", "## Still open on", "meshctl service reprotect shop", "meshctl admin audit verify --head abab"]
+    {
         assert!(page.contains(part), "{part}: {page}");
     }
 }
@@ -560,7 +557,7 @@ fn an_outage_begins_when_enough_observers_see_it_or_else_with_the_run() {
     let baseline = started_at(&run);
     let RunCause::Automatic { evaluation } = &mut run.cause else { panic!("an automatic failover") };
     let for_weeks = ObservedResult::Failing { since: Timestamp::from_millis(0), reason: "no route".to_owned() };
-    let from = evaluation.regions.get_mut(&run.plan.from).expect("its verdict");
+    let from = evaluation.regions.get_mut(&run.plan.from).expect("its health");
     from.reports.push(observer_report("euc1-a", "eu-central-1", for_weeks, true, "fresh"));
     assert_eq!(started_at(&run), baseline, "one observer alone proves no outage");
 
@@ -580,7 +577,7 @@ fn an_outage_begins_when_enough_observers_see_it_or_else_with_the_run() {
         "it was down for ten minutes"
     );
     run.loss = counted_to(200);
-    assert_eq!(started_at(&run), Some((at(0), false)), "the region was well when a person moved the service");
+    assert_eq!(started_at(&run), Some((at(0), false)), "the region was healthy when a person moved the service");
     run.state = RunState::Compensated;
     assert_eq!(started_at(&run), None, "nobody knows when the old region served again");
 }
@@ -762,7 +759,7 @@ fn sample_evaluation(
         at: at(20_000),
         regions: BTreeMap::from([(region("us-east-1"), primary), (region("us-west-2"), standby)]),
         rules: vec![
-            rule("enabled", RuleState::Passed, "shop is armed"),
+            rule("enabled", RuleState::Passed, "shop is enabled"),
             rule("health", health_rule, "us-east-1 must have been down for 3 s"),
             rule("rpo", RuleState::Missing, "replication lag was never measured while both regions were up"),
             rule("order", RuleState::NotApplicable, "it depends on no other service"),
@@ -920,7 +917,7 @@ fn unknown_readiness_is_never_shown_as_ready() {
         view.readiness_checks =
             readiness.map(|readiness| (id.clone(), ReadinessCheck { readiness, at: at(5_000) })).into_iter().collect();
         let rendered = status::render(&view, TextStyle::PLAIN);
-        assert!(rendered.contains("not known whether protected: ") && rendered.contains(reason), "{rendered}");
+        assert!(rendered.contains("readiness unknown: ") && rendered.contains(reason), "{rendered}");
         assert_eq!(view.json()["services"][0]["readiness"]["state"], "unknown");
     }
     view.services.values_mut().for_each(|service| service.enabled = false);
@@ -955,7 +952,7 @@ fn alerts_come_first_on_the_dashboard_with_their_commands() {
     let rendered = screen(&dashboard, top::Cursor::default());
     let position = |text: &str| rendered.find(text).unwrap_or_else(|| panic!("no {text:?} at {now}: {rendered}"));
     assert!(position("no answer") < position("What to do") && position("What to do") < position(&command));
-    assert!(position(&command) < position(&id) && position(&id) < position("q end"), "{rendered}");
+    assert!(position(&command) < position(&id) && position(&id) < position("q quit"), "{rendered}");
     let detail = screen(&dashboard, top::Cursor { in_detail: true, ..top::Cursor::default() });
     assert!(detail.contains("shop") && detail.contains("Esc back"), "{detail}");
 }

@@ -202,7 +202,7 @@ fn an_invalid_recording_is_refused_with_the_line_number() {
         assert_eq!(output.status.code(), Some(3), "{stderr}");
         assert!(stderr.contains(expected), "{expected:?} in {stderr}");
     };
-    assert_refused("", "no moment");
+    assert_refused("", "no sample");
     assert_refused(&text.replacen("mesh-recording/1", "mesh-recording/9", 1), "line 1");
     assert_refused(&format!("{}\n{{\"at\":", text.lines().next().expect("a line")), "line 2");
     let stateless: String = text.lines().skip(1).map(|line| format!("{line}\n")).collect();

@@ -119,7 +119,7 @@ impl ActionPrompt {
         let (scope, previous) = (scope_name(service), view.active_freeze(service));
         let effect =
             "No automatic failover starts, and running ones take no further step. An old region that comes back \
-                      is still closed."
+             is still fenced."
                 .to_owned();
         let replaces = previous.map(|_| "The new freeze replaces this one.".to_owned());
         Ok(Self {

@@ -70,8 +70,8 @@ pub fn for_run(state: &RunState) -> Indicator {
 pub fn for_step(state: &ExecutionState) -> (Indicator, &'static str) {
     match state {
         ExecutionState::Waiting => (Indicator::Pending, "waits"),
-        ExecutionState::Open => (Indicator::InProgress, "at work"),
-        ExecutionState::Backoff { .. } => (Indicator::Warning, "tries again"),
+        ExecutionState::Open => (Indicator::InProgress, "running"),
+        ExecutionState::Backoff { .. } => (Indicator::Warning, "retrying"),
         ExecutionState::Done => (Indicator::Ok, "done"),
         ExecutionState::Skipped { .. } => (Indicator::Warning, "skipped"),
         ExecutionState::Failed { .. } => (Indicator::Critical, "FAILED"),

@@ -95,7 +95,7 @@ fn delivery(entry: &AlertEntry<'_>, step: &StepId, delivery_state: &DeliveryStat
     let possible_duplicate =
         matches!(delivery_state, DeliveryState::Published { .. }) && entry.is_possible_duplicate(step);
     if possible_duplicate {
-        detail.push_str("; marked as a possible repeat");
+        detail.push_str("; marked as a possible duplicate");
     }
     if let Some(person) = &entry.alert.acknowledged_by {
         detail.push_str(&format!("; {person} acknowledged it"));
@@ -106,7 +106,7 @@ fn delivery(entry: &AlertEntry<'_>, step: &StepId, delivery_state: &DeliveryStat
 
 fn result(delivery_state: &DeliveryState) -> (DeliveryStatus, String) {
     match delivery_state {
-        DeliveryState::Due => (DeliveryStatus::Waiting, "no agent has it yet".to_owned()),
+        DeliveryState::Due => (DeliveryStatus::Waiting, "not assigned to an agent yet".to_owned()),
         DeliveryState::Assigned { agent, .. } => (DeliveryStatus::Waiting, format!("{agent} sends it")),
         DeliveryState::Published { agent, rejected, .. } if rejected.is_empty() => {
             (DeliveryStatus::Sent, format!("by {agent}"))
@@ -142,7 +142,7 @@ fn sent_directly(view: &MeshStatus) -> impl Iterator<Item = Delivery> + '_ {
         // The channels that it missed have lines of their own.
         let channel = if sent_by.missed.is_empty() && !sent_by.missed_all { "all" } else { "others" };
         let agent = &sent_by.agent;
-        let detail = format!("by {agent} itself, while there was no quorum; its log has each channel's result");
+        let detail = format!("by {agent} itself, while there was no quorum; its log has each receiver's result");
         let (at, subject, channel) = (event.at, event.details.subject(), channel.to_owned());
         Some(Delivery {
             at,

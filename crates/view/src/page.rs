@@ -143,10 +143,10 @@ fn quorum_warning(context: &PageContext) -> Markup {
             p {
                 @match confirmed_at {
                     Some(at) => {
-                        "What the agents see is from " b { (format_time(*at, context.now)) } ", "
+                        "The signals are from " b { (format_time(*at, context.now)) } ", "
                         (age(*at, context.now)) " ago. "
                     },
-                    None => { "What the agents see is not known: no majority has answered since this coordinator started. " },
+                    None => { "No signals are available: no majority has answered since this coordinator started. " },
                 }
                 "Without a majority of its coordinators the mesh changes nothing, and traffic stays as it is."
             }

@@ -62,9 +62,9 @@ pub fn for_service(service: &Service, check: Option<&ReadinessCheck>) -> Option<
 impl Readiness {
     pub fn state(&self) -> Span {
         match self {
-            Self::Ready { .. } => Span::State(Indicator::Ok, "protected".into()),
-            Self::NotReady { .. } => Span::State(Indicator::Critical, "NOT PROTECTED".into()),
-            Self::Unknown { .. } => Span::State(Indicator::Unknown, "not known whether protected".into()),
+            Self::Ready { .. } => Span::State(Indicator::Ok, "ready".into()),
+            Self::NotReady { .. } => Span::State(Indicator::Critical, "NOT READY".into()),
+            Self::Unknown { .. } => Span::State(Indicator::Unknown, "readiness unknown".into()),
         }
     }
 

@@ -82,7 +82,7 @@ impl MeshStatus {
     pub fn aws_health(&self, service: &Service, at: Timestamp) -> Vec<String> {
         let events: Vec<&AwsEvent> = self.aws_events.iter().map(|(_, event)| event).collect();
         let line = |event: &AwsEvent| {
-            format!("{}, heard {}: {}", event.details.subject(), text::time(event.at), event.details.code)
+            format!("{}, received {}: {}", event.details.subject(), text::time(event.at), event.details.code)
         };
         aws_events::relevant_events(&events, service, at).into_iter().map(line).collect()
     }

@@ -98,7 +98,7 @@ pub fn measured_loss(measured_loss: &MeasuredLoss) -> String {
                  accepted later{}{}{unfenced_note}{bytes}",
                 time(*replicated_through),
                 until("the outage was first seen", outage),
-                until("the old region was certainly closed", fenced_at),
+                until("the old region was proven fenced", fenced_at),
             )
         }
         MeasuredLoss::Unknown { reason } => format!("unknown: {reason}"),
@@ -137,7 +137,7 @@ pub fn lost_writes_details(entry: &LostWrites) -> String {
     }
     match &entry.resolution {
         Some(resolution) => out.push_str(&format!(
-            "  dealt with by {} at {}: {}\n",
+            "  resolved by {} at {}: {}\n",
             person(&resolution.by),
             time(resolution.at),
             if resolution.note.is_empty() { "no note" } else { &resolution.note }

@@ -148,7 +148,7 @@ fn incident() -> (MeshStatus, RunView) {
         subject: run.id.to_string(),
         to: region("us-west-2"),
         since: at(30_000),
-        text: format!("us-east-1 is not proven closed: {HOSTILE}"),
+        text: format!("us-east-1 is not proven fenced: {HOSTILE}"),
         remediations: vec![remediation],
     };
     view.alert_conditions.push(condition.clone());
@@ -237,7 +237,7 @@ fn the_overview_starts_with_alerts_and_remediations() {
         render_page("trouble", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &activity));
     let position = |needle: &str| text.find(needle).unwrap_or_else(|| panic!("{needle} is missing:\n{text}"));
     let order = [
-        "2 services need you",
+        "2 services require action",
         "meshctl run approve shop-g",
         "meshctl failover orders --to us-west-2",
         "steps done",
@@ -370,10 +370,10 @@ fn a_mesh_is_shown_as_healthy_only_with_a_quorum() {
         let body = overview::overview(&healthy(), &freshness, &overview::Activity::default());
         render_page(name, freshness, &body)
     };
-    assert!(page("quiet", Freshness::Confirmed).contains("Everything is all right"));
+    assert!(page("quiet", Freshness::Confirmed).contains("Everything is healthy"));
     let no_quorum = Freshness::NoQuorum { confirmed_at: Some(at(0)), reason: "no leader is known".to_owned() };
     let text = page("alone", no_quorum);
-    assert!(!text.contains("Everything is all right"), "{text}");
+    assert!(!text.contains("Everything is healthy"), "{text}");
     for expected in ["No quorum", "22:13:20 UTC", "1 min ago", "meshctl doctor"] {
         assert!(text.contains(expected), "{expected} is missing:\n{text}");
     }
@@ -384,8 +384,8 @@ fn a_diverged_coordinator_is_not_shown_as_healthy() {
     let mut view = view(cluster(["shop".to_owned()].into_iter()));
     view.membership.members.iter_mut().take(1).for_each(|member| member.state_diverged = true);
     let text = overview::overview(&view, &Freshness::Confirmed, &overview::Activity::default()).into_string();
-    assert!(!text.contains("Everything is all right"), "{text}");
-    assert!(text.contains("1 coordinator holds a different state") && text.contains("meshctl doctor"), "{text}");
+    assert!(!text.contains("Everything is healthy"), "{text}");
+    assert!(text.contains("1 coordinator has a different state") && text.contains("meshctl doctor"), "{text}");
 }
 
 #[test]
@@ -395,10 +395,10 @@ fn without_a_quorum_no_run_is_shown_as_progressing() {
     view.evaluations.insert(id("orders"), evaluation(&id("orders"), HealthStatus::Healthy));
     let headline =
         |freshness: Freshness| overview::overview(&view, &freshness, &overview::Activity::default()).into_string();
-    assert!(headline(Freshness::Confirmed).contains("The mesh is working on shop"));
+    assert!(headline(Freshness::Confirmed).contains("A run is in progress for shop"));
     let no_quorum =
         headline(Freshness::NoQuorum { confirmed_at: Some(at(0)), reason: "no leader is known".to_owned() });
-    assert!(no_quorum.contains("Not known whether all is well") && !no_quorum.contains("is working on"), "{no_quorum}");
+    assert!(no_quorum.contains("Health is unknown") && !no_quorum.contains("in progress for"), "{no_quorum}");
 }
 
 #[test]
@@ -414,7 +414,7 @@ fn a_thousand_services_are_shown_in_less_than_150_kb() {
     };
     let text = render_page("large", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &activity));
     assert!(text.len() < 150_000, "{} bytes", text.len());
-    assert!(text.contains("2 services need you") && text.contains("service-0999"));
+    assert!(text.contains("2 services require action") && text.contains("service-0999"));
     // The name of a service that is not judged has a sign, too.
     view.evaluations.clear();
     let text =

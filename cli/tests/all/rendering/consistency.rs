@@ -69,7 +69,7 @@ fn the_terminal_and_the_page_state_the_same_about_a_service() {
         "SUSPECT (local-only)",
         "0 of 4 outside observers in 0 regions see it fail; 3 needed, from 2 regions",
         "does not act: us-east-1 is suspect, not down",
-        "protected: us-west-2 could take over",
+        "ready: us-west-2 could take over",
         "by ann (operator): a release",
         "restored from a backup",
         "meshctl service reset-cooldown shop ends it",
@@ -94,8 +94,8 @@ fn every_format_has_the_readiness_and_the_freeze_of_the_json() {
             pages,
             top::render_text(&top::Dashboard { view, active_runs: Vec::new(), stale_reason: None }, 200),
         ] {
-            assert_eq!(text.contains("NOT PROTECTED"), state == "not-ready", "{text}");
-            assert_eq!(text.contains("not known whether protected"), state == "unknown", "{text}");
+            assert_eq!(text.contains("NOT READY"), state == "not-ready", "{text}");
+            assert_eq!(text.contains("readiness unknown"), state == "unknown", "{text}");
             assert_eq!(text.contains("frozen"), is_frozen, "{text}");
         }
     }

@@ -75,8 +75,8 @@ fn step_prompt(run: &Run, requested: Option<&StepId>, owner: &str) -> Result<Act
     };
     let Some((step, prompt)) = pending_prompts(run).find(is_match) else {
         let pending = pending_prompts(run)
-            .map(|(step, prompt)| format!("{step} needs an answer from {}", prompt.describe_approvers()));
-        let message = format!("{} does not need an answer from {owner} now", run.id);
+            .map(|(step, prompt)| format!("{step} needs an approval from {}", prompt.describe_approvers()));
+        let message = format!("{} does not need an approval from {owner} now", run.id);
         return Err(ActionUnavailable { details: pending.collect(), ..ActionUnavailable::new(message) });
     };
     Ok(ActionPrompt {
@@ -93,13 +93,13 @@ fn step_prompt(run: &Run, requested: Option<&StepId>, owner: &str) -> Result<Act
 
 fn discard_prompt(run: &Run, step: &StepId, region: &RegionId, since: Timestamp, reason: &str) -> ActionPrompt {
     ActionPrompt {
-        headline: format!("You are about to give up the writes that only {region} has."),
+        headline: format!("You are about to discard the writes that only {region} has."),
         fields: vec![
             ("run", run.id.to_string()),
             ("service", describe_move(run)),
             ("plan", run.plan_hash.to_string()),
             ("next step", step.to_string()),
-            ("held because", reason.to_owned()),
+            ("blocked by", reason.to_owned()),
             (
                 "loss",
                 format!("all that {region} accepted between its last copy and {}; not counted", text::time(since)),
@@ -113,10 +113,10 @@ fn discard_prompt(run: &Run, step: &StepId, region: &RegionId, since: Timestamp,
 fn loss_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
     let (region, to) = (&run.plan.from, &run.plan.to);
     let reason_field = match &run.state {
-        RunState::Blocked { reason, need: RequiredAction::LossApproval { .. } } => ("held because", reason.clone()),
+        RunState::Blocked { reason, need: RequiredAction::LossApproval { .. } } => ("blocked by", reason.clone()),
         RunState::Running if is_fencing_source(run) => match unanswered_fence(run) {
             Some((_, stall)) => ("now", format!("{region} does not answer ({})", stall.reason)),
-            None => ("now", format!("{region} is being closed; your signature is used only if that fails")),
+            None => ("now", format!("{region} is being fenced; your signature is used only if that fails")),
         },
         state @ (RunState::Running
         | RunState::RollingBack
@@ -124,7 +124,7 @@ fn loss_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
         | RunState::Done
         | RunState::Compensated
         | RunState::Refused { .. }) => {
-            let message = format!("{} is {}: it does not wait for consent", run.id, state.name());
+            let message = format!("{} is {}: it does not wait for a data-loss approval", run.id, state.name());
             let hint = Some(format!("`meshctl run show {}` shows what it waits for", run.id));
             return Err(ActionUnavailable { hint, ..ActionUnavailable::new(message) });
         }
@@ -138,7 +138,7 @@ fn loss_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
         text::duration(SECOND_APPROVAL_MARGIN)
     );
     Ok(ActionPrompt {
-        headline: format!("You are about to accept that {region} is NOT proven closed."),
+        headline: format!("You are about to accept that {region} is NOT proven fenced."),
         fields: vec![
             ("run", run.id.to_string()),
             ("service", describe_move(run)),
@@ -183,12 +183,12 @@ fn promotion_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
     let step =
         gated_step(run).ok_or_else(|| ActionUnavailable::new(format!("{} does not wait for an approval", run.id)))?;
     let people = if let RunState::Blocked { need: RequiredAction::Approval { people, .. }, .. } = &run.state {
-        format!("{people} wanted")
+        format!("{people} required")
     } else {
         "one is enough, unless more may be lost than the objective allows: then two".to_owned()
     };
     Ok(ActionPrompt {
-        headline: format!("You are about to let {} do its first step that cannot be undone.", run.id),
+        headline: format!("You are about to let {} run its first irreversible step.", run.id),
         fields: vec![
             ("run", run.id.to_string()),
             ("service", describe_move(run)),

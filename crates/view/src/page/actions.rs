@@ -137,7 +137,7 @@ pub fn key_page(mesh: &str, signer: &Approver) -> String {
             p.quiet { "mesh " b { (mesh) } ", as " b { (signer.owner) } }
             h1 { "This browser's approval key" }
             (key_state(mesh, signer))
-            p { button #make .large hidden { "Make a key" } }
+            p { button #make .large hidden { "Generate a key" } }
             div #enroll hidden {
                 (command("1. Two people check with you that this key is yours. Each signs, and names their own files", ""))
                 (command("2. An admin enrolls it with both files", ""))

@@ -62,11 +62,11 @@ pub fn notifications(deliveries: &[Delivery], now: Timestamp) -> Markup {
         section {
             h1 { "Notifications" }
             @if deliveries.is_empty() {
-                p.quiet { "Nobody was notified of anything yet." }
-                (command("Try every channel", "meshctl alert test SERVICE"))
+                p.quiet { "No notifications yet." }
+                (command("Test every receiver", "meshctl alert test SERVICE"))
             } @else {
                 table {
-                    thead { tr { th { "When" } th { "Service" } th { "Notification" } th { "Channel" } th { "Result" } } }
+                    thead { tr { th { "When" } th { "Service" } th { "Notification" } th { "Receiver" } th { "Result" } } }
                     @for delivery in deliveries.iter().take(NOTIFICATIONS_MAX) {
                         tr {
                             td { (format_time(delivery.at, now)) }

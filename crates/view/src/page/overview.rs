@@ -69,7 +69,7 @@ fn headline(
             @if view.services.is_empty() { (command("Add one", "meshctl apply -f SERVICE.yaml")) }
             // Below, the services that need somebody have their own commands.
             @if unhealthy > 0 && is_confirmed && has_no_alerts {
-                (command("See what is wrong with agents and coordinators", "meshctl doctor"))
+                (command("Diagnose agents and coordinators", "meshctl doctor"))
             }
             @if let Some(freeze) = view.active_freeze(None) {
                 p {
@@ -165,7 +165,7 @@ fn service_cards(view: &MeshStatus) -> Markup {
     let overflow = visible.len().saturating_sub(DETAILED_MAX);
     html! {
         section {
-            h2 { @if all { "Services" } @else { "Services that are not all right" } }
+            h2 { @if all { "Services" } @else { "Services with problems" } }
             div.cards { @for (service_view, indicator) in visible.iter().take(DETAILED_MAX) { (card(*service_view, *indicator)) } }
             (omitted(overflow, "meshctl status"))
         }
@@ -179,7 +179,7 @@ fn card(service_view: ServiceView<'_>, indicator: Indicator) -> Markup {
         evaluation.filter(|_| service.current_run.is_none()).and_then(|record| status::conclusion(&record.conclusion));
     html! {
         article class=[(indicator < Indicator::Unknown).then_some("wide")] {
-            h3 { (indicator.icon()) (service_link(id.as_str())) @if !service.enabled { small { " only observed" } } }
+            h3 { (indicator.icon()) (service_link(id.as_str())) @if !service.enabled { small { " disabled" } } }
             (region_rows(service_view))
             @if let Some(conclusion) = conclusion { p { b { "Automatic failover: " } (line(&conclusion, view.now)) } }
             (failing_signals(&view.signals_for(id), view.now))
@@ -199,7 +199,7 @@ pub(super) fn region_rows(service_view: ServiceView<'_>) -> Markup {
                     td {
                         @match service_view.health(region) {
                             Some(health) => (line(&status::health(health, now), now)),
-                            None => (Indicator::Unknown.label("not judged")),
+                            None => (Indicator::Unknown.label("not evaluated")),
                         }
                     }
                 }

@@ -104,7 +104,7 @@ fn progress(view: &RunView, now: Timestamp) -> Markup {
             }
             @if let Some(pause) = &run.paused { ". " b { "Paused" } " by " (person(&pause.by)) }
         }
-        @if run.paused.is_some() { (command("Go on", &format!("meshctl run resume {}", run.id))) }
+        @if run.paused.is_some() { (command("Resume the run", &format!("meshctl run resume {}", run.id))) }
         @for sentence in wait_reasons(run, &view.waits, now) { p.wait { (Indicator::Warning.icon()) (inline_code(&sentence)) } }
     }
 }

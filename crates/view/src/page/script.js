@@ -1,12 +1,12 @@
 'use strict';
 (() => {
-  // Milliseconds: between two looks, at most after failures, and until a person learns of a silence.
+  // Milliseconds: between two polls, at most after failures, and until the page is marked as stale.
   const EVERY = 3000, SLOWEST = 15000, SILENT = 10000;
   // A selected command stays as it is for this long, so that it can be copied.
   const SELECTED = 30000;
   const main = document.querySelector('main'), lost = document.getElementById('lost');
   const now = document.getElementById('now');
-  // `asked`: since when this page has been in the foreground. One in the background does not ask.
+  // `asked`: since when this page has been in the foreground. One in the background does not poll.
   let mark = '', answered = Date.now(), asked = answered, selected = 0, failures = 0, next = 0, ended = false;
 
   const say = text => { lost.textContent = text; lost.hidden = !text; };
@@ -56,8 +56,8 @@
   const warn = () => {
     const old = Date.now() - answered, silent = Math.min(old, Date.now() - asked);
     if (old < SILENT) say('');
-    else if (silent < SILENT) say('What you see is old. Asking for the newest state …');
-    else say(`This coordinator has not answered for ${Math.round(silent / 1000)} s. What you see is old. \`meshctl ui\` prints a link to one that answers.`);
+    else if (silent < SILENT) say('This page is out of date. Refreshing …');
+    else say(`This coordinator has not answered for ${Math.round(silent / 1000)} s. This page is out of date. \`meshctl ui\` prints a link to one that answers.`);
   };
   const watch = setInterval(warn, 1000);
 
@@ -68,7 +68,7 @@
         if (!await look()) {
           clearInterval(watch);
           ended = true;
-          say('You are signed out, and what you see is old. `meshctl ui` prints a new link.');
+          say('You are signed out, and this page is out of date. `meshctl ui` prints a new link.');
           return;
         }
         failures = 0;
@@ -80,12 +80,12 @@
   };
 
   document.addEventListener('selectionchange', () => { selected = Date.now(); });
-  // A phone that is unlocked shows the page as it was hours ago, until it has asked.
+  // A phone that is unlocked shows the page as it was hours ago, until it has polled.
   document.addEventListener('visibilitychange', () => {
     if (document.hidden || ended) return;
     asked = Date.now();
     warn();
-    // Without a timer a question is on its way.
+    // Without a timer a request is in flight.
     if (next) {
       clearTimeout(next);
       loop();

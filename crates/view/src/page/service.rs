@@ -39,7 +39,7 @@ pub fn service(
             p {
                 "Active in " b { (service.active) } ". " (service_view.objectives())
                 ". Automatic failover: " (service.manifest.policy.automatic.name()) "."
-                @if !service.enabled { " Only observed: the mesh changes nothing for it." }
+                @if !service.enabled { " Disabled: the mesh only monitors it." }
             }
             @if let Some(readiness) = service_view.readiness() { p { (line(&readiness.line(now), now)) } }
             @if let Some(freeze) = service_view.freeze() {
@@ -67,14 +67,14 @@ pub fn service(
 
 fn rules(rules: &[RuleRecord]) -> Markup {
     let state = |state: RuleState| match state {
-        RuleState::Passed => (Indicator::Ok, "holds"),
+        RuleState::Passed => (Indicator::Ok, "passes"),
         RuleState::Blocking => (Indicator::Critical, "blocks"),
-        RuleState::Missing => (Indicator::Unknown, "not known"),
+        RuleState::Missing => (Indicator::Unknown, "unknown"),
         RuleState::NotApplicable => (Indicator::Ok, "does not apply"),
     };
     html! {
         section {
-            h2 { "May the mesh move it?" }
+            h2 { "Failover rules" }
             table {
                 @for rule in rules {
                     @let (indicator, label) = state(rule.state);
@@ -96,11 +96,11 @@ fn signals_table(id: &ServiceId, signals: &[&Signal], now: Timestamp) -> Markup 
     sorted.sort_by_key(|signal| order(signal));
     html! {
         section {
-            h2 { "Who sees what" }
+            h2 { "Signals" }
             @if sorted.is_empty() { p.quiet { "No agent has reported anything yet." } }
             @else {
                 table {
-                    thead { tr { th { "Region" } th { "Check" } th { "Observer" } th { "Sees" } } }
+                    thead { tr { th { "Region" } th { "Check" } th { "Observer" } th { "Result" } } }
                     @for signal in sorted.iter().take(SIGNALS_MAX) {
                         tr {
                             th scope="row" { (signal.region) }

@@ -16,8 +16,8 @@ pub fn sign_in_page(mesh: &str, person: &str, role: AccessRole, token: &str) -> 
             h1 { "mesh " (mesh) }
             p {
                 "This link signs you in as " b { (person) } ", once. "
-                @if role == AccessRole::Viewer { "You can look at everything and change nothing." }
-                @else { "For one hour you can act with the role " b { (role) } ". After that you can only look." }
+                @if role == AccessRole::Viewer { "You have read-only access." }
+                @else { "For one hour you can act with the role " b { (role) } ". After that your access is read-only." }
             }
             form method="post" action="/enter" {
                 input type="hidden" name="token" value=(token);
@@ -43,7 +43,7 @@ pub fn signed_out(mesh: &str, reason: &str) -> String {
 
 pub fn failed(mesh: &str, reason: &str) -> String {
     let body = html! {
-        main.alone-page { h1 { "mesh " (mesh) } p { (inline_code(reason)) } p { a href="/" { "What the mesh does now" } } }
+        main.alone-page { h1 { "mesh " (mesh) } p { (inline_code(reason)) } p { a href="/" { "Back to the overview" } } }
     };
     document(&format!("mesh {mesh}"), false, &body)
 }

@@ -228,14 +228,16 @@ pub fn summary(report: &RunReport) -> String {
         }
         RunState::Blocked { .. } => {
             format!(
-                "The {operation} of {service} {route} is held until a person decides: {steps} have ended after {took}."
+                "The {operation} of {service} {route} is blocked until an operator decides: {steps} have ended \
+                 after {took}."
             )
         }
-        RunState::RollingBack => format!("The {operation} of {service} {route} was aborted and is being undone."),
+        RunState::RollingBack => format!("The {operation} of {service} {route} was aborted and is being rolled back."),
         RunState::Compensated => {
             let stays = if run.plan.kind.moves() { format!("; {service} stays in {from}") } else { String::new() };
             format!(
-                "The {operation} of {service} {route} was given up after {took}, and what could be undone was undone{stays}."
+                "The {operation} of {service} {route} was aborted after {took}, and its reversible steps were \
+                 rolled back{stays}."
             )
         }
         RunState::Refused { .. } if has_taken_over(run) => {
@@ -265,7 +267,7 @@ fn effects(report: &RunReport) -> String {
     let run = &report.run;
     let outage = outage(run).map(|outage| {
         let rto = in_brackets(report.rto());
-        let unusable = if run.plan.kind == PlanKind::Switchover { "took no writes" } else { "was unavailable" };
+        let unusable = if run.plan.kind == PlanKind::Switchover { "accepted no writes" } else { "was unavailable" };
         format!("{unusable} for {}{rto}", outage.describe(report.end_time()))
     });
     let lost = describe_loss(run).map(|lost| lost + &in_brackets(report.rpo()));

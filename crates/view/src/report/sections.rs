@@ -61,8 +61,8 @@ impl RunReport {
         [
             vec![Block::Paragraph(summary(self).into()), self.objectives_table()],
             section("Run", fields(run)),
-            vec![Block::Heading("What took how long".into()), Block::Chart { total: elapsed(run, self.at), bars }],
-            section("Who decided what", decisions),
+            vec![Block::Heading("Step durations".into()), Block::Chart { total: elapsed(run, self.at), bars }],
+            section("Decisions", decisions),
             section(format!("Still open on {}", text::minute(self.at)), open),
             self.follow_up(),
             section("Evidence of each step", all_steps(run).filter_map(evidence)),
@@ -70,7 +70,7 @@ impl RunReport {
             self.omission_note(),
             self.audit(),
             vec![Block::Paragraph(spans![
-                "Made on ",
+                "Generated on ",
                 Time(self.at),
                 " for mesh ",
                 Quote(self.mesh.clone()),
@@ -88,7 +88,7 @@ impl RunReport {
         };
         if let Some(outage) = outage(run) {
             let start = if outage.start_observed { "" } else { ", counted from the start of the run" };
-            let end = if outage.end_verified { "" } else { "; a step that would have shown its end was left out" };
+            let end = if outage.end_verified { "" } else { "; a step that would have shown its end was skipped" };
             row("Outage", outage.describe(self.end_time()) + start + end, self.rto());
         }
         if run.plan.kind.moves() {
@@ -113,7 +113,7 @@ impl RunReport {
         let mut blocks =
             section("Warnings", self.warnings().iter().map(|warning| spans![Quote(text::printable(warning))]));
         if let Some(writes) = &self.lost_writes {
-            blocks.push(Block::Heading("Left behind".into()));
+            blocks.push(Block::Heading("Lost writes".into()));
             blocks.extend(
                 text::lost_writes_details(writes).lines().map(|line| Block::Paragraph(Quote(line.into()).into())),
             );
@@ -166,20 +166,21 @@ fn fields(run: &Run) -> Vec<ListItem> {
         vec![labelled("state", spans![State(indicator::for_run(&run.state), run.state.name().into()), after])];
     if let RunState::Blocked { reason, .. } = &run.state {
         let remediations = blocked_run(run, run.started_at).map(|condition| condition.remediations).unwrap_or_default();
-        fields.push(ListItem { remediations, ..field("held because", reason.clone()) });
+        fields.push(ListItem { remediations, ..field("blocked because", reason.clone()) });
     }
     if let RunState::Refused { reason } = &run.state {
         fields.push(field("refused because", reason.clone()));
     }
     let (predicted, later) = (text::loss(&run.plan.loss), text::loss(&run.loss));
-    fields.push(field("asked by", format!("{} at {}", text::person(&run.requested_by), text::time(run.started_at))));
+    fields
+        .push(field("requested by", format!("{} at {}", text::person(&run.requested_by), text::time(run.started_at))));
     fields.push(field("plan", format!("{}, generation {}", run.plan_hash.short(), run.generation())));
     fields.push(field("predicted loss", predicted.clone()));
     fields.extend((later != predicted).then(|| field("later estimate", later)));
     fields.extend(run.measured_loss.iter().map(|entry| field("measured loss", text::measured_loss(entry))));
     fields
         .extend(run.former_targets.iter().map(|(region, cause)| field("former target", format!("{region}: {cause}"))));
-    fields.extend(run.overrides.iter().map(|rule| field("set aside", format!("safety rule {rule}, by two people"))));
+    fields.extend(run.overrides.iter().map(|rule| field("overridden", format!("safety rule {rule}, by two people"))));
     fields.extend(
         run.rollback.iter().map(|entry| field("aborted by", format!("{}: {}", text::person(&entry.by), entry.reason))),
     );

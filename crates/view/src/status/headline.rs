@@ -40,18 +40,18 @@ impl Headline {
         let diverged = view.membership.members.iter().filter(|member| member.state_diverged).count();
         let unhealthy = disconnected + unresponsive + diverged;
         let (indicator, text) = match (critical.as_slice(), in_progress.as_slice()) {
-            ([singular], _) => (Indicator::Critical, format!("{singular} needs you")),
-            ([_, _, ..], _) => (Indicator::Critical, format!("{} services need you", critical.len())),
-            _ if view.services.is_empty() => (Indicator::Unknown, "No service is watched yet".to_owned()),
+            ([singular], _) => (Indicator::Critical, format!("{singular} requires action")),
+            ([_, _, ..], _) => (Indicator::Critical, format!("{} services require action", critical.len())),
+            _ if view.services.is_empty() => (Indicator::Unknown, "No service is monitored yet".to_owned()),
             // Without a quorum no run goes on, whatever this coordinator last heard.
-            _ if !is_confirmed => (Indicator::Unknown, "Not known whether all is well".to_owned()),
-            ([], [singular]) => (Indicator::InProgress, format!("The mesh is working on {singular}")),
+            _ if !is_confirmed => (Indicator::Unknown, "Health is unknown".to_owned()),
+            ([], [singular]) => (Indicator::InProgress, format!("A run is in progress for {singular}")),
             ([], [_, _, ..]) => {
-                (Indicator::InProgress, format!("The mesh is working on {} services", in_progress.len()))
+                (Indicator::InProgress, format!("Runs are in progress for {} services", in_progress.len()))
             }
-            ([], []) if !unknown.is_empty() => (Indicator::Unknown, "Not known whether all is well".to_owned()),
-            ([], []) if warning.is_empty() && unhealthy == 0 => (Indicator::Ok, "Everything is all right".to_owned()),
-            ([], []) => (Indicator::Warning, "No service needs you".to_owned()),
+            ([], []) if !unknown.is_empty() => (Indicator::Unknown, "Health is unknown".to_owned()),
+            ([], []) if warning.is_empty() && unhealthy == 0 => (Indicator::Ok, "Everything is healthy".to_owned()),
+            ([], []) => (Indicator::Warning, "No service requires action".to_owned()),
         };
         let count = |count: usize, singular: &str, plural: &str| match count {
             0 => None,
@@ -61,10 +61,10 @@ impl Headline {
         let notes = [
             count(indicators.len(), "service", "services"),
             count(warning.len(), "has a region that is not healthy", "have a region that is not healthy"),
-            count(unknown.len(), "is not judged", "are not judged"),
+            count(unknown.len(), "is not evaluated", "are not evaluated"),
             count(disconnected, "agent is not connected", "agents are not connected"),
             count(unresponsive, "coordinator does not answer", "coordinators do not answer"),
-            count(diverged, "coordinator holds a different state", "coordinators hold a different state"),
+            count(diverged, "coordinator has a different state", "coordinators have a different state"),
         ];
         Self { indicator, text, notes: notes.into_iter().flatten().collect(), unhealthy }
     }

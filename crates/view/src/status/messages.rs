@@ -14,7 +14,7 @@ use crate::text;
 
 pub fn alerts(conditions: &[AlertCondition], now: Timestamp) -> Vec<Block> {
     section(
-        State(Indicator::Critical, "Needs a person".into()),
+        State(Indicator::Critical, "Action required".into()),
         conditions.iter().map(|condition| alert(condition, now)),
     )
 }
@@ -52,7 +52,7 @@ pub fn conclusion(conclusion: &Conclusion) -> Option<Line> {
         Conclusion::NoAction { .. } => None,
         Conclusion::Blocked { text } => Some(with_reason("does not act:".into(), text)),
         Conclusion::Notify { to, text } => {
-            Some(with_reason("a person should".into(), &format!("move it to {to}: {text}")))
+            Some(with_reason("an operator should".into(), &format!("move it to {to}: {text}")))
         }
         Conclusion::Failover { to, .. } => {
             Some(spans![State(Indicator::Critical, "moves".into()), format!(" to {to}")])

@@ -89,8 +89,7 @@ impl<'a> ServiceView<'a> {
         }
         let to = suggest_target(service, &self.evaluation?.regions)?;
         // A failover of a service that is only observed is refused.
-        let enable =
-            Remediation::new("The mesh only observes it. Let the mesh move it", format!("meshctl service enable {id}"));
+        let enable = Remediation::new("The service is disabled. Enable it", format!("meshctl service enable {id}"));
         let failover = Remediation::new(format!("Move it to {to}"), format!("meshctl failover {id} --to {to}"));
         let problem = format!("{} is down, and {id} moves only if you start a failover", service.active);
         Some((problem, (!service.enabled).then_some(enable).into_iter().chain([failover]).collect()))
@@ -123,7 +122,7 @@ impl<'a> ServiceView<'a> {
                     "the mesh changes nothing until you name the region that writes"
                 }
                 WriterMode::Single => "no region may write until you name the one that does",
-                WriterMode::Multi => "its names stay as they are until you name the region that serves",
+                WriterMode::Multi => "its DNS records stay as they are until you name the region that serves",
             };
             notes.push(spans![cause, ": ", until, " (", Code(format!("meshctl service enable {id}")), ")"]);
         }

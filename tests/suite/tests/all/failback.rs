@@ -76,7 +76,7 @@ async fn a_region_that_was_left_replicates_again_and_the_service_switches_back_w
     assert_one_writer(&harness, EAST, WEST).await;
     let primary = instance(&harness, EAST, PRIMARY).await;
     assert_eq!(primary["lost_writes"]["count"], json!(0), "{primary}");
-    harness.ctl(&["failback", "shop"]).await.expect(0).assert_contains("is already at home");
+    harness.ctl(&["failback", "shop"]).await.expect(0).assert_contains("is already active in its primary region");
 
     let called: BTreeSet<String> =
         harness.applied_mutations().await.into_keys().map(|(operation, _)| operation).collect();

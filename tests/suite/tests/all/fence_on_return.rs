@@ -57,14 +57,14 @@ async fn a_lost_region_left_with_loss_approval_is_fenced_when_it_is_back() {
         .ctl(&["run", "show", run.as_str()])
         .await
         .expect(0)
-        .assert_contains("Left behind")
+        .assert_contains("Lost writes")
         .assert_contains("snapshot shop-prod-postgres-left-at-g");
     let left = harness.ctl(&["run", "resolve"]).await.expect(0);
     left.assert_contains("us-east-1 may have accepted writes").assert_contains("snapshot shop-prod-postgres-left-at-g");
     harness.ctl(&["run", "resolve", "shop"]).await.expect(3);
     harness.ctl(&["run", "resolve", run.as_str(), "--note", " "]).await.expect(2);
     harness.ctl(&["run", "resolve", run.as_str(), "--note", "two orders entered again"]).await.expect(0);
-    harness.ctl(&["run", "resolve"]).await.expect(0).assert_contains("No failover has left unresolved writes behind");
+    harness.ctl(&["run", "resolve"]).await.expect(0).assert_contains("No failover has unresolved lost writes");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -88,7 +88,7 @@ async fn a_security_group_that_somebody_restores_is_fenced_again_and_needs_a_per
     assert!(!harness.accepts_writes(EAST).await && harness.accepts_writes("us-west-2").await, "one writer");
     let applied = harness.applied_mutations().await;
     assert_eq!(applied.get(&("RebootDBInstance".to_owned(), EAST.to_owned())), Some(&2), "{applied:?}");
-    harness.ctl(&["status"]).await.assert_contains("Needs a person").assert_contains("meshctl alert ack shop");
+    harness.ctl(&["status"]).await.assert_contains("Action required").assert_contains("meshctl alert ack shop");
     harness.ctl(&["run", "resolve"]).await.expect(0).assert_contains("us-east-1 may have accepted writes");
 }
 

@@ -170,7 +170,7 @@ async fn a_dry_run_during_one_s_own_run_does_not_take_that_run_for_a_newer_one()
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let output =
-        until_output_contains(&harness, &["failover", "--to", NEW, "--dry-run"], "Nothing would stop this failover")
+        until_output_contains(&harness, &["failover", "--to", NEW, "--dry-run"], "Nothing would block this failover")
             .await;
     assert!(!words(&output).contains("newer"), "{output:?}");
 }

@@ -183,7 +183,7 @@ async fn requests_stop_beside_the_fence_and_come_back_with_their_limits_there_an
         assert!(std::time::Instant::now() < deadline, "the hook was not run again: {:?}", hooks(&harness));
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
-    harness.ctl(&["status"]).await.assert_contains("Needs a person");
+    harness.ctl(&["status"]).await.assert_contains("Action required");
     assert_eq!(changes(&harness).await.len(), 4, "the stage stayed closed");
     let effects = harness.get("effects").await;
     let denied = |item: &&Value| item["error"].as_str().is_some_and(|error| error.contains("Denied"));

@@ -64,7 +64,7 @@ async fn run_import(harness: &Harness, file: &str) -> CommandOutput {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
         let output = harness.ctl(&["import", "--service", "shop", "--file", file]).await;
-        if output.code == 0 && !output.stderr.contains("not seen") || Instant::now() > deadline {
+        if output.code == 0 && !output.stderr.contains("not discovered") || Instant::now() > deadline {
             return output;
         }
         // A draft of a part of the world is no draft of this one.
@@ -173,7 +173,7 @@ async fn from_import_to_a_failover_that_nothing_would_stop() {
     let path = harness.path("drafted.yaml");
     let file = path.display().to_string();
     let output = run_import(&harness, &file).await.expect(0);
-    assert!(output.stdout.contains("3 blanks to fill"), "{} {}", output.stdout, output.stderr);
+    assert!(output.stdout.contains("3 placeholders to fill"), "{} {}", output.stdout, output.stderr);
     harness.ctl(&["import", "--service", "shop", "--file", &file]).await.expect(2);
     let draft = std::fs::read_to_string(&path).expect("the draft");
     let open = harness.ctl(&["--json", "validate", "-f", &file]).await.expect(1).json();
@@ -185,19 +185,19 @@ async fn from_import_to_a_failover_that_nothing_would_stop() {
     harness.ctl(&["apply", "-f", &file, "--yes"]).await.expect(3);
 
     let filled = draft
-        .replace("\"<closed security group in us-east-1>\"", "sg-closed-us-east-1")
-        .replace("\"<closed security group in us-west-2>\"", "sg-closed-us-west-2")
+        .replace("\"<fence security group in us-east-1>\"", "sg-closed-us-east-1")
+        .replace("\"<fence security group in us-west-2>\"", "sg-closed-us-west-2")
         .replace("\"<DNS name of the load balancer in us-west-2>\"", NEW_ALB.1);
     std::fs::write(&path, &filled).expect("the manifest");
     harness.ctl(&["validate", "-f", &file]).await.expect(0);
     let applied = harness.ctl(&["apply", "-f", &file, "--yes"]).await.expect(0);
     assert!(applied.stderr.contains("meshctl service enable shop"), "{}", applied.stderr);
-    assert!(harness.ctl(&["status"]).await.expect(0).stdout.contains("observing"));
+    assert!(harness.ctl(&["status"]).await.expect(0).stdout.contains("disabled"));
     harness.ctl(&["traffic", "init", "--service", "shop", "--yes"]).await.expect(3);
     let records = harness.records(RECORD).await;
 
     let report = harness.ctl(&["--json", "doctor", "shop"]).await.json();
-    assert_finding(&findings_of_level(&report, "warning"), &["observing", "meshctl service enable shop"]);
+    assert_finding(&findings_of_level(&report, "warning"), &["disabled", "meshctl service enable shop"]);
     let of_service: Vec<String> = findings_of_level(&report, "problem")
         .into_iter()
         .filter(|finding| !finding.contains("approval keys"))

@@ -67,7 +67,7 @@ async fn what_another_policy_would_have_done_is_replayed_from_a_recording() {
     until_lines(&path, HEALTHY_SAMPLES).await;
     harness.kill_region(LOST).await;
     let output = recorder.await.expect("it ends").expect(0);
-    assert!(output.stderr.contains("moments of"), "{}", output.stderr);
+    assert!(output.stderr.contains("samples of"), "{}", output.stderr);
 
     let same = replayed(&harness, &recording, None).await;
     let (moments, agree) = (same["moments"].as_u64().expect("a count"), same["agree"].as_u64().expect("a count"));

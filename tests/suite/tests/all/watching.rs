@@ -91,7 +91,7 @@ async fn a_pause_names_the_executor_that_cannot_answer_and_nothing_more_happens_
     // Asked once: a few seconds later the silent agent has lost its intent, and nobody waits for it any more.
     let output = harness.ctl(&["run", "pause", run.as_str()]).await.expect(0);
     let names_it = output.stdout.contains(&format!("not yet confirmed by {agent}:"));
-    assert!(names_it && output.stdout.contains("asks again"), "{}", output.stdout);
+    assert!(names_it && output.stdout.contains("checks again"), "{}", output.stdout);
     harness.signal(&process, Signal::CONT);
     harness.release(&hold).await;
     // The provider finishes what it has begun; nothing new is sent.

@@ -134,8 +134,7 @@ async fn a_link_opens_the_page_once_and_without_a_quorum_it_shows_stale_state() 
     let session = sign_in(&harness).await;
     assert_sign_in_required(&harness, &session.base).await;
     assert_same_as_meshctl(&harness, &session).await;
-    for (path, output) in
-        [("/", "Regions"), ("/services/shop", "Who sees what"), ("/runs", "Runs"), ("/audit", "start-run")]
+    for (path, output) in [("/", "Regions"), ("/services/shop", "Signals"), ("/runs", "Runs"), ("/audit", "start-run")]
     {
         let page = session.page(path).await;
         assert!(page.contains(output) && page.contains("operator (viewer)"), "{path}: {page}");
@@ -152,7 +151,7 @@ async fn a_link_opens_the_page_once_and_without_a_quorum_it_shows_stale_state() 
         assert!(Instant::now() < deadline, "it never says that the quorum is lost");
     }
     let page = session.page("/").await;
-    assert!(page.contains("shop") && page.contains("What the agents see is from <b>"), "{page}");
+    assert!(page.contains("shop") && page.contains("The signals are from <b>"), "{page}");
     let status = session.get("/api/status").await;
     assert_eq!(
         (&status.headers()["mesh-quorum"], status.headers().contains_key("mesh-seen-at")),
