@@ -344,7 +344,7 @@ pub struct SwitchoverTarget {
     pub services: ServiceSelector,
 }
 
-/// What moves away from a region, and where to.
+/// The services to move, and their target region.
 #[derive(Debug, Args)]
 pub struct FailoverTarget {
     /// The region to move to. By default the best standby that is ready: by the `rank` in the manifest, then by the expected
@@ -394,7 +394,7 @@ pub struct FailoverArgs {
 /// The options of a failover or switchover that apply only if it starts a run.
 const START_OPTIONS: [&str; 5] = ["yes", "no_wait", "plan", "override_freeze", "approvals"];
 
-/// Whose signature it is, and for how long.
+/// The signing key, and the lifetime of the signature.
 #[derive(Debug, Args)]
 pub struct SigningArgs {
     /// Your private key, from `meshctl admin key generate`. Default: `approval_key` of your profile.

@@ -1,5 +1,5 @@
-//! A backup file, checked without the mesh: the checksum over all of it, the audit chain from its first record, and
-//! that both end where the header says.
+//! Offline verification of a backup file: its checksum, its audit chain from the first record, and that both match the
+//! header.
 
 use std::fs::File;
 use std::io::{BufReader, Read, Seek, SeekFrom};

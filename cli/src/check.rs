@@ -1,5 +1,5 @@
-//! Are buckets and tables as the manifest says? Each function turns an answer of AWS into a finding, with the command
-//! that fixes it. Anything that could not be read is reported as unknown, not as wrong or right.
+//! Checks buckets and tables against the manifest. Each function turns an AWS response into a diagnostic, with the
+//! command that fixes it. Anything that could not be read is reported as unknown.
 
 use mesh_copy::CallError;
 use mesh_copy::inspect::{BucketReplicationRule, MissingObjects, PublicAccessBlock, ReplicationResult, TableSummary};
@@ -25,7 +25,7 @@ impl CheckedResource<'_> {
         format!("{} {} {aspect}", self.kind, self.name).trim_end().to_owned()
     }
 
-    /// The finding for a failed call: a problem if AWS says that the resource does not exist, otherwise unknown.
+    /// The diagnostic for a failed call: a problem if AWS reports that the resource does not exist, otherwise unknown.
     pub fn call_failed(&self, aspect: &str, error: &CallError) -> Diagnostic {
         if NOT_FOUND_CODES.contains(&error.code()) {
             return Diagnostic::problem(
@@ -219,7 +219,7 @@ impl CheckedResource<'_> {
 /// The finding's text, or the problem and its remedy.
 type CheckResult = Result<String, (String, String)>;
 
-/// The finding for a call that was denied, throttled or not answered, which says nothing about the resource.
+/// The diagnostic for a call that was denied, throttled or not answered: the resource's state is unknown.
 pub fn unknown(subject: impl Into<String>, error: &CallError) -> Diagnostic {
     let remediation = match error.missing_permission() {
         Some(permission) => format!("your credentials need the permission {permission}"),

@@ -1,4 +1,4 @@
-//! The commands. Each asks the mesh, prints, and returns an exit code.
+//! The commands. Each calls the mesh, prints the result, and returns an exit code.
 
 pub mod agents;
 pub mod audit;

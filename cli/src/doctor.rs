@@ -68,7 +68,7 @@ impl DoctorReport {
         })
     }
 
-    /// Without `verbose`, a part in which all is well is one line.
+    /// Without `verbose`, the passed checks of a section are summarized in one line.
     pub fn render(&self, verbose: bool, style: TextStyle) -> String {
         let mut out = String::new();
         for section in &self.sections {
@@ -115,7 +115,7 @@ impl DoctorReport {
         }
         let blockers =
             || self.all().filter(|diagnostic| diagnostic.level.is_blocking() && !diagnostic.remediation.is_empty());
-        // A wrong name comes first, because clients are reaching the closed region now; a standby matters only for the
+        // DNS drift comes first, because clients are reaching the fenced region now; a standby matters only for the
         // next failover.
         let first = blockers().find(|diagnostic| diagnostic.is_dns_drift).or_else(|| blockers().next());
         let next = first
@@ -148,7 +148,7 @@ fn icon(level: DiagnosticLevel, style: TextStyle) -> String {
     }
 }
 
-/// The agents' findings, including one for each agent that could not be asked.
+/// The agents' diagnostics, including one for each unreachable agent.
 pub fn collect_diagnostics(responses: Vec<AgentResponse>) -> Vec<Diagnostic> {
     let mut diagnostics = Vec::new();
     for AgentResponse { region, agent, result } in responses {

@@ -1,5 +1,5 @@
-//! Drafts a manifest from existing resources. Unknown values are left as blanks, `<what belongs here>`, and a manifest
-//! with a blank is invalid. Every choice among alternatives is explained in a comment.
+//! Drafts a manifest from existing resources. Unknown values become placeholders, `<what belongs here>`, which make the
+//! manifest invalid. Every choice among alternatives is explained in a comment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub struct DraftInput<'a> {
 
 pub struct Draft {
     pub yaml: String,
-    /// Blanks that a person has to fill.
+    /// The number of placeholders that the user has to fill in.
     pub placeholders: usize,
 }
 

@@ -1,4 +1,4 @@
-//! What people type from habit: the service without an option, `-f -`, `-o json`.
+//! Accepts conventional forms: a positional service, `-f -`, `-o json`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `traffic rollout`: shares one after the other, by the manifest.
+//! Arguments of `traffic rollout`.
 
 use clap::Args;
 use mesh_core::model::ids::ServiceId;

@@ -1,4 +1,4 @@
-//! Backups of the mesh: made by the leader, checked here before they count.
+//! Backups: created by the leader, and verified locally.
 
 use std::fs::File;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! `tools check`: asks AWS about buckets and tables, with the person's own credentials or as a role of each environment.
+//! `tools check`: queries AWS for buckets and tables, with the user's credentials or the role of each environment.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ use crate::exit::Exit;
 use crate::failure::{CommandResult, Failure};
 use crate::prompt;
 
-/// Objects that are looked for in the other bucket: a thousand with each call.
+/// Maximum number of objects checked in the replica bucket. Each call lists a thousand.
 const OBJECTS_CHECKED_MAX: usize = 100_000;
 
 pub async fn check(context: &Context, args: &CheckArgs) -> CommandResult {

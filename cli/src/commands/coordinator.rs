@@ -18,10 +18,10 @@ use crate::profile::{self, Profile};
 use crate::prompt::confirm;
 use crate::render::status;
 
-/// The limits for asking one coordinator whether it is in a mesh. It answers from memory.
+/// The limits for querying one coordinator's membership, which it serves from memory.
 const PER_COORDINATOR_LIMITS: CallLimits =
     CallLimits { per_try: Duration::from_secs(3), total: Duration::from_secs(3) };
-/// Founding ends with the election of the first leader.
+/// Bootstrapping ends with the election of the first leader.
 const BOOTSTRAP_LIMITS: CallLimits = CallLimits { per_try: Duration::from_secs(15), total: Duration::from_secs(30) };
 /// How long to wait for all coordinators to start.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -51,8 +51,8 @@ pub async fn cluster(context: &Context, command: ClusterCommand) -> CommandResul
     }
 }
 
-/// A coordinator that has lost its disk looks like a new one. So every coordinator in the profile is asked, and no mesh
-/// is founded if one of them is in a mesh or does not answer.
+/// A coordinator that has lost its disk is indistinguishable from a new one. So every coordinator in the profile is
+/// queried, and the bootstrap is refused if one is already a member or does not answer.
 async fn bootstrap(context: &Context) -> CommandResult {
     let profile = profile::load(context.profile.as_deref())?;
     let deadline = Instant::now() + context.timeout.unwrap_or(STARTUP_TIMEOUT);

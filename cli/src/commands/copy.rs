@@ -82,7 +82,7 @@ fn table_options(args: &TablePair) -> table::TableOptions {
     }
 }
 
-/// One directory for each copy. The way back has its own.
+/// One directory for each copy. The reverse direction has its own.
 fn table_state_name(args: &TablePair, only_changes: bool) -> String {
     let TablePair { name, from, to, to_name, .. } = args;
     let to_name = to_name.as_ref().map(|name| format!("-{name}")).unwrap_or_default();

@@ -21,7 +21,7 @@ use crate::mesh::Mesh;
 use crate::profile::{self, Profile};
 use crate::render::status::MeshStatus;
 
-/// The limits for asking one coordinator about itself. It answers from memory.
+/// The limits for querying one coordinator's status, which it serves from memory.
 const PER_COORDINATOR_LIMITS: CallLimits =
     CallLimits { per_try: Duration::from_secs(3), total: Duration::from_secs(3) };
 
@@ -46,7 +46,7 @@ async fn run_checks(context: &Context, args: &DoctorArgs) -> DoctorReport {
     let mut diagnostics = coordinators::check_each(&node_status);
     diagnostics.extend(coordinators::quorum(&node_status, &quorum_status));
     report.add("Coordinators", diagnostics);
-    // Without a quorum, what one of them knows is better than nothing.
+    // Without a quorum, fall back to the newest local state.
     let newest = node_status
         .into_iter()
         .filter_map(|node_status| node_status.response.ok())
@@ -170,7 +170,7 @@ fn check_without_quorum(report: &mut DoctorReport, selected: &[&Service], draft:
     report.add("Not checked", vec![not_checked()]);
 }
 
-/// Has agents examine a stored service.
+/// Runs the agents' diagnostics for a stored service.
 pub async fn diagnose(mesh: &Mesh, service: &Service) -> Vec<Diagnostic> {
     match mesh.diagnose(&service.manifest.service).await {
         Ok(responses) => collect_diagnostics(responses),
@@ -188,7 +188,7 @@ async fn check_draft(
         Err(failure) => return manifest_errors(&failure),
     };
     let file_name = path.display().to_string();
-    // The status of all services holds no sources.
+    // The cluster-wide status omits manifest sources.
     let mut diagnostics = match mesh.find_service(&manifest.service).await {
         Ok(stored) => vec![services::check_draft(&manifest, &source, stored.as_ref(), &file_name)],
         Err(failure) => vec![not_checked("manifest")(failure)],

@@ -1,6 +1,6 @@
 //! `drill` and `run list --drills`. The mesh carries a drill out; this only shows it.
 
-use mesh_core::controller::drill::{Drill, DrillKind, DrillOutcome as Ended};
+use mesh_core::controller::drill::{Drill, DrillKind, DrillOutcome};
 use mesh_core::controller::readiness;
 use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::plan::PlanKind;
@@ -12,14 +12,14 @@ use super::Context;
 use super::failover::confirm_plans;
 use super::follow::{FollowResult, follow_workflow};
 use super::plan::{render_plans, require_plans};
-use crate::args::drill::DrillArgs as Asked;
+use crate::args::drill::DrillArgs;
 use crate::exit::Exit;
 use crate::failure::{CommandResult, Failure};
 use crate::mesh::Mesh;
 use crate::render::drill as render;
 use crate::render::status::MeshStatus;
 
-pub async fn drill(context: &Context, args: &Asked) -> CommandResult {
+pub async fn drill(context: &Context, args: &DrillArgs) -> CommandResult {
     let (mesh, id) = (context.mesh()?, &args.service);
     let service = get_service(&mesh, id).await?;
     let run = match service.drill() {
@@ -37,7 +37,7 @@ pub async fn drill(context: &Context, args: &Asked) -> CommandResult {
     wait_for_result(context, &mesh, id, &run).await
 }
 
-async fn start(context: &Context, mesh: &Mesh, service: &Service, args: &Asked) -> Result<RunId, Failure> {
+async fn start(context: &Context, mesh: &Mesh, service: &Service, args: &DrillArgs) -> Result<RunId, Failure> {
     let id = &args.service;
     if args.preflight {
         return request(mesh, args, DrillKind::Preflight, args.to.as_ref()).await;
@@ -55,7 +55,7 @@ async fn start(context: &Context, mesh: &Mesh, service: &Service, args: &Asked) 
     request(mesh, args, DrillKind::Switchover, Some(to)).await
 }
 
-async fn request(mesh: &Mesh, args: &Asked, kind: DrillKind, to: Option<&RegionId>) -> Result<RunId, Failure> {
+async fn request(mesh: &Mesh, args: &DrillArgs, kind: DrillKind, to: Option<&RegionId>) -> Result<RunId, Failure> {
     let until = MeshStatus::from_proto(mesh.status(false).await?)?.now.plus(args.within);
     mesh.start_workflow(&args.service, &Workflow::Drill { kind, until }, to).await
 }
@@ -81,7 +81,7 @@ async fn wait_for_result(context: &Context, mesh: &Mesh, id: &ServiceId, run: &R
         return Ok(Exit::Blocked);
     };
     context.output.emit(&to_json(id, drill), || render::result(id, drill))?;
-    Ok(if end.result == Ended::Passed { Exit::Ok } else { Exit::Failed })
+    Ok(if end.result == DrillOutcome::Passed { Exit::Ok } else { Exit::Failed })
 }
 
 pub async fn list(context: &Context, service: Option<&ServiceId>) -> CommandResult {

@@ -265,7 +265,7 @@ impl ProgressPrinter<'_> {
             &response.silent,
             Duration::from_millis(response.leases_left_ms),
         );
-        // The remedies for a held run need coordinators, so they are not shown here.
+        // The remediations for a blocked run need coordinators, so they are not shown here.
         let unblocked = |run: &Run| {
             if let RunState::Blocked { .. } = run.state {
                 Run { state: RunState::Running, ..run.clone() }
@@ -293,7 +293,7 @@ impl ProgressPrinter<'_> {
         }
         match state {
             RunState::Done => Ok(Some(Exit::Ok)),
-            // The consent was given, and takes effect when the last lease has ended.
+            // The data-loss approval exists, and takes effect when the last lease has expired.
             RunState::Blocked { need: mesh_core::state::run::RequiredAction::LossApproval { .. }, .. }
             | RunState::Running
             | RunState::RollingBack => Ok(None),

@@ -1,4 +1,4 @@
-//! `service enable` and `service disable`: from observing to acting, and back.
+//! `service enable` and `service disable`.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use crate::prompt::confirm;
 
 /// Leases last a minute at most, and so do the promises that extend them.
 const ENABLE_TIMEOUT: Duration = Duration::from_secs(180);
-/// Reachable databases are checked and closed within this time.
+/// Reachable databases are checked and fenced within this time.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -36,8 +36,8 @@ pub async fn enable(context: &Context, args: &EnableArgs) -> CommandResult {
     let agent_diagnostics = agents::check(&mesh.status(false).await?, std::iter::once(&service.manifest));
     diagnostics.extend(agent_diagnostics.into_iter().filter(|diagnostic| diagnostic.level.is_blocking()));
     let blockers: Vec<&Diagnostic> = diagnostics.iter().filter(|diagnostic| diagnostic.level.is_blocking()).collect();
-    // An unconfirmed service was armed before and may not write until its writer is named, so a missing standby does
-    // not stop it.
+    // An unconfirmed service was enabled before and may not write until its writer is named, so a missing standby does
+    // not block it.
     if !blockers.is_empty() && !args.force && !service.awaits_writer() {
         return Err(not_ready(id, &blockers));
     }
@@ -103,8 +103,8 @@ async fn designate_writer(context: &Context, mesh: &Mesh, args: &EnableArgs, wri
     mesh.designate_writer(id, writer, Some(&approvals)).await.map_err(|failure| with_approval_hint(failure, &subject))
 }
 
-/// Waits until the service is armed. The named region gets its write right once no other region can still hold an older
-/// one.
+/// Waits until the service is enabled. The named region gets its write lease once no other region can still hold an
+/// older one.
 async fn wait_until_enabled(context: &Context, mesh: &Mesh, id: &ServiceId) -> Result<(), Failure> {
     let deadline = Instant::now() + ENABLE_TIMEOUT;
     let (mut announced, mut enabled_at) = (false, None);
@@ -145,8 +145,8 @@ async fn wait_until_enabled(context: &Context, mesh: &Mesh, id: &ServiceId) -> R
     }
 }
 
-/// The error for a service that is not armed yet. A silent agent may still let another region write, or promise it
-/// exclusive access.
+/// The error for a service that is not enabled yet. An unreachable agent may still let another region write, or promise
+/// it exclusive access.
 async fn not_enabled_yet(mesh: &Mesh, service: &Service) -> Result<Failure, Failure> {
     let (id, writer) = (&service.manifest.service, &service.active);
     let status = mesh.status(false).await?;
@@ -161,7 +161,7 @@ async fn not_enabled_yet(mesh: &Mesh, service: &Service) -> Result<Failure, Fail
         ))
 }
 
-/// A service that could not fail over is not armed: people would rely on a failover that does not work.
+/// A service that could not fail over is not enabled: operators would rely on a failover that does not work.
 fn not_ready(id: &ServiceId, blockers: &[&Diagnostic]) -> Failure {
     let lines = blockers.iter().map(|diagnostic| findings::line(diagnostic, TextStyle::PLAIN).trim().to_owned());
     Failure::refused(format!("{id} was not enabled: a failover would be blocked")).details(lines.collect()).hint(

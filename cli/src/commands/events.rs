@@ -50,7 +50,7 @@ fn apply(script: &str) -> Result<(), Failure> {
 /// The number of agents per region that the cost estimate assumes.
 const AGENTS_PER_REGION: u32 = 2;
 const EVENTS_PER_MONTH: u32 = 1_000;
-/// An agent asks its queue once in this time, if nothing is in it.
+/// An agent's polling interval while its queue is empty.
 const POLL_SECONDS: u32 = 20;
 /// Prices in us-east-1 in 2026, in dollars per million.
 const SQS_REQUEST_PRICE: f64 = 0.40;

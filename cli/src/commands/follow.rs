@@ -38,7 +38,7 @@ pub enum FollowResult {
     Interrupted,
 }
 
-/// Whether the run cannot progress without a person. A held switchover can: it reopens its old region.
+/// Whether the run cannot progress without an operator. A blocked switchover can: it unfences its old region.
 pub fn is_settled(run: &Run) -> bool {
     let blocked = matches!(run.state, RunState::Blocked { .. });
     run.state.is_terminal() || (blocked && switchover_rollback::due(run, run.started_at).is_none())

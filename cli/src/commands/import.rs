@@ -1,4 +1,4 @@
-//! `import`: drafts a manifest from what the agents find. It does not prompt, and sends only the survey request.
+//! `import`: drafts a manifest from discovered resources. It does not prompt, and sends only the discovery request.
 
 use std::collections::BTreeMap;
 use std::io::Write;

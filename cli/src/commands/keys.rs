@@ -183,7 +183,7 @@ pub(super) fn load_signer(context: &Context, args: &SigningArgs) -> Result<Signe
     Ok(signer)
 }
 
-/// Shows what is signed, asks, and sends it. Returns how many people are still missing.
+/// Shows the subject, prompts, and submits the signature. Returns the number of missing approvals.
 pub(super) async fn sign(
     context: &Context,
     mesh: &Mesh,
@@ -249,8 +249,7 @@ fn describe_skip(run: &Run, id: &StepId) -> Result<String, Failure> {
     ))
 }
 
-/// Describes what the person confirms as gone. A run that closes a returning region never gives up without this
-/// confirmation.
+/// Describes the database that the approver confirms as lost. A deferred fence is retried until this confirmation.
 fn describe_permanent_loss(run: &Run, id: &StepId) -> Result<String, Failure> {
     let is_pending =
         |step: &&Step| run.steps.get(&step.id).is_some_and(|execution| !execution.forward.state.is_settled());

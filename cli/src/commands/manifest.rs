@@ -139,7 +139,7 @@ fn read(path: &Path) -> Result<String, Failure> {
         false => Box::new(std::fs::File::open(path).map_err(to_failure)?),
     };
     let mut source = String::new();
-    // One byte more than is accepted, so that the parser sees, and says, that it is too large.
+    // Read one byte beyond the limit, so that the parser reports an oversized file.
     file.take(MANIFEST_BYTES_MAX as u64 + 1).read_to_string(&mut source).map_err(to_failure)?;
     Ok(source)
 }

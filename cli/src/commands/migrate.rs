@@ -1,4 +1,4 @@
-//! `migrate`: the commands of a person about one migration. The mesh carries it out.
+//! `migrate`: controls a migration, which the coordinators run.
 
 use std::time::Duration;
 
@@ -109,7 +109,7 @@ async fn active_migration(mesh: &Mesh, id: &ServiceId) -> Result<(Service, RunSn
     }
 }
 
-/// Signs what the migration asks with this step. Returns how many people are still missing.
+/// Approves this step of the migration. Returns the number of missing approvals.
 async fn approve_step(
     context: &Context,
     mesh: &Mesh,

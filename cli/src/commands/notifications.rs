@@ -1,4 +1,5 @@
-//! `alert list`: who was notified of what, and what failed; `alert test` tries every channel, `alert ack` ends reminders.
+//! `alert list` shows notifications and their delivery, `alert test` tests every receiver, and `alert ack` ends
+//! reminders.
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ mod pack;
 
 const HOUR: u64 = 60 * 60;
 
-/// Where the authorities of a mesh are kept.
+/// The paths of a mesh's CA files.
 pub struct CaFiles {
     pub ca: PathBuf,
     pub ca_key: PathBuf,
@@ -111,7 +111,7 @@ async fn revoke(context: &Context, principal: &Principal, reason: &str, yes: boo
     Ok(Exit::Ok)
 }
 
-/// Makes the root and the issuing authority. Existing ones are not replaced: that would orphan every certificate.
+/// Creates the root CA and the issuing CA. Existing ones are not replaced: that would orphan every certificate.
 pub fn init(dir: &Path, mesh: &str) -> Result<CaFiles, Failure> {
     std::fs::create_dir_all(dir).map_err(|error| Failure::file(dir, "create", &error))?;
     let files = CaFiles::in_directory(dir);
@@ -128,7 +128,7 @@ pub fn init(dir: &Path, mesh: &str) -> Result<CaFiles, Failure> {
     Ok(files)
 }
 
-/// A new issuing authority below the same root, which everybody trusts already.
+/// Creates a new issuing CA below the same, already trusted root.
 pub fn renew(dir: &Path) -> Result<(CaFiles, Authority), Failure> {
     let files = CaFiles::in_directory(dir);
     let root = Authority::load(&files.ca, &files.ca_key).map_err(|error| {
@@ -146,7 +146,7 @@ pub fn renew(dir: &Path) -> Result<(CaFiles, Authority), Failure> {
     Ok((files, issuing))
 }
 
-/// The authority that issues: the issuing one, or the root where there is no other.
+/// Loads the issuing CA, or the root CA if there is none.
 pub fn load_authority(dir: &Path) -> Result<Authority, Failure> {
     let files = CaFiles::in_directory(dir);
     let (certificate, key) =

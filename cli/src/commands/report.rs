@@ -1,4 +1,4 @@
-//! `run show`: the result of a run, for people who were not there.
+//! `run show`: the report of a run.
 
 use mesh_core::model::ids::Hash32;
 use mesh_core::state::Service;
@@ -7,7 +7,7 @@ use mesh_view::report::{self, AuditHead, RunReport, standby_gap};
 use serde_json::json;
 
 use super::{Context, import};
-use crate::args::report::{ReportArgs as Asked, ReportFormat};
+use crate::args::report::{ReportArgs, ReportFormat};
 use crate::exit::Exit;
 use crate::failure::{CommandResult, Failure};
 use crate::mesh::Mesh;
@@ -20,7 +20,7 @@ const AUDIT_SEARCH_LIMIT: u64 = 32;
 /// The number of the service's newest runs that are searched for runs after the reported one.
 const RUN_SEARCH_LIMIT: u32 = 100;
 
-pub async fn report(context: &Context, args: &Asked) -> CommandResult {
+pub async fn report(context: &Context, args: &ReportArgs) -> CommandResult {
     let report = build_report(&context.mesh()?, args).await?;
     let Some(format) = args.format() else {
         let text = || document::write(&report.brief(), context.output.style);
@@ -41,7 +41,7 @@ pub async fn report(context: &Context, args: &Asked) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-async fn build_report(mesh: &Mesh, args: &Asked) -> Result<RunReport, Failure> {
+async fn build_report(mesh: &Mesh, args: &ReportArgs) -> Result<RunReport, Failure> {
     let (run, omitted, _) = mesh.explain_run(&args.run).await?;
     let view = MeshStatus::from_proto(mesh.status(false).await?)?;
     // A report without the audit's head is better than no report.

@@ -10,7 +10,7 @@ use crate::failure::{CommandResult, Failure};
 use crate::render::status::MeshStatus;
 use crate::render::text;
 
-/// Lists; closes an entry only with a note.
+/// Lists lost writes. With a note, resolves those of one run.
 pub async fn resolve(context: &Context, run: Option<&RunId>, note: Option<&str>) -> CommandResult {
     let mesh = context.mesh()?;
     let (Some(run), Some(note)) = (run, note) else {

@@ -42,7 +42,7 @@ fn select_rollout<'s>(service: &'s Service, name: Option<&str>) -> Result<&'s Ro
     }
 }
 
-/// `counted`: with what load balancers count, which takes some seconds.
+/// With `measure`, includes the load balancers' request counts, which takes some seconds.
 pub async fn status(context: &Context, id: &ServiceId, measure: bool) -> CommandResult {
     let mesh = context.mesh()?;
     let view = MeshStatus::from_proto(mesh.status(false).await?)?;

@@ -132,7 +132,7 @@ fn to_toml(assumptions: &Assumptions) -> String {
     assumptions.all().into_iter().map(line).collect()
 }
 
-// Playing.
+// Simulation.
 
 fn run_batch(
     args: &ScenarioArgs,

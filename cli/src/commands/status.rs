@@ -31,7 +31,7 @@ pub async fn service(context: &Context, id: &ServiceId, stale: bool) -> CommandR
     Ok(Exit::Ok)
 }
 
-/// The warning that the issuing authority ends soon; empty before that.
+/// The warning that the issuing CA expires soon; empty before that.
 fn ca_expiry_warning(status: &v1::GetStatusResponse, style: TextStyle) -> String {
     let diagnostic = coordinators::check_ca_expiry("certificates", Timestamp::from_millis(status.now), status);
     diagnostic

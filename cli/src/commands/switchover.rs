@@ -1,4 +1,4 @@
-//! The way home: `reprotect`, `switchover`, and both as `failback`.
+//! `reprotect`, `switchover`, and `failback`, which combines them.
 
 use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
@@ -305,15 +305,15 @@ async fn cancel(context: &Context, mesh: &Mesh, services: &[ServiceId], to: &Reg
     Ok(Exit::Ok)
 }
 
-/// Waits until the mesh has closed the region and saved the data that only it has; nothing is rebuilt there before
-/// that. Returns false if the person stopped watching.
+/// Waits until the mesh has fenced the region and saved its lost writes; nothing is rebuilt there before that. Returns
+/// false if the user stopped watching.
 async fn wait_until_fenced(
     context: &Context,
     mesh: &Mesh,
     service: &Service,
     region: Option<&RegionId>,
 ) -> Result<bool, Failure> {
-    // The new run ends a run that only closes a reopened fence.
+    // The new run preempts a run that only repairs a drifted fence.
     let unfenced = service.fence_runs.iter().filter(|(_, fence_run)| !fence_run.is_refence);
     for (fenced_region, fence_run) in
         unfenced.filter(|(fenced_region, _)| region.is_none_or(|region| region == *fenced_region))

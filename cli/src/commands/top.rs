@@ -64,7 +64,7 @@ impl Screen<'_> {
         Self::Result(format!("error: {failure}{hint}"))
     }
 
-    /// Returns false if a part of a question is not on the screen.
+    /// Returns false if a dialog does not fit on the screen.
     fn draw(&self, dashboard: &Dashboard, cursor: Cursor, frame: &mut Frame<'_>) -> bool {
         let area = frame.area();
         let (text, keys) = match self {
@@ -103,7 +103,7 @@ async fn event_loop(context: &Context, terminal: &mut DefaultTerminal, mesh: &Me
             next = screen.next() => { screen = next; continue },
             key = keys.recv() => match key {
                 Some(Event::Key(key)) if key.kind != KeyEventKind::Release => key,
-                // Another size is drawn in the next round.
+                // After a resize, the next iteration redraws.
                 Some(_) => continue,
                 None => return Ok(Exit::Ok),
             },

@@ -1,4 +1,4 @@
-//! `ui`: a link to the web page, and as a QR code for the phone that lies beside the terminal.
+//! `ui`: a sign-in link to the web page, optionally as a QR code.
 
 use mesh_core::model::time::duration_millis;
 use qrcodegen::{QrCode, QrCodeEcc};

@@ -44,7 +44,7 @@ async fn explain_run(context: &Context, run: &RunId) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-/// The AWS Health events at `then`, or now. They are only information for people, so a failure to read them is ignored.
+/// The AWS Health events at `at`, or now. They are informational, so a failure to read them is ignored.
 async fn aws_health(mesh: &Mesh, service: &ServiceId, at: Option<Timestamp>) -> Vec<String> {
     let Some(view) = mesh.status(false).await.ok().and_then(|status| MeshStatus::from_proto(status).ok()) else {
         return Vec::new();

@@ -37,7 +37,7 @@ pub fn check<'a>(status: &v1::GetStatusResponse, manifests: impl Iterator<Item =
     diagnostics
 }
 
-/// The regions of a manifest in which nothing can be seen or done.
+/// The regions of a manifest that have no connected agent.
 pub fn regions_without_agent(status: &v1::GetStatusResponse, manifest: &Manifest) -> Vec<RegionId> {
     let connected = by_region(status);
     manifest.regions.keys().filter(|region| !connected.contains_key(region.as_str())).cloned().collect()

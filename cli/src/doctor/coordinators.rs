@@ -13,12 +13,12 @@ use crate::failure::Failure;
 /// A larger clock difference puts wrong times into the audit. The wait for late calls has a margin of five minutes.
 const SKEW_WARNING: Duration = Duration::from_secs(2);
 const SKEW_MAX: Duration = Duration::from_secs(60);
-/// A member that the leader has not heard from for this long counts as down.
+/// A member that has not responded to the leader for this long counts as down.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
 /// A lag of this many entries is more than can be in transit from the leader.
 const LAG_ENTRIES_MAX: u64 = 1000;
 
-/// One coordinator's own status, and the local times at which it was asked and answered.
+/// One coordinator's own status, and the local times of the request and the response.
 pub struct CoordinatorStatus {
     pub address: String,
     pub response: Result<v1::GetStatusResponse, Failure>,
@@ -83,12 +83,12 @@ fn check_certificate(subject: &str, status: &v1::GetStatusResponse) -> Option<Di
     })
 }
 
-/// The issuing authority lives for a year: time enough to find who keeps the root's key.
+/// The issuing CA is valid for a year. This leaves time to retrieve the offline root key.
 const CA_EXPIRY_WARNING: Duration = Duration::from_secs(60 * 24 * 60 * 60);
-/// Once the authority has expired, all certificates expire within a day, and no coordinator can be reached.
+/// Once the CA has expired, all certificates expire within a day, and no coordinator can be reached.
 const CA_EXPIRY_CRITICAL: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// Does the issuing authority end soon?
+/// Checks whether the issuing CA expires soon.
 pub fn check_ca_expiry(subject: &str, now: Timestamp, status: &v1::GetStatusResponse) -> Option<Diagnostic> {
     let until = Timestamp::from_millis(status.ca_until);
     let remaining = until.since(now);
@@ -119,7 +119,7 @@ fn check_version(subject: &str, status: &v1::GetStatusResponse) -> Option<Diagno
     })
 }
 
-/// Do the coordinators agree? `together` is what the leader said with a quorum behind it.
+/// Checks that the coordinators agree. `quorum` is the result of a quorum read from the leader.
 pub fn quorum(coordinators: &[CoordinatorStatus], quorum: &Result<v1::GetStatusResponse, Failure>) -> Vec<Diagnostic> {
     let subject = "quorum";
     let status = match quorum {

@@ -1,4 +1,4 @@
-//! One service, as far as the mesh itself knows it.
+//! Checks a service against the cluster state.
 
 use mesh_core::alerts::{AlertCondition, AlertKind};
 use mesh_core::controller::drill::format_days;
@@ -18,7 +18,7 @@ pub fn no_services() -> Diagnostic {
     )
 }
 
-/// The finding for an item that needs a person, with its first remedy.
+/// The diagnostic for an alert, with its first remediation.
 pub fn from_alert(condition: &AlertCondition) -> Diagnostic {
     let command = condition.remediations.first().map(|remediation| remediation.command.clone()).unwrap_or_default();
     // The service still works.
@@ -28,7 +28,7 @@ pub fn from_alert(condition: &AlertCondition) -> Diagnostic {
     Diagnostic::problem(condition.service.as_str(), condition.text.clone(), command)
 }
 
-/// Stored, armed, free of a run?
+/// Checks that the service is stored, enabled, and has no run in progress.
 pub fn check_state(service: &Service) -> Vec<Diagnostic> {
     let id = &service.manifest.service;
     let mut diagnostics = vec![Diagnostic::ok(
@@ -111,8 +111,8 @@ pub fn check_drill(service: &Service, now: Timestamp) -> Option<Diagnostic> {
     Some(Diagnostic::warning("drill", text, format!("meshctl drill {}", service.manifest.service)))
 }
 
-/// The result of the leader's last check of whether a standby could take over. A negative result is omitted, because it
-/// is already listed among the items that need a person.
+/// The result of the leader's last readiness check. A negative result is omitted, because it is already listed as an
+/// alert.
 pub fn check_standby(service: &Service, last_check: Option<&ReadinessCheck>, now: Timestamp) -> Option<Diagnostic> {
     last_check?;
     let status = readiness::for_service(service, last_check)?;
@@ -125,7 +125,7 @@ pub fn check_standby(service: &Service, last_check: Option<&ReadinessCheck>, now
     }
 }
 
-/// A manifest in a file, beside what is stored under its name.
+/// Compares a manifest file with the stored version.
 pub fn check_draft(manifest: &Manifest, source: &str, stored: Option<&Service>, path: &str) -> Diagnostic {
     let id = &manifest.service;
     match stored {

@@ -74,7 +74,7 @@ impl<'a> Databases<'a> {
     }
 }
 
-/// RDS itself says which belong together.
+/// Uses the replication relationship that RDS reports.
 fn find_replica<'a>(scope: &DraftScope<'a>, primary: &DiscoveredDatabase) -> Option<&'a DiscoveredDatabase> {
     let primary_id = ResourceId::from_arn(&primary.arn)?;
     scope.in_standby.databases.items().iter().find(|replica| source(replica).as_ref() == Some(&primary_id))

@@ -7,7 +7,7 @@ use mesh_core::manifest::Manifest;
 use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_proto::v1;
 use mesh_runtime::client::CallLimits;
-use v1::agent_diagnostics::Result as Said;
+use v1::agent_diagnostics::Result as WireResult;
 use v1::diagnose_request::Scope;
 
 use super::Mesh;
@@ -65,10 +65,10 @@ impl Mesh {
 
 fn decode_response(wire: v1::AgentDiagnostics) -> AgentResponse {
     let result = match wire.result {
-        Some(Said::Completed(response)) => {
+        Some(WireResult::Completed(response)) => {
             DiagnosticResponse::try_from(response).map_err(|error| format!("the answer cannot be read: {error}"))
         }
-        Some(Said::Failed(reason)) => Err(reason),
+        Some(WireResult::Failed(reason)) => Err(reason),
         None => Err("there was no answer".to_owned()),
     };
     AgentResponse { region: wire.region, agent: wire.agent, result }

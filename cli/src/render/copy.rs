@@ -9,7 +9,7 @@ use mesh_core::model::time::Timestamp;
 
 use super::table::Table;
 use super::text;
-use crate::args::copy::{BucketPair, TablePair as TableArgs};
+use crate::args::copy::{BucketPair, TablePair};
 use crate::output::TextStyle;
 
 const RANGES_MAX: usize = 20;
@@ -41,8 +41,8 @@ pub fn progress(name: &str, progress: &Progress) -> String {
         .unwrap_or_default()
 }
 
-pub fn table_result(args: &TableArgs, copied: &Progress) -> String {
-    let TableArgs { name, from, to, .. } = args;
+pub fn table_result(args: &TablePair, copied: &Progress) -> String {
+    let TablePair { name, from, to, .. } = args;
     let Progress { copied, changed, deleted, in_sync_until_ms, .. } = copied;
     let (copied, changed, deleted) = (format_count(*copied), format_count(*changed), format_count(*deleted));
     let until = match in_sync_until_ms {
@@ -83,8 +83,8 @@ pub fn bucket_result(args: &BucketPair, outcome: &bucket::BucketOutcome) -> Stri
     lines.join("\n")
 }
 
-pub fn table_comparison(args: &TableArgs, comparison: &table::verify::TableComparison) -> String {
-    let TableArgs { name, from, to, .. } = args;
+pub fn table_comparison(args: &TablePair, comparison: &table::verify::TableComparison) -> String {
+    let TablePair { name, from, to, .. } = args;
     let (source_count, target_count) = (format_count(comparison.source_items), format_count(comparison.target_items));
     let settings = settings(comparison.settings.as_deref(), from.as_str(), to.as_str());
     if comparison.equal && settings.is_empty() {

@@ -824,7 +824,7 @@ fn a_headline_changes_only_when_the_evaluation_changes() {
     let mut later = local_only();
     later.at = at(40_000);
     assert_eq!(why::headline(&local_only()), why::headline(&later));
-    assert_eq!(why::headline(&local_only()), "shop: us-east-1 suspect (local-only); does not act: verdict, rpo");
+    assert_eq!(why::headline(&local_only()), "shop: us-east-1 suspect (local-only); does not act: health, rpo");
     assert_eq!(why::headline(&region_lost()), "shop: us-east-1 down (outage); moves to us-west-2");
 }
 

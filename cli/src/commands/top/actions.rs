@@ -1,4 +1,4 @@
-//! Approve, pause and freeze from `top`. A key only opens a question; the person answers it by typing a line.
+//! Approve, pause and freeze from `top`. A key only opens a dialog; the user confirms by typing a line.
 
 use std::time::Duration;
 
@@ -79,7 +79,7 @@ impl Dialog {
     }
 }
 
-/// Reads the current state, and words the question.
+/// Reads the current state, and builds the dialog.
 pub async fn open_dialog(context: &Context, mesh: &Mesh, request: ActionRequest) -> Result<Dialog, Failure> {
     let action = match request {
         ActionRequest::Action(action) => action,
@@ -88,7 +88,7 @@ pub async fn open_dialog(context: &Context, mesh: &Mesh, request: ActionRequest)
     Ok(Dialog { prompt: build_prompt(context, mesh, &action).await?, action, input: String::new() })
 }
 
-/// What a key asks for.
+/// The action that a key requests.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ActionRequest {
     Action(OperatorAction),
@@ -112,7 +112,7 @@ pub fn request_for_key(key: KeyEvent, view: &MeshStatus, cursor: Cursor) -> Opti
     }
 }
 
-/// Carries out a confirmed action, unless the state has changed since the question. Returns the result in words.
+/// Executes a confirmed action, unless the state has changed since the dialog opened. Returns the result message.
 pub async fn execute(context: &Context, mesh: &Mesh, dialog: Dialog) -> Result<String, Failure> {
     let subject = &dialog.prompt.subject;
     if !build_prompt(context, mesh, &dialog.action).await?.matches_subject(subject) {
@@ -168,7 +168,7 @@ fn load_signer(context: &Context) -> Result<Signer, Failure> {
 mod tests {
     use super::*;
 
-    /// The question after these keys, and the answer to Enter.
+    /// Types `input` into a dialog and presses Enter.
     fn submit(action: OperatorAction, input: &str) -> (Dialog, DialogState) {
         let prompt =
             ActionPrompt { headline: String::new(), fields: Vec::new(), notes: Vec::new(), subject: String::new() };

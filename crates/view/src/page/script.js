@@ -1,15 +1,15 @@
 'use strict';
 (() => {
   // Milliseconds: between two polls, at most after failures, and until the page is marked as stale.
-  const EVERY = 3000, SLOWEST = 15000, SILENT = 10000;
+  const POLL_INTERVAL = 3000, BACKOFF_MAX = 15000, STALE_AFTER = 10000;
   // A selected command stays as it is for this long, so that it can be copied.
   const SELECTED = 30000;
   const main = document.querySelector('main'), lost = document.getElementById('lost');
   const now = document.getElementById('now');
-  // `asked`: since when this page has been in the foreground. One in the background does not poll.
-  let mark = '', answered = Date.now(), asked = answered, selected = 0, failures = 0, next = 0, ended = false;
+  // `visibleSince`: since when this page has been in the foreground. One in the background does not poll.
+  let etag = '', answered = Date.now(), visibleSince = answered, selected = 0, failures = 0, next = 0, ended = false;
 
-  const say = text => { lost.textContent = text; lost.hidden = !text; };
+  const setMessage = text => { lost.textContent = text; lost.hidden = !text; };
 
   const addCopyButtons = () => {
     if (!navigator.clipboard) return;
@@ -33,31 +33,31 @@
   };
 
   // False once the session has ended.
-  const look = async () => {
+  const poll = async () => {
     if (!document.getSelection().isCollapsed && Date.now() - selected < SELECTED) {
       answered = Date.now();
       return true;
     }
     const headers = { 'Mesh-Part': 'main' };
-    if (mark) headers['If-None-Match'] = mark;
-    const answer = await fetch(location.href, { headers, cache: 'no-store', signal: AbortSignal.timeout(8000) });
-    if (answer.status === 401 || answer.status === 403) return false;
-    if (answer.status === 200) {
-      show(await answer.text());
-      mark = answer.headers.get('ETag') || '';
-    } else if (answer.status !== 304) {
-      throw new Error(answer.status);
+    if (etag) headers['If-None-Match'] = etag;
+    const response = await fetch(location.href, { headers, cache: 'no-store', signal: AbortSignal.timeout(8000) });
+    if (response.status === 401 || response.status === 403) return false;
+    if (response.status === 200) {
+      show(await response.text());
+      etag = response.headers.get('ETag') || '';
+    } else if (response.status !== 304) {
+      throw new Error(response.status);
     }
-    now.textContent = answer.headers.get('Mesh-Now') || now.textContent;
+    now.textContent = response.headers.get('Mesh-Now') || now.textContent;
     answered = Date.now();
     return true;
   };
 
   const warn = () => {
-    const old = Date.now() - answered, silent = Math.min(old, Date.now() - asked);
-    if (old < SILENT) say('');
-    else if (silent < SILENT) say('This page is out of date. Refreshing …');
-    else say(`This coordinator has not answered for ${Math.round(silent / 1000)} s. This page is out of date. \`meshctl ui\` prints a link to one that answers.`);
+    const old = Date.now() - answered, silent = Math.min(old, Date.now() - visibleSince);
+    if (old < STALE_AFTER) setMessage('');
+    else if (silent < STALE_AFTER) setMessage('This page is out of date. Refreshing …');
+    else setMessage(`This coordinator has not answered for ${Math.round(silent / 1000)} s. This page is out of date. \`meshctl ui\` prints a link to one that answers.`);
   };
   const watch = setInterval(warn, 1000);
 
@@ -65,10 +65,10 @@
     next = 0;
     if (!document.hidden) {
       try {
-        if (!await look()) {
+        if (!await poll()) {
           clearInterval(watch);
           ended = true;
-          say('You are signed out, and this page is out of date. `meshctl ui` prints a new link.');
+          setMessage('You are signed out, and this page is out of date. `meshctl ui` prints a new link.');
           return;
         }
         failures = 0;
@@ -76,14 +76,14 @@
         failures += 1;
       }
     }
-    next = setTimeout(loop, Math.min(EVERY * (failures + 1), SLOWEST));
+    next = setTimeout(loop, Math.min(POLL_INTERVAL * (failures + 1), BACKOFF_MAX));
   };
 
   document.addEventListener('selectionchange', () => { selected = Date.now(); });
   // A phone that is unlocked shows the page as it was hours ago, until it has polled.
   document.addEventListener('visibilitychange', () => {
     if (document.hidden || ended) return;
-    asked = Date.now();
+    visibleSince = Date.now();
     warn();
     // Without a timer a request is in flight.
     if (next) {
@@ -92,5 +92,5 @@
     }
   });
   addCopyButtons();
-  next = setTimeout(loop, EVERY);
+  next = setTimeout(loop, POLL_INTERVAL);
 })();

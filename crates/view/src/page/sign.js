@@ -3,9 +3,9 @@
 (async () => {
   const byId = id => document.getElementById(id);
   const state = byId('state'), form = byId('confirm'), { mesh, owner } = state.dataset, slot = `${mesh}/${owner}`;
-  const say = text => { state.textContent = text; };
+  const setMessage = text => { state.textContent = text; };
   const hex = bytes => [...new Uint8Array(bytes)].map(byte => byte.toString(16).padStart(2, '0')).join('');
-  const fail = error => say(`This browser cannot keep or use an Ed25519 key (${error.name}). Use meshctl run approve.`);
+  const fail = error => setMessage(`This browser cannot keep or use an Ed25519 key (${error.name}). Use meshctl run approve.`);
 
   const stored = (mode, use) => new Promise((done, failed) => {
     const opening = indexedDB.open('mesh', 1);
@@ -23,12 +23,12 @@
   const load = async () => {
     const pair = await stored('readonly', keys => keys.get(slot));
     if (!pair) {
-      say('This browser has no approval key.');
+      setMessage('This browser has no approval key.');
       return {};
     }
     const publicKey = hex(await crypto.subtle.exportKey('raw', pair.publicKey));
     const name = [...document.querySelectorAll('.enrolled')].find(one => one.value === publicKey)?.textContent;
-    say(name ? `This browser's key is enrolled as ${name}.` : `This browser's key is not enrolled.`);
+    setMessage(name ? `This browser's key is enrolled as ${name}.` : `This browser's key is not enrolled.`);
     return { pair, publicKey, name };
   };
 
