@@ -147,7 +147,7 @@ impl ResourceSpec {
         !roles.is_empty() && roles.iter().all(|role| matches!(role, StepRole::TargetPreflight | StepRole::Preflight))
     }
 
-    /// The steps that examine its part in `here`, while `active` serves. They change nothing. A copy that accepts writes is
+    /// The read-only steps that check its part in `local_region`, while `active` serves. A copy that accepts writes is
     /// compared with the active region's, and that one with any other.
     pub fn checks(&self, active: &RegionId, local_region: &RegionId) -> Vec<Box<dyn TemplateStep>> {
         let others = self.names().into_keys().filter(|region| *region != local_region);

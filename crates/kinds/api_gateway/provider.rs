@@ -1,5 +1,5 @@
-//! Stages of HTTP APIs. A stage is closed by setting its limits to 0, and opened by restoring them. A single
-//! UpdateStage changes the limits and writes or removes a note of the former ones. So a lost reply leaves nothing half
+//! Stages of HTTP APIs. A stage is fenced by setting its limits to 0, and unfenced by restoring them. A single
+//! UpdateStage changes the limits and saves or removes a copy of the previous ones. So a lost reply leaves nothing half
 //! done, and another run can restore the limits weeks later.
 //!
 //! AWS enforces limits "on a best-effort basis" ("Throttle requests to your HTTP APIs"), so the read-back shows the
@@ -83,7 +83,7 @@ impl ResourceProvider for ApiGatewayProvider {
     }
 }
 
-/// Checks that a stage could be closed, in the active region, or opened, in any other region.
+/// Checks that a stage could be fenced, in the active region, or unfenced, in any other region.
 async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams, stage: &ApiStage) -> Diagnostic {
     let subject = format!("{} api-gateway {}/{}", context.region, stage.api, stage.stage);
     let is_active = request.active == *context.region;
@@ -138,13 +138,13 @@ fn decide(job: &Job, current: &Stage) -> ResourceObservation {
     decide_fence(current, saved_limits, generation)
 }
 
-/// The stage is closed when every limit is 0 and the note of the former limits, if any, belongs to this generation.
+/// The stage is fenced when every limit is 0 and the saved limits, if any, belong to this generation.
 fn decide_fence(current: &Stage, saved_limits: Option<SavedLimits>, generation: u64) -> ResourceObservation {
     let all_zero = current.default.is_zero() && current.routes.values().all(ThrottleLimits::is_zero);
     if all_zero && saved_limits.as_ref().is_none_or(|saved_limits| saved_limits.generation == generation) {
         return ResourceObservation::Satisfied { read_back: read_back(current, saved_limits.as_ref()) };
     }
-    // Limits that someone set after an earlier close are newer than those that the close recorded.
+    // Limits that someone set after an earlier fence are newer than those that the fence saved.
     let mut saved = saved_limits.unwrap_or_default();
     saved.generation = generation;
     if !current.default.is_zero() {
@@ -161,7 +161,7 @@ fn decide_fence(current: &Stage, saved_limits: Option<SavedLimits>, generation: 
     }
 }
 
-/// The stage is open when the recorded limits have replaced those that were still 0, and the note is removed.
+/// The stage is unfenced when the saved limits have replaced those that were still 0, and their variable is removed.
 fn decide_unfence(current: &Stage, saved_limits: Option<&SavedLimits>, fallback: Throttle) -> ResourceObservation {
     if saved_limits.is_none() && !current.default.blocks_requests() {
         return ResourceObservation::Satisfied { read_back: read_back(current, None) };
@@ -174,14 +174,14 @@ fn decide_unfence(current: &Stage, saved_limits: Option<&SavedLimits>, fallback:
     let saved = saved_limits.and_then(|saved_limits| saved_limits.default);
     let default = match current.default.blocks_requests() {
         true => current.default.with_saved(saved).or(declared),
-        // Someone has opened the stage since, so their limits are kept.
+        // Someone has unfenced the stage since, so their limits are kept.
         false => current.default,
     };
     let restored = |key: &String, limits: &ThrottleLimits| match saved_limits
         .and_then(|saved_limits| saved_limits.routes.get(key))
     {
         Some(former) if limits.is_zero() => limits.with_saved(Some(*former)).or(default).or(declared),
-        // The route was already closed before the fence, or has been changed since.
+        // The route already blocked requests before the fence, or has been changed since.
         Some(_) | None => *limits,
     };
     let routes = current.routes.iter().map(|(key, limits)| (key.clone(), restored(key, limits))).collect();

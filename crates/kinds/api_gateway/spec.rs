@@ -1,5 +1,5 @@
-//! API Gateway stages. A move closes those of the old region alongside the fence, and opens those of the new region
-//! after the promotion.
+//! API Gateway stages. A move throttles those of the old region to 0 alongside the fence, and unfences those of the new
+//! region after the promotion.
 //!
 //! AWS applies throttles "on a best-effort basis", so they prove nothing: the grant waits for them, and also for a proof.
 
@@ -56,10 +56,10 @@ pub enum StageStep {
     /// The preflight check: the stage exists, and the mesh can unfence it.
     #[serde(rename = "api-gateway-check")]
     Check { api: String, stage: String },
-    /// UpdateStage: blocks the requests of every route, and notes the former limits on the stage.
+    /// UpdateStage: blocks the requests of every route, and saves the previous limits on the stage.
     #[serde(rename = "api-gateway-fence")]
     Fence { api: String, stage: String },
-    /// Restores exactly the limits that the close noted on the stage, or sets `open` if it noted none.
+    /// Restores exactly the limits that the fence saved on the stage, or sets the manifest's limits if it saved none.
     #[serde(rename = "api-gateway-unfence")]
     Unfence { api: String, stage: String, limits: Throttle },
 }
@@ -149,14 +149,14 @@ impl<'m> ApiGateway<'m> {
         Some((self.name, StepDraft::new(format!("check stage {stage} of API {api}"), action)))
     }
 
-    /// The step that closes the stage of a region, with the name of its fence.
+    /// The step that fences the stage of a region, with the name of its fence.
     pub fn stop_requests(self, from: &RegionId) -> Option<(&'m str, StepDraft)> {
         let stage = self.stages.get(from)?;
         let title = format!("block requests to stage {} of API {}", stage.stage, stage.api);
         Some((self.name, StepDraft { title, action: stage.fence_step(), undo: Some(stage.unfence_step()) }))
     }
 
-    /// The step that opens the target's stage, which an earlier failover closed or which was closed from the start.
+    /// The step that unfences the target's stage, which was fenced by an earlier failover or from the start.
     pub fn admit_requests(self, to: &RegionId) -> Option<(&'m str, StepDraft)> {
         let stage = self.stages.get(to)?;
         let title = format!("allow requests to stage {} of API {}", stage.stage, stage.api);

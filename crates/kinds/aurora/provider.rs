@@ -1,4 +1,4 @@
-//! Aurora Global Database: who writes, who follows, and the calls that exchange them.
+//! Aurora Global Database: observes the roles of the clusters, and switches or fails over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,9 +32,9 @@ use client::{DbCluster, GlobalCluster, GlobalClusterMember};
 
 /// In order of preference. Older versions of Aurora MySQL have only the second (AWS, "Using switchover or failover").
 const LAG_METRICS: [&str; 2] = ["AuroraGlobalDBRPOLag", "AuroraGlobalDBReplicationLag"];
-/// Older datapoints say nothing about a replica now.
+/// Older datapoints do not reflect a replica's current lag.
 const LAG_WINDOW: Duration = Duration::from_secs(600);
-/// A member that follows the writer.
+/// The status of a member that replicates from the writer.
 const CONNECTED: &str = "connected";
 /// The prefix of the snapshot that AWS takes of the volume that it discards after a failover.
 const FAILOVER_SNAPSHOT_PREFIX: &str = "rds:unplanned-global-failover-";
@@ -70,7 +70,7 @@ impl ResourceProvider for AuroraProvider {
             AuroraStep::AwaitLag => observe_lag(local_lag(&params.resource, &self.aws, unix_now()).await?),
             AuroraStep::Switchover => {
                 let observation = observe_switchover(&clusters, accepted);
-                // Look for a snapshot only after a failover, because it holds the writes that the failover discarded.
+                // Only a failover creates a snapshot, which contains the lost writes.
                 if matches!(observation, ResourceObservation::Satisfied { .. }) && !accepted {
                     let snapshot = failover_snapshot(&params.resource, &self.aws, &rds).await?;
                     let output = StepOutput { snapshot, ..StepOutput::default() };
@@ -176,7 +176,7 @@ fn to_resource(global: GlobalCluster) -> DiscoveredResource {
 struct WriterChange {
     /// ARN of the DB cluster that becomes the writer.
     to: String,
-    /// Where the present writer is.
+    /// The region of the current writer.
     writer_region: RegionId,
 }
 
@@ -280,8 +280,8 @@ fn observe_lag(lag: Option<(Duration, Timestamp)>) -> ResourceObservation {
     }
 }
 
-/// `accepted` means that AWS accepted this intent's switchover, which closes the old writer first. A failover does not:
-/// the old region is closed only once AWS has made its cluster a replica. A call with an unknown outcome is no proof,
+/// `accepted` means that AWS accepted this intent's switchover, which fences the old writer first. A failover does not:
+/// the old region is fenced only once AWS has made its cluster a replica. A call with an unknown outcome is no proof,
 /// because AWS may have refused it on account of a failover.
 fn observe_switchover(clusters: &StepMembers<'_>, accepted: bool) -> ResourceObservation {
     let Some(source) = clusters.source else {

@@ -1,14 +1,14 @@
-//! Aurora Global Database: one DB cluster writes, and those of other regions follow it.
+//! Aurora Global Database: one DB cluster accepts writes, and those of other regions replicate from it.
 //!
-//! AWS itself exchanges the roles of two clusters (SwitchoverGlobalCluster): the old writer takes no more writes, the other one
-//! gets the last of them, and only then writes. So this one call both fences and promotes. It is the fence of every plan, and is
-//! taken back by the same call the other way. The promotion after the grant finds its work done.
+//! AWS itself exchanges the roles of two clusters (SwitchoverGlobalCluster): the old writer stops accepting writes, the
+//! other one catches up, and only then becomes writable. So this one call both fences and promotes. It is the fence of
+//! every plan, and is rolled back by the reverse call. The promotion after the grant is then a no-op.
 //!
-//! The promotion calls FailoverGlobalCluster with AllowDataLoss only if the old region was given up (by two people, or
-//! by the proof of a dead-man fence). AWS then tries to stop writes in the old region "on a best-effort basis", which
-//! proves nothing. When the region is back, AWS keeps a snapshot of the old volume, which has the lost writes, and
-//! makes the cluster a replica again. That shows the region closed (invariant FenceOnReturn). (AWS, "Using switchover
-//! or failover in Amazon Aurora Global Database".)
+//! The promotion calls FailoverGlobalCluster with AllowDataLoss only if the old region was abandoned (by a data-loss
+//! approval, or by the proof of a dead-man fence). AWS then tries to stop writes in the old region "on a best-effort
+//! basis", which proves nothing. When the region is back, AWS keeps a snapshot of the old volume, which has the lost
+//! writes, and makes the cluster a replica again. That confirms the region is fenced (invariant FenceOnReturn). (AWS,
+//! "Using switchover or failover in Amazon Aurora Global Database".)
 
 use std::collections::BTreeMap;
 

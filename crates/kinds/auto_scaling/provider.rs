@@ -50,7 +50,7 @@ struct Instance {
     instance_id: String,
     lifecycle_state: String,
     health_status: String,
-    /// How much of the capacity it is, where instances of several sizes count differently.
+    /// The capacity units of the instance, in a group with instance weights.
     weighted_capacity: u32,
 }
 

@@ -27,8 +27,8 @@ pub(crate) struct ObservedRecords {
     pub sets: Vec<RecordSet>,
 }
 
-/// Whether a person has seen that the name has no token and retried this step or the check before it. `look` is the
-/// name of that check's action.
+/// Whether an operator has seen that the record has no token and retried this step or its preflight check.
+/// `read_preflight` is the name of that check's action.
 pub(crate) fn may_adopt(job: &Job, read_preflight: &str) -> bool {
     let read_preflight = || {
         let resource = job.step.as_str().strip_prefix(job.action.name())?;

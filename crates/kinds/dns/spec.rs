@@ -15,14 +15,14 @@ mod step;
 pub use record::{RecordData, RecordKind, RecordSet, Routing, RoutingPolicy, TrafficRecord, Variant};
 pub use step::DnsStep;
 
-/// What the planner asks of a system that answers for a DNS name.
+/// The planner's interface to a system that serves a DNS name.
 pub trait DnsProvider {
-    /// What messages call it.
+    /// The provider's name in messages.
     fn display_name(&self) -> &'static str;
 
     fn mechanism(&self) -> RoutingMechanism;
 
-    /// Its own rules for a name of the manifest.
+    /// Validates a `traffic` entry against the provider's own rules.
     fn check(&self, context: &ServiceContext<'_>, name: &TrafficRecord, path: &str, problems: &mut Problems);
 
     /// The step that checks whether the name could get these record sets.

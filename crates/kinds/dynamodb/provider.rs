@@ -1,4 +1,4 @@
-//! DynamoDB global tables: is the replica here, and how far behind is it?
+//! DynamoDB global tables: the status and lag of this region's replica.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! ECS services: what is observed of one, for each action on it. The decisions are functions of plain values.
+//! ECS services: the observations and calls of each step. The decisions are pure functions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -143,7 +143,7 @@ fn decide(
     match params.step {
         EcsStep::Scale => scale(current, tasks, accepted),
         EcsStep::Restore => restore(job, params, current, accepted),
-        // The scaling would find a failed deployment only after the old region was closed.
+        // The scaling would find a failed deployment only after the old region was fenced.
         EcsStep::Check => failed_deployment(current).unwrap_or_else(|| satisfied(&read_back(current))),
     }
 }

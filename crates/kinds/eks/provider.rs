@@ -1,5 +1,5 @@
-//! EKS clusters: what is observed of a node group, for each step on it. The decisions are functions of plain values. The steps
-//! on deployments are in [`pods`].
+//! EKS clusters: the observations and calls of each node group step. The decisions are pure functions. The steps on
+//! deployments are in [`pods`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -259,7 +259,7 @@ fn ready(current: &NodeGroup, to: ScalingConfig) -> ResourceObservation {
     }
 }
 
-/// Can it be scaled?
+/// Checks that the node group can be scaled.
 fn check(current: &NodeGroup) -> ResourceObservation {
     match node_group_state(current) {
         NodeGroupState::Active => ResourceObservation::Satisfied { read_back: read_back(current).to_string() },

@@ -1,4 +1,4 @@
-//! ElastiCache Global Datastore: which replication group takes the writes, and the call that names another one.
+//! ElastiCache Global Datastore: observes which replication group is the primary, and fails over to another one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -182,7 +182,7 @@ fn decide(
     let read_back = json!({ "status": current.status, "role": member.role });
     match params.step {
         ElasticacheStep::Check if current.status == AVAILABLE => satisfied(&read_back),
-        // Only a warning, because a lost region must be left anyway: its cache follows later, or is skipped.
+        // Only a warning, because a lost region must be evacuated anyway: its cache fails over later, or is skipped.
         ElasticacheStep::Check => {
             let text =
                 format!("the datastore is {}: AWS changes its primary only when it is {AVAILABLE}", current.status);

@@ -1,8 +1,8 @@
-//! ElastiCache Global Datastore: one replication group accepts writes, and those of other regions follow it.
+//! ElastiCache Global Datastore: one replication group accepts writes, and those of other regions replicate from it.
 //!
-//! The replication is asynchronous, and the one call that moves the writes (FailoverGlobalReplicationGroup) waits for
+//! The replication is asynchronous, and the call that changes the primary (FailoverGlobalReplicationGroup) waits for
 //! nothing, so the newest writes of a cache may be lost. The call proves nothing about the old region; it is made after
-//! the grant and before traffic moves. AWS makes the old group a follower automatically.
+//! the grant and before traffic moves. AWS makes the old group a secondary automatically.
 
 use std::collections::BTreeMap;
 

@@ -57,7 +57,7 @@ impl ResourceProvider for LambdaProvider {
         })
     }
 
-    /// A call does not change a mapping that is already in the wanted state, so repeating it is harmless.
+    /// A call does not change a mapping that is already in the desired state, so repeating it is harmless.
     async fn call(&self, _: &Job, params: &StepParams<LambdaEventSource, LambdaStep>, _: &str) -> CallResult {
         let Some(desired) = desired_enabled(params.step) else {
             return CallResult::Rejected { reason: "a check makes no call".to_owned() };
@@ -146,7 +146,7 @@ fn observe_states(current: &[Mapping], desired: bool, accepted: bool) -> Resourc
     }
 }
 
-/// `serves`: the region is the one that the service is in.
+/// `is_active`: the service is active in this region.
 fn check(current: &[Mapping], is_active: bool) -> ResourceObservation {
     let is_unexpected = |mapping: &&Mapping| match is_active {
         true => mapping.state == "Disabled",

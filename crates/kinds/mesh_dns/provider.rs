@@ -1,7 +1,7 @@
 //! Names that agents answer themselves. No call is made: the committed intent changes what each agent answers, and the
 //! step is done when every reachable name server of the zone shows it.
 //!
-//! `TXT _mesh.NAME` shows a mark of the records, since weighted answers do not reveal which weights are in force.
+//! `TXT _mesh.NAME` contains a fingerprint of the records, since weighted answers do not reveal the weights in effect.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

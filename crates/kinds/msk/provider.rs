@@ -1,4 +1,4 @@
-//! MSK clusters: is the one of this region active?
+//! MSK clusters: checks that this region's cluster is active.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! PostgreSQL servers: what is observed of one, for each action on it, and the calls.
+//! PostgreSQL servers: the observations and calls of each step.
 //!
-//! Every change to a server runs in a session named after its intent. That session first ends the sessions of older
-//! intents, then proves from the server's notes (`mesh.fence`) or timeline that no newer intent has acted. A statement
-//! whose client is gone ends with its session, so an older change never runs after a newer one.
+//! Every change to a server runs in a session named after its intent. That session first terminates the sessions of
+//! older intents, then proves from the server's fence record (`mesh.fence`) or timeline that no newer intent has acted.
+//! A statement whose client is gone ends with its session, so an older change never runs after a newer one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

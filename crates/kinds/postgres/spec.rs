@@ -37,10 +37,10 @@ pub struct PostgresInstance {
     /// Its port.
     #[schemars(range(min = 1, max = 65_535), extend("default" = 5432))]
     pub port: u16,
-    /// The database that the mesh connects to, and keeps its notes in.
+    /// The database that the mesh connects to, and stores its fence record in.
     #[schemars(extend("default" = "postgres"))]
     pub database: String,
-    /// A superuser of the mesh's own. A fence ends no session of it.
+    /// A superuser dedicated to the mesh. A fence does not terminate the mesh's sessions.
     pub user: String,
     /// File with its password, in the agents' `credentials_dir`.
     pub password_file: Option<String>,

@@ -1,4 +1,4 @@
-//! Database instances: what is observed of one, for each action on it. The decisions are functions of plain values.
+//! DB instances: the observations and calls of each step. The decisions are pure functions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -301,7 +301,7 @@ impl RdsProvider {
         }
     }
 
-    /// The instance that has the replica's identifier, and the one that was set aside.
+    /// The instance that has the replica's identifier, and the renamed old instance.
     async fn find_both(&self, former: &FormerInstance) -> Result<(Option<Instance>, Option<Instance>), ReadError> {
         Ok((self.find(&former.instance).await?, self.find(&former.retained_name).await?))
     }
@@ -367,7 +367,7 @@ struct FenceOutput {
     /// an agent of an older version made the fence.
     #[serde(default)]
     known_events_ms: Option<Vec<Timestamp>>,
-    /// Set if the instance is a replica. It accepts no writes, so nothing was closed.
+    /// Set if the instance is a replica. It accepts no writes, so it was not fenced.
     #[serde(default)]
     replica_of: Option<String>,
 }

@@ -17,8 +17,8 @@ mod writer;
 pub use status::{BUSY_DURATION_TEXT, DbStatus};
 pub use step::{FormerInstance, RETAINED_SUFFIX, RdsStep, SecurityGroupPurpose};
 
-/// `protect` renames an old instance to NAME-left-at-gN, and shortens a long name for that. This many characters of the
-/// name are always kept.
+/// `reprotect` renames an old instance to NAME-left-at-gN, and shortens a long name for that. This many characters of
+/// the name are always kept.
 const NAME_PREFIX_CHARS: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -36,9 +36,9 @@ pub struct Rds {
 pub struct RdsInstance {
     /// DB instance identifier.
     pub instance: String,
-    /// The groups of an instance that may be written: what un-fence restores.
+    /// The security groups of a writable instance. Unfencing restores them.
     pub security_groups: BTreeSet<String>,
-    /// A group without ingress rules: what a fence puts in their place.
+    /// A security group without ingress rules. A fence replaces all others with it.
     pub fence_security_group: String,
     #[serde(flatten)]
     pub placement: ReplicaPlacement,

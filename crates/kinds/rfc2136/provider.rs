@@ -185,7 +185,7 @@ impl Rfc2136Provider {
         })
     }
 
-    /// Describes the mismatch, if the name does not answer what the manifest says for the active region.
+    /// Describes the drift, if the records do not match the manifest for the active region.
     pub(crate) async fn detect_drift(
         &self,
         traffic: &TrafficRecord,

@@ -172,7 +172,7 @@ impl Route53Provider {
     ) -> Result<check::NameState, ReadError> {
         let read = async {
             let (zone, listing) = tokio::join!(self.route53.zone(zone_id), self.route53.list(zone_id, record));
-            // A control plane that does not answer is not asked again.
+            // An unresponsive control plane gets no further requests.
             let (zone, listing) = (zone?, listing?);
             let name = zones::ManagedName { zone_id, zone: &zone, record, listing: &listing };
             let deadline = tokio::time::Instant::now() + other_zones_timeout;
@@ -210,7 +210,7 @@ impl Route53Provider {
             },
         };
         let Some(drift) = drift else { return Ok(None) };
-        // The name is wrong whether or not the cause can be read.
+        // The record has drifted whether or not the cause can be read.
         let neighbours = self.route53.nearby_records(&traffic.zone_id, &traffic.record, OWNER_PAGES_MAX);
         let neighbours = tokio::time::timeout(OWNER_LOOKUP_TIMEOUT, neighbours).await.ok().and_then(Result::ok);
         let owners = neighbours.map(|state| owners::owners(&traffic.record, &state.items)).unwrap_or_default();
@@ -260,7 +260,7 @@ impl Route53Provider {
     }
 
     /// Lists the records once the change is in sync. Route 53 limits requests, so it is polled slowly until its name
-    /// servers show the token, and asked at once when they do.
+    /// servers return the token, and immediately when they do.
     async fn list_once_in_sync(
         &self,
         zone_id: &str,

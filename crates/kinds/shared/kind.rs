@@ -21,7 +21,7 @@ pub trait ResourceKind {
     const LAG_SOURCE: Option<&'static str> = None;
     /// How often agents measure the lag.
     const LAG_INTERVAL: Duration = Duration::from_secs(5);
-    /// What messages call its part in one region.
+    /// The noun that messages use for its part in one region.
     const NOUN: &'static str = Self::KEY;
     /// What a draft of `meshctl import` calls a resource of this kind that could not be read.
     const NOUN_WITH_ARTICLE: &'static str = Self::KEY;

@@ -29,7 +29,7 @@ pub struct Problem {
     pub hint: String,
 }
 
-/// What was found so far.
+/// The problems found so far.
 #[derive(Debug, Default)]
 pub struct Problems(pub Vec<Problem>);
 

@@ -1,5 +1,5 @@
-//! What the planner asks of a database that has one writer. The database says what each step does; the planner says when, in
-//! which region and for how long.
+//! The planner's interface to a single-writer database. The database defines what each step does; the planner decides
+//! its order, region and timeout.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ pub trait Writer {
     fn rejoin(&self, context: &ServiceContext<'_>) -> Option<RebuildStep>;
 }
 
-/// What is known of the region that becomes a standby.
+/// The history of the region that becomes a standby.
 #[derive(Clone, Copy)]
 pub struct RegionHistory {
     /// It had write authority once.

@@ -1,5 +1,4 @@
-//! Each kind of probe against a server of its kind: what passes, what fails and in which words, and what is the prober's
-//! own trouble.
+//! Each kind of probe against a matching server: passes, failures and their messages, and errors of the prober itself.
 
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "what fails here fails a test")]
 

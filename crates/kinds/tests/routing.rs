@@ -1,4 +1,4 @@
-//! What every way to change a name keeps to, each against the server itself: the double of Route 53, BIND, Knot DNS and PowerDNS.
+//! The contract of every routing method, tested against the Route 53 double, BIND, Knot DNS and PowerDNS.
 //!
 //! `route53-health` and `mesh-dns` send no change and have no token, so only the rules about reading back apply to them here. Their
 //! servers are the agents: `tests/suite/tests/all/dns_routing.rs` moves such names.

@@ -11,7 +11,7 @@ use mesh_core::plan::job::ResourceObservation;
 
 pub use mesh_providers::test_jobs::{job, kind, local_region};
 
-/// Of a move to [`here`].
+/// Parameters of a move to the local region.
 pub fn params<R, D>(resource: R, step: D) -> StepParams<R, D> {
     StepParams::new(resource, step, &RegionId::new("us-east-1").expect("a name"), &local_region())
 }
@@ -28,7 +28,7 @@ pub fn eks_action(step: eks::EksStep) -> Action {
     Action::Resource(ResourceStep::Eks(params(Eks { clusters: [(local_region(), cluster)].into() }, step)))
 }
 
-/// Do the coordinators learn from it that the database has no primary?
+/// Whether the observation reports that the database replicates from no primary.
 pub fn reports_standalone(observation: &ResourceObservation) -> bool {
     matches!(observation, ResourceObservation::Standalone { .. })
         || matches!(observation, ResourceObservation::Satisfied { read_back } if mesh_core::model::step_output::StepOutput::parse(read_back).standalone)

@@ -1,5 +1,5 @@
-//! The providers over real sockets, against replies that are written down here. What a whole AWS does is the
-//! double's matter; here it is how one exchange is read.
+//! The providers over real sockets, against canned responses. These tests cover how one response is parsed; the tests
+//! against the double cover the behaviour of AWS.
 
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "what fails here fails a test")]
 

@@ -28,7 +28,7 @@ pub struct ProvidersConfig {
     /// For probes and verification; empty: the system's.
     #[serde(default)]
     pub nameservers: Vec<SocketAddr>,
-    /// Asked for a zone's token when a change id was lost; empty: the zone's own, by GetHostedZone.
+    /// Queried for a zone's token when a change id was lost; empty: the zone's own, from GetHostedZone.
     #[serde(default)]
     pub route53_nameservers: Vec<SocketAddr>,
     /// By the zone's name.
@@ -37,7 +37,7 @@ pub struct ProvidersConfig {
     /// The name servers of zones that agents answer, by the zone's name.
     #[serde(default)]
     pub name_servers: BTreeMap<String, BTreeMap<String, SocketAddr>>,
-    /// The directory of the files that manifests name: passwords, tokens, authorities.
+    /// The directory of the files that manifests name: passwords, tokens, CA certificates.
     #[serde(default)]
     pub credentials_dir: Option<PathBuf>,
     #[serde(default)]
@@ -89,7 +89,7 @@ pub struct AwsConfig {
     /// Bound on one call; set from `[timing]`.
     #[serde(skip)]
     pub call_timeout: Duration,
-    /// Period of the ReplicaLag statistics that are asked for.
+    /// Period of the requested ReplicaLag statistics.
     pub cloudwatch_period_s: u32,
 }
 
@@ -194,11 +194,11 @@ pub struct PostgresConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HookConfig {
-    /// Closes the region: exit code 0 when it has.
+    /// Fences the region. Exit code 0 means success.
     pub fence: Vec<String>,
-    /// Opens it again.
+    /// Unfences the region.
     pub unfence: Vec<String>,
-    /// A read-only command. Exit code 0 means closed, 1 means open, and any other code means unknown.
+    /// A read-only command. Exit code 0 means fenced, 1 means unfenced, and any other code means unknown.
     pub check: Vec<String>,
     /// The timeout of each command, in milliseconds.
     #[serde(default = "timeout_default")]

@@ -26,11 +26,11 @@ pub mod records;
 /// classifies how it ended; a timeout or a connection lost after sending is [`CallResult::Unknown`].
 #[async_trait]
 pub trait Provider: Send + Sync {
-    /// Looks at the thing that `job` acts on. `accepted` is the reference of this intent's own accepted call, if it
+    /// Observes the resource that `job` acts on. `accepted` is the reference of this intent's own accepted call, if it
     /// is known (a change id, a message id).
     async fn observe(&self, job: &Job, accepted: Option<&str>) -> ResourceObservation;
 
-    /// Sends the call. `before` is what [`ResourceObservation::Ready`] held.
+    /// Sends the call. `before` is the content of [`ResourceObservation::Ready`].
     async fn call(&self, job: &Job, before: &str) -> CallResult;
 }
 
@@ -55,16 +55,16 @@ pub trait Probes: Send + Sync {
         Err(format!("this agent cannot check {} for {active}", traffic.record))
     }
 
-    /// The state of the fence that this step closes in the agent's region, whoever closed it and at whichever generation.
+    /// The state of this step's fence in the agent's region, whoever applied it and at whichever generation.
     async fn fence_state(&self, _: &ServiceId, fence: &Step) -> Result<FenceState, String> {
         Err(format!("this agent cannot read the fence {}", fence.id))
     }
 }
 
-/// Answers surveys. The providers implement it in production, a script in tests.
+/// Handles diagnostic and discovery requests. The providers implement it in production, a script in tests.
 #[async_trait]
 pub trait Diagnostics: Send + Sync {
-    /// `Err`: why there is no answer at all.
+    /// Returns `Err` if the request failed as a whole.
     async fn inspect(&self, request: &DiagnosticRequest) -> Result<DiagnosticResponse, String>;
 }
 

@@ -16,12 +16,12 @@ tokio::task_local! {
 #[error("permission ended before it was sent")]
 pub struct PermitExpired;
 
-/// Runs `calling`, whose requests are sent only while `permit` says so.
+/// Runs a future whose requests are sent only while `permit` returns true.
 pub async fn while_permitted<F: Future>(permit: Arc<dyn Fn() -> bool + Send + Sync>, call: F) -> F::Output {
     PERMIT.scope(permit, call).await
 }
 
-/// May what was just signed be sent? Outside of [`while_permitted`] nothing limits it.
+/// Whether a request that was just signed may be sent. Always true outside [`while_permitted`].
 pub fn is_valid() -> bool {
     PERMIT.try_with(|permit| permit()).unwrap_or(true)
 }

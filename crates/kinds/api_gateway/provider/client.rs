@@ -40,8 +40,7 @@ pub(crate) struct ThrottleLimits {
     pub metrics: Option<bool>,
 }
 
-/// One UpdateStage. Routes and variables that it does not name stay as they are; a variable with an empty value is taken
-/// away.
+/// One UpdateStage. Routes and variables that it omits are unchanged; a variable with an empty value is removed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct StageUpdate {
     pub default: ThrottleLimits,

@@ -1,4 +1,4 @@
-//! Stores the former limits in a stage variable, so that a later run can restore what an earlier close changed.
+//! Stores the previous limits in a stage variable, so that a later run can restore what an earlier fence changed.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +16,13 @@ const VALUE_BYTES_MAX: usize = 2048;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct SavedLimits {
-    /// The generation of the run that closed the stage.
+    /// The generation of the run that fenced the stage.
     #[serde(rename = "g")]
     pub generation: u64,
-    /// The former default limits; `None` if the stage was already closed.
+    /// The previous default limits; `None` if the stage already blocked requests.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub default: Option<ThrottleLimits>,
-    /// The former limits of routes that had their own settings and were not already closed.
+    /// The previous limits of routes that had their own settings and accepted requests.
     #[serde(rename = "r", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub routes: BTreeMap<String, ThrottleLimits>,
 }
@@ -39,7 +39,7 @@ impl SavedLimits {
         serde_json::from_slice(&json).map_err(|_| invalid())
     }
 
-    /// Encodes the note using only the characters allowed in a variable's value.
+    /// Encodes the saved limits using only the characters allowed in a variable's value.
     pub(super) fn encode(&self) -> Result<String, Problem> {
         let json = serde_json::to_vec(self).map_err(|error| format!("cannot serialize the limits: {error}"))?;
         let text = URL_SAFE_NO_PAD.encode(json);

@@ -55,7 +55,7 @@ fn change(job: &Job, current: &Stage) -> StageUpdate {
     }
 }
 
-/// What AWS has after the change.
+/// The stage after the update.
 fn apply(current: &Stage, change: &StageUpdate) -> Stage {
     let mut stage = current.clone();
     stage.default = change.default;

@@ -12,7 +12,7 @@ fn member(region: &str, name: &str, is_writer: bool, synchronization: &str) -> G
     GlobalClusterMember { arn, id, is_writer, synchronization: Some(synchronization.to_owned()) }
 }
 
-/// `writer` of the two regions, and how the old region's cluster stands to it.
+/// A global cluster with the given writer, and the given synchronization status of the old region's cluster.
 fn global(writer: &str, old: &str, failover_status: Option<&str>) -> GlobalCluster {
     GlobalCluster {
         name: "shop".to_owned(),
@@ -46,7 +46,7 @@ fn the_old_region_is_fenced_by_a_switchover_or_once_its_cluster_is_a_replica() {
         (global("east", "connected", None), true, "pending"),
         (global("east", "connected", Some("switching-over")), false, "pending"),
         (global("west", "pending-resync", None), true, "satisfied"),
-        // A failover says at once that it writes no more, and cannot know it.
+        // During a failover, AWS immediately reports the old cluster as a reader, without having verified it.
         (global("west", "pending-resync", None), false, "pending"),
         (global("west", "connected", None), false, "satisfied"),
         (global("europe", "connected", None), false, "satisfied"),

@@ -1,4 +1,4 @@
-//! The batch that moves a name: token and record sets, all or nothing.
+//! The change batch that updates a DNS name's token and record sets atomically.
 
 use std::collections::BTreeSet;
 

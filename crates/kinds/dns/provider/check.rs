@@ -78,7 +78,8 @@ pub(crate) fn observe(
             ZoneIssue::AnsweredFrom { has_token: false, .. } => {
                 reasons.push(Problem::new(format!("{record} {text}"), hint))
             }
-            // A step does not see the manifest. A token there says that another entry under `traffic` may move the name.
+            // A step has no access to the manifest. A token in that zone suggests that another `traffic` entry manages
+            // it.
             ZoneIssue::AnsweredFrom { has_token: true, .. } => {
                 warnings.push(Problem::new(
                     format!("{record} {text}"),
@@ -142,8 +143,8 @@ fn lock_problem(zone: &ZoneInfo) -> Option<Problem> {
     })
 }
 
-/// Why the zone would refuse to make `wanted` the answers of `record`; empty if no reason is known. These are the rules of the
-/// preflight check, which `doctor` reports, too.
+/// Why the zone would refuse the desired record sets of `record`; empty if no reason is known. These are the rules of
+/// the preflight check, which `doctor` reports, too.
 pub(super) fn refusals(
     record: &str,
     desired: &[RecordSet],

@@ -13,7 +13,7 @@ use super::zone::{RecordListing, TxtSet};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     Immediate(ResourceObservation),
-    /// Route 53's records are as wanted. The step is done once all its name servers have them.
+    /// Route 53's records are in the desired state. The step is done once all its name servers have them.
     AwaitSync {
         token: Token,
     },

@@ -17,7 +17,7 @@ use super::zone::RecordListing;
 /// With a longer TTL clients keep using the old region for minutes ("DNS not propagating" in many runbooks).
 const TTL_MAX_S: u32 = 60;
 
-/// Reports what the preflight check of a failover to each region would find in `seen`, and adds advice on the manifest.
+/// Reports the preflight results of a failover to each region, and adds advice on the manifest.
 pub(crate) fn evaluate(
     subject: &str,
     traffic: &TrafficRecord,
@@ -41,7 +41,7 @@ pub(crate) fn evaluate(
     diagnostics
 }
 
-/// The part of [`judge`] that needs only the name's records and the manifest.
+/// The part of [`evaluate`] that needs only the DNS records and the manifest.
 pub(crate) fn judge_records(
     subject: &str,
     traffic: &TrafficRecord,
@@ -113,7 +113,7 @@ pub(crate) fn check_current_records(
     Diagnostic::problem(subject, text, hint)
 }
 
-/// Where record sets lead clients: another TTL or health evaluation does not make it another region.
+/// The destinations of record sets, ignoring TTL and target health evaluation.
 fn destinations(sets: &BTreeSet<RecordSet>) -> BTreeSet<RecordSet> {
     let destination = |set: &RecordSet| {
         let data = match set.data.clone() {
@@ -169,7 +169,7 @@ fn check_ttl(subject: &str, region: &RegionId, set: &RecordSet) -> Option<Diagno
     }
 }
 
-/// The region of the load balancer that a set answers.
+/// The region of the load balancer that a set points to.
 fn region_of(set: &RecordSet) -> Option<&str> {
     match &set.data {
         RecordData::Alias { dns_name, .. } => elb::region_of(dns_name),

@@ -1,5 +1,5 @@
-//! Checks whether a name still answers what the manifest says for the active region. DNS controllers, colleagues and
-//! old plans can change it back.
+//! Detects drift between a DNS record and the manifest's records for the active region. DNS controllers, colleagues and
+//! old plans can revert a change.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! A DNS zone as plain values: what it holds for a name, and the changes that a batch makes. The clients of Route 53 and
-//! of RFC 2136 read and send them; the steps decide on them.
+//! A DNS zone as plain values: its records for a name, and the changes in a batch. The clients of Route 53 and of RFC
+//! 2136 read and send them; the steps decide on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Records by which browsers find a service without its A record (RFC 9460).
 pub(crate) const SERVICE_BINDING_TYPES: [&str; 2] = ["HTTPS", "SVCB"];
 
-/// What a zone holds for one name.
+/// A zone's records for one DNS name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecordListing {
     pub tokens: Vec<TxtSet>,

@@ -7,12 +7,12 @@ const DELEGATION_HINT: &str = "compare `dig +short NS` of the zone's name with `
                        zone that is delegated to as `zone-id`";
 #[derive(Clone, Debug)]
 pub(crate) enum ZoneIssue {
-    /// Resolvers are led to the name servers of this other zone. `has_token`: the mesh may move the name there, too.
+    /// The DNS name is delegated to this other zone. `has_token`: the mesh may manage the record there, too.
     AnsweredFrom {
         zone: Zone,
         has_token: bool,
     },
-    /// Other public zones cover the name, and DNS does not show which one is asked.
+    /// Other public zones cover the name, and DNS does not show which one resolvers query.
     Ambiguous {
         zones: Vec<Zone>,
     },
@@ -29,7 +29,7 @@ pub(crate) enum ZoneIssue {
 }
 
 impl ZoneIssue {
-    /// Describes the remark for the name in zone `own`. Returns the finding and a remedy.
+    /// Describes the issue for the record in `own_zone`. Returns the finding and a remediation.
     pub(crate) fn describe(&self, own_zone: &str) -> (String, String) {
         let label = |zone: &Zone| format!("{} ({})", zone.id, zone.name);
         let manual_hint = || "check for other zones with this name: aws route53 list-hosted-zones-by-name".to_owned();

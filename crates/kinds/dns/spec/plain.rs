@@ -1,4 +1,4 @@
-//! A DNS server other than Route 53 answers plain records: it knows no alias, weight, failover role or health check.
+//! DNS servers other than Route 53 serve plain records only: no alias, weight, failover role or health check.
 
 use crate::ServiceContext;
 use crate::dns::{RecordData, RecordKind, RecordSet, RoutingPolicy, TrafficRecord};

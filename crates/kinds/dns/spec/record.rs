@@ -6,7 +6,7 @@ use mesh_model::ids::RegionId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// One DNS name and what it answers while each region is active.
+/// One DNS name and its records while each region is active.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficRecord {
     pub name: String,
@@ -23,7 +23,7 @@ pub struct TrafficRecord {
     /// `host:port` at which Route 53's health checkers reach the agents of each region, with [`Routing::Route53Health`]. None
     /// for a region whose record sets name a health check of the operator's own.
     pub health_endpoints: BTreeMap<RegionId, String>,
-    /// Its answer is the writer's own address: it moves with the promotion, and no share of it goes anywhere else.
+    /// The record points to the writer itself: it changes with the promotion, and its traffic cannot be split.
     pub tracks_writer: bool,
 }
 
@@ -35,18 +35,18 @@ pub struct Variant {
     pub answers: Vec<RecordSet>,
 }
 
-/// What moves a name from one region to another.
+/// How a DNS name is routed to a region.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Routing {
     /// Its record sets are changed. That needs the control plane of Route 53, which is in us-east-1.
     #[default]
     Route53Records,
-    /// Its record sets stay. Agents answer the health checks of Route 53, and those decide what is answered.
+    /// Its record sets are static. Agents answer the health checks of Route 53, which select the records to return.
     Route53Health,
     /// Its records are changed by updates to the zone's own server: BIND, Knot DNS, PowerDNS.
     Rfc2136,
-    /// Agents answer it themselves, as it is committed.
+    /// Agents serve it themselves, from the committed state.
     MeshDns,
 }
 

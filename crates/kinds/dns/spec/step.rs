@@ -22,8 +22,8 @@ pub enum DnsStep {
     Route53Replace { zone_id: String, record: String, sets: Vec<RecordSet> },
     /// Creates the fencing token of a name if it has none; leaves its records alone.
     Route53CreateToken { zone_id: String, record: String },
-    /// Calls CreateHealthCheck for `url`, which the agents of `about` answer, and waits until Route 53 sees their
-    /// current answer. `passes`: traffic goes to that region.
+    /// Calls CreateHealthCheck for `url`, which the agents of `region` serve, and waits until Route 53 reports their
+    /// current response. `passes`: traffic goes to that region.
     Route53HealthCheck { region: RegionId, url: String, passes: bool },
     /// Replaces all record sets of a name by failover sets, and creates its fencing token if there is none. `health_check_steps`: the
     /// step that created the health check of each set, by set identifier.

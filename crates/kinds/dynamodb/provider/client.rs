@@ -98,7 +98,7 @@ pub(super) async fn replication_latency(
     cloudwatch.lag(&metric, &[("TableName", table), ("ReceivingRegion", receiving.as_str())], now).await
 }
 
-/// By region; `otherwise` for those without a status.
+/// Status by region; `default_status` for replicas without one.
 fn status_by_region(replicas: &[ReplicaDescription], default_status: &str) -> BTreeMap<String, String> {
     let read = |replica: &ReplicaDescription| {
         let status = replica.replica_status().map_or(default_status, |status| status.as_str());

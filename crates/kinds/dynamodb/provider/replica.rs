@@ -1,4 +1,4 @@
-//! Is the table here active, and in one global table with the old region?
+//! Checks that the local table is active, and in one global table with the old region.
 
 use std::collections::BTreeMap;
 

@@ -9,10 +9,10 @@ use mesh_providers::aws::reply::{count, required};
 
 use super::client::{CODES, DESCRIBE};
 
-/// DescribeServices takes no more at a time.
+/// The maximum that DescribeServices accepts in one request.
 const DESCRIBE_BATCH_SIZE: usize = 10;
 
-/// Each with the number of tasks that it wants now.
+/// Lists the services, each with its current desired count.
 pub(crate) async fn services(config: &SdkConfig) -> Result<Listing<EcsService>, ReadError> {
     let ecs = &Client::new(config);
     let Listing { items: clusters, mut truncated } = Listing::read(CLUSTERS_MAX, |token| async move {

@@ -73,7 +73,7 @@ fn a_service_is_scaled_when_it_is_steady_with_at_least_the_plans_tasks() {
         (service(1, 1, 0, "COMPLETED"), "ready"),
         (service(6, 6, 0, "COMPLETED"), "satisfied"),
         (service(9, 9, 0, "COMPLETED"), "satisfied"),
-        // Where another controller rolls out, ECS names no state.
+        // With an external deployment controller, ECS reports no rollout state.
         (service(6, 6, 0, ""), "satisfied"),
         (service(6, 4, 2, "COMPLETED"), "pending"),
         (service(6, 6, 0, "IN_PROGRESS"), "pending"),

@@ -1,4 +1,4 @@
-//! The token by which EKS knows an IAM principal: a presigned GetCallerIdentity, which the cluster itself sends to STS.
+//! The token that authenticates an IAM principal to EKS: a presigned GetCallerIdentity, which the cluster sends to STS.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 const CLUSTER_HEADER: &str = "x-k8s-aws-id";
 const PREFIX: &str = "k8s-aws-v1.";
 const TOKEN_LIFETIME: Duration = Duration::from_secs(60);
-/// Credentials are asked for again this long after the last time, and this long before they end.
+/// Credentials are refreshed at this age, and this long before they expire.
 const CREDENTIALS_CACHE_TTL: Duration = Duration::from_secs(300);
 
 #[derive(Clone)]
@@ -34,7 +34,7 @@ impl TokenSigner {
         Self { region: region.clone(), provider: config.credentials_provider(), cache: Arc::default() }
     }
 
-    /// Good for one minute, on this cluster.
+    /// Valid for one minute, on this cluster only.
     pub(crate) async fn token(&self, cluster: &str, now: SystemTime) -> Result<String, ReadError> {
         let credentials = self.credentials(now).await?;
         presigned_url(&credentials, &self.region, cluster, now)

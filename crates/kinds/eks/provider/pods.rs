@@ -1,4 +1,4 @@
-//! Deployments of EKS clusters: what is observed of a namespace, for each action on it, and the guarded patches.
+//! Deployments of EKS clusters: the observations of a namespace for each step, and the conditional patches.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -162,7 +162,7 @@ impl Workloads<'_> {
     }
 }
 
-/// `None`: the role may not list them, which says nothing about whether there are any.
+/// Returns `None` if the role may not list the objects, so that their existence is unknown.
 fn none_if_denied<T>(read: Result<Vec<T>, ReadError>) -> Result<Option<Vec<T>>, ReadError> {
     match read {
         Ok(current) => Ok(Some(current)),
@@ -202,7 +202,7 @@ fn check_ownership(
     })
 }
 
-/// Compares a deployment's token with `ours`. Returns an observation if the token is newer or invalid.
+/// Compares a deployment's token with `own_token`. Returns an observation if the token is newer or invalid.
 fn check_token(current: &Deployment, own_token: mesh_core::model::ids::Token) -> Option<ResourceObservation> {
     let annotation = current.token.as_ref()?;
     match annotation.parse::<mesh_core::model::ids::Token>() {

@@ -96,7 +96,7 @@ fn an_undo_reverts_the_runs_change_and_never_an_external_one() {
         (sizes(4, 25, 8), Some(PLAN), "blocked"),
         // The scaling changed nothing, so the autoscaler's nodes stay.
         (sizes(1, 4, 3), Some(before), "satisfied"),
-        // The scaling was never seen to its end.
+        // The end of the scaling was never observed.
         (PLAN, None, "blocked"),
         (sizes(0, 4, 0), None, "blocked"),
     ] {

@@ -17,7 +17,7 @@ const MD5: u32 = 5;
 /// The length of the first message up to and including the kind of authentication.
 const HEADER_BYTES: usize = 9;
 
-/// The server asked for the password in a form that the mesh never sends.
+/// The server requested the password in a form that the mesh never sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server requests {form}, which the mesh never sends")]
 pub(super) struct InsecureAuthError {
@@ -98,7 +98,7 @@ mod tests {
 
     const PASSWORD: &str = "open sesame";
 
-    /// Asks for a proof of the password, and returns what it gets.
+    /// Sends an authentication request, and returns the client's response.
     async fn request_password(mut stream: TcpStream, auth_request: &[u8], chunk_size: usize) -> Vec<u8> {
         let length = stream.read_u32().await.expect("a startup message");
         let mut startup = vec![0; length as usize - 4];

@@ -120,7 +120,7 @@ impl Call {
         fence_record::read(&self.session, &state).await.map_err(|error| self.interrupted(error.text()))
     }
 
-    /// Puts the server's settings and limits back to what the fence noted. Repeats safely.
+    /// Restores the settings and limits that the fence recorded. Idempotent.
     pub(super) async fn unfence(&mut self) -> Result<(), CallResult> {
         let write_token = fence_record::write_token_sql(self.token, &self.run, self.deadline_ms);
         self.execute(&write_token).await?;

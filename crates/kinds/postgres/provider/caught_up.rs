@@ -7,7 +7,7 @@ use serde_json::json;
 use super::state::ServerState;
 use super::{FenceOutput, format_lsn};
 
-/// `left`: where the server left the primary's timeline, if it was promoted.
+/// If the server was promoted, the position at which it left the primary's timeline is compared instead.
 pub(super) fn observe(
     state: &ServerState,
     switch_point: Option<u64>,

@@ -1,7 +1,7 @@
 //! Checks whether the target can take over, before anything is fenced for it.
 //!
-//! The primary gets one second to answer; if it is lost, its last answer is used. Anything that would stop the
-//! promotion, or the first commit after it, is found here, before the old region is closed (invariant
+//! The primary gets one second to answer; if it is lost, its last response is used. Anything that would stop the
+//! promotion, or the first commit after it, is found here, before the old region is fenced (invariant
 //! PreflightComplete).
 
 use mesh_core::model::problem::Problem;
@@ -15,7 +15,7 @@ use super::primary_info::PrimaryInfo;
 use super::promotion_info::PromotionInfo;
 use super::state::ServerState;
 
-/// The startup process can sleep for up to this long before it notifications a promotion.
+/// The startup process can sleep for up to this long before it detects a promotion.
 const RETRY_INTERVAL_MS_MAX: u32 = 1000;
 
 pub(super) struct TargetState {
@@ -102,7 +102,7 @@ pub(super) fn observe(observed: &TargetState, promoted_ok: bool) -> ResourceObse
     ResourceObservation::Satisfied { read_back: mesh_providers::read_back::encode(&output, read_back) }
 }
 
-/// The check before an aborted run reopens the old primary. The server need not be able to take over.
+/// The check before an aborted run unfences the old primary. The server need not be promotable.
 pub(super) fn check_still_replica(state: &ServerState) -> ResourceObservation {
     match state.in_recovery {
         true => ResourceObservation::Satisfied { read_back: json!({ "in_recovery": true }).to_string() },

@@ -26,7 +26,7 @@ pub(super) struct ClientGroup {
     pub sessions: u64,
 }
 
-/// What is known of both servers.
+/// The client sessions of both servers.
 pub(super) struct ClientSessions {
     /// The clients that the fence disconnected. `None` if the fence did not run or they are unknown.
     pub terminated: Option<Vec<ClientGroup>>,

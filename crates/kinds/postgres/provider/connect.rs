@@ -51,7 +51,7 @@ impl ConnectError {
     }
 }
 
-/// Why a statement has no answer.
+/// Why a statement failed.
 #[derive(Debug)]
 pub(super) enum StatementError {
     /// The server refused it and did nothing.

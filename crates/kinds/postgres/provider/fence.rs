@@ -1,7 +1,7 @@
-//! Fence: no database takes a new session, new transactions are read-only, open sessions are ended.
+//! Fence: no database accepts a new session, new transactions are read-only, open sessions are terminated.
 //!
-//! It stops every role except superusers. It does not stop a superuser who asks for a writing transaction, a background
-//! worker (a logical subscription, pg_cron), or a role with REPLICATION in a replication connection.
+//! It stops every role except superusers. It does not stop a superuser who starts a read-write transaction, a
+//! background worker (a logical subscription, pg_cron), or a role with REPLICATION in a replication connection.
 //!
 //! Connection limits are catalog rows, so a session that is starting while they change can slip through and must be
 //! found. Until it appears in pg_stat_activity it holds a virtual transaction in pg_locks. So locks are read first,
@@ -41,7 +41,7 @@ pub(super) struct SessionCounts {
     pub ordinary: u64,
     /// Superuser sessions that began before the fence ended all sessions.
     pub superuser_old: u64,
-    /// Superuser sessions that began after the fence. They are read-only unless they ask otherwise.
+    /// Superuser sessions that began after the fence. They are read-only unless they override the default.
     pub superuser_new: u64,
     pub subscriptions: u64,
     pub prepared: u64,

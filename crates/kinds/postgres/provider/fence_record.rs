@@ -1,7 +1,7 @@
-//! The mesh's notes in a server: the table `mesh.fence`, with one row.
+//! The fence record of a server: the table `mesh.fence`, with one row.
 //!
 //! The row holds the token of the newest mutation, so that older mutations are refused. It also holds the values that a
-//! fence replaced, so that an un-fence restores them exactly, on this server or, after a promotion, on the replica that
+//! fence replaced, so that an unfence restores them exactly, on this server or, after a promotion, on the replica that
 //! received the row.
 
 use mesh_core::model::ids::{Generation, IntentSeq, Token};
@@ -19,7 +19,7 @@ pub(super) const SQLSTATE_EXPIRED: &str = "ME002";
 /// The value that ALTER SYSTEM has set, if any.
 const CURRENT_READ_ONLY_SQL: &str = "(SELECT setting FROM pg_file_settings WHERE name = 'default_transaction_read_only' \
                     AND sourcefile LIKE '%postgresql.auto.conf' ORDER BY seqno DESC LIMIT 1)";
-/// Databases that can take sessions at all; PostgreSQL marks a half-dropped one with -2.
+/// Databases that allow connections; PostgreSQL marks a half-dropped one with -2.
 pub(super) const DATABASES_SQL: &str = "FROM pg_database WHERE datallowconn AND datconnlimit > -2";
 
 const CREATE_TABLE_SQL: &str = "CREATE SCHEMA IF NOT EXISTS mesh;
@@ -114,7 +114,7 @@ fn guard_sql(token: Token, deadline_ms: u64) -> String {
     )
 }
 
-/// One transaction that records the current settings and closes every database to new sessions.
+/// One transaction that records the current settings and blocks new sessions to every database.
 pub(super) fn fence_sql(token: Token, run: &str, deadline_ms: u64) -> String {
     let (generation, intent) = (token.generation.0, token.intent.0);
     let guard = guard_sql(token, deadline_ms);

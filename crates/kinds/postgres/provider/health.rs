@@ -38,8 +38,8 @@ impl PostgresqlProbe {
         let Some(replica) = &status.replica else {
             return Ok(());
         };
-        // A replica stops streaming when its primary dies, which is when it is needed. The loss gate judges what it
-        // lacks.
+        // A replica stops streaming when its primary dies, which is when it is needed. The loss gate evaluates its
+        // lag.
         if !replica.streaming {
             return Ok(());
         }

@@ -100,8 +100,8 @@ impl PostgresProvider {
     }
 }
 
-/// The lag that the replica reports. Zero is believed only if the primary was never asked, because a replica may not
-/// know that its stream was cut.
+/// The lag that the replica reports. Zero is trusted only if the primary was never queried, because a replica may not
+/// have detected that its stream was cut.
 fn self_reported_lag(state: &ServerState, never_queried: bool) -> Option<Duration> {
     let lag_ms = state.lag_ms().filter(|lag| never_queried || *lag > 0);
     lag_ms.map(Duration::from_millis)

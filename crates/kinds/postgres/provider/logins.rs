@@ -10,7 +10,7 @@ pub(super) const LOGINS_SQL: &str = "(SELECT coalesce(json_agg(login), '[]') FRO
   SELECT DISTINCT jsonb_build_object('user', usename, 'database', datname) AS login FROM pg_stat_activity
   WHERE backend_type = 'client backend' AND client_addr IS NOT NULL AND usename <> current_user LIMIT 64) AS logins)";
 
-/// Rules that admit somebody over the network. A row with an error is not in force.
+/// Rules that admit somebody over the network. A row with an error is not in effect.
 pub(super) const HBA_RULES_SQL: &str =
     "SELECT coalesce(json_agg(json_build_object('databases', database, 'users', user_name)), '[]')
   FROM pg_hba_file_rules WHERE type LIKE 'host%' AND auth_method <> 'reject' AND error IS NULL";

@@ -46,7 +46,7 @@ impl PostgresProvider {
             return None;
         }
         match self.positions.primary_info(replica) {
-            // The lag measurement has already waited this long for the primary, and keeps asking it.
+            // The lag measurement has already waited this long for the primary, and keeps polling it.
             Some(_) if self.unanswered.unresponsive_for(source, Instant::now()) >= PRIMARY_INFO_TIMEOUT => {}
             // If the session hangs, a caller with a longer timeout drops it.
             Some(_) => drop(tokio::time::timeout(PRIMARY_INFO_TIMEOUT, self.query_primary(replica, source)).await),

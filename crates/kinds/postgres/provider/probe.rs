@@ -33,7 +33,7 @@ pub struct ReplicaStatus {
 }
 
 impl PostgresProvider {
-    /// Asks one server once.
+    /// Queries one server once.
     pub(crate) async fn server_status(
         &self,
         instance: &PostgresInstance,

@@ -31,7 +31,7 @@ pub(super) struct PromotionState {
     /// Why an ordinary commit would hang once the server is out of recovery.
     pub commits_hang: Option<String>,
     pub record: Option<FenceRecord>,
-    /// The position at which the server left the timeline that it had followed.
+    /// The position at which the server left its previous timeline.
     pub switch_point: Option<u64>,
     pub preflight: Option<PreflightOutput>,
     pub fence: Option<FenceOutput>,

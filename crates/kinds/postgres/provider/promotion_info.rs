@@ -68,7 +68,7 @@ pub(super) struct PromotionInfo {
     /// See [`PromotionInfo::read_for_preflight`].
     #[serde(skip)]
     pub collation_mismatches: BTreeSet<String>,
-    /// Why `resorted` could not be read.
+    /// Why the collation versions could not be read.
     #[serde(skip)]
     pub collation_error: Option<String>,
     /// The rules of pg_hba.conf that admit clients; `None` if they could not be read.
@@ -155,7 +155,7 @@ impl PromotionInfo {
         lost.into_iter().chain(differences).chain(managed).chain(self.idle_slot_warning()).collect()
     }
 
-    /// Differences from the primary that applications would notification on this server.
+    /// Differences from the primary that would affect applications on this server.
     fn differences_from_primary(&self, primary: Option<&PrimaryInfo>) -> Vec<Problem> {
         let collation_mismatches = (!self.collation_mismatches.is_empty()).then(|| {
             Problem::new(

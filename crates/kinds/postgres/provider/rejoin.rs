@@ -41,7 +41,7 @@ pub(super) enum RejoinProgress {
     Finished {
         method: &'static str,
     },
-    /// The intent `by` failed; another intent may try again.
+    /// The intent with this token failed; another intent may try again.
     Failed {
         token: Token,
         reason: String,
@@ -168,7 +168,7 @@ fn with_copies(read_back: &str, copies: &DirectoryCopies) -> String {
     )
 }
 
-/// `here` is `None` while the server does not answer.
+/// The local server's state is `None` while it does not answer.
 pub(super) fn observe(
     local: Option<&ServerState>,
     source: &ServerState,

@@ -58,7 +58,7 @@ pub(super) struct ServerState {
     pub apply_delay_ms: u64,
     /// Whether new transactions are read-only by default.
     pub read_only: bool,
-    /// The mesh has left notes in this database.
+    /// The table `mesh.fence` exists in this database.
     pub has_fence_table: bool,
     pub retry_interval_ms: u32,
     pub now_ms: u64,

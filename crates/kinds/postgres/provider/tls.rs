@@ -1,4 +1,4 @@
-//! TLS for a session, by rustls. The manifest's authorities alone are trusted, never the system's.
+//! TLS for a session, with rustls. Only the manifest's CAs are trusted, never the system's.
 
 use std::io;
 use std::pin::Pin;
@@ -58,8 +58,8 @@ impl TlsConnect<TcpStream> for Connector {
 pub(super) struct EncryptedStream(Box<AuthGuard<tokio_rustls::client::TlsStream<TcpStream>>>);
 
 impl TlsStream for EncryptedStream {
-    /// No channel binding is needed: the certificate is verified against the manifest's own authorities, which rules
-    /// out a man in the middle.
+    /// No channel binding is needed: the certificate is verified against the manifest's CAs, which rules out a man in
+    /// the middle.
     fn channel_binding(&self) -> ChannelBinding {
         ChannelBinding::none()
     }

@@ -10,7 +10,7 @@ use mesh_core::kinds::postgres::PostgresInstance;
 
 /// More than any manifest has.
 const PRIMARIES_MAX: usize = 256;
-/// A query lasts up to 3 s, and the next follows within 2 s. A longer gap means that the agent had stopped asking.
+/// A query lasts up to 3 s, and the next follows within 2 s. A longer gap means that the agent had stopped polling.
 const QUERY_GAP_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]

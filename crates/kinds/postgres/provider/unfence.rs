@@ -1,4 +1,4 @@
-//! Un-fence: restores exactly the limits and the setting that the fence recorded.
+//! Unfence: restores exactly the limits and the setting that the fence recorded.
 
 use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
@@ -35,7 +35,7 @@ pub(super) fn observe(state: &ServerState, record: &Option<FenceRecord>, token: 
     ResourceObservation::Ready { before: record.describe() }
 }
 
-/// Whether this generation has opened the server, so that no older call can close it again.
+/// Whether this generation has unfenced the server, so that no older call can fence it again.
 pub(super) fn is_unfenced(state: &ServerState, record: &FenceRecord, token: Token) -> bool {
     record.state == RecordedState::Unfenced
         && record.generation == token.generation.0

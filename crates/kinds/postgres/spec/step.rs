@@ -26,11 +26,11 @@ pub enum PostgresStep {
     /// promoted already). Also records its position.
     #[serde(rename = "postgres-check-replica")]
     CheckReplica { instance: PostgresInstance, source: PostgresInstance, promoted_ok: bool },
-    /// No database takes sessions any more but a superuser's, new transactions are read-only, open sessions are ended.
-    /// With `replica_ok`, a server that has become a replica counts as closed.
+    /// Databases accept only superuser sessions, new transactions are read-only, open sessions are terminated. With
+    /// `replica_ok`, a server that has become a replica counts as fenced.
     #[serde(rename = "postgres-fence")]
     Fence { instance: PostgresInstance, replica_ok: bool },
-    /// Restores exactly the settings that the fence noted before it changed them.
+    /// Restores exactly the settings that the fence recorded before it changed them.
     #[serde(rename = "postgres-unfence")]
     Unfence { instance: PostgresInstance },
     /// Waits until the replica has replayed the last WAL of the fenced primary.

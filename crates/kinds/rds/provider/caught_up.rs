@@ -1,8 +1,8 @@
 //! Checks whether the replica has every write that the fenced primary accepted.
 //!
-//! After the fence and its reboot nothing more is accepted. A datapoint of ReplicaLag says: at some moment not before
-//! its timestamp the replica was at most this much behind. If the timestamp minus the lag is not before the restart,
-//! the replica has every write.
+//! After the fence and its reboot no more writes are accepted. A datapoint of ReplicaLag means: at some moment not
+//! before its timestamp the replica was at most this much behind. If the timestamp minus the lag is not before the
+//! restart, the replica has every write.
 
 use std::time::Duration;
 

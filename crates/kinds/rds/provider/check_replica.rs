@@ -24,8 +24,8 @@ pub(super) enum ReplicaDefect {
     ReplicationBroken,
 }
 
-/// The rules of the preflight check, which `doctor` reports, too. `source` is the instance that `found` must replicate from;
-/// the writer has none.
+/// The rules of the preflight check, which `doctor` reports, too. `source` is the instance that the observed one must
+/// replicate from; the writer has none.
 pub(super) fn diagnose(
     observed: &Instance,
     source: Option<&ResourceId>,
@@ -84,7 +84,7 @@ fn broken_state(observed: &Instance) -> Option<String> {
     Some(format!("{}{message}", broken.status))
 }
 
-/// The check before an aborted run reopens the old primary. The instance need not be able to take over. RDS still names the
+/// The check before an aborted run unfences the old primary. The instance need not be promotable. RDS still reports the
 /// source while it promotes an instance, so one that is changing proves nothing yet.
 pub(super) fn check_still_replica(observed: &Instance) -> ResourceObservation {
     match (&observed.source, availability(observed)) {

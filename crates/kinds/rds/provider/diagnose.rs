@@ -1,4 +1,5 @@
-//! RDS: is the writer open and backed up, does the replica replicate from it, and are the groups those of the manifest?
+//! RDS diagnostics: the writer is unfenced and backed up, the replica replicates from it, and the security groups match
+//! the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Is a replica close enough behind its source?
+//! Checks that a replica's lag is within the limit.
 
 use std::time::Duration;
 

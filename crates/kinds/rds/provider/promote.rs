@@ -14,7 +14,7 @@ use super::{Availability, availability, blocked_as_stuck, pending_transition, re
 /// Enough for ten minutes at one point per minute, plus the newest points at a period of one second.
 const POINTS_MAX: usize = 32;
 
-/// Is it out of replication, and serving?
+/// Whether the instance is standalone and serving.
 pub(super) fn is_done(instance: &Instance) -> bool {
     matches!((availability(instance), &instance.source), (Availability::Ready, None))
 }

@@ -1,13 +1,13 @@
 //! The reboot that ends the sessions which outlived a fence.
 //!
-//! A restart counts when it began after the groups were seen closed. The fence's `provider_time` names the whole second
-//! of that sight, so there are two proofs:
+//! A restart counts if it began after the fence security group was observed. The fence's `provider_time` is the whole
+//! second of that observation, so there are two proofs:
 //! - its events are of a later second;
-//! - or they are of that very second, and RDS did not list them yet when it was asked right after the sight: it went
-//!   down later than that. Only an older restart could fool this one, if it went down and came up again before the
-//!   sight within the same second, and both of its events were listed late; a restart takes RDS longer than that.
+//! - or they are of that same second, and were missing from the event list read right after the observation, so the
+//!   shutdown came later. An older restart could be mistaken for it only if it began and ended before the observation
+//!   within the same second, and both of its events were listed late; a restart takes RDS longer than that.
 //!
-//! So the call is made at once, and the restart that it causes always counts, whichever agent looks for it.
+//! So the call is made at once, and the restart that it causes always counts, whichever agent observes it.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! An instance of a region that was left, and the replica that takes its place under the same identifier.
+//! The instance of a formerly active region, and the replica that replaces it under the same identifier.
 //!
 //! Every step checks both identifiers, so that it can continue from a run that was aborted halfway or from a replica
 //! that a person created.
@@ -14,23 +14,22 @@ use super::client::{Instance, InstanceSettings};
 use super::security_groups::are_active;
 use super::{Availability, availability, blocked_as_stuck, pending_transition, ready};
 
-/// What exists under the instance's identifier, and under the identifier that it is set aside as.
+/// The instances under the original identifier and under the retained name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum IdentifierState<'i> {
-    /// A replica of the wanted source. `kept`: the old instance is there too.
+    /// A replica of the desired source. `retained`: the old instance exists, too.
     Replicating { replica: &'i Instance, retained: bool },
     /// The old instance, at the identifier that the replica is to get.
     Former(&'i Instance),
-    /// The old instance is set aside, and its identifier is free.
+    /// The old instance is renamed, and its identifier is free.
     Free { retained: &'i Instance },
-    /// The old instance is set aside, but its identifier is used by an instance that does not replicate from the
-    /// source.
+    /// The old instance is renamed, but its identifier is used by an instance that does not replicate from the source.
     Conflict,
     /// Neither identifier is in use.
     Absent,
 }
 
-/// The read-back of the step that sets an instance aside, for the one that takes its snapshot.
+/// The read-back of the step that renames an instance, for the one that takes its snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RenameOutput {
     pub retained: bool,
@@ -136,7 +135,7 @@ pub(super) fn create(former: &FormerInstance, state: &IdentifierState<'_>, accep
     }
 }
 
-/// Which call is still wanted for the parameter group.
+/// The call that is still needed to apply the parameter group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum PendingChange {
@@ -182,7 +181,7 @@ fn major_version(settings: &InstanceSettings) -> &str {
     settings.engine_version.split('.').next().unwrap_or_default()
 }
 
-/// Why the old instance is not renamed: it may take writes, or RDS would not do it.
+/// Why the old instance cannot be renamed: it may accept writes, or RDS would refuse.
 fn rename_blocker(former: &FormerInstance, observed: &Instance) -> Option<ResourceObservation> {
     match availability(observed) {
         Availability::Stuck => return Some(blocked_as_stuck(observed)),
@@ -214,7 +213,7 @@ fn rename_blocker(former: &FormerInstance, observed: &Instance) -> Option<Resour
     })
 }
 
-/// Whether the instance's source is this database in another region, or an instance that was set aside there.
+/// Whether the instance's source is this database in another region, or a renamed old instance there.
 fn has_source_in_service(former: &FormerInstance, observed: &Instance) -> bool {
     let Some(source) = observed.source_id() else { return false };
     former.instances.iter().any(|(region, name)| {

@@ -1,4 +1,4 @@
-//! Fence and un-fence: makes exactly the wanted security groups active.
+//! Fence and unfence: makes exactly the desired security groups active.
 
 use std::collections::BTreeSet;
 
@@ -62,7 +62,7 @@ pub(super) fn skip_if_replica(instance: &Instance) -> Option<ResourceObservation
     })
 }
 
-/// A group that is being removed does not count: the fence is already on its way.
+/// A group that is being removed does not count: the fence is already in progress.
 pub(super) fn state(
     instance: &Instance,
     fence_groups: &BTreeSet<String>,
@@ -86,7 +86,7 @@ pub(super) fn is_done(instance: &Instance, desired: &BTreeSet<String>) -> bool {
     matches!(availability(instance), Availability::Ready) && are_active(instance, desired)
 }
 
-/// Are these, and no others, the groups in force?
+/// Whether exactly these groups are active.
 pub(super) fn are_active(instance: &Instance, desired: &BTreeSet<String>) -> bool {
     instance.security_groups.keys().eq(desired) && instance.security_groups.values().all(|state| state == "active")
 }

@@ -1,4 +1,4 @@
-//! A snapshot of a closed region's database, before anything overwrites it.
+//! A snapshot of a fenced region's database, before anything overwrites it.
 
 use mesh_core::plan::job::ResourceObservation;
 use serde_json::json;

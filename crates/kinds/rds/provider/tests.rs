@@ -108,7 +108,7 @@ fn the_fences_read_back_carries_groups_the_providers_time_and_the_events_of_rest
     }
 }
 
-/// As an agent left it that did not ask for events.
+/// The output of an agent that did not list events.
 fn fence() -> FenceOutput {
     FenceOutput {
         security_groups: groups(&["sg-closed"]),
@@ -167,7 +167,7 @@ fn a_restart_of_the_fences_own_second_counts_when_it_was_not_listed_right_after_
         ),
         // Listed late, but of an earlier second.
         (vec![event(FENCED_AT - 200, down), event(FENCED_AT + 300, up)], vec![], "ready"),
-        // Whether it went down before or after the sight, nobody can tell.
+        // It is unknown whether the shutdown came before or after the observation.
         (vec![event(FENCED_AT + 300, up)], vec![], "ready"),
         (vec![event(FENCED_AT + 1000, up)], vec![], "satisfied"),
     ] {

@@ -1,4 +1,4 @@
-//! Databases that look like the service's and are not in its manifest: a failover would leave their data behind.
+//! Databases that appear to belong to the service but are not in its manifest: a failover would not move their data.
 
 use std::collections::BTreeSet;
 

@@ -26,7 +26,7 @@ pub enum RdsStep {
         fence_security_group: String,
         standalone_ok: bool,
     },
-    /// ModifyDBInstance: exactly these security groups, applied at once. Fence and un-fence are both this.
+    /// ModifyDBInstance: exactly these security groups, applied at once. Fence and unfence are both this.
     #[serde(rename = "rds-set-security-groups")]
     SetSecurityGroups { instance: String, security_groups: BTreeSet<String>, purpose: SecurityGroupPurpose },
     /// RebootDBInstance: ends the sessions that outlived a fence.
@@ -47,8 +47,8 @@ pub enum RdsStep {
     /// Waits until the replica is available, replicates, and is at most `lag_max` behind its source.
     #[serde(rename = "rds-await-lag")]
     AwaitLag { instance: String, lag_max: Duration },
-    /// Checks the instance whose place the replica will take: a closed former primary, a replica of another source, or
-    /// one that was set aside already.
+    /// Checks the instance that the replica will replace: a fenced former primary, a replica of another source, or one
+    /// that is already renamed.
     #[serde(rename = "rds-check-former")]
     CheckFormer { former: FormerInstance },
     /// ModifyDBInstance with a new identifier: the name is free for the replica, the data is kept.
@@ -57,8 +57,8 @@ pub enum RdsStep {
     /// CreateDBInstanceReadReplica under the name that became free, with the settings of the instance that had it.
     #[serde(rename = "rds-create-replica")]
     CreateReplica { former: FormerInstance },
-    /// ModifyDBInstance and RebootDBInstance: the parameter group of the instance that was set aside. RDS takes none for a
-    /// new replica of PostgreSQL.
+    /// ModifyDBInstance and RebootDBInstance: applies the parameter group of the renamed instance. RDS accepts none
+    /// when it creates a PostgreSQL replica.
     #[serde(rename = "rds-set-parameter-group")]
     SetParameterGroup { former: FormerInstance },
 }
@@ -66,7 +66,7 @@ pub enum RdsStep {
 /// The suffix of the identifier under which an old instance is kept. A generation follows it.
 pub const RETAINED_SUFFIX: &str = "-left-at-g";
 
-/// A DB instance of a region that was left, and the replica that takes its place.
+/// A DB instance of a formerly active region, and the replica that replaces it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerInstance {
     /// The identifier that the replica gets.
@@ -104,7 +104,7 @@ impl RdsStep {
     pub const RENAME: &str = "rds-rename";
     pub const CREATE_REPLICA: &str = "rds-create-replica";
 
-    /// Whether a late call neither opens nor closes a database, nor changes its source.
+    /// Whether a late call neither fences nor unfences a database, nor changes its source.
     const fn is_harmless_when_late(&self) -> bool {
         match self {
             Self::CheckReplica { .. }

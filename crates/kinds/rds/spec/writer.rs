@@ -1,8 +1,8 @@
 //! The steps that an RDS database contributes to plans.
 //!
-//! Protection deletes nothing. A former instance gets another identifier and a snapshot, and is kept until a person releases it;
-//! its successor is made under the identifier that the manifest has. A call of an older run that may still arrive at that
-//! identifier is waited out before the first change, so that none reaches the successor.
+//! Reprotection deletes nothing. A former instance gets another identifier and a snapshot, and is kept until an
+//! operator releases it; its successor is created under the manifest's identifier. The first change waits until calls
+//! of older runs to that identifier have expired, so that none reaches the successor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

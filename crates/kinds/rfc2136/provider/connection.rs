@@ -22,7 +22,7 @@ pub(super) struct Connection {
     timeout: Duration,
 }
 
-/// How a message ended. The text names server and reason.
+/// The outcome of sending a message. The text contains the server and the reason.
 pub(super) enum SendResult {
     Answered(ResponseCode, Problem),
     NotSent(String),

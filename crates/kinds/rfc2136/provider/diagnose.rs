@@ -1,4 +1,4 @@
-//! Names in zones that agents update on the zone's own server: does it take this agent's updates, and what does it answer?
+//! Diagnostics for RFC 2136 zones: the server accepts this agent's updates, and its records match the manifest.
 
 use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
 use mesh_core::manifest::TrafficRecord;
@@ -7,7 +7,7 @@ use mesh_providers::diagnostics::{DiagnosticContext, with_timeout};
 use super::{Rfc2136Provider, ZoneError};
 use crate::dns::provider::diagnose::{check_current_records, evaluate};
 
-/// Each region's agents need a key and a way to the server: any of them may have to move the name.
+/// Each region's agents need a key and a route to the server: any of them may have to update the record.
 pub(super) async fn run(
     provider: &Rfc2136Provider,
     context: &DiagnosticContext<'_>,

@@ -296,8 +296,8 @@ fn is_stale(message: &str) -> bool {
         .any(|fragment| message.contains(fragment))
 }
 
-/// Why Route 53 refused a batch as a whole. It says so in an `ErrorResponse` like its other errors, or in an
-/// `InvalidChangeBatch` of its own, which the SDK does not read.
+/// Why Route 53 refused a batch as a whole. It reports this in an `ErrorResponse` like its other errors, or in a
+/// separate `InvalidChangeBatch`, which the SDK does not parse.
 fn invalid_batch(error: &SdkError<ChangeError, HttpResponse>) -> Option<String> {
     if let Some(ChangeError::InvalidChangeBatch(invalid)) = error.as_service_error() {
         let mut messages = invalid.messages().to_vec();
@@ -371,7 +371,7 @@ mod tests {
         let start = Instant::now() + Duration::from_secs(60);
         let mut empty_at = start;
         let mut send_times = Vec::new();
-        // Asked for without end; then after a rest.
+        // Back-to-back reads, then reads after an idle period.
         for (offset, reads) in [(Duration::ZERO, 12), (Duration::from_secs(30), 12)] {
             let mut now = start + offset;
             for _ in 0..reads {

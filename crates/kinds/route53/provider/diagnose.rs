@@ -20,7 +20,7 @@ mod health_routing;
 
 /// A throttled read is repeated, because several regions read the same account.
 const ATTEMPTS_MAX: u32 = 4;
-/// Longer than a failover waits, and within the time limit of one part of a survey.
+/// Longer than a failover waits, and within the time limit of one part of the diagnostics.
 const OTHER_ZONES_TIMEOUT: Duration = Duration::from_secs(20);
 const DNS_PORT: u16 = 53;
 
@@ -105,7 +105,7 @@ async fn check_name(
     Ok(diagnostics)
 }
 
-/// Returns the result of a read, or a finding that says why it failed.
+/// Returns the result of a read, or a diagnostic with the cause of its failure.
 async fn read_or_report<T>(subject: &str, read: impl Future<Output = Result<T, ReadError>>) -> Result<T, Diagnostic> {
     with_timeout(subject, read).await?.map_err(|error| read_failure(subject, error))
 }
@@ -135,7 +135,7 @@ async fn with_retries<T, F: Future<Output = Result<T, ReadError>>>(read: impl Fn
     }
 }
 
-/// The zone's own name servers are asked when a reply was lost.
+/// The zone's own name servers are queried when a reply was lost.
 async fn check_name_servers(
     context: &DiagnosticContext<'_>,
     route53: &Route53Client,

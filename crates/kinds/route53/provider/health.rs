@@ -1,4 +1,4 @@
-//! Health checks that ask agents where traffic goes, and the failover sets that follow them.
+//! Health checks that probe agents, and the failover record sets that depend on them.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -24,18 +24,18 @@ use crate::dns::provider::zone::RecordListing;
 /// Route 53 determines whether a health check is healthy").
 const HEALTHY_PERCENT: usize = 18;
 const SUCCESS_PREFIX: &str = "Success";
-/// The HTTP status with which an agent says that traffic does not go to its region.
+/// The HTTP status with which an agent reports that traffic does not go to its region.
 const REFUSED_STATUS: &str = "503";
 /// Bytes of the hash in a caller reference, which has at most 64 characters.
 const HASH_BYTES: usize = 16;
 
-/// What the health checkers say of an endpoint.
+/// The status of an endpoint, as the health checkers report it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CheckerStatus {
     /// No health checker has sent a request yet.
     NoData,
     Pass,
-    /// The agents answer, and say no.
+    /// The agents respond with 503.
     Refused,
     /// No agent answers. Holds Route 53's description of the failure.
     Fail(String),
@@ -62,7 +62,7 @@ pub(crate) fn checker_status(reports: &[String]) -> CheckerStatus {
 #[derive(Deserialize)]
 struct HealthCheckOutput {
     id: String,
-    /// When its checkers were first seen to get the agents' "no".
+    /// When its checkers were first observed to receive the agents' 503.
     refused_at: Option<Timestamp>,
 }
 
@@ -101,13 +101,13 @@ pub(crate) fn as_replace(job: &Job, now: Timestamp) -> Result<Job, ResourceObser
     Ok(Job { action, retried_by_person: true, ..job.clone() })
 }
 
-/// Like [`differs`], for when only the answers of each region are known, and not which of them is the primary.
+/// Like [`failover_set_mismatch`], for when only the records of each region are known, and not which is the primary.
 pub(crate) fn setup_problem(traffic: &TrafficRecord, listing: &RecordListing) -> Option<String> {
     let desired: Vec<&RecordSet> = traffic.active.values().flatten().collect();
     failover_set_mismatch(&traffic.record, &desired, listing)
 }
 
-/// If the name's record sets are not those of a setup, returns why the agents' answers cannot move it. `wanted` holds
+/// If the record sets are not those of a setup, returns why health checks cannot route the DNS name. `desired` contains
 /// each region's sets; a set without a role matches either role.
 pub(crate) fn failover_set_mismatch(record: &str, desired: &[&RecordSet], listing: &RecordListing) -> Option<String> {
     let has_role = |set: &RecordSet| {

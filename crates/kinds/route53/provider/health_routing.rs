@@ -1,4 +1,5 @@
-//! Moving a name without Route 53's control plane: the agents' answers decide, and the zone's name servers show it.
+//! Routing without Route 53's control plane: the agents' health responses select the region, and queries to the zone's
+//! name servers confirm it.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -26,7 +27,7 @@ const DNS_PORT: u16 = 53;
 const CONTROL_PLANE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Route53Provider {
-    /// Before anything is fenced: would the name follow the agents of this region?
+    /// The preflight check that this region's agents can route the DNS name.
     pub(crate) async fn check_health_routing(
         &self,
         zone_id: &str,
@@ -64,7 +65,7 @@ impl Route53Provider {
         Ok(servers)
     }
 
-    /// Do the zone's name servers answer these sets by now?
+    /// Observes whether the zone's name servers return these sets.
     pub(crate) async fn observe_health_routing(&self, record: &str, sets: &[RecordSet]) -> ResourceObservation {
         match self.compare_answers(record, sets).await {
             Ok(Comparison::Equal { servers }) => {
@@ -118,7 +119,7 @@ impl Route53Provider {
                     Err(error) => last_error = error.into(),
                 }
             }
-            // A few name servers may be down without harm, because resolvers ask the others.
+            // A few name servers may be down without harm, because resolvers query the others.
             if answered * 2 < servers.len() {
                 return Err(no_answer_message(record, &last_error));
             }
@@ -136,7 +137,7 @@ impl Route53Provider {
         }
     }
 
-    /// The name servers of the zone that the name lies in, as DNS has them.
+    /// The authoritative name servers of the record's zone, resolved through DNS.
     async fn authoritative_servers(&self, record: &str) -> Result<Vec<SocketAddr>, String> {
         if !self.name_servers.is_empty() {
             return Ok(self.name_servers.iter().copied().take(SERVERS_MAX).collect());

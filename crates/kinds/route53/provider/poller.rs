@@ -1,5 +1,5 @@
-//! Decides when to ask Route 53 whether a change is in sync. Its API allows few requests, but its name servers have no
-//! limit. So the name servers are polled often, and Route 53 is asked as soon as one of them shows the token.
+//! Decides when to poll Route 53 for a change's sync status. Its API allows few requests, but its name servers have no
+//! limit. So the name servers are polled often, and Route 53 as soon as one of them returns the token.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -34,9 +34,9 @@ struct PollState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PollAction {
     Wait,
-    /// Ask Route 53 whether the change is in sync.
+    /// Poll Route 53 for the change's status.
     Poll,
-    /// The change is probably in sync: ask, and list the records at the same time.
+    /// The change is probably in sync: poll, and list the records at the same time.
     PollAndList,
 }
 
@@ -45,7 +45,7 @@ impl ChangePoller {
         lock(&self.changes).get(change).is_some_and(|state| !state.is_visible && state.dns_failures < DNS_FAILURES_MAX)
     }
 
-    /// What to do about `change` now. `shown`: does a name server show its token, if one was asked and answered?
+    /// The next action for `change`. `is_visible`: whether a name server returned its token, if one responded.
     pub(super) fn next_action(&self, change: &str, is_visible: Option<bool>, now: Instant) -> PollAction {
         let mut changes = lock(&self.changes);
         let Some(state) = changes.get_mut(change) else {

@@ -43,8 +43,8 @@ impl Route53Provider {
         Ok(query_all(servers, &token_name(record), &token.to_string()).await)
     }
 
-    /// Whether one of the zone's name servers shows the token; `None` if it could not be queried. This is not proof,
-    /// because the others may lag, but it is a reason to ask Route 53.
+    /// Whether one of the zone's name servers returns the token; `None` if it could not be queried. This is not proof,
+    /// because the others may lag, but it is a reason to poll Route 53.
     pub(super) async fn is_token_visible(&self, zone_id: &str, record: &str, token: Token) -> Option<bool> {
         let server = self.any_name_server(zone_id).await?;
         let values = timeout(QUERY_TIMEOUT, dns::txt(server, &token_name(record))).await.ok()?.ok()?;

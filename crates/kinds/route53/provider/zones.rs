@@ -1,8 +1,8 @@
 //! Other zones that answer for a name: a public one that resolvers are led to instead, or a private one inside its VPCs. Route 53
 //! accepts a change in any zone, so only DNS shows whether clients will see it.
 //!
-//! Only [`ZoneIssue::AnsweredFrom`] is proof. Every other remark is a doubt, and a doubt never stops a failover: it
-//! keeps the service from being armed.
+//! Only [`ZoneIssue::AnsweredFrom`] is proof. Every other issue is unconfirmed and never stops a failover: it prevents
+//! enabling the service instead.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ pub(crate) struct ManagedName<'a> {
 }
 
 impl ZoneCache {
-    /// Checks for other zones. A query that is not answered by `deadline` results in a doubt.
+    /// Checks for other zones. A query that is not answered by `deadline` results in an unconfirmed issue.
     pub(crate) async fn find_conflicts(
         &self,
         route53: &Route53Client,
@@ -55,7 +55,7 @@ impl ZoneCache {
         let is_public = |zone: &&Zone| !zone.private && !name.zone.is_private;
         let mut issues = Vec::new();
         if let Some(answers) = answers {
-            // Resolvers prefer a zone with a longer name, and ask only one of two zones with the same name.
+            // Resolvers prefer a zone with a longer name, and query only one of two zones with the same name.
             let is_competing = |zone: &&Zone| zone.name.len() >= name.zone.name.len();
             let mut competing: Vec<Zone> = others.iter().filter(is_public).filter(is_competing).cloned().collect();
             competing.sort_by_key(|zone| Reverse(zone.name.len()));
@@ -83,7 +83,7 @@ impl ZoneCache {
         issues
     }
 
-    /// The other zones that cover the name, and a remark if the list may be incomplete.
+    /// The other zones that cover the name, and an issue if the list may be incomplete.
     async fn covering_zones(
         &self,
         route53: &Route53Client,
@@ -100,8 +100,8 @@ impl ZoneCache {
     }
 }
 
-/// `is_own_zone`: do resolvers answer from the manifest's zone? `None`: they could not be asked. `is_hidden`: a private
-/// zone may answer the agent instead.
+/// `is_own_zone`: whether resolvers answer from the manifest's zone, or `None` if they could not be queried.
+/// `is_hidden`: a private zone may answer the agent instead.
 fn ambiguity(is_own_zone: Option<bool>, competing: Vec<Zone>, is_hidden: bool) -> Option<ZoneIssue> {
     match (is_own_zone, competing.is_empty()) {
         (Some(true), _) | (None, true) => None,
@@ -159,7 +159,7 @@ impl ZoneLookup<'_> {
         Some(ResolverAnswers { tokens, servers: servers.ok() })
     }
 
-    /// The rival that resolvers are proven to ask. `rivals`: longest name first.
+    /// The competing zone that resolvers provably query. The candidates must be sorted longest name first.
     async fn find_answering_zone(
         &self,
         name: &ManagedName<'_>,

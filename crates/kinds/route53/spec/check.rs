@@ -8,7 +8,7 @@ use crate::dns::{RecordData, RecordKind, RecordSet, RoutingPolicy, TrafficRecord
 use crate::problems::{Problems, check_regions, is_host};
 use crate::{Risk, ServiceContext};
 
-/// Route 53 knows no third role.
+/// Route 53 has only two failover roles.
 const REGIONS: usize = 2;
 
 pub(super) fn check(context: &ServiceContext<'_>, record: &TrafficRecord, path: &str, problems: &mut Problems) {

@@ -83,7 +83,7 @@ fn price(checks: usize) -> Option<String> {
     })
 }
 
-/// Does a health check of this [`url`] ask an address that only a check inside a VPC reaches?
+/// Whether this [`url`] has an address that only a health check inside a VPC can reach.
 pub fn is_private(url: &str) -> bool {
     let endpoint = url.strip_prefix("http://").and_then(|rest| rest.split('/').next());
     match endpoint.and_then(|endpoint| endpoint.parse().ok()) {

@@ -1,4 +1,4 @@
-//! Who still reaches a load balancer, by what CloudWatch of its region has.
+//! Remaining clients of a load balancer, according to CloudWatch in its region.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Surveys of a whole service, as `doctor` and `import` ask for them.
+//! Diagnostics and discovery of a whole service, as `doctor` and `import` request them.
 
 use std::net::SocketAddr;
 

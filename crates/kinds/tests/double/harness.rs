@@ -44,7 +44,7 @@ impl Harness {
         Self { double, providers }
     }
 
-    /// Observes until it is satisfied, calling whenever it can be called; all that was sent.
+    /// Observes and calls until the step is satisfied. Returns the read-back and the results of all calls.
     pub async fn execute(&self, job: &Job) -> (Value, Vec<CallResult>) {
         let mut calls: Vec<CallResult> = Vec::new();
         let mut last = None;
@@ -76,7 +76,7 @@ impl Harness {
         }
     }
 
-    /// Until what is observed fits.
+    /// Polls until the observation matches.
     pub async fn observe_until(
         &self,
         job: &Job,
@@ -148,7 +148,7 @@ pub fn step(name: &str) -> StepId {
     StepId::new(name).expect("a name")
 }
 
-/// Of a move to the rig's region. `baseline_step`: the look that recorded what was there.
+/// Parameters of a move to the harness's region. `baseline_step`: the check that recorded the previous state.
 pub fn params<R, D>(resource: R, step: D, baseline_step: Option<&str>) -> StepParams<R, D> {
     StepParams {
         baseline_step: baseline_step.map(self::step),
@@ -198,7 +198,7 @@ pub fn job(step_name: &str, token: &str, action: Action) -> Job {
     }
 }
 
-/// The same thing undone, with what the run has recorded.
+/// The undo job of `forward`, with the run's recorded evidence.
 pub fn undo(forward: &Job, action: Action, evidence: &[(&str, &Value)]) -> Job {
     let evidence = evidence.iter().map(|(name, read_back)| (step(name), read_back.to_string())).collect();
     Job {

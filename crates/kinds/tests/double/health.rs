@@ -1,4 +1,4 @@
-//! Probes of what AWS says: status, metrics, alarms.
+//! Probes of AWS status, metrics and alarms.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -131,7 +131,7 @@ async fn a_denied_probe_is_unknown() {
     }
 }
 
-/// What others tell CloudWatch of a region.
+/// Calls CloudWatch in a region as an external client.
 fn call_cloudwatch(harness: &Harness, region_name: &str, operation: &str, input: &Value) {
     let call = Call {
         service: Service::CloudWatch,

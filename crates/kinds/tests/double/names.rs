@@ -30,7 +30,7 @@ async fn start(change: impl FnOnce(&mut WorldFile)) -> Harness {
     harness
 }
 
-/// `None`: at the double.
+/// With `None`, the double is the resolver.
 async fn resolve_at(harness: &mut Harness, resolver: Option<std::net::SocketAddr>) {
     let (double, plain) =
         (harness.double.addresses.dns, config(&harness.double, ("AKIAMESHUSW2A", "secret-of-usw2-a")));
@@ -98,7 +98,8 @@ fn replace(record: &str) -> Job {
     job("route53-replace-api", "7.2", action)
 }
 
-/// On a slow machine a look gives up on what is only a precaution: it is repeated until it says these words.
+/// On a slow machine the best-effort parts of a check time out, so it is repeated until its message contains
+/// `fragment`.
 async fn until_refused(harness: &Harness, preflight: &Job, fragment: &str) {
     harness.observe_until(preflight, |observation| matches!(observation, ResourceObservation::Blocked { reason } if reason.to_string().contains(fragment))).await;
 }

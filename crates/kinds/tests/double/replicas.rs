@@ -1,4 +1,4 @@
-//! The old database of a region that was left becomes a replica, with everything that it was set up with.
+//! The database of a formerly active region is replaced by a replica with the same settings.
 
 use std::time::Duration;
 

@@ -44,7 +44,7 @@ impl Harness {
         })
     }
 
-    /// As somebody else.
+    /// Edits the stage as an external client.
     fn edit(&self, change: impl FnOnce(&mut mesh_double::apigateway::Stage)) {
         self.double.double.world(|world| {
             let key = ("us-west-2".to_owned(), API.to_owned());

@@ -14,7 +14,7 @@ async fn a_killed_primarys_replica_takes_over_and_keeps_what_it_had() {
     harness.pair.primary.kill();
     let replicated = Pair::stored_ids(&harness.pair.replica).await;
     let mut run = harness.run(1);
-    // The fence cannot be done; how the run gets past it (a lease that ended, consent) is not the provider's business.
+    // The fence cannot succeed; how the run proceeds (lease expiry, data-loss approval) does not concern the provider.
     run.preflight().await;
     run.promote().await;
     writer.until_written_at(harness.pair.replica.address()).await;

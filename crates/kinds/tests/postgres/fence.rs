@@ -1,4 +1,4 @@
-//! What a fence stops, and that an un-fence leaves nothing of it.
+//! Which writes a fence stops, and that unfencing reverts it completely.
 
 use super::harness::{Harness, execute};
 use mesh_core::kinds::postgres::PostgresStep;
@@ -40,7 +40,7 @@ async fn a_superusers_transaction_is_read_only_by_default() {
     harness.run(1).fence().await;
     let refused = harness.pair.primary.sql("INSERT INTO ledger VALUES (1)").await;
     assert!(refused.is_err(), "by default nothing can be written");
-    // Said in the documentation: a superuser who asks is not stopped.
+    // As documented, a superuser can override the read-only default.
     harness.pair.primary.sql("BEGIN READ WRITE; INSERT INTO ledger VALUES (1); COMMIT").await.expect("a superuser may");
 }
 
@@ -56,7 +56,7 @@ async fn an_unfence_restores_exactly_the_former_settings() {
     let before = primary.value(settings_query).await.expect("it answers");
     harness.run(1).fence().await;
     assert_ne!(primary.value(settings_query).await.expect("it answers"), before);
-    // Twice fenced is not twice noted.
+    // A second fence does not overwrite the recorded settings.
     harness.run(2).fence().await;
     harness.run(3).unfence().await;
     assert_eq!(primary.value(settings_query).await.expect("it answers"), before);

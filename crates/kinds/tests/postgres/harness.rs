@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::Providers;
 
 pub const EAST: &str = "us-east-1";
-/// No test needs as many looks.
+/// More polls than any test needs.
 const POLLS_MAX: u32 = 2000;
 
 pub struct Harness {
@@ -104,7 +104,7 @@ pub fn instance(server: &Server) -> PostgresInstance {
     }
 }
 
-/// One generation at work: what is done is evidence for what follows.
+/// A run of one generation. The read-back of each step is evidence for later steps.
 pub struct Run {
     pub providers: Arc<Providers>,
     pub generation: u64,
@@ -225,7 +225,7 @@ pub async fn execute(providers: &Providers, job: &Job) -> Outcome {
     panic!("{} comes to no end", job.step);
 }
 
-/// One call, without what stands around it: as an executor that wakes late would send it.
+/// Sends one call without observing first, as a delayed executor would.
 pub async fn call(providers: &Providers, job: &Job) -> CallResult {
     providers.call(job, "{}").await
 }

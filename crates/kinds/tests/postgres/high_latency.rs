@@ -11,7 +11,7 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
 const ROUND_TRIP: Duration = Duration::from_millis(200);
-/// Enough for a question, and not for a session: that takes three round trips here.
+/// Enough for a query, but not for connecting, which takes three round trips here.
 const TIMEOUT: Duration = Duration::from_millis(350);
 
 async fn relay(server: SocketAddr) -> SocketAddr {

@@ -1,4 +1,4 @@
-//! How far a replica is behind, and what a promotion shows of the loss, beside what really is lost.
+//! Replica lag and the loss that a promotion reports, compared with the actual loss.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -19,7 +19,7 @@ impl Harness {
         Ok(self.providers.lag(&self.replica(), TIMEOUT).await?.map(|(Lag::Current(lag) | Lag::Published(lag, _))| lag))
     }
 
-    /// The replica hears nothing more of its primary.
+    /// Stops the replica from receiving WAL.
     async fn cut_stream(&self) {
         let replica = &self.pair.replica;
         replica.sql("ALTER SYSTEM SET primary_conninfo = ''").await.expect("set");

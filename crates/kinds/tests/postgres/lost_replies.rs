@@ -18,7 +18,7 @@ const UNFENCE: [&str; 4] = [
     "pg_reload_conf",
     "UPDATE mesh.fence SET state = 'unfenced'",
 ];
-/// Of an un-fence, which finds the row of the fence.
+/// Of an unfence, which finds the row of the fence.
 const WRITE_TOKEN: &str = "UPDATE mesh.fence SET generation";
 
 fn through(relay: &Relay, instance: &PostgresInstance) -> PostgresInstance {

@@ -8,7 +8,7 @@ use mesh_support::postgres::{Pair, bin_dir, wrappers};
 
 use super::harness::{Harness, Run, execute, providers};
 
-/// Of an agent on the old primary's host.
+/// The configuration of an agent on the old primary's host.
 pub async fn rejoin_config(harness: &Harness) -> PostgresConfig {
     let installed = bin_dir().expect("it is installed, or the pair had not started");
     PostgresConfig {
@@ -23,7 +23,7 @@ async fn a_killed_primary_rejoins_by_pg_rewind_and_takes_over_again() {
     let writer = harness.pair.writer().await;
     let mut run = harness.run(1);
     run.preflight().await;
-    // What only the old primary has makes a rewind necessary.
+    // Writes that only the old primary has make a rewind necessary.
     harness.pair.replica.freeze();
     harness.pair.primary.sql("INSERT INTO ledger SELECT generate_series(900001, 900050)").await.expect("written");
     harness.pair.primary.kill();

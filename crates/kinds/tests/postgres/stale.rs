@@ -1,4 +1,4 @@
-//! Whoever wakes late finds that something newer was there.
+//! Delayed calls are refused after a newer change.
 
 use super::harness::{Harness, call, execute, observe};
 use mesh_core::kinds::postgres::PostgresStep;
@@ -16,7 +16,7 @@ async fn a_promotion_of_an_aborted_run_that_wakes_late_does_nothing() {
     old.await_caught_up().await;
     let late =
         old.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance: harness.west.clone() })));
-    // The run is aborted: its old primary writes again, and the replica hears of it.
+    // The run is aborted: its old primary is unfenced, and the replica receives that change.
     harness.run(2).unfence().await;
     let received = "SELECT generation FROM mesh.fence";
     for _ in 0..1000 {

@@ -47,7 +47,7 @@ async fn a_replica_whose_transactions_are_serializable_by_default_is_a_target_li
     let replica = &harness.pair.replica;
     replica.sql("ALTER SYSTEM SET default_transaction_isolation = 'serializable'").await.expect("set");
     replica.sql("SELECT pg_reload_conf()").await.expect("reloaded");
-    // From then on it refuses every other session's questions.
+    // From then on it refuses every other session's queries.
     while replica.value("SELECT 1").await.is_ok() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }

@@ -1,4 +1,4 @@
-//! A server's certificate is verified, by the manifest's authorities alone.
+//! A server's certificate is verified against the manifest's CAs only.
 
 use super::harness::Harness;
 use std::fs;

@@ -41,7 +41,7 @@ impl HealthServer {
     }
 }
 
-/// TLS before a plain server; the port that it listens at.
+/// A TLS proxy in front of a plaintext server, with its port.
 struct TlsProxy(u16, JoinHandle<()>);
 
 impl Drop for TlsProxy {

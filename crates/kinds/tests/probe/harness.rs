@@ -1,4 +1,4 @@
-//! Servers that misbehave as they are told, and the providers that ask them.
+//! Servers with scripted faults, and the providers that probe them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -91,7 +91,7 @@ pub fn assert_passed(result: ProbeResult) -> Duration {
     }
 }
 
-/// What is done with a connection once the head of a request came over it.
+/// The server's behaviour after it has received a request's headers.
 #[derive(Clone, Copy, Debug)]
 pub enum Reply {
     /// Status, further headers, body.

@@ -1,4 +1,4 @@
-//! Names: those that a probe needs, and those that it is about.
+//! Name resolution for probes, and DNS probes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;

@@ -16,7 +16,7 @@ use super::harness::{
 use crate::tests::authority::CertificateAuthority;
 
 impl CertificateAuthority {
-    /// One that talks only to clients with a certificate of this authority.
+    /// A server that requires a client certificate from this CA.
     pub fn mtls_server(&self, names: &[&str], alpn: &[u8]) -> Arc<ServerConfig> {
         let mut roots = RootCertStore::empty();
         roots.add(self.0.der().clone()).expect("an authority");
@@ -117,7 +117,7 @@ async fn a_server_that_shows_an_authority_s_own_certificate_is_unknown_and_never
     );
 }
 
-/// In TLS 1.3 the server says so only after the client's handshake is done.
+/// In TLS 1.3 the server reports the rejection only after the client's handshake is done.
 #[tokio::test]
 async fn a_server_that_wants_a_client_certificate_is_unknown_and_never_down() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -145,7 +145,7 @@ async fn a_server_that_wants_a_client_certificate_is_unknown_and_never_down() {
             _ => ProbeRequest::Http(HttpProbe { ca_file, ..get(url) }),
         };
         let prober = providers(Vec::new(), Some(dir.path())).await;
-        // What the server says and its end of the connection race each other.
+        // The server's alert races with the close of the connection.
         for _ in 0..20 {
             assert_unknown(
                 Probes::probe(prober.as_ref(), &probe, &region(), LONG_TIMEOUT).await,
@@ -160,7 +160,7 @@ async fn the_system_roots_do_not_trust_a_private_ca() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = https(&CertificateAuthority::new(), &["localhost"]).await;
     match probe_result(dir.path(), &server, "localhost", None).await {
-        // A host without any authority says so, and blames nobody else.
+        // A host without CA certificates reports its own error, not a failure of the target.
         ProbeResult::Unknown { reason } => {
             assert!(
                 reason.to_string().contains("ca-certificates") || reason.to_string().contains("`ca-file`"),

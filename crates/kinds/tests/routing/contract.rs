@@ -39,7 +39,7 @@ pub async fn a_change_whose_reply_was_lost_is_seen_and_not_made_twice(harness: &
     assert!(matches!(first, CallResult::Accepted { .. }), "{first:?}");
     let second = harness.providers.call(&job, &before).await;
     assert!(matches!(second, CallResult::NotApplied { .. }), "{second:?}");
-    // Whoever goes on knows of no call.
+    // The agent that resumes the step has no record of the call.
     assert_eq!(harness.execute(&job).await["token"], "7.1");
     assert_eq!(harness.answers().await, ["192.0.2.2"]);
 }

@@ -23,7 +23,7 @@ use crate::Providers;
 const POLLS_MAX: usize = 1000;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Ends with the stand.
+/// Stops when the harness is dropped.
 enum Server {
     Route53 { double: RunningDouble },
     Rfc2136 { _server: NameServer },
@@ -89,7 +89,7 @@ impl Harness {
         std::fs::write(self.credentials.path().join("key"), format!("{key}\n")).expect("a file");
     }
 
-    /// Each health check asks this address from now on. The double creates no private checks, as the mesh's SDK does not.
+    /// Points every health check at this address. Like the mesh's SDK, the double cannot create private checks.
     pub fn point_checks_at(&self, address: &str) {
         let Server::Route53 { double } = &self.server else { panic!("only Route 53 has health checks") };
         double.double.world(|world| {
@@ -101,7 +101,7 @@ impl Harness {
         Self { server: Server::Stopped, ..self }
     }
 
-    /// What a client is answered.
+    /// The DNS answers that a client receives.
     pub async fn answers(&self) -> Vec<String> {
         let addresses = Resolver::new(vec![self.address]).addresses(&self.record).await;
         addresses.map(|addresses| addresses.iter().map(ToString::to_string).collect()).unwrap_or_default()
@@ -147,7 +147,7 @@ impl Harness {
         job(token, action)
     }
 
-    /// The step that moves the name, for each way to steer that needs no AWS: `rfc2136`, `route53-health` and `mesh-dns`.
+    /// The routing step of each method that needs no AWS: `rfc2136`, `route53-health` and `mesh-dns`.
     pub fn move_jobs(&self, desired: &[RecordSet]) -> [Job; 3] {
         let (zone, record, sets) = (self.zone.clone(), self.record.clone(), desired.to_vec());
         let health_routed = Action::Resource(ResourceStep::Dns(DnsStep::HealthRoutingSwitch {
@@ -179,7 +179,7 @@ impl Harness {
         }
     }
 
-    /// Observes until it is satisfied, calling whenever it can be called; what was read back.
+    /// Observes and calls until the step is satisfied. Returns the read-back.
     pub async fn execute(&self, job: &Job) -> Value {
         let mut last = None;
         for _ in 0..POLLS_MAX {

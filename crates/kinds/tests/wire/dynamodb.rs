@@ -1,4 +1,4 @@
-//! DynamoDB as it answers.
+//! Parsing of DynamoDB responses.
 
 use mesh_core::kinds::dynamodb::{DynamodbGlobalTable, DynamodbStep};
 use mesh_core::kinds::{ResourceStep, StepParams};

@@ -1,4 +1,4 @@
-//! How a mutating call ends when the exchange does not go well: what was certainly not sent, and all the rest.
+//! Classification of failed mutating calls: certainly not sent, or any other outcome.
 
 use mesh_core::plan::job::{CallResult, ResourceObservation};
 use mesh_provider_api::Provider;
@@ -51,7 +51,7 @@ async fn a_connection_that_never_opens_was_not_applied() {
     let filling: Vec<_> = (0..8).map(|_| tokio::spawn(TcpStream::connect(address))).collect();
     tokio::task::yield_now().await;
     let providers = providers_at(&format!("http://{address}"), Vec::new()).await;
-    // By now the two that fit are in; the first look may still slip through and time out reading.
+    // Two connections fill the backlog by now; the first observation may still connect and time out reading.
     let _ = providers.observe(&jobs::promote(), None).await;
     let result = providers.call(&jobs::promote(), "{}").await;
     assert!(matches!(result, CallResult::NotApplied { .. }), "{result:?}");

@@ -51,7 +51,7 @@ async fn start_plain(wait: Duration) -> Harness {
     start(Tls::Never, wait, (&authority, &authority), |address| format!("smtp://{address}?tls=none")).await
 }
 
-/// A mail server whose certificate for `localhost` is of the first authority, and an agent that trusts the second.
+/// A mail server whose certificate for `localhost` is from the first CA, and an agent that trusts the second.
 async fn start(
     tls: Tls,
     wait: Duration,

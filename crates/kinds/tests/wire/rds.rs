@@ -1,4 +1,4 @@
-//! RDS as it answers.
+//! Parsing of RDS responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,7 +60,7 @@ async fn the_fence_output_contains_the_providers_time_and_the_restarts_listed_af
     assert_eq!(read_back["provider_time_ms"], 1_398_796_238_000u64, "the Date header of the reply");
     assert_eq!(read_back["known_events_ms"], serde_json::json!([1_398_796_238_250u64]));
     let order: Vec<_> = stub.requests().iter().map(|request| is_action(request, "DescribeEvents")).collect();
-    assert_eq!(order, [false, true], "what is not listed came after the sight");
+    assert_eq!(order, [false, true], "what is not listed came after the observation");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Route 53 as it answers.
+//! Parsing of Route 53 responses.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -198,7 +198,7 @@ async fn protections_that_nobody_can_read_stop_no_failover() {
     }
 }
 
-/// Another SDK takes it where its first client was made for: `findings/boto3-sts-region.sh`.
+/// Another SDK assumes the role in the region of its first client: `findings/boto3-sts-region.sh`.
 #[tokio::test]
 async fn a_role_is_assumed_in_the_agents_own_region() {
     let stub = Stub::start(|_| Reply::Text(403, String::new())).await;

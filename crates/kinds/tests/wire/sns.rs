@@ -1,4 +1,4 @@
-//! SNS as it answers.
+//! Parsing of SNS responses.
 
 use mesh_core::alerts::notification;
 use mesh_core::plan::job::{CallResult, Job, ResourceObservation};

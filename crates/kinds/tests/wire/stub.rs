@@ -1,4 +1,4 @@
-//! An HTTP server that keeps what it was sent and answers as it is told.
+//! An HTTP server that records requests and sends scripted responses.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ pub enum Reply {
     WithHeader(u16, &'static str, String),
     /// Read the request, then close the connection.
     Close,
-    /// Read the request, then say nothing.
+    /// Read the request, then never respond.
     Hang,
 }
 

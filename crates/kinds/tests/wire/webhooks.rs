@@ -1,4 +1,4 @@
-//! Webhooks of each service as it wants them, and what is made of each way to answer.
+//! The webhook payload of each receiver, and the handling of each kind of response.
 //!
 //! Published formats: Slack "Sending messages using incoming webhooks", Microsoft "Create incoming webhooks with Workflows",
 //! PagerDuty "Events API v2", Opsgenie "Alert API". Their limits are below, each with its page.
@@ -107,8 +107,7 @@ async fn an_opsgenie_alert_is_resolved_by_its_alias() {
     assert!(head.starts_with(path), "{head}");
 }
 
-/// What a service wants to find in a body: texts that must be there and not be empty, each with its most characters, and the
-/// most bytes of the whole.
+/// A receiver's payload limits: the required non-empty fields with their maximum lengths, and the maximum body size.
 struct PayloadLimits {
     payload: Payload,
     resolves: bool,
@@ -186,7 +185,7 @@ async fn the_longest_notification_keeps_to_the_published_limits_of_each_service(
     for PayloadLimits { payload, resolves, texts, bytes_max } in PAYLOAD_LIMITS {
         let mut job = notification(payload, resolves);
         let Action::Notify { alert, .. } = &mut job.action else { panic!("a notification") };
-        // Four bytes, two in JSON, and what Slack wants to be escaped.
+        // A four-byte character, characters that JSON escapes, and one that Slack requires to be escaped.
         (alert.subject, alert.message) = ("🔥\"&\n".repeat(2_000), "🔥\"&\n".repeat(20_000));
         alert.key = "ü".repeat(1_000);
         let file = if matches!(payload, Payload::Slack | Payload::Teams) { "{url}/x" } else { "hunter2\n{url}" };

@@ -27,7 +27,7 @@ use crate::eks::provider::client::{EksClient, Endpoint};
 
 /// Clusters whose connection is kept.
 const CLUSTERS_MAX: usize = 16;
-/// A cluster's endpoint hardly ever changes; after this long EKS is asked again.
+/// A cluster's endpoint rarely changes, so it is cached for this long.
 const ENDPOINT_CACHE_TTL: Duration = Duration::from_secs(60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PAGE_SIZE: u32 = 100;
@@ -76,7 +76,7 @@ impl KubernetesClient {
         Err(ReadError::Unreadable(format!("{operation}: more than {}", items.len())))
     }
 
-    /// One page, of one namespace or of all. `what` begins the message of an error.
+    /// Reads one page, of one namespace or of all.
     pub(super) async fn page<K: Resource<DynamicType = ()> + Clone + DeserializeOwned>(
         &self,
         cluster: &str,
@@ -165,7 +165,7 @@ impl KubernetesClient {
     }
 }
 
-/// A client that trusts only the cluster's own authority, and follows `HTTPS_PROXY` and `NO_PROXY`.
+/// A client that trusts only the cluster's CA, and honours `HTTPS_PROXY` and `NO_PROXY`.
 fn connect(endpoint: &Endpoint, connect_timeout: Duration) -> Result<Client, String> {
     let cluster = json!({ "server": endpoint.url, "certificate-authority-data": endpoint.certificate_authority });
     let kubeconfig = json!({
@@ -175,11 +175,11 @@ fn connect(endpoint: &Endpoint, connect_timeout: Duration) -> Result<Client, Str
     });
     let kubeconfig: Kubeconfig = serde_json::from_value(kubeconfig).map_err(|error| chain(&error))?;
     let mut config = Config::try_from(kubeconfig).map_err(|error| chain(&error))?;
-    // Otherwise `kube` would send the token without TLS, or trust the system's authorities.
+    // Otherwise `kube` would send the token without TLS, or trust the system's CAs.
     if config.cluster_url.scheme_str() != Some("https") || config.root_cert.as_ref().is_none_or(Vec::is_empty) {
         return Err("EKS reports no HTTPS endpoint with a certificate authority".to_owned());
     }
-    // `kube` would check an HTTPS proxy against the cluster's authority, and its errors quote the URL with its password.
+    // `kube` would verify an HTTPS proxy against the cluster's CA, and its errors quote the URL with its password.
     if config.proxy_url.as_ref().is_some_and(|url| url.scheme_str() != Some("http")) {
         return Err("HTTPS_PROXY must begin with http:// for calls to Kubernetes".to_owned());
     }

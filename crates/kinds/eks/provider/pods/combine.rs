@@ -1,4 +1,4 @@
-//! One answer for the patches of one call.
+//! Combines the results of the patches of one call.
 
 use mesh_core::plan::job::CallResult;
 

@@ -1,4 +1,4 @@
-//! Every deployment of a cluster, for a survey.
+//! Lists every deployment of a cluster, for discovery.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How a request to a Kubernetes API failed: may I try again, and did it happen?
+//! Classifies a failed Kubernetes request: whether it can be retried, and whether it may have been applied.
 
 use hyper_util::client::legacy;
 use kube::core::Status;

@@ -47,7 +47,7 @@ pub(crate) struct Deployment {
     pub updated: u32,
     pub ready: u32,
     pub resource_version: String,
-    /// The annotations of the last mutation of a mesh, as they stand there.
+    /// The raw annotations of the mesh's last mutation.
     pub token: Option<String>,
     pub run: Option<String>,
     pub set_by_run: Option<u32>,
@@ -109,7 +109,7 @@ impl KubernetesClient {
         Ok(objects.iter().filter_map(Quota::read).collect())
     }
 
-    /// Stateful sets that want no pods.
+    /// Stateful sets that are scaled to zero.
     pub(super) async fn idle_stateful_sets(&self, cluster: &str, namespace: &str) -> Result<Vec<String>, ReadError> {
         let objects = self.list::<StatefulSet>(cluster, namespace, ListParams::default()).await?;
         let is_idle = |set: &&StatefulSet| set.spec.as_ref().is_some_and(|spec| spec.replicas == Some(0));
@@ -235,7 +235,7 @@ fn owner(pod: &Pod, hash_label: &str) -> Option<String> {
     Some(set.name.strip_suffix(hash.as_str())?.strip_suffix('-')?.to_owned())
 }
 
-/// By the deployment that each one sets the replicas of.
+/// Indexes autoscalers by their target deployment.
 pub(super) fn by_deployment(autoscalers: &[Autoscaler]) -> BTreeMap<&str, &Autoscaler> {
     autoscalers.iter().map(|autoscaler| (autoscaler.deployment.as_str(), autoscaler)).collect()
 }

@@ -44,7 +44,7 @@ impl Quota {
         Some(Self { name: object.name_any(), hard: amounts(&status.hard), used: amounts(&status.used) })
     }
 
-    /// `more`: what the failover adds to the namespace.
+    /// `additional`: the resources that the failover adds to the namespace.
     pub(super) fn check_exceeded(&self, additional: &ResourceAmounts) -> Option<ResourceObservation> {
         let (name, hard, used, requested) = self.hard.iter().find_map(|(name, hard)| {
             let (used, requested) = (self.used.get(name).copied().unwrap_or_default(), *additional.get(name)?);

@@ -105,7 +105,7 @@ fn is_stalled_by_pause(target: &ScaleTarget<'_>) -> bool {
     target.deployment.paused && target.deployment.observed && target.deployment.updated < target.min_replicas
 }
 
-/// Blocks the step if an autoscaler's maximum is below the wanted replicas, because it would scale down again at once.
+/// Blocks the step if an autoscaler's maximum is below the desired replicas, because it would scale down again at once.
 pub(super) fn check_autoscaler_max(target: &ScaleTarget<'_>) -> Option<ResourceObservation> {
     let autoscaler = target.autoscaler.filter(|autoscaler| autoscaler.max < target.min_replicas)?;
     Some(ResourceObservation::blocked(Problem::new(
@@ -145,7 +145,7 @@ fn range(autoscaler: &Autoscaler) -> String {
     format!("{} ({} to {})", autoscaler.name, autoscaler.min, autoscaler.max)
 }
 
-/// Why the pods are not there, as the scheduler and the kubelets say.
+/// Why the pods are not ready, as reported by the scheduler and the kubelets.
 pub(super) fn pending_reason(unready: &[ScaleTarget<'_>], pods: &Result<Vec<WaitingPod>, ReadError>) -> String {
     let reasons: Vec<_> =
         unready.iter().map(|target| describe_unready(target, pods.as_deref().unwrap_or_default())).collect();

@@ -13,7 +13,7 @@ use super::quota::{self, Quota, ResourceAmounts};
 use super::{CallParams, DeploymentBaseline, check, restore, scale};
 use crate::tests::test_jobs;
 
-/// As a deployment stands when it is at rest with so many replicas.
+/// A steady deployment with this many replicas.
 fn deployment(name: &str, replicas: u32) -> Deployment {
     Deployment {
         name: name.to_owned(),
@@ -216,7 +216,7 @@ fn an_already_broken_deployment_does_not_block_a_failover() {
     let ResourceObservation::Satisfied { read_back } = run_preflight(&current, &[], None, None) else {
         panic!("it is looked at")
     };
-    let preflight_output: DeploymentBaseline = serde_json::from_str(&read_back).expect("a look");
+    let preflight_output: DeploymentBaseline = serde_json::from_str(&read_back).expect("a baseline");
     assert_eq!(preflight_output.not_ready, BTreeSet::from(["worker".to_owned()]));
     let named = BTreeMap::new();
     let minimum = scale::MinReplicas { namespace: "shop-services", replicas: 4, per_deployment: &named };

@@ -19,7 +19,7 @@ const REPLACED_SUFFIX: &str = ".replaced-t";
 const COPIES_MAX: u32 = 16;
 /// A data directory with tablespaces has five levels. This bound ends a cycle of links.
 const DEPTH_MAX: u32 = 16;
-/// Room that must remain after the copy, for the WAL that the rewind brings.
+/// Disk space that must remain after the copy, for the WAL that the rewind fetches.
 const RESERVE_BYTES: u64 = 256 * 1024 * 1024;
 const SKIPPED: [&str; 2] = ["postmaster.pid", "lost+found"];
 
@@ -94,7 +94,7 @@ impl DirectoryCopies {
                 fs::copy(from, &to)?;
                 File::open(&to)?.sync_all()?;
             }
-            // Only root may give a file away. For other users, the copy belongs to the server's user already.
+            // Only root may change a file's owner. For other users, the copy belongs to the server's user already.
             chown(&to, Some(metadata.uid()), Some(metadata.gid())).or(Ok(()))
         });
         let copied = copied.and_then(|()| match self.control_file() == control {

@@ -1,5 +1,5 @@
-//! Does a former primary have writes that its successor lacks? Only the proof that it has none saves the copy of its
-//! data directory. Whatever cannot be read or is not understood counts as a write.
+//! Detects writes of a former primary that its successor lacks. The copy of its data directory is skipped only if there
+//! are provably none. Anything that cannot be read or parsed counts as a write.
 //!
 //! A fenced primary goes on writing WAL after the fork: checkpoints, vacuum, planner statistics, the mesh's own row. So
 //! the position alone proves nothing, and the records are read with pg_waldump.
@@ -36,7 +36,7 @@ const NON_ROW_RESOURCE_MANAGERS: [&str; 14] = [
 /// Heap operations that change no row's content, by the beginning of their names.
 const MAINTENANCE_OPERATIONS: [&str; 8] =
     ["PRUNE", "VACUUM", "CLEAN", "FREEZE_PAGE", "VISIBLE", "INPLACE", "LOCK", "NEW_CID"];
-/// More commits after the fork than upkeep explains.
+/// More commits after the fork than maintenance explains.
 const COMMITS_MAX: usize = 10_000;
 /// `database/file`, as in a block reference of pg_waldump.
 const FENCE_FILENODE_SQL: &str = "SELECT oid || '/' || pg_relation_filenode(to_regclass('mesh.fence')) FROM pg_database \
@@ -100,8 +100,8 @@ impl Rebuild {
     }
 }
 
-/// Counts the transactions that the source knows as aborted: its promotion aborted those that were open at the fork. It
-/// has given out later numbers again, or not yet.
+/// Counts the transactions that the source reports as aborted: its promotion aborted those that were open at the fork.
+/// Later transaction ids are either reused or not yet assigned there.
 fn open_at_fork(commits: &[u32]) -> String {
     let commits: Vec<String> = commits.iter().map(u32::to_string).collect();
     format!(

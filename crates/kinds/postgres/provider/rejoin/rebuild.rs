@@ -141,8 +141,8 @@ impl Rebuild {
         Ok(current)
     }
 
-    /// Refuses a directory that cannot be identified, or that must not follow `source`. `None` if it contains no
-    /// database.
+    /// Refuses a directory that cannot be identified, or that must not replicate from `source`. `None` if it contains
+    /// no database.
     async fn control(&self, source: &ServerState) -> Result<Option<ControlData>, String> {
         let is_absent = |name: &&str| matches!(self.directory.join(name).try_exists(), Ok(false));
         if ["global", "base"].iter().all(is_absent) {

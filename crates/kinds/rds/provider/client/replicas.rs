@@ -24,7 +24,7 @@ pub(crate) struct InstanceSettings {
     pub engine_version: String,
     pub class: Option<String>,
     pub subnet_group: Option<String>,
-    /// Its name, and whether it is in force: `in-sync`, `applying`, `pending-reboot`.
+    /// Its name, and whether it is in effect: `in-sync`, `applying`, `pending-reboot`.
     pub parameter_group: Option<(String, String)>,
     /// The KMS key in this region; `None` if the storage is not encrypted.
     pub kms_key: Option<String>,
@@ -47,7 +47,7 @@ impl InstanceSettings {
     }
 
     /// The settings for a replica in a region that has no instance of the database yet: those of its source, except the
-    /// regional ones. The error says what the manifest lacks.
+    /// regional ones. The error names the missing manifest key.
     pub(crate) fn with_placement(self, placement: &ReplicaPlacement) -> Result<Self, String> {
         let ReplicaPlacement { subnet_group, kms_key, parameter_group: _ } = placement.clone();
         if self.kms_key.is_some() && kms_key.is_none() {

@@ -68,7 +68,7 @@ fn each_step_resumes_from_the_current_state() {
     for (case, current, retained, expected) in [
         ("a closed primary", fenced(), None, ["satisfied", "ready", "blocked"]),
         ("an open primary", unfenced(), None, ["blocked", "blocked", "blocked"]),
-        ("a replica of what was set aside in the source's region", stale(), None, ["satisfied", "ready", "blocked"]),
+        ("a replica of the renamed instance in the source's region", stale(), None, ["satisfied", "ready", "blocked"]),
         ("another team's replica", foreign("arn:aws:rds:us-west-2:1:db:orders"), None, ["blocked"; 3]),
         ("another account's replica", foreign("arn:aws:rds:us-west-2:2:db:shop-west"), None, ["blocked"; 3]),
         ("a free name", None, renamed(), ["satisfied", "satisfied", "ready"]),

@@ -1,4 +1,4 @@
-//! Route 53's health checks that ask agents where traffic goes.
+//! The Route 53 health checks that probe agents to route traffic.
 
 use std::net::IpAddr;
 
@@ -59,7 +59,7 @@ impl HealthCheckTarget {
 }
 
 impl Route53Client {
-    /// The id of the first health check that matches `asked` exactly.
+    /// The id of the first health check that matches `target` exactly.
     pub(crate) async fn find_health_check(&self, target: &HealthCheckTarget) -> Result<Option<String>, ReadError> {
         let mut marker = None;
         for _ in 0..PAGES_MAX {
@@ -76,14 +76,14 @@ impl Route53Client {
         Err(ReadError::Unreadable(format!("the account has more than {PAGES_MAX} pages of health checks")))
     }
 
-    /// Whether the health check `id` matches `asked` exactly.
+    /// Whether the health check `id` matches `target` exactly.
     pub(crate) async fn health_check_matches(&self, id: &str, target: &HealthCheckTarget) -> Result<bool, ReadError> {
         let send = || self.client.get_health_check().health_check_id(id).send();
         let output = self.read("route53:GetHealthCheck", send).await?;
         Ok(output.health_check().is_some_and(|check| target.matches(check)))
     }
 
-    /// What each health checker found last, in Route 53's words.
+    /// The latest status report of each health checker.
     pub(crate) async fn health_status(&self, id: &str) -> Result<Vec<String>, ReadError> {
         let send = || self.client.get_health_check_status().health_check_id(id).send();
         let output = self.read("route53:GetHealthCheckStatus", send).await?;

@@ -1,4 +1,4 @@
-//! All zones with the names in them that carry an address, for a survey.
+//! Lists all zones and their address records, for discovery.
 
 use std::collections::BTreeMap;
 

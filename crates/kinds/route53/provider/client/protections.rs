@@ -20,8 +20,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const ATTEMPTS_MAX: u32 = 5;
 
 impl Route53Client {
-    /// The name and type of each protected set of `record` and of its token. `None` if that is unknown, because this
-    /// agent's role may not ask or no answer came.
+    /// The name and type of each protected set of `record` and of its token. `None` if that is unknown, because the
+    /// request was denied or got no response.
     pub(super) async fn protected_records(&self, zone_id: &str, record: &str) -> Option<BTreeSet<(String, String)>> {
         let request = async {
             for _ in 0..ATTEMPTS_MAX {

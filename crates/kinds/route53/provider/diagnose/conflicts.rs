@@ -99,7 +99,7 @@ pub(super) fn check_other_zone(
         ZoneIssue::Ambiguous { .. } | ZoneIssue::NotVisible | ZoneIssue::AlsoIn { .. }
             if !manifest.accepts(Risk::OtherDnsZone) =>
         {
-            // A failover does not stop for a doubt, so the doubt keeps the service from being armed.
+            // An unconfirmed conflict does not stop a failover, so it prevents enabling the service instead.
             let hint = format!("{hint}; or {}", Risk::OtherDnsZone.acceptance_hint());
             match matches!(issue, ZoneIssue::AlsoIn { .. }) {
                 true => Diagnostic::problem(subject, text, hint),

@@ -1,4 +1,4 @@
-//! Names that follow health checks: do those exist, do they ask the agents, and do they say where the service is active?
+//! Diagnostics for health check routing: the health checks exist, probe the agents, and pass only in the active region.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::route53::provider::client::Route53Client;
 use crate::route53::provider::client::health::HealthCheckTarget;
 use crate::route53::provider::health::{CheckerStatus, checker_status, failover_set_mismatch};
 
-/// Whether this region's agents can be asked at all.
+/// Checks that this agent serves the health endpoint.
 pub(super) fn check_endpoint(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Option<Diagnostic> {
     let has_endpoint =
         request.manifest.traffic.iter().any(|traffic| traffic.health_endpoints.contains_key(context.region));

@@ -117,7 +117,7 @@ fn a_name_follows_health_checks_only_with_a_checked_failover_set_for_each_region
     assert!(mismatch(vec![primary, secondary, simple("192.0.2.9")]).is_some());
 }
 
-/// Else the region that Route 53 answers without any "yes" is one that the mesh takes for the other.
+/// Otherwise, when no health check passes, Route 53 would fall back to a different region than the mesh expects.
 #[test]
 fn a_name_whose_regions_have_changed_their_roles_is_to_be_set_up_again() {
     let (east, west) = ("192.0.2.1", "192.0.2.2");
