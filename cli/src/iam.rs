@@ -249,7 +249,7 @@ mod tests {
         assert_eq!(normalized("api.shop.example.com"), "api.shop.example.com");
     }
 
-    /// RDS asks the source's region in the agent's name.
+    /// RDS calls the source's region on behalf of the agent.
     #[test]
     fn a_replica_may_be_made_from_a_source_in_another_region() {
         let policy = example("us-west-2");

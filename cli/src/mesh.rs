@@ -37,7 +37,7 @@ pub use diagnostics::AgentResponse;
 pub use mesh_view::history::RunSummary;
 pub use why::{EvaluationDetails, FreezeResult};
 
-/// Asking every provider about every step takes longer than a read of the state.
+/// Preflight checks of every step take longer than a read of the state.
 const SLOW_CALL_LIMITS: CallLimits = CallLimits { per_try: Duration::from_secs(60), total: Duration::from_secs(90) };
 
 type Client = OperatorClient<Channel>;
@@ -93,12 +93,12 @@ pub struct ControlResult {
     pub silent_after_ms: u64,
 }
 
-/// A run as it stood a moment ago.
+/// A snapshot of a run.
 pub struct RunSnapshot {
     pub run: Run,
     /// Why steps make no progress.
     pub waits: Vec<WaitingStep>,
-    /// The items of this run that need a person.
+    /// The alerts of this run.
     pub alert_conditions: Vec<AlertCondition>,
     /// The mesh's time.
     pub now: Timestamp,
@@ -363,7 +363,7 @@ impl Mesh {
         response.await?.runs.into_iter().map(|run| Ok(RunSummary::from_proto(run)?)).collect()
     }
 
-    /// The newest `limit` runs that are not workflows, so that daily rehearsals do not hide the last move.
+    /// The newest `limit` runs that are not workflows, so that daily preflight drills do not hide the last move.
     pub async fn runs_without_workflows(&self, service: &ServiceId, limit: u32) -> Result<Vec<RunSummary>, Failure> {
         /// The most that a coordinator lists.
         const LISTED_MAX: u32 = 1000;
@@ -516,7 +516,7 @@ impl Mesh {
         Ok(BackupStream(self.with_limits(SLOW_CALL_LIMITS).call(call).await?))
     }
 
-    /// A link to the web page of a coordinator that serves one, and how long it is valid. With `acts`, the link gives
+    /// A link to the web page of a coordinator that serves one, and its lifetime. With `allow_actions`, the link grants
     /// the caller's role.
     pub async fn web_link(&self, allow_actions: bool) -> Result<(String, Duration), Failure> {
         let mut tried: Vec<String> = Vec::new();
@@ -551,7 +551,7 @@ impl Mesh {
         response.await?.membership.ok_or_else(|| Failure::invalid_response("membership is missing"))
     }
 
-    /// Founds a new mesh, as soon as all its founders run.
+    /// Bootstraps a new mesh, as soon as all initial members run.
     pub async fn bootstrap(&self) -> Result<v1::Membership, Failure> {
         let response = self.call(|mut client| async move { client.bootstrap(v1::BootstrapRequest {}).await });
         response.await?.membership.ok_or_else(|| Failure::invalid_response("membership is missing"))

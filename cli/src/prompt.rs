@@ -1,4 +1,4 @@
-//! Questions before something changes. Without a terminal and without `--yes` the answer is no.
+//! Confirmation prompts. Without a terminal and without `--yes`, the command is refused.
 
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -7,7 +7,7 @@ use crate::failure::Failure;
 /// Longest answer that is read.
 const ANSWER_LEN_MAX: u64 = 256;
 
-/// Asks for one of `accepted`. `what` completes "refusing to … without being asked to".
+/// Prompts for one of `accepted`. `action` completes "refusing to …".
 pub fn confirm(question: &str, accepted: &[&str], yes: bool, action: &str) -> Result<(), Failure> {
     if yes {
         return Ok(());

@@ -1,7 +1,7 @@
 //! A recording of one service's signals and state over time: JSON lines that `record` writes and `replay` reads.
 //!
-//! A leader keeps observations only in memory, so a recording holds its answers to a request each second: the newest
-//! signals, when each agent was heard, and its evaluation, whose views show from when each observer's failures count.
+//! A leader keeps observations only in memory, so a recording contains one sample per second: the newest signals, when
+//! each agent was last seen, and the evaluation, whose views show from when each observer's failures count.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use mesh_core::state::{ClusterState, Freeze, Service};
 use serde::{Deserialize, Serialize};
 
 pub const FORMAT: &str = "mesh-recording/1";
-/// Maximum size of one moment. Only 8,192 signals with the longest text would exceed it, which one service does not
+/// Maximum size of one sample. Only 8,192 signals with the longest text would exceed it, which one service does not
 /// have.
 pub const LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Earlier measurements of lag that are kept of one observer, as a coordinator does.
@@ -30,7 +30,7 @@ pub struct Sample {
     pub format: String,
     /// The leader's time.
     pub at: Timestamp,
-    /// Present only if it differs from the previous moment's.
+    /// Present only if it differs from the previous sample's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<RecordedState>,
     pub agents: Vec<AgentLastSeen>,
@@ -86,7 +86,7 @@ impl RecordedState {
         }
     }
 
-    /// With this policy, the recorded one or another, and what people have been notified of by then.
+    /// Builds a cluster state with the given manifest and alerts.
     pub fn to_cluster_state(&self, manifest: &Manifest, alerts: Alerts) -> ClusterState {
         let service = Service {
             manifest: manifest.clone(),
@@ -130,7 +130,7 @@ impl RecordedState {
     }
 }
 
-/// Builds the evidence for successive moments. Lags of earlier moments are kept, as a leader keeps them.
+/// Builds the evidence for successive samples. Lags of earlier samples are kept, as a leader keeps them.
 #[derive(Default)]
 pub struct EvidenceBuilder {
     lags: BTreeMap<(AgentId, RegionId, String), VecDeque<Observation>>,
@@ -199,8 +199,7 @@ fn find_report<'a>(evaluation: &'a EvaluationRecord, signal: &Signal) -> Option<
     health.reports.iter().find(|report| report.observer == signal.observer && report.subject == signal.subject)
 }
 
-/// Reconstructs an observer's self-doubt from its views. The kind of doubt is not recorded and does not affect the
-/// votes.
+/// Reconstructs an observer's degradation from its views. The cause is not recorded and does not affect the votes.
 fn degradation(evaluation: &EvaluationRecord, agent: &AgentId) -> Option<Degradation> {
     let mut reports = evaluation.regions.values().flat_map(|region| &region.reports);
     reports.any(|report| report.observer == *agent && report.is_degraded()).then_some(Degradation::TimersLate)

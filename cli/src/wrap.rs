@@ -49,7 +49,7 @@ fn hanging_indent(line: &str, width: usize) -> usize {
     value.filter(|value| *value <= width / 2).unwrap_or(start + 2)
 }
 
-/// Commands stand in backquotes, or after two spaces: `a new attempt:  meshctl run retry shop-g2`.
+/// Commands are in backquotes, or follow two spaces: `a new attempt:  meshctl run retry shop-g2`.
 fn keep_commands_whole(text: &str) -> String {
     let non_breaking = |text: &str| text.replace(' ', NO_BREAK_SPACE);
     let parts = text.split('`').enumerate().map(|(nth, part)| match part.split_once("  meshctl ") {

@@ -23,7 +23,7 @@ pub struct MatchedResources<'a> {
 }
 
 pub struct MatchedResource<'a> {
-    /// As AWS has it.
+    /// The resource's name in AWS.
     pub name: &'a str,
     pub resource: ResourceSpec,
     /// Those that were found: the others keep their defaults.

@@ -36,7 +36,7 @@ pub fn infer_regions(
     by_dns(service, inventories).or_else(|_| single_pair(by_databases(inventories, |_| true)))
 }
 
-/// Are the service's replicas in the region that is said to be the primary?
+/// Whether the service's replicas are in the region that was given as the primary.
 pub fn is_swapped(service: &ServiceId, regions: &RegionPair, inventories: &BTreeMap<RegionId, Inventory>) -> bool {
     let service_pairs = by_databases(inventories, |database| belongs_to_service(service, database));
     let (primary, standby) = (regions.primary.clone(), regions.standby.clone());

@@ -34,7 +34,7 @@ pub fn resources(scope: &DraftScope<'_>) -> ResourceSections {
     let mut entries: Vec<String> = databases.entries.iter().map(|entry| database(scope, &mut names, entry)).collect();
     let mut notes = String::new();
     for kind in KEYS {
-        // Its draft chooses among node groups and namespaces, and leaves blanks where a person must choose.
+        // Its draft chooses among node groups and namespaces, and leaves placeholders where the user must choose.
         if *kind == Eks::KEY {
             let (matches, ambiguous) = clusters(scope, &mut names, &mut others);
             entries.extend(matches);
@@ -227,7 +227,7 @@ fn checks(scope: &DraftScope<'_>, databases: &[DatabasePair<'_>]) -> String {
     out
 }
 
-/// A name that extends the service's is enough here, because only databases are closed or promoted on the basis of
+/// A name that extends the service's is enough here, because only databases are fenced or promoted on the basis of
 /// their name.
 fn is_named_after(service: &str, name: &str) -> bool {
     name_match(service, name) >= NameMatch::Prefix

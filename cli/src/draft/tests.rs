@@ -121,7 +121,7 @@ fn shop() -> BTreeMap<RegionId, Inventory> {
     BTreeMap::from([(region(EAST), east), (region(WEST), west), (region("eu-central-1"), empty_inventory())])
 }
 
-/// A region that was looked at and holds nothing.
+/// A region in which discovery found nothing.
 fn empty_inventory() -> Inventory {
     Inventory {
         account: "123456789012".to_owned(),
@@ -140,7 +140,7 @@ fn draft_for(inventories: &BTreeMap<RegionId, Inventory>, service: &str) -> Draf
     draft(&DraftInput { service: &service, explicit: &BTreeSet::new(), inventories, regions: &regions })
 }
 
-/// Line numbers of what is left open, as the draft shows them and as `validate` does.
+/// Line numbers of the placeholders, in the draft and as `validate` reports them.
 fn placeholder_lines(yaml: &str) -> (Vec<usize>, Vec<usize>) {
     let placeholders = |line: &str| !line.trim_start().starts_with('#') && line.contains("\"<");
     let marked = yaml.lines().zip(1..).filter(|(line, _)| placeholders(line)).map(|(_, number)| number).collect();

@@ -22,7 +22,7 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
-/// A blank that a person has to fill in.
+/// A placeholder that the user has to fill in.
 pub fn placeholder(description: &str) -> String {
     format!("\"<{description}>\"")
 }

@@ -1,4 +1,4 @@
-//! Names that point at the primary, and what they would answer with the standby active.
+//! DNS records that point at the primary, and their values with the standby active.
 
 use mesh_core::diagnostics::matching::{self, NameMatch, distinctive_tokens, name_match};
 use mesh_core::diagnostics::{DiagnosticLevel, ResourceListing, Zone, ZoneName};
@@ -91,8 +91,8 @@ pub fn traffic(scope: &DraftScope<'_>, listings: &[&ResourceListing<Vec<Zone>>])
     TrafficSections { verify: verify(supported.first().copied()), yaml }
 }
 
-/// The draft if no name was found: a blank, not an empty list, because clients would otherwise stay at the closed
-/// region. `in_list` means that other entries follow.
+/// The draft if no DNS record was found: a placeholder, not an empty list, because clients would otherwise stay at the
+/// fenced region. `in_list` means that other entries follow.
 fn render_no_records(
     scope: &DraftScope<'_>,
     listings: &[&ResourceListing<Vec<Zone>>],
@@ -135,7 +135,7 @@ fn render_no_records(
     format!("{}{key}{}\n", text::comment(0, &note), text::placeholder("the service's records"))
 }
 
-/// Names under which applications reach the primary's database.
+/// DNS records by which applications reach the primary's database.
 fn writer_records(scope: &DraftScope<'_>, zones: &[&Zone]) -> String {
     let host = |endpoint: &Option<String>| Some(endpoint.as_ref()?.rsplit_once(':')?.0.to_lowercase());
     let mut out = String::new();

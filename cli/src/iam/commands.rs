@@ -22,7 +22,7 @@ const RESOURCE_OPTIONS: [(&str, &str, &str); 5] = [
     ("lambda", "--function-name", "function:"),
     ("sns", "--topic-arn", ""),
 ];
-/// Options of the AWS command line that take a value and may stand before the service.
+/// Options of the AWS command line that take a value and may precede the service.
 const GLOBAL_OPTIONS: [&str; 5] = ["--region", "--output", "--query", "--profile", "--endpoint-url"];
 const ANY: &str = "*";
 

@@ -1,4 +1,4 @@
-//! Questions about the world outside, as agents see it.
+//! Discovery and diagnostics requests, which agents execute.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const MEASURE_LIMITS: CallLimits = CallLimits { per_try: Duration::from_secs(15)
 /// What one agent answered, or why there is no answer.
 pub struct AgentResponse {
     pub region: String,
-    /// Empty if the region has no agent that could be asked.
+    /// Empty if the region has no reachable agent.
     pub agent: String,
     pub result: Result<DiagnosticResponse, String>,
 }
@@ -33,12 +33,12 @@ impl Mesh {
         self.query_agents(Scope::Discover(v1::DiscoveryScope { regions, service: service.to_string() })).await
     }
 
-    /// Asks whether this stored service could fail over now.
+    /// Checks whether this stored service could fail over now.
     pub async fn diagnose(&self, service: &ServiceId) -> Result<Vec<AgentResponse>, Failure> {
         self.query_agents(Scope::Service(service.to_string())).await
     }
 
-    /// Asks whether a service with this manifest could fail over now.
+    /// Checks whether a service with this manifest could fail over now.
     pub async fn diagnose_draft(&self, manifest: &Manifest) -> Result<Vec<AgentResponse>, Failure> {
         self.query_agents(Scope::Draft(manifest.into())).await
     }

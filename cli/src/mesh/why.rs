@@ -27,14 +27,14 @@ pub struct FreezeResult {
 /// The leader's current evaluation of a service.
 pub struct EvaluationDetails {
     pub evaluation: EvaluationRecord,
-    /// The agents that it hears via another coordinator, and which.
+    /// The agents whose connection is forwarded, each with the forwarding coordinator.
     pub forwarded: BTreeMap<String, String>,
-    /// The items of the service that need a person.
+    /// The alerts of the service.
     pub alert_conditions: Vec<AlertCondition>,
 }
 
 impl Mesh {
-    /// The run with its cause, how much of it was left out, and what it needs of people.
+    /// The run with its cause, the number of omitted entries, and its alerts.
     pub async fn explain_run(&self, run: &RunId) -> Result<(Run, u32, Vec<AlertCondition>), Failure> {
         let request = v1::WhyRequest { run: run.to_string() };
         let response = self.call(|mut client| {
@@ -114,7 +114,7 @@ impl Mesh {
         response.await.map(drop)
     }
 
-    /// Sends a test notification through each channel; the results appear in the service's state.
+    /// Sends a test notification to each receiver; the results appear in the service's state.
     pub async fn test_notifications(&self, service: &ServiceId) -> Result<(), Failure> {
         let request = v1::TestNotificationsRequest { service: service.to_string() };
         let response = self.call(|mut client| {
@@ -134,7 +134,7 @@ impl Mesh {
         response.await.map(drop)
     }
 
-    /// A person has dealt with the writes that this failover left behind.
+    /// Marks the lost writes of this failover as resolved.
     pub async fn resolve_lost_writes(&self, run: &RunId, note: &str) -> Result<(), Failure> {
         let request = v1::ResolveLostWritesRequest { run: run.to_string(), note: note.to_owned() };
         let response = self.call(|mut client| {

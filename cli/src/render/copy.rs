@@ -1,4 +1,4 @@
-//! How far a copy is, what it has done, and what differs.
+//! Renders the progress, result and verification of a copy.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The command that brings a service home.
+//! The failback hint of `status`.
 
 use std::collections::BTreeMap;
 

@@ -12,7 +12,7 @@ use crate::render::text;
 use crate::timings::StepTimings;
 use crate::wrap::wrap_text;
 
-/// No line is wider than `paint.width`, so that a terminal breaks none and the number of lines is known.
+/// No line is wider than `style.width`, so that a terminal wraps none and the number of lines is known.
 pub fn frame(run: &Run, waits: &[WaitingStep], timings: &StepTimings, now: Timestamp, style: TextStyle) -> Vec<String> {
     let estimate = if run.has_moved() { None } else { timings.typical_remaining(run, now) };
     let estimate = estimate.map(|remaining| format!(", usually another {}", countdown(remaining))).unwrap_or_default();

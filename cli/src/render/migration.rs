@@ -1,4 +1,4 @@
-//! A migration for the person who comes back to it after two weeks: where it is, what it waits for and who must do it, what is next.
+//! Renders a migration: its phase, pending approvals and next steps.
 
 use std::time::Duration;
 
@@ -202,7 +202,7 @@ impl MigrationStatus<'_> {
         lines
     }
 
-    /// Why the migration is held, unless its failed steps or its questions show that.
+    /// Why the migration is blocked, unless its failed steps or pending approvals show that.
     fn blocking_condition(&self, service: &Service) -> Option<AlertCondition> {
         let run = self.run;
         let has_failed = migration::phases(run, self.now).iter().any(|phase| !phase.failed.is_empty());
@@ -289,7 +289,7 @@ fn count(phase: &MigrationPhase<'_>) -> String {
     }
 }
 
-/// Why a question is not asked yet.
+/// Why an approval is not requested yet.
 pub fn describe_prerequisites(run: &Run, step: &StepId, earliest: Timestamp, now: Timestamp) -> String {
     let remaining = run.plan.step(step).into_iter().flat_map(|step| &step.after);
     let remaining: Vec<&str> = remaining

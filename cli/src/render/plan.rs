@@ -15,7 +15,7 @@ use crate::output::TextStyle;
 use crate::render::text;
 use crate::wrap::wrap_text;
 
-/// With `verbose`, also shows what each step needs, what proves it, and what undoes it.
+/// With `verbose`, also shows the precondition, verification and rollback of each step.
 pub fn render(plan: &Plan, hash: &Hash32, estimate: &DurationEstimate, verbose: bool, style: TextStyle) -> String {
     let mut out = format!("{}, plan {}\n", heading(plan, style), hash.short());
     for step in &plan.steps {

@@ -1,4 +1,4 @@
-//! Renders a rehearsal: what each step of a failover would find now.
+//! Renders the preflight checks of a plan.
 
 use mesh_core::kinds::dns::RoutingMechanism;
 use mesh_core::plan::{Action, Plan, PlanKind, Step, StepRole};
@@ -9,7 +9,7 @@ use crate::mesh::StepCheck;
 use crate::output::TextStyle;
 use crate::render::{plan, text};
 
-/// Whether a verdict fails the rehearsal. An unknown result does, because it proves nothing.
+/// Whether a result fails the preflight. An unknown result does, because it proves nothing.
 pub const fn is_blocking(result: CheckResult) -> bool {
     match result {
         CheckResult::Ready | CheckResult::Satisfied => false,
@@ -17,11 +17,11 @@ pub const fn is_blocking(result: CheckResult) -> bool {
     }
 }
 
-/// How a failover would go, by what its steps would meet.
+/// The outcome of a failover, as predicted by its preflight checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PreflightOutcome {
     Passes,
-    /// Only the region that is being left is silent. The run closes it by its lease, or asks two people.
+    /// Only the source region is unreachable. The run fences it by lease expiry, or requests a data-loss approval.
     SourceUnreachable,
     Blocked,
 }
@@ -113,7 +113,7 @@ pub const fn result_name(result: CheckResult) -> &'static str {
     }
 }
 
-/// A line for each step; where it would be stopped, all that the agent said.
+/// A line for each step, with the agent's full report for a blocked one.
 pub fn render(plan: &Plan, checks: &[StepCheck], verbose: bool, style: TextStyle) -> String {
     let mut out = format!("{}\n", plan::heading(plan, style));
     for check in checks {

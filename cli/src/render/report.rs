@@ -33,7 +33,7 @@ fn dns_answer_counts(run: &Run) -> Vec<String> {
     }
 }
 
-/// After a move that promoted a database, the region that was left cannot take over until it follows the new writer.
+/// After a move that promoted a database, the old region cannot take over until it replicates from the new writer.
 fn reprotect_hint(run: &Run) -> Option<String> {
     let moved = run.plan.kind.moves() && (run.state == RunState::Done || run.has_moved());
     let promoted = run.plan.steps.iter().any(|step| step.action.is_promotion());

@@ -113,7 +113,7 @@ fn run(view: &MeshStatus, id: &ServiceId, service: &Service) -> String {
     }
 }
 
-/// Verdicts, freezes and cool-downs.
+/// Health, freezes and cooldowns.
 fn automatic_failover(view: &MeshStatus, style: TextStyle) -> String {
     let mut out = String::new();
     if let Some(freeze) = view.active_freeze(None) {
@@ -341,7 +341,7 @@ pub fn service(view: &MeshStatus, service: &Service, style: TextStyle) -> String
     out
 }
 
-/// Whether the service is armed or only observed.
+/// Whether the service is enabled or disabled.
 const fn mode(service: &Service) -> &'static str {
     if service.enabled { "enabled" } else { "disabled" }
 }

@@ -1,5 +1,4 @@
-//! The coordinators' web page for a terminal: first the items that need a person, then current activity, then
-//! everything else.
+//! The terminal dashboard: alerts first, then current activity, then everything else.
 
 use mesh_core::alerts::{AlertCondition, WaitingStep};
 use mesh_core::model::ids::ServiceId;
@@ -20,7 +19,7 @@ use crate::render::{live, status, text};
 use crate::timings::StepTimings;
 use crate::wrap::wrap_text;
 
-/// Maximum number of items shown that need a person; `meshctl status` shows all.
+/// Maximum number of alerts shown; `meshctl status` shows all.
 const ALERTS_MAX: usize = 8;
 const NOTIFICATIONS_MAX: usize = 5;
 const KEYS: &str = "↑↓ select  Enter open  PgUp PgDn  a approve  p pause  f freeze  F all  q quit";
@@ -48,7 +47,7 @@ pub struct Cursor {
     /// The chosen service alone.
     pub in_detail: bool,
     pub scroll: usize,
-    /// The person has just chosen a service, and wants to see it.
+    /// The selection has just changed, and must be scrolled into view.
     pub selection_changed: bool,
 }
 
@@ -73,7 +72,7 @@ impl Row {
     }
 }
 
-/// Head and keys stay, the rest scrolls.
+/// The header and the key legend are fixed; the rest scrolls.
 pub fn draw(dashboard: &Dashboard, cursor: Cursor, area: Rect, buffer: &mut Buffer) {
     let (width, height) = (usize::from(area.width), usize::from(area.height));
     let mut rows = header(dashboard, width);
@@ -86,7 +85,7 @@ pub fn draw(dashboard: &Dashboard, cursor: Cursor, area: Rect, buffer: &mut Buff
     Paragraph::new(rows.iter().map(line).collect::<Vec<_>>()).render(area, buffer);
 }
 
-/// A question or a result in place of everything but the head. Returns false if the screen is too small for all of it.
+/// Draws a prompt or a result below the header. Returns false if it does not fit on the screen.
 pub fn draw_dialog(dashboard: &Dashboard, text: &str, keys: &str, area: Rect, buffer: &mut Buffer) -> bool {
     let (width, height) = (usize::from(area.width), usize::from(area.height));
     let mut rows = header(dashboard, width);
@@ -169,7 +168,7 @@ fn body(dashboard: &Dashboard, cursor: Cursor, width: usize) -> Vec<Row> {
     rows
 }
 
-/// Commands stand alone in their line, so that they can be copied.
+/// Each command has its own line, so that it can be copied.
 fn alert_rows(condition: &AlertCondition, width: usize) -> Vec<Row> {
     let message =
         wrap_text(&format!("{} {}: {}", Indicator::Critical.symbol(), condition.service, condition.text), width);

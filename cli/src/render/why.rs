@@ -1,4 +1,4 @@
-//! Why the mesh acted, or does not: verdicts, who saw what since when, and every rule.
+//! Explains an evaluation: region health, signals and rules.
 
 use std::collections::BTreeMap;
 

@@ -61,7 +61,7 @@ fn mesh(mode: AutomaticMode) -> ClusterState {
     cluster
 }
 
-/// A failover whose steps end as `answer` says; `None`: the step stays with its agent.
+/// A failover whose steps end with `step_result`. `None` leaves the step in progress.
 fn running_failover(step_result: &dyn Fn(&str) -> Option<OutcomeResult>) -> ClusterState {
     let mut cluster = mesh(AutomaticMode::Off);
     let plan =
@@ -129,7 +129,7 @@ fn stalled_fence() -> ClusterState {
     cluster
 }
 
-/// The service was moved by two people's consent, and the old region has not been heard since.
+/// The service was moved with a data-loss approval, and the old region has been unreachable since.
 fn unfenced_failover() -> ClusterState {
     let mut cluster = stalled_fence();
     for (nth, name) in (0..).zip(["ann", "bob"]) {
@@ -179,7 +179,7 @@ fn alerting_states() -> Vec<ClusterState> {
     clusters
 }
 
-/// Commands stand in backquotes, or on a line of their own.
+/// Commands are in backquotes, or on a line of their own.
 fn commands(text: &str) -> Vec<String> {
     let quoted = text.split('`').skip(1).step_by(2).map(str::to_owned);
     let lines = text.lines().map(str::trim).filter(|line| line.starts_with("meshctl ")).map(str::to_owned);

@@ -144,7 +144,7 @@ fn with_json_a_failing_command_prints_error_hint_and_exit_code_on_standard_outpu
     }
 }
 
-/// What a program says when its reader goes away after the first bytes.
+/// The program's output when its reader closes the pipe after the first bytes.
 fn into_a_closed_pipe(dir: &Path, args: &[&str]) -> Output {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);

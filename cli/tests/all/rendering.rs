@@ -1,4 +1,4 @@
-//! What a person reads, as text files. `MESH_BLESS=1` writes them anew; the difference is then read by a person.
+//! Golden files of the text output. `MESH_BLESS=1` rewrites them; review the diff.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -212,7 +212,7 @@ fn the_expected_time_is_that_of_an_earlier_run_or_else_the_longest_that_the_step
         panic!("there is an earlier run")
     };
     assert_eq!(reference, run.id);
-    // Each step took 900 ms, and the longest way through them is not all of them.
+    // Each step took 900 ms, and not all of them are on the critical path.
     let all: Duration = plan.steps.iter().map(|_| Duration::from_millis(900)).sum();
     assert!(duration.as_millis() % 900 == 0 && duration < all, "{duration:?}");
     let mut partial = run;
@@ -515,7 +515,7 @@ fn the_data_loss_of_a_global_table_is_unknown() {
     assert_eq!(compliance(&run), (Some("lost no accepted write".to_owned()), Compliance::Met), "it stores nothing");
 }
 
-/// Two people may leave it out hours later, as where only the agents do not reach the public name.
+/// Two people may skip the step hours later, for instance if only the agents cannot reach the public DNS name.
 #[test]
 fn a_skipped_verification_does_not_extend_the_outage() {
     let mut run = sample_report().run;
@@ -720,7 +720,7 @@ fn failing(since: u64) -> ObservedResult {
     ObservedResult::Failing { since: at(since), reason: "no answer within 1 s".to_owned() }
 }
 
-/// What the mesh made of it 20 s after the beginning.
+/// The evaluation 20 s after the start.
 fn sample_evaluation(
     health: HealthStatus,
     pattern: FailurePattern,

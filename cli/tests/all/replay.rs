@@ -36,7 +36,7 @@ fn at(second: u64) -> Timestamp {
     Timestamp::from_millis(STARTED + second * 1_000)
 }
 
-/// What a leader knew, and what it says of it.
+/// A leader's signals and evaluation at `second`.
 fn sample(manifest: &Manifest, second: u64) -> Sample {
     let state = RecordedState {
         manifest: manifest.clone(),

@@ -1,4 +1,4 @@
-//! `meshctl simulate` as a person calls it: its text, its JSON, and what it says of bad input.
+//! `meshctl simulate`: its text, its JSON, and its errors for bad input.
 
 #![allow(clippy::expect_used, reason = "a test that finds something else fails")]
 

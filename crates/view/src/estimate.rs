@@ -15,7 +15,7 @@ pub enum DurationEstimate {
     AtMost(Duration),
 }
 
-/// `former`: an earlier run of the service that was done.
+/// `previous`: an earlier completed run of the service.
 pub fn estimate_duration(plan: &Plan, previous: Option<&Run>) -> DurationEstimate {
     let from_history = previous.and_then(|run| {
         let duration = critical_path(plan, |step| step_duration(run, &step.id))?;

@@ -11,7 +11,7 @@ pub enum Indicator {
     InProgress,
     Warning,
     Unknown,
-    /// Its turn has not come.
+    /// Not started yet.
     Pending,
     Ok,
 }
@@ -39,7 +39,7 @@ impl Indicator {
         }
     }
 
-    /// The shape alone, in its colour. A word stands beside it, so a screen reader skips it.
+    /// The coloured shape alone. It always has a text label, so screen readers skip it.
     pub fn icon(self) -> Markup {
         html! { i class=(self.class()) aria-hidden="true" { (self.symbol()) "\u{fe0e}" } " " }
     }

@@ -1,4 +1,4 @@
-//! Who was notified of what through which channel, and with what result.
+//! Notifications, with their receivers and delivery results.
 
 use mesh_core::alerts::AlertKind;
 use mesh_core::alerts::notification::{self, AlertEntry, DeliveryState};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::status::MeshStatus;
 
-/// One notification through one channel.
+/// One notification to one receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Delivery {
     pub at: Timestamp,
@@ -21,7 +21,7 @@ pub struct Delivery {
     pub state: DeliveryStatus,
     /// Who sent it, or why it was not sent.
     pub detail: String,
-    /// It was sent, and says that it may be a repeat.
+    /// It was sent, marked as a possible duplicate.
     pub possible_duplicate: bool,
 }
 
@@ -30,7 +30,7 @@ pub struct Delivery {
 pub enum DeliveryStatus {
     Waiting,
     Sent,
-    /// A mail server refused some of the receivers.
+    /// A mail server refused some of the recipients.
     Partial,
     NotSent,
     /// It may have arrived, and is not repeated.
@@ -64,7 +64,7 @@ pub fn count_unknown(deliveries: &[Delivery]) -> usize {
     deliveries.iter().filter(|delivery| delivery.state == DeliveryStatus::Unknown).count()
 }
 
-/// Notifications that said that they may be repeats.
+/// Notifications that were marked as possible duplicates.
 pub fn count_possible_duplicates(deliveries: &[Delivery]) -> usize {
     deliveries.iter().filter(|delivery| delivery.possible_duplicate).count()
 }
@@ -119,7 +119,7 @@ fn result(delivery_state: &DeliveryState) -> (DeliveryStatus, String) {
     }
 }
 
-/// The notifications of AWS Health events that go to the wanted services' channels.
+/// The notifications of AWS Health events for the receivers of the selected services.
 fn for_aws_events<'v>(
     view: &'v MeshStatus,
     filter: &'v dyn Fn(&ServiceId) -> bool,
@@ -139,7 +139,7 @@ fn sent_directly(view: &MeshStatus) -> impl Iterator<Item = Delivery> + '_ {
     let service = view.services.keys().next();
     view.aws_events.iter().filter_map(move |(_, event)| {
         let (sent_by, service) = (event.sent_by.as_ref()?, service?.clone());
-        // The channels that it missed have lines of their own.
+        // The receivers that it missed have their own lines.
         let channel = if sent_by.missed.is_empty() && !sent_by.missed_all { "all" } else { "others" };
         let agent = &sent_by.agent;
         let detail = format!("by {agent} itself, while there was no quorum; its log has each receiver's result");

@@ -48,7 +48,7 @@ pub enum Freshness {
     Confirmed,
     /// No majority answers: the state of this coordinator alone.
     NoQuorum {
-        /// When a majority last confirmed what the agents see. None: not since this coordinator started.
+        /// When a majority last confirmed the signals. None: not since this coordinator started.
         confirmed_at: Option<Timestamp>,
         reason: String,
     },
@@ -217,7 +217,7 @@ pub(crate) fn service_link(service: &str) -> Markup {
     html! { a href={ "/services/" (service) } { (service) } }
 }
 
-/// A list that may be long, and says what it leaves out.
+/// The note below a truncated list.
 pub(crate) fn omitted(omitted: usize, command: &str) -> Markup {
     html! { @if omitted > 0 { p.quiet { (omitted) " more are not shown. " code { (command) } " lists all." } } }
 }

@@ -1,4 +1,4 @@
-//! Could a standby take over now? As `status`, `doctor` and `--json` say it.
+//! Failover readiness, as `status`, `doctor` and `--json` report it.
 
 use mesh_core::alerts::AlertKind;
 use mesh_core::controller::readiness::ServiceReadiness;
@@ -18,7 +18,7 @@ pub struct ReadinessCheck {
     pub at: Timestamp,
 }
 
-/// The current protection status. A single bad result only triggers another check.
+/// The current readiness. A single bad result only triggers another check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum Readiness {
@@ -29,11 +29,11 @@ pub enum Readiness {
     },
     /// Committed: it lasts until a check finds a standby that could take over.
     NotReady { since: Timestamp },
-    /// Protection is unknown, which must never be treated as protected.
+    /// Readiness is unknown, which must never be treated as ready.
     Unknown { reason: String },
 }
 
-/// `None`: the service is only observed, and nothing can be moved.
+/// `None` if the service is disabled.
 pub fn for_service(service: &Service, check: Option<&ReadinessCheck>) -> Option<Readiness> {
     if !service.enabled {
         return None;

@@ -1,5 +1,4 @@
-//! The result of a run, for people who were not there: figures against the objectives, who decided what, and what is
-//! still open.
+//! The report of a run: figures against the objectives, decisions, and open alerts.
 
 use mesh_core::alerts::AlertCondition;
 use mesh_core::controller::evaluation::Conclusion;
@@ -33,7 +32,7 @@ pub struct RunReport {
     pub objectives: Option<Objectives>,
     /// None: the run has moved no database.
     pub standby: Option<StandbyGap>,
-    /// The items of the service that need a person now, most urgent first.
+    /// The service's open alerts, most urgent first.
     pub open_alerts: Vec<AlertCondition>,
     /// The writes that the old region accepted and the new one does not have.
     pub lost_writes: Option<LostWrites>,
@@ -50,7 +49,7 @@ pub struct AuditHead {
     pub hash: Hash32,
 }
 
-/// Somebody decided something.
+/// A decision of an operator or of the mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Decision {
     pub at: Timestamp,

@@ -12,12 +12,12 @@ use crate::document::Bar;
 use crate::timings::RemainingTime;
 use crate::{indicator, text};
 
-/// A run as it stands now.
+/// The current state of a run.
 #[derive(Clone, Debug)]
 pub struct RunView {
     pub run: Run,
     pub waits: Vec<WaitingStep>,
-    /// The items of this run that need a person.
+    /// The alerts of this run.
     pub alert_conditions: Vec<AlertCondition>,
     /// `None` if the run is halted, has moved its service, or has ended.
     pub remaining: Option<RemainingTime>,

@@ -1,4 +1,4 @@
-//! A status answer, checked, and the shapes of `status --json`.
+//! A validated status response, and the shapes of `status --json`.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub use messages::{alert, alerts, conclusion, frozen, health, reading};
 pub use region::RegionView;
 pub use service::ServiceView;
 
-/// A status answer, checked.
+/// A validated status response.
 pub struct MeshStatus {
     pub mesh: String,
     pub now: Timestamp,
@@ -47,7 +47,7 @@ pub struct MeshStatus {
     pub readiness_checks: BTreeMap<ServiceId, ReadinessCheck>,
     /// The freeze of the whole mesh; it may have expired.
     pub freeze: Option<Freeze>,
-    /// The items that need a person, most urgent first.
+    /// The alerts, most urgent first.
     pub alert_conditions: Vec<AlertCondition>,
     /// The runs that have not ended, with what they wait for.
     pub runs: BTreeMap<ServiceId, (RunState, Vec<WaitingStep>)>,

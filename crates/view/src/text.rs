@@ -120,7 +120,7 @@ pub fn lost_writes(entry: &LostWrites) -> String {
     }
 }
 
-/// Describes the data that was left behind, where it is, and how to close the entry.
+/// Describes the lost writes, their location, and how to resolve the entry.
 pub fn lost_writes_details(entry: &LostWrites) -> String {
     let mut out = format!("{}: {}\n", entry.run, lost_writes(entry));
     for copy in &entry.copies {

@@ -1,4 +1,4 @@
-//! The pages for a mesh in trouble and for a large one. `MESH_PAGES=DIR` keeps them, to be looked at in a browser.
+//! The pages of a mesh during an incident, and of a large one. `MESH_PAGES=DIR` saves them for review in a browser.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 #![allow(clippy::expect_used, reason = "a helper that fails ends its test")]
@@ -415,7 +415,7 @@ fn a_thousand_services_are_shown_in_less_than_150_kb() {
     let text = render_page("large", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &activity));
     assert!(text.len() < 150_000, "{} bytes", text.len());
     assert!(text.contains("2 services require action") && text.contains("service-0999"));
-    // The name of a service that is not judged has a sign, too.
+    // A service that is not evaluated has an indicator, too.
     view.evaluations.clear();
     let text =
         render_page("unjudged", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &activity));

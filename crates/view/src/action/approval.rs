@@ -20,7 +20,7 @@ use crate::text;
 const SECOND_APPROVAL_MARGIN: Duration = Duration::from_secs(120);
 
 impl ActionPrompt {
-    /// The approval that `owner` can give now. `step` chooses among the questions of a procedure.
+    /// The approval that `owner` can give now. `step` selects among the approval steps of a procedure.
     pub fn approve(run: &Run, step: Option<&StepId>, owner: &str) -> Result<Self, ActionUnavailable> {
         if let (None, RunState::Blocked { reason, need: RequiredAction::Discard { step, region, since } }) =
             (step, &run.state)
@@ -36,7 +36,7 @@ impl ActionPrompt {
     }
 }
 
-/// How long a signature is valid unless the signer chooses. The second answer to a question may come tomorrow.
+/// The default lifetime of a signature. The second approval of a procedure's step may come a day later.
 pub fn signature_lifetime(subject: &str) -> Duration {
     Duration::from_secs(60 * if ApprovalKind::from_subject(subject) == Some(ApprovalKind::Step) { 24 * 60 } else { 15 })
 }
@@ -59,7 +59,7 @@ pub fn needs_approval(run: &Run) -> bool {
         )
 }
 
-/// Whether the run is still trying to prove that the old region is closed.
+/// Whether the run is still trying to prove that the old region is fenced.
 pub fn is_fencing_source(run: &Run) -> bool {
     let is_pending =
         |step: &Step| run.steps.get(&step.id).is_some_and(|execution| !execution.forward.state.is_settled());
@@ -67,7 +67,7 @@ pub fn is_fencing_source(run: &Run) -> bool {
         && run.plan.steps.iter().any(|step| is_pending(step) && fences_source(&run.plan, step))
 }
 
-/// The procedure's question that was named, or else the first that this person may answer.
+/// The requested approval step, or else the first that `owner` may approve.
 fn step_prompt(run: &Run, requested: Option<&StepId>, owner: &str) -> Result<ActionPrompt, ActionUnavailable> {
     let may_approve = |prompt: &ApprovalPrompt| prompt.by.is_empty() || prompt.by.contains(owner);
     let is_match = |(step, prompt): &(&StepId, &ApprovalPrompt)| {
@@ -151,7 +151,7 @@ fn loss_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
     })
 }
 
-/// The names that could not be checked, because Route 53 or their server was lost with the region.
+/// The DNS records that could not be checked, because Route 53 or their server was lost with the region.
 fn stale_dns_note(run: &Run) -> Option<String> {
     let skipped = run.plan.steps.iter().filter_map(|step| {
         let name = step.action.record().filter(|name| {

@@ -15,7 +15,7 @@ use crate::text;
 const FREEZE_DURATIONS: [(u32, &str); 5] =
     [(30, "30 minutes"), (60, "1 hour"), (240, "4 hours"), (720, "12 hours"), (1440, "1 day")];
 
-/// The role with which the visitor can act now. The default is that of a visitor who can only look.
+/// The role with which the visitor can act now. The default is read-only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Permissions(pub Option<AccessRole>);
 

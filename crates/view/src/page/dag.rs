@@ -40,7 +40,7 @@ pub(super) fn render_dag(run: &Run) -> Markup {
     let columns = nodes.values().map(|node| node.column + 1).fold(COLUMNS_MIN, usize::max);
     let rows = nodes.values().map(|node| node.row + 1).fold(1, usize::max);
     html! {
-        // The list of steps says the same in words.
+        // The list of steps has the same information as text.
         svg.flow viewBox={ "0 0 " (columns * COLUMN_WIDTH) " " (rows * ROW_HEIGHT) } aria-hidden="true" {
             path d=(steps.iter().map(|step| edges_to(step, &nodes)).collect::<String>()) {}
             @for (number, step) in (1..).zip(steps) {

@@ -171,7 +171,7 @@ fn coordinates(region: &str) -> Option<Point> {
     REGION_COORDINATES.iter().find(|(name, ..)| *name == region).map(|(_, longitude, latitude)| (*longitude, *latitude))
 }
 
-/// A free area near its dot for each label that fits. Regions in trouble choose first.
+/// A free area near its dot for each label that fits. Unhealthy regions are placed first.
 fn labels<'v>(regions: &BTreeMap<&'v str, RegionView<'_>>, dots: &BTreeMap<&'v str, Point>) -> BTreeMap<&'v str, Rect> {
     let around = |(x, y): &Point| Rect {
         x: x - LABEL_CLEARANCE,

@@ -1,5 +1,4 @@
-//! `/`: shows whether everything is all right. If not, it shows the problem, its start and the remedy. Then come the
-//! runs in progress, and the regions.
+//! `/`: overall health, alerts with their start and remediation, runs in progress, and regions.
 
 use maud::{Markup, html};
 use mesh_core::alerts::{AlertCondition, AlertKind, Remediation};
@@ -20,7 +19,7 @@ const DETAILED_MAX: usize = 12;
 const NAMES_MAX: usize = 1000;
 /// A region with more names than this gets the whole width.
 const NAMES_IN_A_COLUMN: usize = 60;
-/// Maximum number of items that need a person and are shown in full.
+/// Maximum number of alerts shown in full.
 const ALERTS_MAX: usize = 20;
 /// Observers that see a check fail, of one service.
 const OBSERVERS_MAX: usize = 6;
@@ -67,7 +66,7 @@ fn headline(
             h1 { (indicator.icon()) (text) }
             p { (notes.join(". ")) "." }
             @if view.services.is_empty() { (command("Add one", "meshctl apply -f SERVICE.yaml")) }
-            // Below, the services that need somebody have their own commands.
+            // Services with alerts have their own commands below.
             @if unhealthy > 0 && is_confirmed && has_no_alerts {
                 (command("Diagnose agents and coordinators", "meshctl doctor"))
             }
@@ -153,7 +152,7 @@ fn approval(remediation: &Remediation) -> Option<OperatorAction> {
     }
 }
 
-/// All services if they are few, else those that are not well.
+/// All services if they are few, else those with problems.
 fn service_cards(view: &MeshStatus) -> Markup {
     let all = view.services.len() <= DETAILED_MAX;
     let visible = view.service_views().map(|service_view| (service_view, service_view.indicator()));
@@ -174,7 +173,7 @@ fn service_cards(view: &MeshStatus) -> Markup {
 
 fn card(service_view: ServiceView<'_>, indicator: Indicator) -> Markup {
     let ServiceView { view, id, service, evaluation } = service_view;
-    // While a run moves the service, nobody asks why no other one starts.
+    // While a run moves the service, the reason why no other run starts is irrelevant.
     let conclusion =
         evaluation.filter(|_| service.current_run.is_none()).and_then(|record| status::conclusion(&record.conclusion));
     html! {
@@ -187,7 +186,7 @@ fn card(service_view: ServiceView<'_>, indicator: Indicator) -> Markup {
     }
 }
 
-/// A line for each region: its verdict, and how many see it.
+/// A line for each region: its health, and the observers' votes.
 pub(super) fn region_rows(service_view: ServiceView<'_>) -> Markup {
     let (service, now) = (service_view.service, service_view.view.now);
     html! {
@@ -208,7 +207,7 @@ pub(super) fn region_rows(service_view: ServiceView<'_>) -> Markup {
     }
 }
 
-/// Who sees a check fail.
+/// The failing signals, with their observers.
 fn failing_signals(signals: &[&Signal], now: Timestamp) -> Markup {
     let failures: Vec<_> = signals.iter().filter(|signal| matches!(signal.reading, Reading::Failing { .. })).collect();
     if failures.is_empty() {

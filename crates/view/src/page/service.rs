@@ -1,4 +1,4 @@
-//! `/services/ID`: verdicts, every rule, and who sees what.
+//! `/services/ID`: health, rules and signals.
 
 use maud::{Markup, html};
 use mesh_core::controller::evaluation::{EvaluationRecord, RuleRecord, RuleState};

@@ -9,7 +9,7 @@ use super::{command, document, inline_code};
 /// viewer's link.
 pub const LINK_ALLOWS_ACTIONS: &str = "mesh-link-acts";
 
-/// Asks for a button to be pressed: a program that only looks at the link does not use it up.
+/// Requires a click, so that a link preview does not consume the token.
 pub fn sign_in_page(mesh: &str, person: &str, role: AccessRole, token: &str) -> String {
     let body = html! {
         main.alone-page {
@@ -28,7 +28,7 @@ pub fn sign_in_page(mesh: &str, person: &str, role: AccessRole, token: &str) -> 
     document(&format!("Sign in · mesh {mesh}"), false, &body)
 }
 
-/// `reason` says why the visitor's link or session is no longer valid.
+/// `reason` explains why the visitor's link or session is no longer valid.
 pub fn signed_out(mesh: &str, reason: &str) -> String {
     let body = html! {
         main.alone-page {

@@ -1,4 +1,4 @@
-//! The report for programs: the run as everywhere, and what the other forms say in words. Durations are whole milliseconds.
+//! The report as JSON: the run, and the facts of the text formats. Durations are whole milliseconds.
 
 use mesh_core::model::time::duration_millis;
 use serde_json::{Value, json};

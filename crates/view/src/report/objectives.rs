@@ -193,8 +193,8 @@ pub fn rpo_compliance(run: &Run, rpo: Duration) -> Compliance {
         None => Compliance::Unknown,
         Some(MeasuredLoss::Nothing { .. }) => Compliance::Met,
         Some(MeasuredLoss::Time { lost, .. }) => within(*lost),
-        // The old region accepted writes until the outage at least, and until it was closed at most. The target may have more of
-        // them than is known, unless a part of the old primary's log is known to be missing.
+        // The old region accepted writes at least until the outage, and at most until it was fenced. The target may
+        // have more of them than is known, unless a part of the old primary's log is known to be missing.
         Some(MeasuredLoss::After { replicated_through, outage, fenced_at, bytes_at_least, .. }) => {
             if bytes_at_least.is_some() && outage.is_some_and(|outage| outage.since(*replicated_through) > rpo) {
                 return Compliance::Missed;

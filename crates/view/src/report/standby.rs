@@ -12,7 +12,7 @@ use super::{Compliance, outage};
 use crate::history::RunSummary;
 use crate::text;
 
-/// After a move the region that was left holds old data, until it follows the new writer.
+/// After a move the old region has stale data, until it replicates from the new writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StandbyGap {
     /// When the service had moved.
@@ -46,7 +46,7 @@ impl StandbyGap {
     }
 }
 
-/// None: the run has moved nothing, or nothing that another region would have to follow. `runs`: those of the service.
+/// None: the run has moved nothing that another region would have to replicate. `runs`: those of the service.
 pub fn standby_gap(run: &Run, service: &Service, runs: &[RunSummary]) -> Option<StandbyGap> {
     let has_moved = run.plan.kind.moves() && (run.state == RunState::Done || run.has_moved());
     if !has_moved || !has_databases(service) {

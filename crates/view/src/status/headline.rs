@@ -16,13 +16,13 @@ pub fn indicators(view: &MeshStatus) -> ServiceIndicators<'_> {
     view.service_views().map(|service| (service.id.as_str(), service.indicator())).collect()
 }
 
-/// The answer to "is everything all right?", also of `meshctl top`.
+/// The overall health, for the web page and `meshctl top`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Headline {
     pub indicator: Indicator,
     pub text: String,
     pub notes: Vec<String>,
-    /// Agents and coordinators that are not as they should be.
+    /// The number of unhealthy agents and coordinators.
     pub unhealthy: usize,
 }
 
@@ -43,7 +43,7 @@ impl Headline {
             ([singular], _) => (Indicator::Critical, format!("{singular} requires action")),
             ([_, _, ..], _) => (Indicator::Critical, format!("{} services require action", critical.len())),
             _ if view.services.is_empty() => (Indicator::Unknown, "No service is monitored yet".to_owned()),
-            // Without a quorum no run goes on, whatever this coordinator last heard.
+            // Without a quorum no run progresses, regardless of this coordinator's last state.
             _ if !is_confirmed => (Indicator::Unknown, "Health is unknown".to_owned()),
             ([], [singular]) => (Indicator::InProgress, format!("A run is in progress for {singular}")),
             ([], [_, _, ..]) => {

@@ -88,7 +88,7 @@ impl<'a> ServiceView<'a> {
             return None;
         }
         let to = suggest_target(service, &self.evaluation?.regions)?;
-        // A failover of a service that is only observed is refused.
+        // A failover of a disabled service is refused.
         let enable = Remediation::new("The service is disabled. Enable it", format!("meshctl service enable {id}"));
         let failover = Remediation::new(format!("Move it to {to}"), format!("meshctl failover {id} --to {to}"));
         let problem = format!("{} is down, and {id} moves only if you start a failover", service.active);
@@ -137,7 +137,8 @@ impl<'a> ServiceView<'a> {
         notes
     }
 
-    /// The names that point clients to the wrong region. They are not listed during a run, when that is temporary.
+    /// The DNS records that point clients to the wrong region. They are not listed during a run, when that is
+    /// temporary.
     fn drift(self) -> BTreeSet<&'a String> {
         let is_settled = self.service.enabled && self.service.current_run.is_none();
         let signals = self.view.signals_for(self.id).into_iter();
