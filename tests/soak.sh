@@ -66,13 +66,13 @@ echo "soak: $histories histories: MESH_SOAK_SEED=$seed MESH_SOAK_HISTORIES=$hist
 MESH_SOAK_SEED=$seed MESH_SOAK_HISTORIES=$histories suite histories::
 
 echo "soak: $storms storms: MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms"
-MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms suite storms::
+MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms suite random_faults::
 
 echo "soak: $sequences sequences of the random operator on the real programs: MESH_SOAK_SEED=$seed MESH_SOAK_SEQUENCES=$sequences MESH_SOAK_ACTIONS=16"
 MESH_SOAK_SEED=$seed MESH_SOAK_SEQUENCES=$sequences MESH_SOAK_ACTIONS=16 MESH_SHRINK_REPLAYS=12 suite random_operator::random
 
 echo "soak: a copy of $copy_items items: MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items"
-MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite copies::a_table_and_a_bucket_arrive_whole
+MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite copies::a_table_and_a_bucket_arrive_intact
 
 echo "soak: a migration of $copy_items items and its rollback: MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items"
 MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite migrations::no_acknowledged_write
@@ -91,7 +91,7 @@ echo "soak: $seeds seeds of the core simulator, a tenth as many with the life of
 cargo build --locked --release -p mesh-sim
 "${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$seeds"
 "${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$(((seeds + 9) / 10))" --life
-MESH_SOAK_RESTING=500 only resting:: --release -p mesh-sim --test all
+MESH_SOAK_RESTING=500 only idle:: --release -p mesh-sim --test all
 
 echo "soak: $operator_seeds sequences of the random operator in simulation"
 cargo run --locked --release -p mesh-operator -- swarm "$operator_seeds"
