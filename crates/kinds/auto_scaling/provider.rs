@@ -358,7 +358,7 @@ mod tests {
         let ResourceObservation::Satisfied { read_back } =
             check(resource, &group(desired, 4, Vec::new()), source_peak, &from)
         else {
-            panic!("a look is done at once");
+            panic!("a check is done at once");
         };
         let preflight: PreflightOutput = serde_json::from_str(&read_back).expect("the size");
         (preflight.needed, read_back.contains(WARNINGS))

@@ -31,7 +31,7 @@ async fn main() {
     }
     println!("write gap by the actions:       {}", summarize(&mut actions));
     println!("write gap by PostgreSQL alone:  {}", summarize(&mut baseline));
-    for (i, name) in ["look", "fence", "await-caught-up", "promote"].iter().enumerate() {
+    for (i, name) in ["preflight", "fence", "await-caught-up", "promote"].iter().enumerate() {
         let mut durations: Vec<Duration> = steps.iter().filter_map(|by_step| by_step.get(i).copied()).collect();
         println!("  {name:16} {}", summarize(&mut durations));
     }
@@ -59,7 +59,7 @@ async fn gap_with_mesh() -> Option<(Duration, Vec<Duration>)> {
         by_step.push(started_at.elapsed());
         started_at = Instant::now();
     };
-    run.look().await;
+    run.preflight().await;
     lap(&mut by_step);
     run.fence().await;
     lap(&mut by_step);

@@ -245,7 +245,7 @@ impl RdsProvider {
                 if step_output::<replacement::RenameOutput>(job, RdsStep::RENAME)
                     .is_some_and(|output| !output.retained) =>
             {
-                Ok(ResourceObservation::Satisfied { read_back: r#"{"note":"nothing was set aside"}"#.to_owned() })
+                Ok(ResourceObservation::Satisfied { read_back: r#"{"note":"nothing was renamed"}"#.to_owned() })
             }
             RdsStep::AwaitLag { instance, lag_max } => {
                 let observed = self.rds.describe(instance).await?;

@@ -24,7 +24,7 @@ pub(crate) fn evaluate(
     request: &DiagnoseParams,
     state: &NameState,
 ) -> Vec<Diagnostic> {
-    let mut diagnostics = judge_records(subject, traffic, request, &state.listing);
+    let mut diagnostics = evaluate_records(subject, traffic, request, &state.listing);
     for (region, sets) in &traffic.active {
         diagnostics.extend(check_refusals(subject, &traffic.record, region, sets, state));
     }
@@ -42,7 +42,7 @@ pub(crate) fn evaluate(
 }
 
 /// The part of [`evaluate`] that needs only the DNS records and the manifest.
-pub(crate) fn judge_records(
+pub(crate) fn evaluate_records(
     subject: &str,
     traffic: &TrafficRecord,
     request: &DiagnoseParams,

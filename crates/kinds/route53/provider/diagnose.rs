@@ -12,7 +12,7 @@ use mesh_providers::dns::{self, Resolver};
 
 use super::Route53Provider;
 use super::client::Route53Client;
-use crate::dns::provider::diagnose::{check_current_records, evaluate, judge_records};
+use crate::dns::provider::diagnose::{check_current_records, evaluate, evaluate_records};
 use crate::dns::provider::zone::ZoneInfo;
 
 mod conflicts;
@@ -93,7 +93,7 @@ async fn check_name(
         }
         Err(unread) => {
             diagnostics.push(unread);
-            diagnostics.extend(judge_records(&subject, traffic, request, &listing));
+            diagnostics.extend(evaluate_records(&subject, traffic, request, &listing));
         }
     }
     let owners = read_or_report(&subject, conflicts::check_controllers(route53, &subject, traffic)).await;

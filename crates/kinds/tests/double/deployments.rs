@@ -126,7 +126,7 @@ async fn a_deployment_that_changed_since_it_was_observed_is_a_conflict_and_not_a
     let CallResult::NotApplied { reason } = &result else { panic!("{result:?}") };
     assert!(reason.contains("409"), "{reason}");
     let (scaled, _) = harness.execute(&scale(4)).await;
-    assert_eq!(scaled["deployments"]["api"]["replicas"], 4, "the next look decides anew");
+    assert_eq!(scaled["deployments"]["api"]["replicas"], 4, "the next observation decides anew");
 }
 
 #[tokio::test]

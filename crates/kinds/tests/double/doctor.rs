@@ -69,7 +69,7 @@ async fn every_region_must_reach_the_name_servers_of_a_name_that_follows_health_
         include_str!("../../../../examples/health-checks.yaml").replace("www.example.com", "api.shop.example.com");
     let query = DiagnosticRequest::Diagnose(Box::new(DiagnoseParams { include_dns: false, ..request(&yaml) }));
     for (server, is_reported) in [(harness.double.addresses.dns, false), (silent.local_addr().expect("bound"), true)] {
-        let DiagnosticResponse::Diagnostics(diagnostics) = survey_with(&harness, KEY, server, &query).await else {
+        let DiagnosticResponse::Diagnostics(diagnostics) = inspect_with(&harness, KEY, server, &query).await else {
             panic!("no findings")
         };
         assert_eq!(
@@ -88,7 +88,7 @@ async fn only_a_service_that_uses_aws_needs_credentials() {
     assert_eq!(blockers(&diagnostics), [""; 0]);
     assert!(
         diagnostics.iter().any(|diagnostic| diagnostic.subject.contains("postgresql")),
-        "the survey goes on: {diagnostics:#?}"
+        "the diagnostics continue: {diagnostics:#?}"
     );
     let actual = blockers(&diagnose(&harness, unknown, SHOP).await);
     assert!(matches!(actual.as_slice(), [blocker] if blocker.contains("agent usw2-a")), "{actual:#?}");
@@ -111,10 +111,10 @@ async fn every_kind_adds_to_the_inventory() {
 }
 
 async fn inspect(harness: &Harness, key: (&str, &str), query: DiagnosticRequest) -> DiagnosticResponse {
-    survey_with(harness, key, harness.double.addresses.dns, &query).await
+    inspect_with(harness, key, harness.double.addresses.dns, &query).await
 }
 
-async fn survey_with(
+async fn inspect_with(
     harness: &Harness,
     key: (&str, &str),
     name_server: SocketAddr,

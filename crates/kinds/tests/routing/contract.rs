@@ -13,7 +13,7 @@ pub async fn a_name_is_moved_only_with_its_token(harness: &Harness) {
     let before = harness.answers().await;
     let observation = harness.preflight(&desired).await;
     assert!(matches!(observation, ResourceObservation::Satisfied { .. }), "{observation:?}");
-    assert_eq!(harness.answers().await, before, "a look changes nothing");
+    assert_eq!(harness.answers().await, before, "a check changes nothing");
     let read_back = harness.execute(&harness.replace("7.1", &desired)).await;
     assert_eq!(read_back["token"], "7.1");
     assert_eq!(harness.answers().await, ["192.0.2.2"]);

@@ -353,7 +353,7 @@ fn an_undo_patches_exactly_to_the_recorded_replicas() {
     };
     let before: CallParams = serde_json::from_str(&before).expect("what was written");
     let targets: Vec<_> = before.deployments.iter().map(|(name, change)| (name.as_str(), change.to)).collect();
-    assert_eq!(targets, [("api", 1)], "what was made after the look has nothing to go back to");
+    assert_eq!(targets, [("api", 1)], "what was made after the check has nothing to go back to");
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn an_instance_that_got_the_name_after_the_preflight_check_is_not_renamed() {
     let observed = instance("shop", "sg-closed", None);
     let ResourceObservation::Satisfied { read_back } = check(&former(), &IdentifierState::Former(&observed), None)
     else {
-        panic!("a closed primary can be set aside")
+        panic!("a fenced primary can be renamed")
     };
     let preflight_output: PreflightOutput = serde_json::from_str(&read_back).expect("the next step reads it");
     assert_eq!(check_same_instance(&IdentifierState::Former(&observed), Some(preflight_output.clone())), None);
