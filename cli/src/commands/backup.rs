@@ -1,4 +1,4 @@
-//! Backups of the mesh: made by the leader, checked here before they count.
+//! Backups: created by the leader, and verified locally.
 
 use std::fs::File;
 use std::io::Write;
@@ -56,7 +56,7 @@ pub async fn create(context: &Context, path: &Path) -> CommandResult {
 pub fn verify(context: &Context, path: &Path) -> CommandResult {
     match backup_file::verify(path) {
         Ok(summary) => {
-            context.output.emit(&to_json(&summary), || format!("{}\nthe backup is whole", describe(&summary)))?;
+            context.output.emit(&to_json(&summary), || format!("{}\nthe backup is intact", describe(&summary)))?;
             Ok(Exit::Ok)
         }
         Err(reason) => {

@@ -1,4 +1,4 @@
-//! `tools check`: asks AWS about buckets and tables, with the person's own credentials or as a role of each environment.
+//! `tools check`: queries AWS for buckets and tables, with the user's credentials or the role of each environment.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ use crate::exit::Exit;
 use crate::failure::{CommandResult, Failure};
 use crate::prompt;
 
-/// Objects that are looked for in the other bucket: a thousand with each call.
+/// Maximum number of objects checked in the replica bucket. Each call lists a thousand.
 const OBJECTS_CHECKED_MAX: usize = 100_000;
 
 pub async fn check(context: &Context, args: &CheckArgs) -> CommandResult {
@@ -127,8 +127,8 @@ impl EnvironmentChecker<'_> {
         let procedure =
             procedure_name.and_then(|name| self.manifest.procedures.iter().find(|candidate| candidate.name == *name));
         let people = |people| match people {
-            0 => "asks nobody before its last command".to_owned(),
-            people => format!("asks {people} before its last command"),
+            0 => "requires no approval before its last command".to_owned(),
+            people => format!("approvals required before its last command: {people}"),
         };
         procedure
             .map(|deployment| Diagnostic::ok(format!("procedure {}", deployment.name), people(approvals(deployment))))

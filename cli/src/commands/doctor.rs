@@ -21,7 +21,7 @@ use crate::mesh::Mesh;
 use crate::profile::{self, Profile};
 use crate::render::status::MeshStatus;
 
-/// The limits for asking one coordinator about itself. It answers from memory.
+/// The limits for querying one coordinator's status, which it serves from memory.
 const PER_COORDINATOR_LIMITS: CallLimits =
     CallLimits { per_try: Duration::from_secs(3), total: Duration::from_secs(3) };
 
@@ -46,7 +46,7 @@ async fn run_checks(context: &Context, args: &DoctorArgs) -> DoctorReport {
     let mut diagnostics = coordinators::check_each(&node_status);
     diagnostics.extend(coordinators::quorum(&node_status, &quorum_status));
     report.add("Coordinators", diagnostics);
-    // Without a quorum, what one of them knows is better than nothing.
+    // Without a quorum, fall back to the newest local state.
     let newest = node_status
         .into_iter()
         .filter_map(|node_status| node_status.response.ok())
@@ -109,7 +109,7 @@ async fn check_mesh(
     };
     let conditions =
         view.alert_conditions.iter().filter(|item| args.service.as_ref().is_none_or(|id| *id == item.service));
-    report.add("Needs a person", conditions.map(services::from_alert).collect());
+    report.add("Action required", conditions.map(services::from_alert).collect());
     let selected: Vec<&Service> = match (&args.service, &draft) {
         (_, Some(_)) => Vec::new(),
         (Some(id), None) => view.services.get(id).into_iter().collect(),
@@ -160,7 +160,7 @@ async fn check_mesh(
 fn check_without_quorum(report: &mut DoctorReport, selected: &[&Service], draft: Option<Draft<'_>>) {
     let not_checked = || {
         let text = "agents, keys and AWS resources were not checked: the mesh has no leader";
-        Diagnostic::unknown("the rest", text, "restore the quorum first")
+        Diagnostic::unknown("remaining checks", text, "restore the quorum first")
     };
     for service in selected {
         let diagnostics = [services::check_state(service), services::advice(&service.manifest)].concat();
@@ -170,11 +170,11 @@ fn check_without_quorum(report: &mut DoctorReport, selected: &[&Service], draft:
     report.add("Not checked", vec![not_checked()]);
 }
 
-/// Has agents examine a stored service.
+/// Runs the agents' diagnostics for a stored service.
 pub async fn diagnose(mesh: &Mesh, service: &Service) -> Vec<Diagnostic> {
     match mesh.diagnose(&service.manifest.service).await {
         Ok(responses) => collect_diagnostics(responses),
-        Err(failure) => vec![not_checked("examination")(failure)],
+        Err(failure) => vec![not_checked("diagnostics")(failure)],
     }
 }
 
@@ -188,7 +188,7 @@ async fn check_draft(
         Err(failure) => return manifest_errors(&failure),
     };
     let file_name = path.display().to_string();
-    // The status of all services holds no sources.
+    // The cluster-wide status omits manifest sources.
     let mut diagnostics = match mesh.find_service(&manifest.service).await {
         Ok(stored) => vec![services::check_draft(&manifest, &source, stored.as_ref(), &file_name)],
         Err(failure) => vec![not_checked("manifest")(failure)],
@@ -196,7 +196,7 @@ async fn check_draft(
     diagnostics.extend(services::advice(&manifest));
     match mesh.diagnose_draft(&manifest).await {
         Ok(responses) => diagnostics.extend(collect_diagnostics(responses)),
-        Err(failure) => diagnostics.push(not_checked("examination")(failure)),
+        Err(failure) => diagnostics.push(not_checked("diagnostics")(failure)),
     }
     diagnostics
 }

@@ -38,7 +38,7 @@ pub enum FollowResult {
     Interrupted,
 }
 
-/// Whether the run cannot progress without a person. A held switchover can: it reopens its old region.
+/// Whether the run cannot progress without an operator. A blocked switchover can: it unfences its old region.
 pub fn is_settled(run: &Run) -> bool {
     let blocked = matches!(run.state, RunState::Blocked { .. });
     run.state.is_terminal() || (blocked && switchover_rollback::due(run, run.started_at).is_none())
@@ -227,7 +227,7 @@ async fn follow_one(
         };
         if let Some(failure) = disconnect {
             check_retryable(&failure, last_seen, id)?;
-            screen.note(&format!("  {}", output.style.dim("connection lost; asking another coordinator …")));
+            screen.note(&format!("  {}", output.style.dim("connection lost; trying another coordinator …")));
         }
         if let Some((run, _)) = blocked.as_ref().filter(|(_, until)| *until <= tokio::time::Instant::now()) {
             return Ok(run.clone());

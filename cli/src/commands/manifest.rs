@@ -111,8 +111,8 @@ pub async fn apply(context: &Context, args: &ApplyArgs) -> CommandResult {
     if !enabled {
         let service = &manifest.service;
         context.output.note(&format!(
-            "{service} is only observed: nothing outside is changed, and no failover can be started\n\
-             next: meshctl doctor {service}, then meshctl service enable {service}"
+            "{service} is disabled: the mesh only monitors it, and no failover can be started\nnext: meshctl \
+             doctor {service}, then meshctl service enable {service}"
         ));
     }
     Ok(Exit::Ok)
@@ -139,7 +139,7 @@ fn read(path: &Path) -> Result<String, Failure> {
         false => Box::new(std::fs::File::open(path).map_err(to_failure)?),
     };
     let mut source = String::new();
-    // One byte more than is accepted, so that the parser sees, and says, that it is too large.
+    // Read one byte beyond the limit, so that the parser reports an oversized file.
     file.take(MANIFEST_BYTES_MAX as u64 + 1).read_to_string(&mut source).map_err(to_failure)?;
     Ok(source)
 }

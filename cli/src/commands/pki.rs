@@ -20,7 +20,7 @@ mod pack;
 
 const HOUR: u64 = 60 * 60;
 
-/// Where the authorities of a mesh are kept.
+/// The paths of a mesh's CA files.
 pub struct CaFiles {
     pub ca: PathBuf,
     pub ca_key: PathBuf,
@@ -95,7 +95,7 @@ async fn revoke(context: &Context, principal: &Principal, reason: &str, yes: boo
     context.output.note(&format!(
         "Every certificate of {principal} is refused from now on, also one that is issued later. This cannot be undone."
     ));
-    confirm(&format!("Type {name} to deny it:"), &[name], yes, "deny a certificate")?;
+    confirm(&format!("Type {name} to revoke it:"), &[name], yes, "revoke a certificate")?;
     let keys = mesh.deny(principal, reason).await?;
     context.output.emit(&json!({ "denied": principal, "keys": keys }), || {
         let mut message = format!("The certificates of {principal} are refused.");
@@ -111,14 +111,14 @@ async fn revoke(context: &Context, principal: &Principal, reason: &str, yes: boo
     Ok(Exit::Ok)
 }
 
-/// Makes the root and the issuing authority. Existing ones are not replaced: that would orphan every certificate.
+/// Creates the root CA and the issuing CA. Existing ones are not replaced: that would orphan every certificate.
 pub fn init(dir: &Path, mesh: &str) -> Result<CaFiles, Failure> {
     std::fs::create_dir_all(dir).map_err(|error| Failure::file(dir, "create", &error))?;
     let files = CaFiles::in_directory(dir);
     for path in [&files.ca, &files.ca_key, &files.issuing, &files.issuing_key] {
         if path.exists() {
             return Err(Failure::refused(format!("{} exists already", path.display()))
-                .hint("a mesh keeps its authority. For another mesh, use another --dir"));
+                .hint("the CA of a mesh is never overwritten. For another mesh, use another --dir"));
         }
     }
     let root = Authority::create(mesh).map_err(to_failure)?;
@@ -128,11 +128,11 @@ pub fn init(dir: &Path, mesh: &str) -> Result<CaFiles, Failure> {
     Ok(files)
 }
 
-/// A new issuing authority below the same root, which everybody trusts already.
+/// Creates a new issuing CA below the same, already trusted root.
 pub fn renew(dir: &Path) -> Result<(CaFiles, Authority), Failure> {
     let files = CaFiles::in_directory(dir);
     let root = Authority::load(&files.ca, &files.ca_key).map_err(|error| {
-        to_failure(error).hint("copy ca.key back into this directory: only the root can issue a new authority")
+        to_failure(error).hint("copy ca.key back into this directory: only the root CA can sign a new issuing CA")
     })?;
     // Certificates expire with their root, so nothing can be renewed under an expired root.
     if root.not_after() <= unix_now() {
@@ -146,14 +146,14 @@ pub fn renew(dir: &Path) -> Result<(CaFiles, Authority), Failure> {
     Ok((files, issuing))
 }
 
-/// The authority that issues: the issuing one, or the root where there is no other.
+/// Loads the issuing CA, or the root CA if there is none.
 pub fn load_authority(dir: &Path) -> Result<Authority, Failure> {
     let files = CaFiles::in_directory(dir);
     let (certificate, key) =
         if files.issuing_key.exists() { (&files.issuing, &files.issuing_key) } else { (&files.ca, &files.ca_key) };
     Authority::load(certificate, key).map_err(|error| {
         to_failure(error)
-            .hint("`meshctl admin pki init --dir DIR --mesh NAME` makes an authority; --dir must name that directory")
+            .hint("`meshctl admin pki init --dir DIR --mesh NAME` creates a CA; --dir must name that directory")
     })
 }
 

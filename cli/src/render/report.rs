@@ -33,15 +33,15 @@ fn dns_answer_counts(run: &Run) -> Vec<String> {
     }
 }
 
-/// After a move that promoted a database, the region that was left cannot take over until it follows the new writer.
+/// After a move that promoted a database, the old region cannot take over until it replicates from the new writer.
 fn reprotect_hint(run: &Run) -> Option<String> {
     let moved = run.plan.kind.moves() && (run.state == RunState::Done || run.has_moved());
     let promoted = run.plan.steps.iter().any(|step| step.action.is_promotion());
     let (service, source) = (&run.plan.service, &run.plan.from);
     (moved && promoted).then(|| {
         format!(
-            "\n  next: `meshctl service reprotect {service}` makes {source} a standby again, once it is reachable \
-                 and closed"
+            "\n  next: `meshctl service reprotect {service}` makes {source} a standby again, once it is \
+             reachable and fenced"
         )
     })
 }
@@ -50,7 +50,7 @@ fn reprotect_hint(run: &Run) -> Option<String> {
 pub fn summary(run: &Run) -> String {
     let took = mesh_view::run::duration(run).map(|took| format!(" in {}", text::duration(took))).unwrap_or_default();
     let (state, clients) = match run.has_moved() {
-        true => ("moved", format!("\n  clients are still on their way: `meshctl run watch {}` shows them", run.id)),
+        true => ("moved", format!("\n  clients are still draining: `meshctl run watch {}` shows them", run.id)),
         false => (run.state.name(), String::new()),
     };
     format!(

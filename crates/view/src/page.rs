@@ -48,7 +48,7 @@ pub enum Freshness {
     Confirmed,
     /// No majority answers: the state of this coordinator alone.
     NoQuorum {
-        /// When a majority last confirmed what the agents see. None: not since this coordinator started.
+        /// When a majority last confirmed the signals. None: not since this coordinator started.
         confirmed_at: Option<Timestamp>,
         reason: String,
     },
@@ -143,10 +143,10 @@ fn quorum_warning(context: &PageContext) -> Markup {
             p {
                 @match confirmed_at {
                     Some(at) => {
-                        "What the agents see is from " b { (format_time(*at, context.now)) } ", "
+                        "The signals are from " b { (format_time(*at, context.now)) } ", "
                         (age(*at, context.now)) " ago. "
                     },
-                    None => { "What the agents see is not known: no majority has answered since this coordinator started. " },
+                    None => { "No signals are available: no majority has answered since this coordinator started. " },
                 }
                 "Without a majority of its coordinators the mesh changes nothing, and traffic stays as it is."
             }
@@ -217,7 +217,7 @@ pub(crate) fn service_link(service: &str) -> Markup {
     html! { a href={ "/services/" (service) } { (service) } }
 }
 
-/// A list that may be long, and says what it leaves out.
+/// The note below a truncated list.
 pub(crate) fn omitted(omitted: usize, command: &str) -> Markup {
     html! { @if omitted > 0 { p.quiet { (omitted) " more are not shown. " code { (command) } " lists all." } } }
 }

@@ -17,14 +17,14 @@ use super::zone::RecordListing;
 /// With a longer TTL clients keep using the old region for minutes ("DNS not propagating" in many runbooks).
 const TTL_MAX_S: u32 = 60;
 
-/// Reports what the preflight check of a failover to each region would find in `seen`, and adds advice on the manifest.
+/// Reports the preflight results of a failover to each region, and adds advice on the manifest.
 pub(crate) fn evaluate(
     subject: &str,
     traffic: &TrafficRecord,
     request: &DiagnoseParams,
     state: &NameState,
 ) -> Vec<Diagnostic> {
-    let mut diagnostics = judge_records(subject, traffic, request, &state.listing);
+    let mut diagnostics = evaluate_records(subject, traffic, request, &state.listing);
     for (region, sets) in &traffic.active {
         diagnostics.extend(check_refusals(subject, &traffic.record, region, sets, state));
     }
@@ -41,8 +41,8 @@ pub(crate) fn evaluate(
     diagnostics
 }
 
-/// The part of [`judge`] that needs only the name's records and the manifest.
-pub(crate) fn judge_records(
+/// The part of [`evaluate`] that needs only the DNS records and the manifest.
+pub(crate) fn evaluate_records(
     subject: &str,
     traffic: &TrafficRecord,
     request: &DiagnoseParams,
@@ -113,7 +113,7 @@ pub(crate) fn check_current_records(
     Diagnostic::problem(subject, text, hint)
 }
 
-/// Where record sets lead clients: another TTL or health evaluation does not make it another region.
+/// The destinations of record sets, ignoring TTL and target health evaluation.
 fn destinations(sets: &BTreeSet<RecordSet>) -> BTreeSet<RecordSet> {
     let destination = |set: &RecordSet| {
         let data = match set.data.clone() {
@@ -169,7 +169,7 @@ fn check_ttl(subject: &str, region: &RegionId, set: &RecordSet) -> Option<Diagno
     }
 }
 
-/// The region of the load balancer that a set answers.
+/// The region of the load balancer that a set points to.
 fn region_of(set: &RecordSet) -> Option<&str> {
     match &set.data {
         RecordData::Alias { dns_name, .. } => elb::region_of(dns_name),

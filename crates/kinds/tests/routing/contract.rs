@@ -13,7 +13,7 @@ pub async fn a_name_is_moved_only_with_its_token(harness: &Harness) {
     let before = harness.answers().await;
     let observation = harness.preflight(&desired).await;
     assert!(matches!(observation, ResourceObservation::Satisfied { .. }), "{observation:?}");
-    assert_eq!(harness.answers().await, before, "a look changes nothing");
+    assert_eq!(harness.answers().await, before, "a check changes nothing");
     let read_back = harness.execute(&harness.replace("7.1", &desired)).await;
     assert_eq!(read_back["token"], "7.1");
     assert_eq!(harness.answers().await, ["192.0.2.2"]);
@@ -39,7 +39,7 @@ pub async fn a_change_whose_reply_was_lost_is_seen_and_not_made_twice(harness: &
     assert!(matches!(first, CallResult::Accepted { .. }), "{first:?}");
     let second = harness.providers.call(&job, &before).await;
     assert!(matches!(second, CallResult::NotApplied { .. }), "{second:?}");
-    // Whoever goes on knows of no call.
+    // The agent that resumes the step has no record of the call.
     assert_eq!(harness.execute(&job).await["token"], "7.1");
     assert_eq!(harness.answers().await, ["192.0.2.2"]);
 }

@@ -20,7 +20,7 @@ use crate::text;
 const SECOND_APPROVAL_MARGIN: Duration = Duration::from_secs(120);
 
 impl ActionPrompt {
-    /// The approval that `owner` can give now. `step` chooses among the questions of a procedure.
+    /// The approval that `owner` can give now. `step` selects among the approval steps of a procedure.
     pub fn approve(run: &Run, step: Option<&StepId>, owner: &str) -> Result<Self, ActionUnavailable> {
         if let (None, RunState::Blocked { reason, need: RequiredAction::Discard { step, region, since } }) =
             (step, &run.state)
@@ -36,7 +36,7 @@ impl ActionPrompt {
     }
 }
 
-/// How long a signature is valid unless the signer chooses. The second answer to a question may come tomorrow.
+/// The default lifetime of a signature. The second approval of a procedure's step may come a day later.
 pub fn signature_lifetime(subject: &str) -> Duration {
     Duration::from_secs(60 * if ApprovalKind::from_subject(subject) == Some(ApprovalKind::Step) { 24 * 60 } else { 15 })
 }
@@ -59,7 +59,7 @@ pub fn needs_approval(run: &Run) -> bool {
         )
 }
 
-/// Whether the run is still trying to prove that the old region is closed.
+/// Whether the run is still trying to prove that the old region is fenced.
 pub fn is_fencing_source(run: &Run) -> bool {
     let is_pending =
         |step: &Step| run.steps.get(&step.id).is_some_and(|execution| !execution.forward.state.is_settled());
@@ -67,7 +67,7 @@ pub fn is_fencing_source(run: &Run) -> bool {
         && run.plan.steps.iter().any(|step| is_pending(step) && fences_source(&run.plan, step))
 }
 
-/// The procedure's question that was named, or else the first that this person may answer.
+/// The requested approval step, or else the first that `owner` may approve.
 fn step_prompt(run: &Run, requested: Option<&StepId>, owner: &str) -> Result<ActionPrompt, ActionUnavailable> {
     let may_approve = |prompt: &ApprovalPrompt| prompt.by.is_empty() || prompt.by.contains(owner);
     let is_match = |(step, prompt): &(&StepId, &ApprovalPrompt)| {
@@ -75,8 +75,8 @@ fn step_prompt(run: &Run, requested: Option<&StepId>, owner: &str) -> Result<Act
     };
     let Some((step, prompt)) = pending_prompts(run).find(is_match) else {
         let pending = pending_prompts(run)
-            .map(|(step, prompt)| format!("{step} needs an answer from {}", prompt.describe_approvers()));
-        let message = format!("{} does not need an answer from {owner} now", run.id);
+            .map(|(step, prompt)| format!("{step} needs an approval from {}", prompt.describe_approvers()));
+        let message = format!("{} does not need an approval from {owner} now", run.id);
         return Err(ActionUnavailable { details: pending.collect(), ..ActionUnavailable::new(message) });
     };
     Ok(ActionPrompt {
@@ -93,13 +93,13 @@ fn step_prompt(run: &Run, requested: Option<&StepId>, owner: &str) -> Result<Act
 
 fn discard_prompt(run: &Run, step: &StepId, region: &RegionId, since: Timestamp, reason: &str) -> ActionPrompt {
     ActionPrompt {
-        headline: format!("You are about to give up the writes that only {region} has."),
+        headline: format!("You are about to discard the writes that only {region} has."),
         fields: vec![
             ("run", run.id.to_string()),
             ("service", describe_move(run)),
             ("plan", run.plan_hash.to_string()),
             ("next step", step.to_string()),
-            ("held because", reason.to_owned()),
+            ("blocked by", reason.to_owned()),
             (
                 "loss",
                 format!("all that {region} accepted between its last copy and {}; not counted", text::time(since)),
@@ -113,10 +113,10 @@ fn discard_prompt(run: &Run, step: &StepId, region: &RegionId, since: Timestamp,
 fn loss_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
     let (region, to) = (&run.plan.from, &run.plan.to);
     let reason_field = match &run.state {
-        RunState::Blocked { reason, need: RequiredAction::LossApproval { .. } } => ("held because", reason.clone()),
+        RunState::Blocked { reason, need: RequiredAction::LossApproval { .. } } => ("blocked by", reason.clone()),
         RunState::Running if is_fencing_source(run) => match unanswered_fence(run) {
             Some((_, stall)) => ("now", format!("{region} does not answer ({})", stall.reason)),
-            None => ("now", format!("{region} is being closed; your signature is used only if that fails")),
+            None => ("now", format!("{region} is being fenced; your signature is used only if that fails")),
         },
         state @ (RunState::Running
         | RunState::RollingBack
@@ -124,7 +124,7 @@ fn loss_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
         | RunState::Done
         | RunState::Compensated
         | RunState::Refused { .. }) => {
-            let message = format!("{} is {}: it does not wait for consent", run.id, state.name());
+            let message = format!("{} is {}: it does not wait for a data-loss approval", run.id, state.name());
             let hint = Some(format!("`meshctl run show {}` shows what it waits for", run.id));
             return Err(ActionUnavailable { hint, ..ActionUnavailable::new(message) });
         }
@@ -138,7 +138,7 @@ fn loss_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
         text::duration(SECOND_APPROVAL_MARGIN)
     );
     Ok(ActionPrompt {
-        headline: format!("You are about to accept that {region} is NOT proven closed."),
+        headline: format!("You are about to accept that {region} is NOT proven fenced."),
         fields: vec![
             ("run", run.id.to_string()),
             ("service", describe_move(run)),
@@ -151,7 +151,7 @@ fn loss_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
     })
 }
 
-/// The names that could not be checked, because Route 53 or their server was lost with the region.
+/// The DNS records that could not be checked, because Route 53 or their server was lost with the region.
 fn stale_dns_note(run: &Run) -> Option<String> {
     let skipped = run.plan.steps.iter().filter_map(|step| {
         let name = step.action.record().filter(|name| {
@@ -183,12 +183,12 @@ fn promotion_prompt(run: &Run) -> Result<ActionPrompt, ActionUnavailable> {
     let step =
         gated_step(run).ok_or_else(|| ActionUnavailable::new(format!("{} does not wait for an approval", run.id)))?;
     let people = if let RunState::Blocked { need: RequiredAction::Approval { people, .. }, .. } = &run.state {
-        format!("{people} wanted")
+        format!("{people} required")
     } else {
         "one is enough, unless more may be lost than the objective allows: then two".to_owned()
     };
     Ok(ActionPrompt {
-        headline: format!("You are about to let {} do its first step that cannot be undone.", run.id),
+        headline: format!("You are about to let {} run its first irreversible step.", run.id),
         fields: vec![
             ("run", run.id.to_string()),
             ("service", describe_move(run)),

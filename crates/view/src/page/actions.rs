@@ -15,7 +15,7 @@ use crate::text;
 const FREEZE_DURATIONS: [(u32, &str); 5] =
     [(30, "30 minutes"), (60, "1 hour"), (240, "4 hours"), (720, "12 hours"), (1440, "1 day")];
 
-/// The role with which the visitor can act now. The default is that of a visitor who can only look.
+/// The role with which the visitor can act now. The default is read-only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Permissions(pub Option<AccessRole>);
 
@@ -137,7 +137,7 @@ pub fn key_page(mesh: &str, signer: &Approver) -> String {
             p.quiet { "mesh " b { (mesh) } ", as " b { (signer.owner) } }
             h1 { "This browser's approval key" }
             (key_state(mesh, signer))
-            p { button #make .large hidden { "Make a key" } }
+            p { button #make .large hidden { "Generate a key" } }
             div #enroll hidden {
                 (command("1. Two people check with you that this key is yours. Each signs, and names their own files", ""))
                 (command("2. An admin enrolls it with both files", ""))

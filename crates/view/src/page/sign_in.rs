@@ -9,15 +9,15 @@ use super::{command, document, inline_code};
 /// viewer's link.
 pub const LINK_ALLOWS_ACTIONS: &str = "mesh-link-acts";
 
-/// Asks for a button to be pressed: a program that only looks at the link does not use it up.
+/// Requires a click, so that a link preview does not consume the token.
 pub fn sign_in_page(mesh: &str, person: &str, role: AccessRole, token: &str) -> String {
     let body = html! {
         main.alone-page {
             h1 { "mesh " (mesh) }
             p {
                 "This link signs you in as " b { (person) } ", once. "
-                @if role == AccessRole::Viewer { "You can look at everything and change nothing." }
-                @else { "For one hour you can act with the role " b { (role) } ". After that you can only look." }
+                @if role == AccessRole::Viewer { "You have read-only access." }
+                @else { "For one hour you can act with the role " b { (role) } ". After that your access is read-only." }
             }
             form method="post" action="/enter" {
                 input type="hidden" name="token" value=(token);
@@ -28,7 +28,7 @@ pub fn sign_in_page(mesh: &str, person: &str, role: AccessRole, token: &str) -> 
     document(&format!("Sign in · mesh {mesh}"), false, &body)
 }
 
-/// `reason` says why the visitor's link or session is no longer valid.
+/// `reason` explains why the visitor's link or session is no longer valid.
 pub fn signed_out(mesh: &str, reason: &str) -> String {
     let body = html! {
         main.alone-page {
@@ -43,7 +43,7 @@ pub fn signed_out(mesh: &str, reason: &str) -> String {
 
 pub fn failed(mesh: &str, reason: &str) -> String {
     let body = html! {
-        main.alone-page { h1 { "mesh " (mesh) } p { (inline_code(reason)) } p { a href="/" { "What the mesh does now" } } }
+        main.alone-page { h1 { "mesh " (mesh) } p { (inline_code(reason)) } p { a href="/" { "Back to the overview" } } }
     };
     document(&format!("mesh {mesh}"), false, &body)
 }

@@ -68,7 +68,7 @@ fn each_step_resumes_from_the_current_state() {
     for (case, current, retained, expected) in [
         ("a closed primary", fenced(), None, ["satisfied", "ready", "blocked"]),
         ("an open primary", unfenced(), None, ["blocked", "blocked", "blocked"]),
-        ("a replica of what was set aside in the source's region", stale(), None, ["satisfied", "ready", "blocked"]),
+        ("a replica of the renamed instance in the source's region", stale(), None, ["satisfied", "ready", "blocked"]),
         ("another team's replica", foreign("arn:aws:rds:us-west-2:1:db:orders"), None, ["blocked"; 3]),
         ("another account's replica", foreign("arn:aws:rds:us-west-2:2:db:shop-west"), None, ["blocked"; 3]),
         ("a free name", None, renamed(), ["satisfied", "satisfied", "ready"]),
@@ -89,7 +89,7 @@ fn an_instance_that_got_the_name_after_the_preflight_check_is_not_renamed() {
     let observed = instance("shop", "sg-closed", None);
     let ResourceObservation::Satisfied { read_back } = check(&former(), &IdentifierState::Former(&observed), None)
     else {
-        panic!("a closed primary can be set aside")
+        panic!("a fenced primary can be renamed")
     };
     let preflight_output: PreflightOutput = serde_json::from_str(&read_back).expect("the next step reads it");
     assert_eq!(check_same_instance(&IdentifierState::Former(&observed), Some(preflight_output.clone())), None);
