@@ -241,7 +241,7 @@ async fn a_call_from_before_a_restart_is_open_until_its_outcome_is_in_the_journa
     };
     leases.append(JournalEvent::Outcome { intent, outcome }).await.expect("written");
     gate.record_finished(&promotion);
-    assert_eq!(writes(), None, "otherwise the region could never be confirmed fenced");
+    assert_eq!(writes(), None, "otherwise the region could never be proven fenced");
 }
 
 #[tokio::test]

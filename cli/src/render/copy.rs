@@ -62,7 +62,7 @@ pub fn bucket_result(args: &BucketPair, outcome: &bucket::BucketOutcome) -> Stri
     let Progress { copied, changed, deleted, in_sync_until_ms, .. } = &outcome.progress;
     let (copied, changed, deleted) = (format_count(*copied), format_count(*changed), format_count(*deleted));
     let mut lines = vec![format!("{source}: {copied} objects copied, {changed} changed meanwhile, {deleted} deleted")];
-    let object = outcome.conflicts.iter().map(|object| ("left as it is", object));
+    let object = outcome.conflicts.iter().map(|object| ("skipped with the approval of", object));
     let object = object.chain(outcome.failed.iter().map(|object| ("not copied", object)));
     lines.extend(object.map(|(label, object)| format!("{label}: {}: {}", object.key, object.reason)));
     let is_complete = outcome.conflicts.is_empty() && outcome.failed.is_empty();

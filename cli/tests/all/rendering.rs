@@ -616,7 +616,7 @@ fn a_blocked_run_shows_the_required_decision_and_its_command() {
     let lines = progress::changes(Some(&waiting(sample_run())), &run, TextStyle::PLAIN);
     let text = lines.iter().skip(lines.len() - 2).cloned().collect::<Vec<_>>().join("\n") + "\n";
     assert!(text.contains("meshctl run approve shop-g2"));
-    assert_golden("held.txt", &text);
+    assert_golden("blocked.txt", &text);
 }
 
 #[test]
@@ -894,7 +894,7 @@ fn not_ready(cause: readiness::NotReadyCause) -> status::MeshStatus {
 #[test]
 fn a_service_without_a_ready_standby_is_listed_first_with_time_reason_and_command() {
     let view = not_ready(readiness::NotReadyCause::Replica);
-    assert_golden("unprotected.txt", &status::render(&view, TextStyle::PLAIN));
+    assert_golden("not-ready.txt", &status::render(&view, TextStyle::PLAIN));
     assert_eq!(view.json()["services"][0]["readiness"], serde_json::json!({ "state": "not-ready", "since": STARTED }));
     assert_eq!(view.json()["alert_conditions"][0]["kind"], "not-ready");
 }

@@ -53,7 +53,7 @@ impl Consensus {
         let count = members.len();
         // This is refused if another initial member was asked at the same time and has already initialized the group.
         match self.raft.initialize(members).await {
-            Ok(()) => tracing::info!(founders = count, %group, "the mesh is bootstrapped"),
+            Ok(()) => tracing::info!(initial_members = count, %group, "the mesh is bootstrapped"),
             Err(error) => tracing::info!(%error, %group, "the mesh was bootstrapped by another node"),
         }
         let mut leadership = self.leadership();

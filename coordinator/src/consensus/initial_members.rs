@@ -21,7 +21,7 @@ pub async fn add_after_restore(consensus: Arc<Consensus>) {
         return;
     }
     tracing::warn!(
-        founders = consensus.config.bootstrap.len(),
+        initial_members = consensus.config.bootstrap.len(),
         "this group was restored from a backup: all services are disabled until an operator enables them; adding \
          the other initial members"
     );

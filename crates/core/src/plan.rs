@@ -349,7 +349,7 @@ impl Action {
     pub fn precondition(&self) -> &'static str {
         match self {
             Self::Grant => {
-                "every region with older write authority is confirmed fenced, or two people have approved the data \
+                "every region with older write authority is proven fenced, or two people have approved the data \
              loss"
             }
             Self::HookFence { .. } | Self::HookUnfence { .. } => "the agent's configuration has a hook of this name",

@@ -17,7 +17,7 @@ use mesh_providers::aws::lists::Listing;
 use mesh_providers::diagnostics::{DiagnosticContext, Discovery, preflight};
 use mesh_providers::images;
 use mesh_providers::kind::{
-    ProviderContext, ResourceProvider, as_of, blocked, not_in_manifest, read_back_of, ready, satisfied,
+    ProviderContext, ResourceProvider, baseline_of, blocked, not_in_manifest, read_back_of, ready, satisfied,
 };
 use mesh_providers::probe::aws_status;
 use mesh_providers::probe_error::ProbeError;
@@ -199,7 +199,7 @@ fn restore(job: &Job, params: &StepParams<Ecs, EcsStep>, current: &Service, acce
     let Some(before) = read_back_of::<RecordedCount>(job, params.baseline_step.as_ref()) else {
         return ResourceObservation::blocked(format!(
             "there is no read-back of {}, so the previous count is unknown",
-            as_of(params)
+            baseline_of(params)
         ));
     };
     let scaled = read_back_of::<RecordedCount>(job, Some(&job.step));

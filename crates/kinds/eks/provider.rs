@@ -16,7 +16,9 @@ use mesh_provider_api::probe::ResourceProbe;
 use mesh_providers::aws::Aws;
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::diagnostics::{DiagnosticContext, Discovery, preflight};
-use mesh_providers::kind::{ProviderContext, ResourceProvider, as_of, blocked, not_in_manifest, pending, read_back_of};
+use mesh_providers::kind::{
+    ProviderContext, ResourceProvider, baseline_of, blocked, not_in_manifest, pending, read_back_of,
+};
 use mesh_providers::probe::aws_status;
 use mesh_providers::probe_error::ProbeError;
 use serde_json::json;
@@ -73,7 +75,7 @@ impl ResourceProvider for EksProvider {
                 Some(before) => pods.restore(job, &before).await,
                 None => Ok(blocked(format!(
                     "there is no read-back of {}, so the previous replica counts are unknown",
-                    as_of(params)
+                    baseline_of(params)
                 ))),
             },
         }

@@ -107,7 +107,7 @@ pub fn read_back_of<T: for<'a> Deserialize<'a>>(job: &Job, step: Option<&StepId>
 }
 
 /// The name of the check that recorded the state that an undo restores, for messages.
-pub fn as_of<R, D>(params: &StepParams<R, D>) -> &str {
+pub fn baseline_of<R, D>(params: &StepParams<R, D>) -> &str {
     params.baseline_step.as_ref().map_or("the preflight check", StepId::as_str)
 }
 

@@ -288,7 +288,7 @@ impl World {
         }
         self.record_evidence(self.nodes[node].term, command);
         match command {
-            Command::ProveFenced { .. } => self.record_coverage("a region was proven closed"),
+            Command::ProveFenced { .. } => self.record_coverage("a region was proven fenced"),
             Command::StartRun { plan, .. } => self.check_degraded_observers(node, plan),
             _ => {}
         }

@@ -25,7 +25,7 @@ pub const SOMETIMES: [&str; 12] = [
     "an old leader proposed",
     "refused at commit",
     "a promotion was called",
-    "a region was proven closed",
+    "a region was proven fenced",
     "an intent was closed as unknown",
     "applied, and the reply was lost",
     "people moved a service",

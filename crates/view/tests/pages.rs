@@ -261,7 +261,7 @@ fn a_service_that_is_down_comes_before_a_drill_and_is_enabled_before_it_is_moved
         to: region("us-west-2"),
         since: at(0),
         text: "no drill has passed in time".to_owned(),
-        remediations: vec![Remediation::new("Rehearse it", "meshctl drill shop")],
+        remediations: vec![Remediation::new("Run a drill", "meshctl drill shop")],
     });
     let body = overview::overview(&view, &Freshness::Confirmed, &overview::Activity::default());
     let text = render_page("observed", Freshness::Confirmed, &body);

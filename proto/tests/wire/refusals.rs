@@ -251,7 +251,7 @@ fn invalid_diagnostics_messages_are_refused() {
         decode_error::<DiagnosticResponse, v1::DiagnosticsResult>((&values::diagnostics_responses()[0]).into(), |a| {
             a.result = None
         });
-    assert_starts_with(&response, "SurveyAnswer.answer: is missing");
+    assert_starts_with(&response, "DiagnosticsResult.result: is missing");
     let request = |edit: fn(&mut v1::DiagnoseParams)| {
         decode_error::<DiagnosticRequest, v1::DiagnosticsQuery>((&values::diagnostics_requests()[2]).into(), |wire| {
             match &mut wire.query {
@@ -260,15 +260,15 @@ fn invalid_diagnostics_messages_are_refused() {
             }
         })
     };
-    assert_starts_with(&request(|e| e.manifest = None), "SurveyQuestion.examine.manifest: is missing");
-    assert_starts_with(&request(|e| e.scope = 0), "SurveyQuestion.examine.depth: is unspecified");
+    assert_starts_with(&request(|e| e.manifest = None), "DiagnosticsQuery.diagnose.manifest: is missing");
+    assert_starts_with(&request(|e| e.scope = 0), "DiagnosticsQuery.diagnose.scope: is unspecified");
 }
 
 #[test]
 fn an_error_names_the_member_of_a_oneof_and_the_field_on_the_wire() {
     let blocked = v1::Blocked { reason: String::new(), need: Some(v1::blocked::Need::LossApproval("/".to_owned())) };
     let state = v1::RunState { state: Some(v1::run_state::State::Blocked(blocked)) };
-    assert_starts_with(&run(|r| r.state = Some(state)), "Run.state.held.consent: ");
+    assert_starts_with(&run(|r| r.state = Some(state)), "Run.state.blocked.loss_approval: ");
     let fence = v1::Fence { fence: Some(v1::fence::Fence::LeaseEndpointMs(u64::MAX)) };
     assert_starts_with(&decode_error::<Fence, _>(fence, |_| {}), "Fence.lease_endpoint_ms: ");
     assert_starts_with(&manifest(|m| m.rpo_ms = u64::MAX), "Manifest.rpo_ms: ");

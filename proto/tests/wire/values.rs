@@ -933,7 +933,7 @@ pub fn run_states() -> Vec<RunState> {
 pub fn approval() -> Approval {
     Approval {
         key: id("ada-1"),
-        subject: "consent shop-g7".to_owned(),
+        subject: "accept-loss shop-g7".to_owned(),
         expires_at: at(900_000),
         signature: (0..64).collect(),
         at: at(800_000),

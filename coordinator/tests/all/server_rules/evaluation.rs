@@ -130,7 +130,7 @@ async fn wait_until(
 }
 
 fn health(evaluation: &v1::FailoverEvaluation, region_name: &str) -> v1::HealthStatus {
-    evaluation.regions.get(region_name).map_or(v1::HealthStatus::Unspecified, v1::RegionHealth::verdict)
+    evaluation.regions.get(region_name).map_or(v1::HealthStatus::Unspecified, v1::RegionHealth::health)
 }
 
 fn web_runs(harness: &Harness) -> Vec<RunCause> {

@@ -111,6 +111,6 @@ async fn a_denied_check_raises_no_alert_but_blocks_a_dry_run() {
     let checked =
         harness.operator(1, AccessRole::Operator, "olga").check_plan(request).await.expect("checked").into_inner();
     let answered = checked.steps.iter().filter(|check| check.detail == "as it is");
-    let results: BTreeSet<CheckResult> = answered.map(v1::StepCheck::verdict).collect();
+    let results: BTreeSet<CheckResult> = answered.map(v1::StepCheck::result).collect();
     assert_eq!(results, BTreeSet::from([CheckResult::Blocked]));
 }

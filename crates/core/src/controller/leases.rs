@@ -246,7 +246,7 @@ fn service_entry<'a, K, V>(map: &'a mut BTreeMap<ServiceId, BTreeMap<K, V>>, id:
     map.get_mut(id).expect("the entry was just inserted")
 }
 
-/// The regions that may write or were not confirmed fenced. If the writing region is unknown, all of them.
+/// The regions that may write or were not proven fenced. If the writing region is unknown, all of them.
 fn possible_lease_regions(service: &Service) -> BTreeSet<RegionId> {
     let unfenced = service
         .authority

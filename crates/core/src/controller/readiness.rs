@@ -80,7 +80,7 @@ pub fn standby_readiness(
     let (mut blockers, mut unknown) = (Vec::new(), Vec::new());
     if let Some(fence_run) = service.fence_runs.get(to).filter(|fence_run| !fence_run.is_refence) {
         let text = match service.unfenced_regions().any(|(region, _)| region == to) {
-            true => format!("{to} is not confirmed fenced since {}, and may still accept writes", fence_run.since),
+            true => format!("{to} is not proven fenced since {}, and may still accept writes", fence_run.since),
             false => format!("run {} has not finished in {to}", fence_run.run),
         };
         blockers.push(ReadinessBlocker { cause: NotReadyCause::Unfenced, text });

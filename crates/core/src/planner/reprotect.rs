@@ -20,7 +20,7 @@ pub fn plan_reprotect(service: &Service, region: Option<&RegionId>) -> Result<Pl
     if let Some(unproven) = service.authority.get(region).filter(|authority| authority.state.is_unproven()) {
         return Err(PlanError::Invalid {
             reason: format!(
-                "{region} is not confirmed fenced since generation {}: it may still accept writes; `meshctl \
+                "{region} is not proven fenced since generation {}: it may still accept writes; `meshctl \
                  status {}` shows how to fence it. If {region} is gone permanently, `--in` names another region \
                  of the manifest",
                 unproven.generation, manifest.service

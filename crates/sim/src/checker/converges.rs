@@ -64,7 +64,7 @@ impl World {
                     .collect();
                 self.record_violation("Converges", format!("{id} has not ended: {lines:?}"));
             }
-            Some((RunState::Blocked { .. }, _)) => self.record_coverage("a run is held at the end"),
+            Some((RunState::Blocked { .. }, _)) => self.record_coverage("a run is blocked at the end"),
             _ => {}
         }
         let may_write =

@@ -113,7 +113,7 @@ impl World {
 
     fn check_skipped(&mut self, id: &RunId, at: Timestamp) {
         let Some(run) = self.checker.cluster.runs.get(id) else { return };
-        let is_manual_skip = |reason: &str| reason.starts_with("left as it is");
+        let is_manual_skip = |reason: &str| reason.starts_with("skipped with the approval of");
         let skipped = run.steps.iter().filter(|(_, step)| {
             matches!(&step.forward.state, ExecutionState::Skipped { reason } if is_manual_skip(reason))
                 && step.forward.ended_at == Some(at)

@@ -19,7 +19,7 @@ const CASES: [(Bug, &str); 13] = [
     (Bug::FirstByNameAreAsked, "the mesh knows seventy agents"),
     (Bug::ViewersProbe, "a viewer drafted a manifest"),
     (Bug::EndpointWithoutBounds, "silent-clients"),
-    (Bug::QuickerFenceCounts, "a region was proven closed"),
+    (Bug::QuickerFenceCounts, "a region was proven fenced"),
     (Bug::AnybodyIsTheAgent, "second-process"),
     (Bug::LastPromiseIsKept, "the length of the lease was changed"),
     (Bug::AbortClosesTheGivenUp, "people accepted a loss"),

@@ -24,7 +24,7 @@ pub(super) fn blockers(
 ) -> Vec<String> {
     let mut reasons = Vec::new();
     if service.fence_runs.get(to).is_some_and(|fence_run| !fence_run.is_refence) {
-        reasons.push("it was abandoned earlier, and is not confirmed fenced yet".to_owned());
+        reasons.push("it was abandoned earlier, and is not proven fenced yet".to_owned());
     }
     let current = service.current_run.as_ref().and_then(|run| cluster.runs.get(run));
     if let Some(run) = current.filter(|run| run.rebuilding_region() == Some(to)) {

@@ -229,7 +229,7 @@ fn mode_notify_reports_the_failover_and_its_blockers_once_per_alert() {
     let Conclusion::Notify { text, .. } = harness.evaluate().conclusion else {
         panic!("an outage is told all the same")
     };
-    assert!(text.contains("Blocked by: armed"), "{text}");
+    assert!(text.contains("Blocked by: enabled"), "{text}");
     let due = harness.due();
     let [command] = due.as_slice() else { panic!("{due:?}") };
     let applied = harness.cluster.apply(at(NOW), command);

@@ -152,7 +152,7 @@ impl LeaseCommands {
         }
     }
 
-    /// Confirms the writer, and fences the databases of the other regions unless they are confirmed fenced: the person
+    /// Confirms the writer, and fences the databases of the other regions unless they are proven fenced: the person
     /// who named the writer may not have reached them.
     fn confirm(&mut self, id: &ServiceId, service: &Service, fenced: BTreeMap<RegionId, FenceProof>) {
         if !service.is_writer_designated() {

@@ -344,15 +344,15 @@ fn scaling_is_undone_to_the_capacity_that_preflight_recorded() {
     let mut cluster = cluster();
     with_resources(&mut cluster);
     let plan = failover(&cluster);
-    let as_of = |step: &Step| {
+    let baseline_of = |step: &Step| {
         let parameters = step.undo.as_ref()?.as_resource()?.write();
         Some((step.id.clone(), StepId::new(parameters.get("baseline_step")?.as_str()?).expect("a name")))
     };
-    let restores: Vec<(StepId, StepId)> = plan.steps.iter().filter_map(as_of).collect();
+    let restores: Vec<(StepId, StepId)> = plan.steps.iter().filter_map(baseline_of).collect();
     assert_eq!(restores.len(), 3);
-    for (step, as_of) in restores {
+    for (step, baseline_of) in restores {
         assert!(
-            waits_for(&plan, step.as_str()).contains(as_of.as_str()),
+            waits_for(&plan, step.as_str()).contains(baseline_of.as_str()),
             "{step} is undone by what {baseline_step} saw before"
         );
     }

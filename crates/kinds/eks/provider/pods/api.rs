@@ -1,6 +1,6 @@
 //! Requests to the Kubernetes API of EKS clusters.
 //!
-//! `kube` builds and sends them. Its typed `KubernetesClient` is not used, because that reads replies of any length, and each request
+//! `kube` builds and sends them. Its typed `Api` is not used, because that reads replies of any length, and each request
 //! needs a fresh token and a check of the permission to send it.
 
 use std::collections::BTreeMap;
