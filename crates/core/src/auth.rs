@@ -338,7 +338,7 @@ mod tests {
                 "Renew",
                 "reeze",
                 "Acknowledge",
-                "Reconcile",
+                "ResolveLostWrites",
                 "TestNotifications",
             ];
             if changes.iter().any(|keyword| path.contains(keyword)) {

@@ -99,8 +99,8 @@ impl TryFrom<v1::CallEnded> for CallResult {
     fn try_from(wire: v1::CallEnded) -> Result<Self, DecodeError> {
         let at = FieldPath::Message("CallEnded");
         let reason = PLAIN.decode(wire.detail, at.field("detail"))?;
-        match decode_enum(wire.result, at.field("health"))? {
-            v1::CallResult::Unspecified => Err(at.field("health").refuse("is unspecified")),
+        match decode_enum(wire.result, at.field("result"))? {
+            v1::CallResult::Unspecified => Err(at.field("result").refuse("is unspecified")),
             v1::CallResult::Accepted => Ok(Self::Accepted { reference: reason }),
             v1::CallResult::NotApplied => Ok(Self::NotApplied { reason }),
             v1::CallResult::Rejected => Ok(Self::Rejected { reason }),

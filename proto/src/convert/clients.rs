@@ -13,7 +13,7 @@ pub(super) const OMIT_DEFAULT: Custom<Clients, Option<v1::Clients>> = Custom {
 const DRAIN_THRESHOLD: Custom<Option<DrainPolicy>, (Option<u32>, u64)> = Custom {
     encode: |drain| drain.map_or((None, 0), |DrainPolicy { percent, timeout }| (Some(percent), timeout.to_wire())),
     decode: |(percent, within), at| {
-        let timeout = PLAIN.decode(within, at.sibling("moved_within_ms"))?;
+        let timeout = PLAIN.decode(within, at.sibling("drain_timeout_ms"))?;
         Ok(percent.map(|percent| DrainPolicy { percent, timeout }))
     },
 };

@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn a_name_that_follows_health_checks_is_refused_unless_its_risk_is_accepted() {
-        assert_requires(Risk::Route53HealthFailOpen, health_routed(), "traffic[0].steer");
+        assert_requires(Risk::Route53HealthFailOpen, health_routed(), "traffic[0].routing");
     }
 
     #[test]

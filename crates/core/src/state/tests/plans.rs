@@ -353,7 +353,7 @@ fn scaling_is_undone_to_the_capacity_that_preflight_recorded() {
     for (step, as_of) in restores {
         assert!(
             waits_for(&plan, step.as_str()).contains(as_of.as_str()),
-            "{step} is undone by what {baseline_step} saw before"
+            "{step} is undone by what {as_of} saw before"
         );
     }
 }
