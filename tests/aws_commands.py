@@ -34,7 +34,7 @@ opensearch rds route53 route53-recovery-cluster route53-recovery-control-config 
 wafv2""".split()
 
 # Services with hundreds of commands: only those on these things are kept with their options.
-PARTLY = {
+PARTIAL = {
     "rds": r"(db-instance|db-cluster|read-replica|snapshot|global-cluster|db-proxy|event|tags|parameter-group|auth-token)",
     "autoscaling": r"(auto-scaling-group|desired-capacity|instance|process|refresh|polic|scheduled)",
     "ecs": r"^(?!.*(express|daemon|attributes|account|protection))",
@@ -130,7 +130,7 @@ def commands():
 
 
 def is_kept(service, command):
-    return service not in PARTLY or re.search(PARTLY[service], command) is not None
+    return service not in PARTIAL or re.search(PARTIAL[service], command) is not None
 
 
 def marks_of(found):

@@ -58,7 +58,7 @@ groups:
           summary: "Clients of {{ $labels.service }} fail in a region that serves"
           description: "`meshctl status` names the region and the commands that help; `meshctl why {{ $labels.service }}` shows each check."
 
-      - alert: MeshRegionNotClosed
+      - alert: MeshRegionNotFenced
         expr: max by (mesh, service, region) (mesh_service_unfenced) == 1
         labels: { severity: critical }
         annotations:
@@ -72,7 +72,7 @@ groups:
           summary: "{{ $labels.service }} waits for a person ({{ $labels.kind }})"
           description: "`meshctl status` begins with what is wrong and the commands that help."
 
-      - alert: MeshServiceNotArmed
+      - alert: MeshServiceDisabled
         expr: max by (mesh, service) (mesh_service_enabled) == 0
         for: 1h
         labels: { severity: warning }

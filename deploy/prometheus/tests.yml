@@ -49,8 +49,8 @@ tests:
           - { labels: '{alertname="MeshAgentWithoutSession"}', value: 1 }
           - { labels: '{alertname="MeshAgentsMissing"}', value: 1 }
           - { labels: '{alertname="MeshServiceOutage"}', value: 1 }
-          - { labels: '{alertname="MeshRegionNotClosed"}', value: 1 }
+          - { labels: '{alertname="MeshRegionNotFenced"}', value: 1 }
           - { labels: '{alertname="MeshNeedsAPerson"}', value: 1 }
-          - { labels: '{alertname="MeshServiceNotArmed"}', value: 1 }
+          - { labels: '{alertname="MeshServiceDisabled"}', value: 1 }
           - { labels: '{alertname="MeshCertificateExpires"}', value: 1 }
           - { labels: '{alertname="MeshAuthorityExpires"}', value: 1 }

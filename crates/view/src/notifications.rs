@@ -42,7 +42,7 @@ impl DeliveryStatus {
         match self {
             Self::Waiting => "waiting",
             Self::Sent => "sent",
-            Self::Partial => "PARTLY",
+            Self::Partial => "PARTIAL",
             Self::NotSent => "NOT SENT",
             Self::Unknown => "UNKNOWN",
         }

@@ -106,7 +106,7 @@ impl ClusterState {
             "{by} moves {service}: check whether the rest of the procedure is still right, then retry or abort it"
         );
         run.state = RunState::Blocked { reason: reason.clone(), need: RequiredAction::Decision { step } };
-        log_event(run, now, None, format!("held: {reason}"));
+        log_event(run, now, None, format!("blocked: {reason}"));
         Some(id)
     }
 

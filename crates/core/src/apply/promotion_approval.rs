@@ -48,7 +48,7 @@ pub(super) fn block_for_approval(run: &mut Run, service: Option<&Service>, now: 
     let people = u32::try_from(people).unwrap_or(u32::MAX);
     run.state =
         RunState::Blocked { reason: reason.clone(), need: RequiredAction::Approval { step: step.clone(), people } };
-    log_event(run, now, Some(step), format!("held: {reason}"));
+    log_event(run, now, Some(step), format!("blocked: {reason}"));
 }
 
 /// Resumes a run that was blocked on approval, if it now has enough approvals.

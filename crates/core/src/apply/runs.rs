@@ -392,7 +392,7 @@ fn advance_undo(run: &mut Run, now: Timestamp) -> bool {
     });
     if let Some((step, reason)) = failed {
         run.state = RunState::Blocked { reason: reason.clone(), need: RequiredAction::Decision { step: step.clone() } };
-        log_event(run, now, Some(step), format!("held: {reason}"));
+        log_event(run, now, Some(step), format!("blocked: {reason}"));
         return false;
     }
     let all_undone = run.steps.values().all(|step| {
@@ -428,7 +428,7 @@ pub(super) fn block(run: &mut Run, step: &StepId, reason: &str, unproven: bool, 
         RequiredAction::Decision { step: step.clone() }
     };
     run.state = RunState::Blocked { reason: reason.to_owned(), need };
-    log_event(run, now, Some(step.clone()), format!("held: {reason}"));
+    log_event(run, now, Some(step.clone()), format!("blocked: {reason}"));
 }
 
 /// Continues without the proof if two people have accepted that, and the run waits for it: it is blocked on their

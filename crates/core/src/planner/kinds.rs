@@ -108,9 +108,9 @@ impl Builder<'_> {
         let mut checks = spec.checks(self.from, self.to).into_iter();
         let preflight = checks
             .find(|check| role == StepRole::Capacity && check.target_object(self.to) == step.target_object(self.to));
-        let baseline_of = preflight.map(|preflight| step_id(preflight.info().name, name)).transpose()?;
+        let baseline_step = preflight.map(|preflight| step_id(preflight.info().name, name)).transpose()?;
         let awaits_data = (role, scope) == (StepRole::AwaitLag, PlanScope::Moves);
-        Ok(step.draft(baseline_of, if awaits_data { self.manifest.objectives.rpo } else { Duration::ZERO }))
+        Ok(step.draft(baseline_step, if awaits_data { self.manifest.objectives.rpo } else { Duration::ZERO }))
     }
 }
 

@@ -53,10 +53,10 @@ fn check() -> Job {
 }
 
 fn restore(before: u32, scaled: Option<u32>) -> Job {
-    let baseline_of = StepId::new("ecs-check-web").expect("a name");
+    let baseline_step = StepId::new("ecs-check-web").expect("a name");
     let mut job = job("ecs-scale-web", EcsStep::Restore, 6);
     let read_back = |desired: u32| format!(r#"{{"desired":{desired},"running":0,"status":"ACTIVE"}}"#);
-    job.evidence.insert(baseline_of, read_back(before));
+    job.evidence.insert(baseline_step, read_back(before));
     if let Some(scaled) = scaled {
         job.evidence.insert(job.step.clone(), read_back(scaled));
     }

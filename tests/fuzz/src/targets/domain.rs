@@ -164,7 +164,7 @@ fn seeds() -> Vec<Vec<u8>> {
     seeds.extend(all::<_, v1::CommandReply>(11, &values::replies()));
     seeds.extend(all::<_, v1::FailoverEvaluation>(12, &[values::evaluation()]));
     seeds.extend(all::<_, v1::Freeze>(13, &[values::freeze()]));
-    seeds.extend(all::<_, v1::AlertCondition>(14, &values::items()));
+    seeds.extend(all::<_, v1::AlertCondition>(14, &values::alert_conditions()));
     seeds.extend(all::<_, v1::DiagnosticsQuery>(15, &values::diagnostics_requests()));
     seeds.extend(all::<_, v1::DiagnosticsResult>(16, &values::diagnostics_responses()));
     seeds.extend(all::<_, v1::FenceProof>(18, &values::proofs()));
