@@ -167,7 +167,7 @@ pub(super) fn warnings(manifest: &Manifest) -> Vec<String> {
         return Vec::new();
     }
     let drops = if drops_packets(manifest) {
-        ". The closed security group drops packets: a client without a connect time-out hangs for up to 2 min 16 s"
+        ". The fence security group drops packets: a client without a connect time-out hangs for up to 2 min 16 s"
     } else {
         ""
     };
