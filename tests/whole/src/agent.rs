@@ -19,46 +19,46 @@ use mesh_runtime::tls::Identities;
 use tokio::sync::Mutex;
 
 use crate::cloud::Cloud;
-use crate::net::Bound;
-use crate::planted::Planted;
-use crate::site::{MESH, REGIONS, Site, address, now, region};
+use crate::harness::{Harness, MESH, REGIONS, address, now, region};
+use crate::net::SimListener;
+use crate::planted::PlantedBug;
 
 /// Where agents ask each other for promises.
-const PROMISES: u16 = 7002;
+const PROMISE_PORT: u16 = 7002;
 /// Since its machine has started, when the simulation begins.
-const UP: Duration = Duration::from_secs(1_000_000);
+const INITIAL_UPTIME: Duration = Duration::from_secs(1_000_000);
 const CALL_TIMEOUT_MS: u64 = 3_000;
 
 #[derive(Clone)]
 pub struct Agent {
     config: AgentConfig,
     /// Among all hosts.
-    number: u64,
+    host_id: u64,
     identities: Arc<Identities>,
     cloud: Cloud,
     clock: Arc<dyn Clock>,
-    site: Arc<Site>,
+    harness: Arc<Harness>,
 }
 
 /// The simulation's time; its machine's wall clock may be set.
-struct Simulated {
-    site: Arc<Site>,
+struct SimClock {
+    harness: Arc<Harness>,
     wall: Box<dyn Fn() -> Timestamp + Send + Sync>,
 }
 
-impl Clock for Simulated {
+impl Clock for SimClock {
     fn stamp(&self) -> ClockReading {
-        let (elapsed, wall) = (self.site.elapsed(), Duration::from_millis((self.wall)().as_millis()));
-        if self.site.planted == Planted::SlowClocks {
-            let steady = UP + elapsed / 3;
+        let (elapsed, wall) = (self.harness.elapsed(), Duration::from_millis((self.wall)().as_millis()));
+        if self.harness.planted == PlantedBug::SlowClocks {
+            let uptime = INITIAL_UPTIME + elapsed / 3;
             return ClockReading {
-                boottime: steady,
-                monotonic: steady,
+                boottime: uptime,
+                monotonic: uptime,
                 realtime: wall.saturating_sub(elapsed / 3 * 2),
             };
         }
-        let steady = UP + elapsed;
-        ClockReading { boottime: steady, monotonic: steady, realtime: wall }
+        let uptime = INITIAL_UPTIME + elapsed;
+        ClockReading { boottime: uptime, monotonic: uptime, realtime: wall }
     }
 
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
@@ -67,16 +67,22 @@ impl Clock for Simulated {
 }
 
 impl Agent {
-    pub fn new(site: &Arc<Site>, cloud: &Cloud, number: u64, place: &str, who: &str) -> anyhow::Result<Self> {
-        let identities = site.identities(AccessRole::Agent, place, who)?;
+    pub fn new(
+        harness: &Arc<Harness>,
+        cloud: &Cloud,
+        host_id: u64,
+        region_name: &str,
+        principal: &str,
+    ) -> anyhow::Result<Self> {
+        let identities = harness.identities(AccessRole::Agent, region_name, principal)?;
         let config = AgentConfig {
             aws_events: None,
             mesh: MESH.to_owned(),
-            agent: AgentId::new(who)?,
-            region: region(place),
+            agent: AgentId::new(principal)?,
+            region: region(region_name),
             coordinators: (1..=REGIONS.len() as u64).map(address).collect(),
-            data_dir: site.dir(who),
-            tls: site.files(who),
+            data_dir: harness.dir(principal),
+            tls: harness.files(principal),
             aws: Default::default(),
             dns: Default::default(),
             credentials_dir: None,
@@ -90,51 +96,53 @@ impl Agent {
             hooks: BTreeMap::new(),
             programs: BTreeMap::new(),
         };
-        let clock = Arc::new(Simulated { site: Arc::clone(site), wall: Box::new(site.wall(Some(number))) });
-        Ok(Self { config, number, identities, cloud: cloud.clone(), clock, site: Arc::clone(site) })
+        let clock = Arc::new(SimClock { harness: Arc::clone(harness), wall: Box::new(harness.wall(Some(host_id))) });
+        Ok(Self { config, host_id, identities, cloud: cloud.clone(), clock, harness: Arc::clone(harness) })
     }
 
-    /// One life.
-    pub async fn live(self) -> turmoil::Result {
-        let ended = self.run().await;
-        let reason = ended.map_or_else(|error| format!("{error:#}"), |()| "it ended automatically".to_owned());
-        self.site.judge().violated(now(), "Starts", format!("agent {} ends: {reason}", self.config.agent));
+    /// Runs the process once.
+    pub async fn run_host(self) -> turmoil::Result {
+        let result = self.run().await;
+        let reason = result.map_or_else(|error| format!("{error:#}"), |()| "it exited unexpectedly".to_owned());
+        self.harness.checker().violation(now(), "Starts", format!("agent {} ends: {reason}", self.config.agent));
         Ok(())
     }
 
     async fn run(&self) -> anyhow::Result<()> {
         let agent = &self.config.agent;
-        let remembered = self.site.journal(agent)?;
-        self.site.judge().comes_back(now(), agent, &remembered);
-        let listener = Bound::to(PROMISES).await?;
-        let (site, number) = (Arc::clone(&self.site), self.number);
-        let (seen_by, name) = (Arc::clone(&self.site), agent.clone());
-        let surroundings = Environment {
+        let recovered = self.harness.journal(agent)?;
+        self.harness.checker().on_agent_start(now(), agent, &recovered);
+        let listener = SimListener::bind(PROMISE_PORT).await?;
+        let (harness, host_id) = (Arc::clone(&self.harness), self.host_id);
+        let (observer, name) = (Arc::clone(&self.harness), agent.clone());
+        let environment = Environment {
             clock: Arc::clone(&self.clock),
-            log: Box::new(move |log| Arc::new(Synced { log, number, site, turn: Mutex::default() }) as Arc<dyn Log>),
-            promises: Some((Box::new(listener) as Box<dyn Listener>, format!("{agent}:{PROMISES}"))),
-            lease_observer: Box::new(move |leases| seen_by.acts(&name, leases)),
+            log: Box::new(move |log| {
+                Arc::new(DelayedLog { log, host_id, harness, unwritten: Mutex::default() }) as Arc<dyn Log>
+            }),
+            promises: Some((Box::new(listener) as Box<dyn Listener>, format!("{agent}:{PROMISE_PORT}"))),
+            lease_observer: Box::new(move |leases| observer.register_agent(&name, leases)),
         };
-        let (identities, outside) = (Arc::clone(&self.identities), self.cloud.outside(agent));
+        let (identities, backends) = (Arc::clone(&self.identities), self.cloud.backends(agent));
         let shutdown = Shutdown::manual(Duration::ZERO);
-        agent::run_in(surroundings, &self.config, identities, outside, &shutdown).await
+        agent::run_in(environment, &self.config, identities, backends, &shutdown).await
     }
 }
 
 /// The journal, whose disk takes a while, one record after the other. What it has not taken when the power goes is lost.
-struct Synced {
+struct DelayedLog {
     log: JournalLog,
-    number: u64,
-    site: Arc<Site>,
+    host_id: u64,
+    harness: Arc<Harness>,
     /// Of a planted defect: what is not written yet.
-    turn: Mutex<BTreeMap<IntentId, JournalRecord>>,
+    unwritten: Mutex<BTreeMap<IntentId, JournalRecord>>,
 }
 
 #[async_trait]
-impl Log for Synced {
+impl Log for DelayedLog {
     async fn append(&self, record: JournalRecord) -> Result<(), JournalError> {
-        let mut withheld = self.turn.lock().await;
-        if self.site.planted == Planted::JournalAfterCall {
+        let mut withheld = self.unwritten.lock().await;
+        if self.harness.planted == PlantedBug::JournalAfterCall {
             match &record.event {
                 JournalEvent::CallStarted { intent, .. } => {
                     withheld.insert(intent.clone(), record);
@@ -148,12 +156,12 @@ impl Log for Synced {
                 _ => {}
             }
         }
-        let takes = self.site.platter(self.number).latency();
-        tokio::time::sleep(takes).await;
+        let latency = self.harness.disk(self.host_id).latency();
+        tokio::time::sleep(latency).await;
         self.log.append(record).await
     }
 
-    fn read(&self, look: &mut dyn FnMut(&JournalState)) {
-        self.log.read(look);
+    fn read(&self, visit: &mut dyn FnMut(&JournalState)) {
+        self.log.read(visit);
     }
 }

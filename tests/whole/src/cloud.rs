@@ -18,23 +18,23 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
 
-use crate::planted::Planted;
-use crate::site::{REGIONS, Right, Site, now, place_of};
+use crate::harness::{Harness, LeaseHolder, REGIONS, agent_region, now};
+use crate::planted::PlantedBug;
 use database::Databases;
 use zone::Zone;
 
-pub use database::Shown;
-pub use zone::Published;
+pub use database::ServerStatus;
+pub use zone::PublishedRecord;
 
 mod database;
 mod zone;
 
 /// How long anything is in flight, there or back.
-const WAY: std::ops::Range<u64> = 5..60;
+const LATENCY_MS: std::ops::Range<u64> = 5..60;
 /// So much longer, of a call that is late.
-const LATE: std::ops::Range<u64> = 100..4_000;
+const EXTRA_DELAY_MS: std::ops::Range<u64> = 100..4_000;
 /// The caller has given up after this.
-const GIVES_UP: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// What a database's statement, and a signed request, are still carried out after.
 const STATEMENT_LIFETIME: Duration = Duration::from_secs(2);
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(300);
@@ -46,7 +46,7 @@ const REFUSED_AFTER: Duration = Duration::from_millis(300);
 pub struct Cloud(Arc<Shared>);
 
 struct Shared {
-    site: Arc<Site>,
+    harness: Arc<Harness>,
     state: Mutex<State>,
 }
 
@@ -55,16 +55,16 @@ struct State {
     databases: Databases,
     zone: Zone,
     /// By arrival, and in the order of sending.
-    on_the_way: BTreeMap<(Duration, u64), Call>,
+    in_flight: BTreeMap<(Duration, u64), Call>,
     sent: u64,
-    bad: Bad,
+    faults: RegionFaults,
 }
 
 /// Regions with which something is wrong.
 #[derive(Default)]
-pub struct Bad {
+pub struct RegionFaults {
     /// Their providers answer badly.
-    pub sick: BTreeSet<RegionId>,
+    pub degraded: BTreeSet<RegionId>,
     /// They are down as a whole.
     pub down: BTreeSet<RegionId>,
     /// They are partitioned from all others.
@@ -74,65 +74,65 @@ pub struct Bad {
 struct Call {
     job: Job,
     before: String,
-    until: Duration,
+    deadline: Duration,
     /// Nobody, if the answer is lost or nobody waits for it any more.
-    answer: Option<oneshot::Sender<CallResult>>,
+    reply: Option<oneshot::Sender<CallResult>>,
 }
 
 /// What becomes of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum Delivery {
     Answered,
-    AnswerLost,
+    ResponseLost,
     Late,
-    NeverComes,
-    TurnedAway,
+    RequestLost,
+    Throttled,
 }
 
 impl Cloud {
-    pub fn new(site: &Arc<Site>, seed: u64) -> Self {
+    pub fn new(harness: &Arc<Harness>, seed: u64) -> Self {
         let state = State {
             rng: StdRng::seed_from_u64(seed),
             databases: Databases::default(),
             zone: Zone::default(),
-            on_the_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sent: 0,
-            bad: Bad::default(),
+            faults: RegionFaults::default(),
         };
-        Self(Arc::new(Shared { site: Arc::clone(site), state: Mutex::new(state) }))
+        Self(Arc::new(Shared { harness: Arc::clone(harness), state: Mutex::new(state) }))
     }
 
     /// As one agent sees it.
-    pub fn outside(&self, agent: &AgentId) -> Backends {
-        let hand = Arc::new(Hand { cloud: self.clone(), agent: agent.clone() });
+    pub fn backends(&self, agent: &AgentId) -> Backends {
+        let client = Arc::new(CloudClient { cloud: self.clone(), agent: agent.clone() });
         Backends {
-            provider: Arc::<Hand>::clone(&hand),
-            probes: Arc::<Hand>::clone(&hand),
-            diagnostics: hand,
+            provider: Arc::<CloudClient>::clone(&client),
+            probes: Arc::<CloudClient>::clone(&client),
+            diagnostics: client,
             inbox: None,
         }
     }
 
-    pub fn is_bad(&self, bad: Bad) {
-        self.lock().bad = bad;
+    pub fn set_faults(&self, faults: RegionFaults) {
+        self.lock().faults = faults;
     }
 
-    /// Brings what is due by now. `rights` are those of the agents, of whom the proxies ask.
-    pub fn go_on(&self, now: Duration, rights: &[Right]) {
-        let site = &self.0.site;
+    /// Brings what is due by now. `lease_holders` are those of the agents, of whom the proxies ask.
+    pub fn advance(&self, now: Duration, lease_holders: &[LeaseHolder]) {
+        let harness = &self.0.harness;
         let mut state = self.lock();
-        state.databases.go_on(now, rights, site);
-        while let Some(due) = state.on_the_way.first_entry().filter(|first| first.key().0 <= now) {
+        state.databases.advance(now, lease_holders, harness);
+        while let Some(due) = state.in_flight.first_entry().filter(|first| first.key().0 <= now) {
             let call = due.remove();
-            state.arrive(call, now, site);
+            state.arrive(call, now, harness);
         }
-        let State { databases, zone, bad, .. } = &*state;
-        site.judge().shown(now, databases.shown(&bad.down), zone.shown());
+        let State { databases, zone, faults, .. } = &*state;
+        harness.checker().check_snapshot(now, databases.snapshot(&faults.down), zone.snapshot());
     }
 
     /// Somebody can write, and nobody but one.
-    pub fn is_written(&self) -> bool {
-        self.lock().databases.writing(&BTreeSet::new()).len() == 1
+    pub fn has_single_writer(&self) -> bool {
+        self.lock().databases.writers(&BTreeSet::new()).len() == 1
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -140,169 +140,169 @@ impl Cloud {
     }
 }
 
-impl Bad {
+impl RegionFaults {
     /// Does one region not answer another, or not even itself?
-    fn hides(&self, about: &RegionId, from: &RegionId) -> bool {
-        self.down.contains(about) || (about != from && (self.cut.contains(about) || self.cut.contains(from)))
+    fn is_unreachable(&self, target: &RegionId, from: &RegionId) -> bool {
+        self.down.contains(target) || (target != from && (self.cut.contains(target) || self.cut.contains(from)))
     }
 }
 
 impl State {
-    fn fate(&mut self, region: &RegionId) -> Fate {
-        let bad = self.bad.sick.contains(region);
-        match self.rng.random_range(0..if bad { 10 } else { 40 }) {
-            0 | 1 => Fate::AnswerLost,
-            2 => Fate::NeverComes,
-            3 => Fate::TurnedAway,
-            4 => Fate::Late,
-            _ => Fate::Answered,
+    fn delivery(&mut self, region: &RegionId) -> Delivery {
+        let degraded = self.faults.degraded.contains(region);
+        match self.rng.random_range(0..if degraded { 10 } else { 40 }) {
+            0 | 1 => Delivery::ResponseLost,
+            2 => Delivery::RequestLost,
+            3 => Delivery::Throttled,
+            4 => Delivery::Late,
+            _ => Delivery::Answered,
         }
     }
 
-    fn way(&mut self) -> Duration {
-        Duration::from_millis(self.rng.random_range(WAY))
+    fn network_delay(&mut self) -> Duration {
+        Duration::from_millis(self.rng.random_range(LATENCY_MS))
     }
 
-    fn arrive(&mut self, call: Call, now: Duration, site: &Site) {
-        let Call { job, before, until, answer } = call;
-        if now > until
+    fn arrive(&mut self, call: Call, now: Duration, harness: &Harness) {
+        let Call { job, before, deadline, reply } = call;
+        if now > deadline
             || (matches!(job.action, Action::Resource(ResourceStep::Postgresql(_)))
-                && self.bad.down.contains(&job.region))
+                && self.faults.down.contains(&job.region))
         {
             return;
         }
         if matches!(job.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. }))) {
-            self.zone.judge_closing(&job, now, site);
+            self.zone.check_fence(&job, now, harness);
         }
         let result = match &job.action {
-            Action::Resource(ResourceStep::Postgresql(_)) => self.databases.apply(&job, now, &mut self.rng, site),
+            Action::Resource(ResourceStep::Postgresql(_)) => self.databases.apply(&job, now, &mut self.rng, harness),
             Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. })) => {
-                self.zone.replace(&job, record, sets, &before, now, &mut self.rng, site)
+                self.zone.replace(&job, record, sets, &before, now, &mut self.rng, harness)
             }
-            Action::SnsNotify { .. } => self.zone.notify(&job, now, site),
+            Action::SnsNotify { .. } => self.zone.notify(&job, now, harness),
             other => panic!("the model has no call {}", other.name()),
         };
-        if let Some(answer) = answer {
+        if let Some(reply) = reply {
             // Whoever sent it may be gone.
-            let _ = answer.send(result);
+            let _ = reply.send(result);
         }
     }
 }
 
-struct Hand {
+struct CloudClient {
     cloud: Cloud,
     agent: AgentId,
 }
 
-impl Hand {
-    fn site(&self) -> &Site {
-        &self.cloud.0.site
+impl CloudClient {
+    fn harness(&self) -> &Harness {
+        &self.cloud.0.harness
     }
 
-    async fn way(&self) {
-        let takes = self.cloud.lock().way();
-        tokio::time::sleep(takes).await;
+    async fn network_delay(&self) {
+        let delay = self.cloud.lock().network_delay();
+        tokio::time::sleep(delay).await;
     }
 
     async fn send(&self, job: &Job, before: &str) -> CallResult {
         if !permit::is_valid() {
             return CallResult::NotApplied { reason: "permission ended before it was sent".to_owned() };
         }
-        self.site().called(&self.agent, job);
-        let no_answer = || CallResult::Unknown { reason: "no answer".to_owned() };
-        let (fate, answer) = self.put_on_the_way(job, before);
-        match fate {
-            Fate::TurnedAway => {
-                self.way().await;
+        self.harness().on_call(&self.agent, job);
+        let no_response = || CallResult::Unknown { reason: "no answer".to_owned() };
+        let (delivery, reply) = self.enqueue(job, before);
+        match delivery {
+            Delivery::Throttled => {
+                self.network_delay().await;
                 return CallResult::NotApplied { reason: "throttled".to_owned() };
             }
-            Fate::NeverComes => {
-                tokio::time::sleep(GIVES_UP).await;
-                return no_answer();
+            Delivery::RequestLost => {
+                tokio::time::sleep(CALL_TIMEOUT).await;
+                return no_response();
             }
-            Fate::Answered | Fate::AnswerLost | Fate::Late => {}
+            Delivery::Answered | Delivery::ResponseLost | Delivery::Late => {}
         }
-        let answered = tokio::time::timeout(GIVES_UP, answer).await;
-        self.way().await;
-        answered.ok().and_then(Result::ok).unwrap_or_else(no_answer)
+        let answered = tokio::time::timeout(CALL_TIMEOUT, reply).await;
+        self.network_delay().await;
+        answered.ok().and_then(Result::ok).unwrap_or_else(no_response)
     }
 
-    fn put_on_the_way(&self, job: &Job, before: &str) -> (Fate, oneshot::Receiver<CallResult>) {
-        let (answer, answered) = oneshot::channel();
+    fn enqueue(&self, job: &Job, before: &str) -> (Delivery, oneshot::Receiver<CallResult>) {
+        let (reply, answered) = oneshot::channel();
         let mut state = self.cloud.lock();
-        let fate = state.fate(&job.region);
-        self.site().judge().count(match fate {
-            Fate::Answered => "call",
-            Fate::AnswerLost => "answer lost",
-            Fate::Late => "call late",
-            Fate::NeverComes => "call lost",
-            Fate::TurnedAway => "throttled",
+        let delivery = state.delivery(&job.region);
+        self.harness().checker().count(match delivery {
+            Delivery::Answered => "call",
+            Delivery::ResponseLost => "answer lost",
+            Delivery::Late => "call late",
+            Delivery::RequestLost => "call lost",
+            Delivery::Throttled => "throttled",
         });
-        if matches!(fate, Fate::NeverComes | Fate::TurnedAway) {
-            return (fate, answered);
+        if matches!(delivery, Delivery::RequestLost | Delivery::Throttled) {
+            return (delivery, answered);
         }
-        let late = if fate == Fate::Late { state.rng.random_range(LATE) } else { 0 };
-        let arrives = now() + state.way() + Duration::from_millis(late);
+        let late = if delivery == Delivery::Late { state.rng.random_range(EXTRA_DELAY_MS) } else { 0 };
+        let arrives = now() + state.network_delay() + Duration::from_millis(late);
         let lifetime = if matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))) {
             STATEMENT_LIFETIME
         } else {
             SIGNATURE_LIFETIME
         };
-        let answer = (fate != Fate::AnswerLost).then_some(answer);
-        let call = Call { job: job.clone(), before: before.to_owned(), until: now() + lifetime, answer };
+        let reply = (delivery != Delivery::ResponseLost).then_some(reply);
+        let call = Call { job: job.clone(), before: before.to_owned(), deadline: now() + lifetime, reply };
         state.sent += 1;
         let number = state.sent;
-        state.on_the_way.insert((arrives, number), call);
-        (fate, answered)
+        state.in_flight.insert((arrives, number), call);
+        (delivery, answered)
     }
 
-    fn observed(&self, job: &Job, accepted: Option<&str>) -> ResourceObservation {
+    fn read_resource(&self, job: &Job, accepted: Option<&str>) -> ResourceObservation {
         let mut state = self.cloud.lock();
         let State { databases, zone, rng, .. } = &mut *state;
         match &job.action {
             Action::Resource(ResourceStep::Postgresql(_)) => databases.observe(job),
             Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { .. })) => {
-                zone.look(job, rng, self.site().planted)
+                zone.preflight(job, rng, self.harness().planted)
             }
             Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. })) => {
                 zone.observe(job, record, sets, accepted, now())
             }
-            Action::SnsNotify { .. } => zone.observe_notification(job, accepted, self.site().wall(None)()),
+            Action::SnsNotify { .. } => zone.observe_notification(job, accepted, self.harness().wall(None)()),
             other => panic!("the model has no {}", other.name()),
         }
     }
 }
 
 #[async_trait]
-impl Provider for Hand {
+impl Provider for CloudClient {
     async fn observe(&self, job: &Job, accepted: Option<&str>) -> ResourceObservation {
-        self.way().await;
-        let (down, bad) = {
+        self.network_delay().await;
+        let (down, fails) = {
             let mut state = self.cloud.lock();
-            let often = if state.bad.sick.contains(&job.region) { 0.3 } else { 0.02 };
+            let error_rate = if state.faults.degraded.contains(&job.region) { 0.3 } else { 0.02 };
             (
                 matches!(job.action, Action::Resource(ResourceStep::Postgresql(_)))
-                    && state.bad.down.contains(&job.region),
-                state.rng.random_bool(often),
+                    && state.faults.down.contains(&job.region),
+                state.rng.random_bool(error_rate),
             )
         };
         if down {
             tokio::time::sleep(REFUSED_AFTER).await;
         }
-        if down || bad {
+        if down || fails {
             return ResourceObservation::Unreadable { reason: "no answer".to_owned() };
         }
-        if self.site().planted == Planted::AcceptedIsDone && accepted.is_some() {
+        if self.harness().planted == PlantedBug::AcceptedIsDone && accepted.is_some() {
             return ResourceObservation::Satisfied { read_back: "{}".to_owned() };
         }
-        self.observed(job, accepted)
+        self.read_resource(job, accepted)
     }
 
     async fn call(&self, job: &Job, before: &str) -> CallResult {
         let result = self.send(job, before).await;
-        match (self.site().planted, &result) {
-            (Planted::HiddenRetries, CallResult::Unknown { .. }) => self.send(job, before).await,
-            (Planted::UnknownIsRefused, CallResult::Unknown { reason }) => {
+        match (self.harness().planted, &result) {
+            (PlantedBug::HiddenRetries, CallResult::Unknown { .. }) => self.send(job, before).await,
+            (PlantedBug::UnknownIsRefused, CallResult::Unknown { reason }) => {
                 CallResult::Rejected { reason: reason.clone() }
             }
             _ => result,
@@ -311,13 +311,13 @@ impl Provider for Hand {
 }
 
 #[async_trait]
-impl Probes for Hand {
-    async fn probe(&self, _: &probe::ProbeRequest, about: &RegionId, timeout: Duration) -> probe::ProbeResult {
+impl Probes for CloudClient {
+    async fn probe(&self, _: &probe::ProbeRequest, target: &RegionId, timeout: Duration) -> probe::ProbeResult {
         let (unreachable, latency) = {
             let mut state = self.cloud.lock();
-            (state.bad.hides(about, &place_of(&self.agent)), state.way())
+            (state.faults.is_unreachable(target, &agent_region(&self.agent)), state.network_delay())
         };
-        let false_alarm = self.site().planted == Planted::FalseAlarms && about.as_str() == REGIONS[0];
+        let false_alarm = self.harness().planted == PlantedBug::FalseAlarms && target.as_str() == REGIONS[0];
         if unreachable || false_alarm {
             tokio::time::sleep(timeout).await;
             return probe::ProbeResult::Failed { reason: "no answer".to_owned(), answered: false };
@@ -327,13 +327,13 @@ impl Probes for Hand {
     }
 
     async fn lag(&self, replica: &Replica, _: Duration) -> Result<Option<Lag>, String> {
-        self.way().await;
+        self.network_delay().await;
         Ok(self.cloud.lock().databases.lag(&replica.region, now()).map(Lag::Current))
     }
 }
 
 #[async_trait]
-impl Diagnostics for Hand {
+impl Diagnostics for CloudClient {
     async fn inspect(&self, _: &diagnostics::DiagnosticRequest) -> Result<diagnostics::DiagnosticResponse, String> {
         Err("this cloud has no diagnostics".to_owned())
     }

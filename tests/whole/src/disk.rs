@@ -19,7 +19,7 @@ use mesh_core::state::AgentRecord;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::site::{REGIONS, region};
+use crate::harness::{REGIONS, region};
 
 const SYNC_MIN: Duration = Duration::from_micros(500);
 const SYNC_MAX: Duration = Duration::from_millis(8);
@@ -27,35 +27,35 @@ const SYNC_MAX: Duration = Duration::from_millis(8);
 const STALLED_MAX: Duration = Duration::from_millis(900);
 
 /// The bytes at the front of every journal.
-const JOURNAL_BEGINS: u64 = 8;
+const JOURNAL_HEADER_BYTES: u64 = 8;
 
 /// Shared by a node's lives.
 #[derive(Clone)]
-pub struct Platter(Arc<Mutex<State>>);
+pub struct SimDisk(Arc<Mutex<State>>);
 
 struct State {
     dir: PathBuf,
     rng: StdRng,
-    /// What is on the platter: the length of each file of the log, and the note of how far that reaches.
+    /// What is durable: the length of each file of the log, and the note of how far that reaches.
     synced: BTreeMap<PathBuf, u64>,
-    reached: Vec<u8>,
+    watermark: Vec<u8>,
     stalls: bool,
     /// Reports that it has synced, and has not.
-    lies: bool,
+    fakes_sync: bool,
     syncs: u64,
 }
 
 /// What a power cut took.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Cut {
+pub struct PowerCutLoss {
     pub log_bytes: u64,
     pub state: bool,
 }
 
-impl Platter {
-    pub fn new(dir: PathBuf, seed: u64, lies: bool) -> Self {
-        let (rng, synced, reached) = (StdRng::seed_from_u64(seed), BTreeMap::new(), Vec::new());
-        Self(Arc::new(Mutex::new(State { dir, rng, synced, reached, stalls: false, lies, syncs: 0 })))
+impl SimDisk {
+    pub fn new(dir: PathBuf, seed: u64, fakes_sync: bool) -> Self {
+        let (rng, synced, watermark) = (StdRng::seed_from_u64(seed), BTreeMap::new(), Vec::new());
+        Self(Arc::new(Mutex::new(State { dir, rng, synced, watermark, stalls: false, fakes_sync, syncs: 0 })))
     }
 
     pub fn dir(&self) -> PathBuf {
@@ -71,30 +71,30 @@ impl Platter {
         self.lock().latency()
     }
 
-    /// An agent's journal, whose end a disk that lied never had; `whole`: nothing of it is left.
-    pub fn forget(&self, whole: bool) -> io::Result<()> {
+    /// An agent's journal, whose end a disk that lied never had; `entirely`: nothing of it is left.
+    pub fn truncate_journal(&self, entirely: bool) -> io::Result<()> {
         let mut state = self.lock();
-        if whole {
+        if entirely {
             return if state.dir.exists() { fs::remove_dir_all(&state.dir) } else { Ok(()) };
         }
         let path = state.dir.join("journal");
         let Ok(written) = fs::metadata(&path).map(|journal| journal.len()) else { return Ok(()) };
-        let kept = state.rng.random_range(JOURNAL_BEGINS.min(written)..=written);
-        File::options().write(true).open(&path)?.set_len(kept)
+        let retained = state.rng.random_range(JOURNAL_HEADER_BYTES.min(written)..=written);
+        File::options().write(true).open(&path)?.set_len(retained)
     }
 
     /// Whoever starts next finds an empty disk.
-    pub fn lose(&self) -> io::Result<()> {
-        self.forget(true)?;
+    pub fn wipe(&self) -> io::Result<()> {
+        self.truncate_journal(true)?;
         let mut state = self.lock();
-        (state.synced, state.reached) = (BTreeMap::new(), Vec::new());
+        (state.synced, state.watermark) = (BTreeMap::new(), Vec::new());
         Ok(())
     }
 
     /// Puts a snapshot in the place of the newest that is whole and holds something else, as a version would write that
-    /// applies differently: another state (`what` is 0), another history (1), or a state that shows with the next command
+    /// applies differently: another state (`variant` is 0), another history (1), or a state that shows with the next command
     /// only (2). False: there is none yet.
-    pub fn take_another_state(&self, what: u64) -> bool {
+    pub fn inject_divergence(&self, variant: u64) -> bool {
         let dir = self.dir();
         let snapshots = dir.join("snapshots");
         let files = fs::read_dir(&snapshots).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
@@ -106,7 +106,7 @@ impl Platter {
             Ok(())
         })
         .expect("it is whole");
-        match (what, entries.last_mut()) {
+        match (variant, entries.last_mut()) {
             (1, Some(last)) => last.audit.actor.push('?'),
             (1, None) => return false,
             (2, _) => machine.cluster.removed.intent.0 += 1,
@@ -139,17 +139,17 @@ impl Platter {
     }
 
     /// The process is gone already.
-    pub fn cut(&self) -> io::Result<Cut> {
+    pub fn cut(&self) -> io::Result<PowerCutLoss> {
         let mut state = self.lock();
-        let mut cut = Cut::default();
+        let mut cut = PowerCutLoss::default();
         for (path, written) in state.lengths()? {
             let synced = state.synced.get(&path).copied().unwrap_or_default();
-            let kept = state.rng.random_range(synced.min(written)..=written);
-            cut.log_bytes += written - kept;
-            File::options().write(true).open(&path)?.set_len(kept)?;
+            let retained = state.rng.random_range(synced.min(written)..=written);
+            cut.log_bytes += written - retained;
+            File::options().write(true).open(&path)?.set_len(retained)?;
         }
-        if state.lies && !state.synced.is_empty() {
-            fs::write(reached(&state.dir), &state.reached)?;
+        if state.fakes_sync && !state.synced.is_empty() {
+            fs::write(watermark_path(&state.dir), &state.watermark)?;
         }
         let sled = state.dir.join("state");
         if state.rng.random_bool(0.3) && sled.exists() {
@@ -187,9 +187,9 @@ impl State {
         chunks.map(length).filter_map(Result::transpose).collect()
     }
 
-    fn note(&mut self) {
+    fn record_sync(&mut self) {
         self.synced = self.lengths().expect("the directory is there");
-        self.reached = fs::read(reached(&self.dir)).unwrap_or_default();
+        self.watermark = fs::read(watermark_path(&self.dir)).unwrap_or_default();
     }
 
     fn latency(&mut self) -> Duration {
@@ -198,32 +198,32 @@ impl State {
     }
 }
 
-fn reached(dir: &Path) -> PathBuf {
+fn watermark_path(dir: &Path) -> PathBuf {
     dir.join("log.reached")
 }
 
-impl SyncScheduler for Platter {
+impl SyncScheduler for SimDisk {
     fn on_open(&self) {
         let mut state = self.lock();
-        if !state.lies || state.synced.is_empty() {
-            state.note();
+        if !state.fakes_sync || state.synced.is_empty() {
+            state.record_sync();
         }
     }
 
     fn on_write(&self, sync: Box<dyn FnOnce() + Send>) {
-        let platter = self.clone();
+        let disk = self.clone();
         let latency = self.lock().latency();
         tokio::spawn(async move {
             tokio::time::sleep(latency).await;
-            let lies = platter.lock().lies;
-            if !lies {
+            let fakes_sync = disk.lock().fakes_sync;
+            if !fakes_sync {
                 // The files hold now what the sync covers: nothing else runs until it has ended.
-                platter.lock().syncs += 1;
+                disk.lock().syncs += 1;
             }
-            let noting = platter.clone();
+            let synced_disk = disk.clone();
             sync();
-            if !lies {
-                noting.lock().note();
+            if !fakes_sync {
+                synced_disk.lock().record_sync();
             }
         });
     }

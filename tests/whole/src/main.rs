@@ -5,27 +5,27 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use planted::Planted;
-use world::{Report, Wanted};
+use planted::PlantedBug;
+use world::{Report, RunOptions};
 
+mod admin;
 mod agent;
+mod checker;
 mod cloud;
 mod coordinator;
 mod disk;
 mod effects;
+mod failovers;
 mod faults;
-mod judge;
-mod keeper;
-mod mover;
+mod harness;
+mod lifecycle;
 mod net;
 mod outages;
 mod people;
 mod planted;
 mod service;
-mod site;
 mod swarm;
 mod trace;
-mod upkeep;
 mod world;
 
 #[derive(Parser)]
@@ -44,7 +44,7 @@ enum Command {
         verbose: bool,
         /// A defect that the checkers must find.
         #[arg(long, default_value_t, value_enum)]
-        planted: Planted,
+        planted: PlantedBug,
         /// For the swarm: one JSON object.
         #[arg(long)]
         json: bool,
@@ -59,7 +59,7 @@ enum Command {
         #[arg(long, default_value_t = 2)]
         jobs: usize,
         #[arg(long, default_value_t, value_enum)]
-        planted: Planted,
+        planted: PlantedBug,
         /// No seed is begun any more once one has failed.
         #[arg(long)]
         first: bool,
@@ -73,8 +73,8 @@ fn main() -> ExitCode {
                 let filter = tracing_subscriber::EnvFilter::from_default_env();
                 tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
             }
-            match world::run(Wanted { seed, verbose, planted }) {
-                Ok(report) => tell(&report, seed, json),
+            match world::run(RunOptions { seed, verbose, planted }) {
+                Ok(report) => print_report(&report, seed, json),
                 Err(error) => {
                     eprintln!("seed {seed}: {error:#}");
                     ExitCode::FAILURE
@@ -85,7 +85,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn tell(report: &Report, seed: u64, json: bool) -> ExitCode {
+fn print_report(report: &Report, seed: u64, json: bool) -> ExitCode {
     if json {
         let object = serde_json::json!({
             "seed": seed,
@@ -97,8 +97,8 @@ fn tell(report: &Report, seed: u64, json: bool) -> ExitCode {
         println!("{object}");
     } else {
         report.violations.iter().for_each(|violation| println!("violation {violation}"));
-        for (what, count) in &report.counts {
-            println!("{what}: {count}");
+        for (label, count) in &report.counts {
+            println!("{label}: {count}");
         }
         println!("simulated {:.1} s", report.simulated.as_secs_f64());
         println!("trace {}", report.trace);

@@ -8,25 +8,25 @@ use mesh_runtime::grpc::{Listener, Net, Socket};
 use turmoil::net::{TcpListener, TcpStream};
 
 #[derive(Debug)]
-pub struct Simulated;
+pub struct SimNet;
 
 #[async_trait]
-impl Net for Simulated {
+impl Net for SimNet {
     async fn connect(&self, address: &str) -> io::Result<Box<dyn Socket>> {
         Ok(Box::new(TcpStream::connect(address).await?))
     }
 }
 
-pub struct Bound(TcpListener);
+pub struct SimListener(TcpListener);
 
-impl Bound {
-    pub async fn to(port: u16) -> io::Result<Self> {
+impl SimListener {
+    pub async fn bind(port: u16) -> io::Result<Self> {
         Ok(Self(TcpListener::bind(("0.0.0.0", port)).await?))
     }
 }
 
 #[async_trait]
-impl Listener for Bound {
+impl Listener for SimListener {
     async fn accept(&self) -> io::Result<(Box<dyn Socket>, SocketAddr)> {
         let (tcp, address) = self.0.accept().await?;
         Ok((Box::new(tcp), address))

@@ -11,31 +11,31 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tonic::Response;
 
+use crate::harness::{Harness, now};
 use crate::service;
-use crate::site::{Site, now};
 
-const THINKS: std::ops::Range<u64> = 50..900;
+const THINK_TIME_MS: std::ops::Range<u64> = 50..900;
 const FROZEN_MS: u64 = 1_000;
 
 pub struct Person {
     pub name: String,
-    pub site: Arc<Site>,
+    pub harness: Arc<Harness>,
     pub client: MeshClient,
     pub rng: StdRng,
     /// The versions of this person's services, as far as known.
-    pub known: BTreeMap<String, u64>,
+    pub versions: BTreeMap<String, u64>,
 }
 
 impl Person {
-    pub fn new(site: &Arc<Site>, client: MeshClient, name: &str, seed: u64) -> Self {
+    pub fn new(harness: &Arc<Harness>, client: MeshClient, name: &str, seed: u64) -> Self {
         let rng = StdRng::seed_from_u64(seed);
-        Self { name: name.to_owned(), site: Arc::clone(site), client, rng, known: BTreeMap::new() }
+        Self { name: name.to_owned(), harness: Arc::clone(harness), client, rng, versions: BTreeMap::new() }
     }
 
-    /// Until everybody rests.
+    /// Until the harness is quiesced.
     pub async fn work(mut self) {
-        while !self.site.rests() {
-            let pause = Duration::from_millis(self.rng.random_range(THINKS));
+        while !self.harness.is_quiesced() {
+            let pause = Duration::from_millis(self.rng.random_range(THINK_TIME_MS));
             tokio::time::sleep(pause).await;
             match self.rng.random_range(0..40) {
                 0..18 => self.apply_one().await,
@@ -54,8 +54,8 @@ impl Person {
 
     /// A new service, or a new version of one.
     pub async fn apply(&mut self, service: &str) {
-        let expected_version = self.known.get(service).copied().unwrap_or_default();
-        let manifest = service::manifest(service, self.site.automatic);
+        let expected_version = self.versions.get(service).copied().unwrap_or_default();
+        let manifest = service::manifest(service, self.harness.automatic);
         let request = v1::ApplyManifestRequest {
             manifest: Some(v1::Manifest::from(&manifest)),
             source: format!("{service} {:.3}", now().as_secs_f64()),
@@ -67,32 +67,32 @@ impl Person {
         });
         match applied.await {
             Ok(applied) => {
-                self.site.judge().promise(now(), service, applied.version);
-                self.known.insert(service.to_owned(), applied.version);
+                self.harness.checker().record_ack(now(), service, applied.version);
+                self.versions.insert(service.to_owned(), applied.version);
             }
             Err(error) => {
-                self.note("apply", &error);
-                self.look_up(service).await;
+                self.record_error("apply", &error);
+                self.refresh_version(service).await;
             }
         }
     }
 
     /// What has become of a service whose version is not known for certain.
-    async fn look_up(&mut self, service: &str) {
+    async fn refresh_version(&mut self, service: &str) {
         let request = v1::GetServiceRequest { service: service.to_owned() };
-        let looked = self.client.call(|channel| {
+        let response = self.client.call(|channel| {
             let request = request.clone();
             async move { OperatorClient::new(channel).get_service(request).await.map(Response::into_inner) }
         });
-        if let Ok(looked) = looked.await {
-            let version = looked.entity.map_or(0, |entity| entity.version);
-            self.known.insert(service.to_owned(), version);
-            self.site.judge().promise(now(), service, version);
+        if let Ok(response) = response.await {
+            let version = response.entity.map_or(0, |entity| entity.version);
+            self.versions.insert(service.to_owned(), version);
+            self.harness.checker().record_ack(now(), service, version);
         }
     }
 
     async fn read(&mut self) {
-        let floor = self.site.judge().begin_read();
+        let bound = self.harness.checker().begin_read();
         let status = self.client.call(|channel| async move {
             let request = v1::GetStatusRequest { stale: false };
             OperatorClient::new(channel).get_status(request).await.map(Response::into_inner)
@@ -101,9 +101,9 @@ impl Person {
             Ok(status) => {
                 let version = |service: v1::ServiceStatus| Some((service.service, service.entity?.version));
                 let versions = status.services.into_iter().filter_map(version).collect();
-                self.site.judge().end_read(now(), &floor, status.applied_index, &versions);
+                self.harness.checker().end_read(now(), &bound, status.applied_index, &versions);
             }
-            Err(error) => self.note("read", &error),
+            Err(error) => self.record_error("read", &error),
         }
     }
 
@@ -115,8 +115,8 @@ impl Person {
             async move { OperatorClient::new(channel).freeze(request).await.map(Response::into_inner) }
         });
         match frozen.await {
-            Ok(_) => self.site.judge().count("frozen"),
-            Err(error) => self.note("freeze", &error),
+            Ok(_) => self.harness.checker().count("frozen"),
+            Err(error) => self.record_error("freeze", &error),
         }
     }
 
@@ -126,14 +126,14 @@ impl Person {
             OperatorClient::new(channel).unfreeze(request).await.map(Response::into_inner)
         });
         if let Err(error) = unfrozen.await {
-            self.note("unfreeze", &error);
+            self.record_error("unfreeze", &error);
         }
     }
 
-    pub fn note(&self, what: &str, error: &CallError) {
-        let mut judge = self.site.judge();
-        judge.trace.line(now(), format!("{}: {what}: {:?}", self.name, error.code()));
-        judge.count(match error {
+    pub fn record_error(&self, label: &str, error: &CallError) {
+        let mut checker = self.harness.checker();
+        checker.trace.line(now(), format!("{}: {label}: {:?}", self.name, error.code()));
+        checker.count(match error {
             CallError::Refused { .. } => "refused",
             CallError::Unavailable { .. } => "unanswered",
         });

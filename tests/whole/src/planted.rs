@@ -1,12 +1,12 @@
-//! Defects that are planted in what stands around the programs, for the checkers to find.
+//! Defects that are planted in the programs' environment, for the checkers to find.
 
 use clap::ValueEnum;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum Planted {
+pub enum PlantedBug {
     #[default]
     Nothing,
-    /// The coordinators' disks say that they have synced, and have not.
+    /// The coordinators' disks report that they have synced, and have not.
     LyingDisks,
     /// So do the agents' disks: a power cut takes what the journal had.
     LyingJournals,
@@ -23,20 +23,20 @@ pub enum Planted {
     /// A batch is made in two halves, the deletion first.
     BatchInTwo,
     /// The preflight check of the DNS names always passes.
-    NamesUnlooked,
+    DnsPreflightSkipped,
     /// Probes of the primary's region fail though it is healthy.
     FalseAlarms,
     /// The agents' clocks go at a third of their speed.
     SlowClocks,
     /// The wall clocks of all coordinators are hours ahead, and then all start at once.
     MostClocksWrong,
-    /// Coordinators of an older version say that they are of the new one.
+    /// Coordinators of an older version report that they are of the new one.
     VersionMisread,
     /// A coordinator has another state than the others, and nobody is to expect it.
     StateUncompared,
 }
 
-impl Planted {
+impl PlantedBug {
     /// As the command line has it.
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()

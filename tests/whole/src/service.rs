@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use mesh_core::manifest::Manifest;
 
-pub const MOVED: &str = "shop";
+pub const FAILOVER_SERVICE: &str = "shop";
 pub const RECORD: &str = "shop.example.com";
 
-const WATCHED: &str = "\
+const MONITORED_MANIFEST: &str = "\
 apiVersion: mesh/v1
 service: NAME
 writer: multi
@@ -31,7 +31,7 @@ traffic:
         - { type: A, ttl: 30s, values: [10.0.1.1] }
 ";
 
-const MOVES: &str = "\
+const FAILOVER_MANIFEST: &str = "\
 apiVersion: mesh/v1
 service: shop
 writer: single
@@ -76,17 +76,17 @@ policy:
 ";
 
 /// The policy of a service that only fails over automatically. The cooldown of an hour allows one failover.
-const AUTOMATICALLY: &str = "  automatic: full\n  sustained: 2s\n";
+const AUTOMATIC_POLICY: &str = "  automatic: full\n  sustained: 2s\n";
 pub const SUSTAINED: Duration = Duration::from_secs(2);
 
 /// Beside the moved one, any name is one of a service that is watched. `automatic`: the moved one moves automatically.
 pub fn manifest(name: &str, automatic: bool) -> Manifest {
-    let yaml = match name == MOVED {
-        true if automatic => format!("{MOVES}{AUTOMATICALLY}"),
-        true => MOVES.to_owned(),
-        false => WATCHED.replace("NAME", name),
+    let yaml = match name == FAILOVER_SERVICE {
+        true if automatic => format!("{FAILOVER_MANIFEST}{AUTOMATIC_POLICY}"),
+        true => FAILOVER_MANIFEST.to_owned(),
+        false => MONITORED_MANIFEST.replace("NAME", name),
     };
-    mesh_manifest::parse(&yaml, "whole.yaml").unwrap_or_else(|found| panic!("{found:?}"))
+    mesh_manifest::parse(&yaml, "whole.yaml").unwrap_or_else(|errors| panic!("{errors:?}"))
 }
 
 #[cfg(test)]
@@ -94,10 +94,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manifests_are_good() {
-        for name in [MOVED, "ann-1"] {
+    fn the_manifests_are_valid() {
+        for name in [FAILOVER_SERVICE, "ann-1"] {
             assert_eq!(manifest(name, false).service.as_str(), name);
         }
-        assert_eq!(manifest(MOVED, true).policy.sustained, SUSTAINED);
+        assert_eq!(manifest(FAILOVER_SERVICE, true).policy.sustained, SUSTAINED);
     }
 }

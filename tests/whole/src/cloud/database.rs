@@ -11,7 +11,7 @@ use mesh_core::plan::{Action, ResourceStep};
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::site::{REGIONS, Right, Site, region};
+use crate::harness::{Harness, LeaseHolder, REGIONS, region};
 
 /// The manifest's `reaction`: after the last yes so long at most.
 const REACTION: Duration = Duration::from_millis(900);
@@ -28,13 +28,13 @@ pub struct Server {
     /// How far it has what was written.
     written: Duration,
     /// When a lease endpoint last permitted its proxy to pass writes.
-    allowed: Option<Duration>,
+    allowed_at: Option<Duration>,
     pub proxy_open: bool,
 }
 
 /// What the checkers see of one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct ServerStatus {
     pub primary: bool,
     pub fenced: bool,
     pub timeline: u64,
@@ -52,7 +52,7 @@ impl Default for Databases {
             timeline: 1,
             promoted_at: None,
             written: Duration::ZERO,
-            allowed: None,
+            allowed_at: None,
             proxy_open: false,
         };
         Self(BTreeMap::from([(region(REGIONS[0]), server(true)), (region(REGIONS[1]), server(false))]))
@@ -60,7 +60,7 @@ impl Default for Databases {
 }
 
 impl Server {
-    fn writes(&self) -> bool {
+    fn accepts_writes(&self) -> bool {
         self.primary && !self.fenced && self.proxy_open
     }
 }
@@ -71,42 +71,42 @@ fn region_of(host: &str) -> RegionId {
 }
 
 impl Databases {
-    pub fn writing(&self, down: &BTreeSet<RegionId>) -> Vec<&RegionId> {
-        let writing = self.0.iter().filter(|(region, server)| server.writes() && !down.contains(*region));
-        writing.map(|(region, _)| region).collect()
+    pub fn writers(&self, down: &BTreeSet<RegionId>) -> Vec<&RegionId> {
+        let writers = self.0.iter().filter(|(region, server)| server.accepts_writes() && !down.contains(*region));
+        writers.map(|(region, _)| region).collect()
     }
 
-    pub fn shown(&self, down: &BTreeSet<RegionId>) -> BTreeMap<RegionId, Shown> {
-        let shown = |(region, server): (&RegionId, &Server)| {
+    pub fn snapshot(&self, down: &BTreeSet<RegionId>) -> BTreeMap<RegionId, ServerStatus> {
+        let snapshot = |(region, server): (&RegionId, &Server)| {
             let Server { primary, fenced, timeline, proxy_open, .. } = *server;
-            let writes = server.writes() && !down.contains(region);
-            (region.clone(), Shown { primary, fenced, timeline, writes, proxy_open })
+            let writes = server.accepts_writes() && !down.contains(region);
+            (region.clone(), ServerStatus { primary, fenced, timeline, writes, proxy_open })
         };
-        self.0.iter().map(shown).collect()
+        self.0.iter().map(snapshot).collect()
     }
 
     /// Proxies ask, what is written goes to the replicas, promotions end.
-    pub fn go_on(&mut self, now: Duration, rights: &[Right], site: &Site) {
+    pub fn advance(&mut self, now: Duration, lease_holders: &[LeaseHolder], harness: &Harness) {
         let newest = self.0.values().map(|server| server.timeline).max().unwrap_or_default();
         for (region, server) in &mut self.0 {
-            if rights.iter().any(|(_, place, _)| place == region) {
-                server.allowed = Some(now);
+            if lease_holders.iter().any(|(_, holder_region, _)| holder_region == region) {
+                server.allowed_at = Some(now);
             }
-            server.proxy_open = server.allowed.is_some_and(|at| now < at + REACTION);
+            server.proxy_open = server.allowed_at.is_some_and(|at| now < at + REACTION);
             if server.promoted_at.is_some_and(|at| at <= now) {
                 (server.promoted_at, server.primary, server.fenced) = (None, true, false);
                 server.timeline = newest + 1;
-                site.judge().promoted(now, region, server.timeline);
+                harness.checker().on_promotion(now, region, server.timeline);
             }
-            if server.writes() {
+            if server.accepts_writes() {
                 server.written = now;
             }
         }
         let source = self.0.values().filter(|server| server.primary).max_by_key(|server| server.timeline);
         let Some((written, timeline)) = source.map(|source| (source.written, source.timeline)) else { return };
-        let behind = written.min(now.saturating_sub(LAG));
+        let replicated = written.min(now.saturating_sub(LAG));
         for server in self.0.values_mut().filter(|server| !server.primary && server.timeline <= timeline) {
-            server.written = server.written.max(behind);
+            server.written = server.written.max(replicated);
         }
     }
 
@@ -144,11 +144,11 @@ impl Databases {
                 }
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { source, .. })) => {
-                let of = &self.0[&region_of(&source.host)];
-                if !of.primary || of.timeline < server.timeline {
+                let upstream = &self.0[&region_of(&source.host)];
+                if !upstream.primary || upstream.timeline < server.timeline {
                     return ResourceObservation::blocked("the source is no primary, or an older one");
                 }
-                match !server.primary && server.timeline == of.timeline {
+                match !server.primary && server.timeline == upstream.timeline {
                     true => satisfied("{}".to_owned()),
                     false => ready(),
                 }
@@ -166,8 +166,8 @@ impl Databases {
         }
     }
 
-    pub fn apply(&mut self, job: &Job, now: Duration, rng: &mut StdRng, site: &Site) -> CallResult {
-        site.judge().effect(now, job);
+    pub fn apply(&mut self, job: &Job, now: Duration, rng: &mut StdRng, harness: &Harness) -> CallResult {
+        harness.checker().on_effect(now, job);
         let source = match &job.action {
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { source, .. })) => {
                 let source = &self.0[&region_of(&source.host)];
@@ -183,7 +183,7 @@ impl Databases {
                 if !server.primary && server.promoted_at.is_none() =>
             {
                 server.promoted_at = Some(now + Duration::from_millis(rng.random_range(PROMOTION)));
-                site.judge().happens(now, job, "a promotion began");
+                harness.checker().check_once(now, job, "a promotion began");
             }
             (Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })), _) => {
                 return CallResult::Rejected { reason: "it is not in recovery".to_owned() };

@@ -12,16 +12,16 @@ use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::planted::Planted;
-use crate::service::{MOVED, RECORD, manifest};
-use crate::site::{REGIONS, Site, region};
+use crate::harness::{Harness, REGIONS, region};
+use crate::planted::PlantedBug;
+use crate::service::{FAILOVER_SERVICE, RECORD, manifest};
 
 const SYNC: std::ops::Range<u64> = 100..3_000;
 /// Of so many runs so many meet one.
-const OBSTACLES: (u32, u32) = (1, 8);
+const BLOCKER_RATIO: (u32, u32) = (1, 8);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Published {
+pub struct PublishedRecord {
     pub token: Token,
     pub sets: Vec<RecordSet>,
     /// From then on every name server shows it.
@@ -29,53 +29,53 @@ pub struct Published {
 }
 
 pub struct Zone {
-    names: BTreeMap<String, Published>,
+    records: BTreeMap<String, PublishedRecord>,
     /// What was observed, for the calls that refer to it; and when each accepted batch is in sync.
-    looks: Vec<Published>,
+    observations: Vec<PublishedRecord>,
     changes: Vec<Duration>,
     notifications: BTreeSet<String>,
     /// Of each run: would Route 53 refuse its change, as when the target's load balancer is gone? And the intent that met it first.
-    obstacles: BTreeMap<RunId, (bool, IntentSeq)>,
+    blockers: BTreeMap<RunId, (bool, IntentSeq)>,
 }
 
 impl Default for Zone {
     /// As the service was taken over.
     fn default() -> Self {
-        let sets = manifest(MOVED, false).traffic[0].active[&region(REGIONS[0])].clone();
+        let sets = manifest(FAILOVER_SERVICE, false).traffic[0].active[&region(REGIONS[0])].clone();
         let token = Token { generation: Generation(0), intent: IntentSeq(0) };
-        let names = BTreeMap::from([(RECORD.to_owned(), Published { token, sets, in_sync: Duration::ZERO })]);
+        let records = BTreeMap::from([(RECORD.to_owned(), PublishedRecord { token, sets, in_sync: Duration::ZERO })]);
         Self {
-            names,
-            looks: Vec::new(),
+            records,
+            observations: Vec::new(),
             changes: Vec::new(),
             notifications: BTreeSet::new(),
-            obstacles: BTreeMap::new(),
+            blockers: BTreeMap::new(),
         }
     }
 }
 
 impl Zone {
-    pub fn shown(&self) -> &BTreeMap<String, Published> {
-        &self.names
+    pub fn snapshot(&self) -> &BTreeMap<String, PublishedRecord> {
+        &self.records
     }
 
     /// Before anything is fenced. By the next intent somebody has repaired it.
-    pub fn look(&mut self, job: &Job, rng: &mut StdRng, planted: Planted) -> ResourceObservation {
+    pub fn preflight(&mut self, job: &Job, rng: &mut StdRng, planted: PlantedBug) -> ResourceObservation {
         let intent = job.token.intent;
-        let drawn = || (rng.random_ratio(OBSTACLES.0, OBSTACLES.1), intent);
-        let (refused, first) = self.obstacles.entry(job.run.clone()).or_insert_with(drawn);
+        let sampled = || (rng.random_ratio(BLOCKER_RATIO.0, BLOCKER_RATIO.1), intent);
+        let (refused, first) = self.blockers.entry(job.run.clone()).or_insert_with(sampled);
         *refused &= intent == *first;
-        match *refused && planted != Planted::NamesUnlooked {
+        match *refused && planted != PlantedBug::DnsPreflightSkipped {
             true => ResourceObservation::blocked("there is no such load balancer"),
             false => ResourceObservation::Satisfied { read_back: "{}".to_owned() },
         }
     }
 
     /// A writer is being fenced.
-    pub fn judge_closing(&self, job: &Job, now: Duration, site: &Site) {
-        if job.direction == Direction::Forward && self.obstacles.get(&job.run).is_some_and(|(refused, _)| *refused) {
-            let text = format!("{} is closed by {}, whose change of records would be refused", job.region, job.run);
-            site.judge().violated(now, "PreflightComplete", text);
+    pub fn check_fence(&self, job: &Job, now: Duration, harness: &Harness) {
+        if job.direction == Direction::Forward && self.blockers.get(&job.run).is_some_and(|(refused, _)| *refused) {
+            let text = format!("{} is fenced by {}, whose change of records would be refused", job.region, job.run);
+            harness.checker().violation(now, "PreflightComplete", text);
         }
     }
 
@@ -83,7 +83,7 @@ impl Zone {
         &mut self,
         job: &Job,
         record: &str,
-        wanted: &[RecordSet],
+        desired: &[RecordSet],
         accepted: Option<&str>,
         now: Duration,
     ) -> ResourceObservation {
@@ -92,19 +92,19 @@ impl Zone {
         if change.is_some_and(|in_sync| *in_sync > now) {
             return pending();
         }
-        let seen = self.names[record].clone();
-        if seen.token > job.token {
-            return ResourceObservation::Superseded { current: seen.token.to_string() };
+        let observed = self.records[record].clone();
+        if observed.token > job.token {
+            return ResourceObservation::Superseded { current: observed.token.to_string() };
         }
-        if seen.token.generation == job.token.generation {
-            return match same(&seen.sets, wanted) {
-                true if seen.in_sync > now => pending(),
+        if observed.token.generation == job.token.generation {
+            return match same_sets(&observed.sets, desired) {
+                true if observed.in_sync > now => pending(),
                 true => ResourceObservation::Satisfied { read_back: "{}".to_owned() },
                 false => ResourceObservation::blocked("it was changed by someone"),
             };
         }
-        self.looks.push(seen);
-        ResourceObservation::Ready { before: (self.looks.len() - 1).to_string() }
+        self.observations.push(observed);
+        ResourceObservation::Ready { before: (self.observations.len() - 1).to_string() }
     }
 
     /// The token goes as it was observed, so do the sets; then ours come.
@@ -113,28 +113,30 @@ impl Zone {
         &mut self,
         job: &Job,
         record: &str,
-        wanted: &[RecordSet],
+        desired: &[RecordSet],
         before: &str,
         now: Duration,
         rng: &mut StdRng,
-        site: &Site,
+        harness: &Harness,
     ) -> CallResult {
-        let seen = before.parse().ok().and_then(|look: usize| self.looks.get(look));
-        let Some(seen) = seen else { return CallResult::Rejected { reason: "nothing was observed".to_owned() } };
-        let published = self.names.get_mut(record).expect("it was observed");
-        if (seen.token, &seen.sets) != (published.token, &published.sets) {
+        let observed = before.parse().ok().and_then(|index: usize| self.observations.get(index));
+        let Some(observed) = observed else {
+            return CallResult::Rejected { reason: "nothing was observed".to_owned() };
+        };
+        let published = self.records.get_mut(record).expect("it was observed");
+        if (observed.token, &observed.sets) != (published.token, &published.sets) {
             return CallResult::NotApplied { reason: "it was not found".to_owned() };
         }
-        if site.planted == Planted::BatchInTwo {
+        if harness.planted == PlantedBug::BatchInTwo {
             published.sets.clear();
-            site.judge().answers(now, record, &[], job);
+            harness.checker().check_dns_answer(now, record, &[], job);
         }
         let in_sync = now + Duration::from_millis(rng.random_range(SYNC));
-        *published = Published { token: job.token, sets: wanted.to_vec(), in_sync };
-        let mut judge = site.judge();
-        judge.effect(now, job);
-        judge.happens(now, job, "a batch was applied");
-        judge.answers(now, record, &published.sets, job);
+        *published = PublishedRecord { token: job.token, sets: desired.to_vec(), in_sync };
+        let mut checker = harness.checker();
+        checker.on_effect(now, job);
+        checker.check_once(now, job, "a batch was applied");
+        checker.check_dns_answer(now, record, &published.sets, job);
         self.changes.push(in_sync);
         CallResult::Accepted { reference: (self.changes.len() - 1).to_string() }
     }
@@ -149,16 +151,16 @@ impl Zone {
         }
     }
 
-    pub fn notify(&mut self, job: &Job, now: Duration, site: &Site) -> CallResult {
-        let mut judge = site.judge();
-        judge.effect(now, job);
+    pub fn notify(&mut self, job: &Job, now: Duration, harness: &Harness) -> CallResult {
+        let mut checker = harness.checker();
+        checker.on_effect(now, job);
         if self.notifications.insert(job.key.clone()) {
-            judge.happens(now, job, "a notification was delivered");
+            checker.check_once(now, job, "a notification was delivered");
         }
         CallResult::Accepted { reference: "message".to_owned() }
     }
 }
 
-fn same(one: &[RecordSet], other: &[RecordSet]) -> bool {
-    one.len() == other.len() && one.iter().all(|set| other.contains(set))
+fn same_sets(left: &[RecordSet], right: &[RecordSet]) -> bool {
+    left.len() == right.len() && left.iter().all(|set| right.contains(set))
 }

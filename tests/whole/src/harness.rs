@@ -18,61 +18,61 @@ use mesh_runtime::pki::{Authority, write_pair};
 use mesh_runtime::tls::{Identities, TlsFiles};
 use tempfile::TempDir;
 
-use crate::disk::Platter;
-use crate::judge::Judge;
-use crate::net::Simulated;
-use crate::planted::Planted;
-use crate::service::MOVED;
-use crate::upkeep::Upkeep;
+use crate::checker::Checker;
+use crate::disk::SimDisk;
+use crate::lifecycle::LifecycleEvent;
+use crate::net::SimNet;
+use crate::planted::PlantedBug;
+use crate::service::FAILOVER_SERVICE;
 
 pub const MESH: &str = "whole";
 pub const PORT: u16 = 7001;
 pub const REGIONS: [&str; 3] = ["us-east-1", "us-west-2", "eu-central-1"];
-/// Two in each region that has a workload, one at the witness's. Their numbers among the hosts follow on [`AGENTS_AFTER`].
+/// Two in each region that has a workload, one at the witness's. Their numbers among the hosts follow on [`AGENT_ID_BASE`].
 pub const AGENTS: [(&str, usize); 5] = [("use1-a", 0), ("use1-b", 0), ("usw2-a", 1), ("usw2-b", 1), ("euc1-a", 2)];
-pub const AGENTS_AFTER: u64 = 10;
+pub const AGENT_ID_BASE: u64 = 10;
 /// The coordinator that takes the place of one that lost its disk.
 pub const SPARE: u64 = REGIONS.len() as u64 + 1;
 /// Certificates outlive every simulation; they are dated by the machine's clock.
-const CERTIFICATES: Duration = Duration::from_secs(24 * 3600);
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// When every simulation begins, in milliseconds of Unix time.
 const EPOCH_MS: u64 = 1_780_000_000_000;
 
 /// An agent may let its region write, at this generation.
-pub type Right = (AgentId, RegionId, Generation);
+pub type LeaseHolder = (AgentId, RegionId, Generation);
 
-pub struct Site {
+pub struct Harness {
     dir: TempDir,
     authority: Authority,
-    platters: BTreeMap<u64, Platter>,
+    disks: BTreeMap<u64, SimDisk>,
     /// What each coordinator's wall clock is off by, in milliseconds.
     clocks: BTreeMap<u64, Arc<AtomicI64>>,
     running: Mutex<BTreeMap<u64, Weak<Consensus>>>,
     /// The write leases of the agents that run now.
-    acting: Mutex<BTreeMap<AgentId, (RegionId, Weak<Leases>)>>,
+    agent_leases: Mutex<BTreeMap<AgentId, (RegionId, Weak<Leases>)>>,
     /// What each coordinator's version can apply.
-    levels: BTreeMap<u64, AtomicU32>,
+    supported_versions: BTreeMap<u64, AtomicU32>,
     /// Coordinators whose processes have ended by themselves, for their supervisors.
-    ended: Mutex<BTreeSet<u64>>,
-    judge: Mutex<Judge>,
-    /// As of the last step, in microseconds: for whoever looks from outside of all hosts.
+    exited: Mutex<BTreeSet<u64>>,
+    checker: Mutex<Checker>,
+    /// As of the last step, in microseconds: for callers outside of all hosts.
     elapsed: Arc<AtomicU64>,
-    heals: AtomicBool,
-    rests: AtomicBool,
-    pub planted: Planted,
-    pub upkeep: Upkeep,
+    is_healed: AtomicBool,
+    is_quiesced: AtomicBool,
+    pub planted: PlantedBug,
+    pub lifecycle: LifecycleEvent,
     /// Nobody moves the moved service but the mesh itself.
     pub automatic: bool,
 }
 
 /// Where an agent is.
-pub fn place_of(agent: &AgentId) -> RegionId {
-    let place = AGENTS.iter().find(|(name, _)| *name == agent.as_str()).map_or(0, |(_, place)| *place);
-    region(REGIONS[place])
+pub fn agent_region(agent: &AgentId) -> RegionId {
+    let location = AGENTS.iter().find(|(name, _)| *name == agent.as_str()).map_or(0, |(_, location)| *location);
+    region(REGIONS[location])
 }
 
 /// Where a coordinator is. The one that takes another's place is at the witness's.
-pub fn home(id: u64) -> &'static str {
+pub fn coordinator_region(id: u64) -> &'static str {
     REGIONS.get(id as usize - 1).copied().unwrap_or(REGIONS[2])
 }
 
@@ -82,7 +82,7 @@ pub fn region(name: &str) -> RegionId {
 
 /// Of a coordinator or an agent.
 pub fn name(number: u64) -> String {
-    match number.checked_sub(AGENTS_AFTER + 1).and_then(|nth| AGENTS.get(nth as usize)) {
+    match number.checked_sub(AGENT_ID_BASE + 1).and_then(|nth| AGENTS.get(nth as usize)) {
         Some((agent, _)) => (*agent).to_owned(),
         None => format!("c{number}"),
     }
@@ -92,8 +92,14 @@ pub fn address(id: u64) -> String {
     format!("{}:{PORT}", name(id))
 }
 
-impl Site {
-    pub fn new(seed: u64, planted: Planted, upkeep: Upkeep, automatic: bool, judge: Judge) -> anyhow::Result<Self> {
+impl Harness {
+    pub fn new(
+        seed: u64,
+        planted: PlantedBug,
+        lifecycle: LifecycleEvent,
+        automatic: bool,
+        checker: Checker,
+    ) -> anyhow::Result<Self> {
         let shared_memory = Path::new("/dev/shm");
         let dir = match shared_memory.is_dir() {
             true => TempDir::with_prefix_in("mesh-whole-", shared_memory),
@@ -102,58 +108,58 @@ impl Site {
         let dir = dir.context("a directory")?;
         let authority = Authority::create(MESH)?;
         std::fs::write(dir.path().join("ca.pem"), authority.certificate_pem())?;
-        let agents = AGENTS_AFTER + 1..=AGENTS_AFTER + AGENTS.len() as u64;
+        let agents = AGENT_ID_BASE + 1..=AGENT_ID_BASE + AGENTS.len() as u64;
         let ids = (1..=SPARE).chain(agents);
-        let lies = planted == Planted::LyingDisks;
-        let platter = |id: u64| (id, Platter::new(dir.path().join(name(id)), seed ^ (id << 32), lies));
-        let platters = ids.clone().map(platter).collect();
+        let fakes_sync = planted == PlantedBug::LyingDisks;
+        let disk = |id: u64| (id, SimDisk::new(dir.path().join(name(id)), seed ^ (id << 32), fakes_sync));
+        let disks = ids.clone().map(disk).collect();
         let clocks = ids.map(|id| (id, Arc::default())).collect();
         Ok(Self {
             dir,
             authority,
-            platters,
+            disks,
             clocks,
             running: Mutex::default(),
-            acting: Mutex::default(),
-            levels: (1..=SPARE).map(|id| (id, AtomicU32::new(0))).collect(),
-            ended: Mutex::default(),
-            judge: Mutex::new(judge),
+            agent_leases: Mutex::default(),
+            supported_versions: (1..=SPARE).map(|id| (id, AtomicU32::new(0))).collect(),
+            exited: Mutex::default(),
+            checker: Mutex::new(checker),
             elapsed: Arc::default(),
-            heals: AtomicBool::new(false),
-            rests: AtomicBool::new(false),
+            is_healed: AtomicBool::new(false),
+            is_quiesced: AtomicBool::new(false),
             planted,
-            upkeep,
+            lifecycle,
             automatic,
         })
     }
 
     /// Made before the simulation, so that nothing watches the files within it.
-    pub fn identities(&self, role: AccessRole, place: &str, who: &str) -> anyhow::Result<Arc<Identities>> {
-        let identity = Identity { mesh: MESH.to_owned(), region: region(place), role, name: who.to_owned() };
-        let issued = self.authority.issue(&identity, &[who.to_owned()], CERTIFICATES)?;
-        let files = self.files(who);
+    pub fn identities(&self, role: AccessRole, location: &str, principal: &str) -> anyhow::Result<Arc<Identities>> {
+        let identity = Identity { mesh: MESH.to_owned(), region: region(location), role, name: principal.to_owned() };
+        let issued = self.authority.issue(&identity, &[principal.to_owned()], CERTIFICATE_LIFETIME)?;
+        let files = self.files(principal);
         write_pair(&files.certificate, &files.key, &issued.chain_pem, &issued.key_pem)?;
-        Ok(Identities::load_over(&files, MESH, Arc::new(Simulated))?)
+        Ok(Identities::load_over(&files, MESH, Arc::new(SimNet))?)
     }
 
-    pub fn files(&self, who: &str) -> TlsFiles {
-        let path = |kind: &str| -> PathBuf { self.dir.path().join(format!("{who}.{kind}")) };
+    pub fn files(&self, principal: &str) -> TlsFiles {
+        let path = |kind: &str| -> PathBuf { self.dir.path().join(format!("{principal}.{kind}")) };
         TlsFiles { certificate: path("pem"), key: path("key"), authorities: self.dir.path().join("ca.pem") }
     }
 
-    pub fn dir(&self, who: &str) -> PathBuf {
-        self.dir.path().join(who)
+    pub fn dir(&self, principal: &str) -> PathBuf {
+        self.dir.path().join(principal)
     }
 
-    pub fn platter(&self, id: u64) -> &Platter {
-        &self.platters[&id]
+    pub fn disk(&self, id: u64) -> &SimDisk {
+        &self.disks[&id]
     }
 
     pub fn step_clock(&self, id: u64, by_ms: i64) {
         self.clocks[&id].fetch_add(by_ms, Ordering::Relaxed);
     }
 
-    pub fn elapsed_is(&self, elapsed: Duration) {
+    pub fn set_elapsed(&self, elapsed: Duration) {
         self.elapsed.store(u64::try_from(elapsed.as_micros()).expect("it is short"), Ordering::Relaxed);
     }
 
@@ -164,35 +170,35 @@ impl Site {
 
     /// A host's wall clock; without `id`, one that is right.
     pub fn wall(&self, id: Option<u64>) -> impl Fn() -> Timestamp + Send + Sync + use<> {
-        let off = id.map(|id| Arc::clone(&self.clocks[&id]));
+        let offset = id.map(|id| Arc::clone(&self.clocks[&id]));
         let last = Arc::clone(&self.elapsed);
         move || {
-            let right = right_time(elapsed(&last)).as_millis();
+            let millis = true_time(elapsed(&last)).as_millis();
             Timestamp::from_millis(
-                right.saturating_add_signed(off.as_ref().map_or(0, |off| off.load(Ordering::Relaxed))),
+                millis.saturating_add_signed(offset.as_ref().map_or(0, |offset| offset.load(Ordering::Relaxed))),
             )
         }
     }
 
-    pub fn level(&self, id: u64) -> u32 {
-        self.levels[&id].load(Ordering::Relaxed)
+    pub fn version(&self, id: u64) -> u32 {
+        self.supported_versions[&id].load(Ordering::Relaxed)
     }
 
     /// From its next start on it is of the next version.
     pub fn upgrade(&self, id: u64) {
-        self.levels[&id].store(1, Ordering::Relaxed);
+        self.supported_versions[&id].store(1, Ordering::Relaxed);
     }
 
     /// Its process ends.
-    pub fn ends(&self, id: u64) {
-        lock(&self.ended).insert(id);
+    pub fn record_exit(&self, id: u64) {
+        lock(&self.exited).insert(id);
     }
 
-    pub fn take_ended(&self) -> BTreeSet<u64> {
-        std::mem::take(&mut *lock(&self.ended))
+    pub fn take_exited(&self) -> BTreeSet<u64> {
+        std::mem::take(&mut *lock(&self.exited))
     }
 
-    pub fn runs(&self, id: u64, consensus: &Arc<Consensus>) {
+    pub fn register_coordinator(&self, id: u64, consensus: &Arc<Consensus>) {
         lock(&self.running).insert(id, Arc::downgrade(consensus));
     }
 
@@ -202,32 +208,32 @@ impl Site {
     }
 
     /// As it believes itself.
-    pub fn leads(&self, id: u64) -> bool {
+    pub fn is_leader(&self, id: u64) -> bool {
         self.coordinators().iter().any(|(node, consensus)| *node == id && consensus.leadership().borrow().is_self)
     }
 
-    pub fn is_gone(&self, id: u64) -> bool {
+    pub fn is_stopped(&self, id: u64) -> bool {
         lock(&self.running).get(&id).is_none_or(|consensus| consensus.strong_count() == 0)
     }
 
-    pub fn acts(&self, agent: &AgentId, leases: &Arc<Leases>) {
-        lock(&self.acting).insert(agent.clone(), (place_of(agent), Arc::downgrade(leases)));
+    pub fn register_agent(&self, agent: &AgentId, leases: &Arc<Leases>) {
+        lock(&self.agent_leases).insert(agent.clone(), (agent_region(agent), Arc::downgrade(leases)));
     }
 
-    pub fn is_agent_gone(&self, agent: &str) -> bool {
-        let acting = lock(&self.acting);
-        !acting.iter().any(|(name, (_, leases))| name.as_str() == agent && leases.strong_count() > 0)
+    pub fn is_agent_stopped(&self, agent: &str) -> bool {
+        let agent_leases = lock(&self.agent_leases);
+        !agent_leases.iter().any(|(name, (_, leases))| name.as_str() == agent && leases.strong_count() > 0)
     }
 
     /// Who may let its region write now.
-    pub fn rights(&self) -> Vec<Right> {
-        let service = ServiceId::new(MOVED).expect("a name");
-        let acting = lock(&self.acting);
-        let held = acting.iter().filter_map(|(agent, (region, leases))| {
-            let standing = leases.upgrade()?.write_lease(&service)?.active_lease?;
-            Some((agent.clone(), region.clone(), standing.generation))
+    pub fn lease_holders(&self) -> Vec<LeaseHolder> {
+        let service = ServiceId::new(FAILOVER_SERVICE).expect("a name");
+        let agent_leases = lock(&self.agent_leases);
+        let holders = agent_leases.iter().filter_map(|(agent, (region, leases))| {
+            let active = leases.upgrade()?.write_lease(&service)?.active_lease?;
+            Some((agent.clone(), region.clone(), active.generation))
         });
-        held.collect()
+        holders.collect()
     }
 
     /// What an agent's disk has.
@@ -242,32 +248,33 @@ impl Site {
     }
 
     /// An agent sends this.
-    pub fn called(&self, agent: &AgentId, job: &Job) {
+    pub fn on_call(&self, agent: &AgentId, job: &Job) {
         let journal = self.journal(agent).expect("it is readable while the agent runs");
-        let right = self.rights().into_iter().find(|(name, ..)| name == agent).map(|(.., generation)| generation);
-        self.judge().called(now(), agent, job, &journal, right);
+        let write_lease =
+            self.lease_holders().into_iter().find(|(name, ..)| name == agent).map(|(.., generation)| generation);
+        self.checker().on_call(now(), agent, job, &journal, write_lease);
     }
 
     /// Nothing is wrong any more, and nothing more is begun.
     pub fn heal(&self) {
-        self.heals.store(true, Ordering::Relaxed);
+        self.is_healed.store(true, Ordering::Relaxed);
     }
 
-    pub fn heals(&self) -> bool {
-        self.heals.load(Ordering::Relaxed)
+    pub fn is_healed(&self) -> bool {
+        self.is_healed.load(Ordering::Relaxed)
     }
 
     /// People do nothing more.
-    pub fn rest(&self) {
-        self.rests.store(true, Ordering::Relaxed);
+    pub fn quiesce(&self) {
+        self.is_quiesced.store(true, Ordering::Relaxed);
     }
 
-    pub fn rests(&self) -> bool {
-        self.rests.load(Ordering::Relaxed)
+    pub fn is_quiesced(&self) -> bool {
+        self.is_quiesced.load(Ordering::Relaxed)
     }
 
-    pub fn judge(&self) -> MutexGuard<'_, Judge> {
-        lock(&self.judge)
+    pub fn checker(&self) -> MutexGuard<'_, Checker> {
+        lock(&self.checker)
     }
 }
 
@@ -281,7 +288,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// What a clock shows that is right.
-pub fn right_time(since: Duration) -> Timestamp {
+pub fn true_time(since: Duration) -> Timestamp {
     Timestamp::from_millis(EPOCH_MS + u64::try_from(since.as_millis()).expect("it is short"))
 }
 
