@@ -1,4 +1,4 @@
-# `make demo` needs the Rust toolchain and nothing else. `make test` says what it installs before it does.
+# `make demo` needs the Rust toolchain and nothing else. `make test` lists what it installs before it does.
 CARGO ?= cargo
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
 
@@ -12,7 +12,7 @@ help:
 	@echo "make docs    writes the tables of docs/manifest.md anew, from the keys that the manifest has"
 	@echo "make bench   speed, as ratios to a peer or a physical floor of the same run"
 	@echo "make simulate SEED=n   one seed of the core simulator, the same bytes each time; SEEDS=n: so many, and one JSON object"
-	@echo "make fuzz MINUTES=m TARGET=t   looks for bytes that break a decoder, guided by the code they reach (docs/fuzzing.md)"
+	@echo "make fuzz MINUTES=m TARGET=t   searches for bytes that break a decoder, guided by the code they reach (docs/fuzzing.md)"
 	@echo "make soak    the suites that are too long for every change"
 
 build:
@@ -50,7 +50,7 @@ fuzz:
 soak: build
 	./tests/soak.sh
 
-# SEED=n: one seed, ending with its trace. SEEDS=n: seeds 1 to n, ending with one JSON object; PLANTED=m looks for each
+# SEED=n: one seed, ending with its trace. SEEDS=n: seeds 1 to n, ending with one JSON object; PLANTED=m searches for each
 # planted bug in m seeds as well.
 SEEDS ?= 100
 PLANTED ?= 0

@@ -31,15 +31,15 @@ class Lock:
         self.packages = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
         self.own = own_manifests()
 
-    def find(self, wanted):
+    def find(self, expected):
         """Cargo.lock names a version only where there are several."""
-        name, *version = wanted.split()
-        (package,) = [one for one in self.packages if one["name"] == name and (not version or one["version"] == version[0])]
+        name, *version = expected.split()
+        (package,) = [item for item in self.packages if item["name"] == name and (not version or item["version"] == version[0])]
         return package
 
     def needs(self, package):
         tests = only_for_tests(self.own[package["name"]]) if package["name"] in self.own else set()
-        return [self.find(one) for one in package.get("dependencies", []) if one.split()[0] not in tests]
+        return [self.find(item) for item in package.get("dependencies", []) if item.split()[0] not in tests]
 
 
 def url(package):
@@ -67,11 +67,11 @@ def main():
         if url(package) not in reached:
             reached[url(package)] = package
             left.extend(lock.needs(package))
-    packages = [reached[one] for one in sorted(reached)]
+    packages = [reached[item] for item in sorted(reached)]
     version = lock.find("meshctl")["version"]
     mesh = {"type": "application", "bom-ref": "mesh", "name": "mesh", "version": version}
     depends = [{"ref": "mesh", "dependsOn": sorted(url(lock.find(name)) for name in PROGRAMS)}]
-    depends += [{"ref": url(one), "dependsOn": sorted({url(needed) for needed in lock.needs(one)})} for one in packages]
+    depends += [{"ref": url(item), "dependsOn": sorted({url(needed) for needed in lock.needs(item)})} for item in packages]
     components = [component(package) for package in packages]
     serial = uuid.uuid5(uuid.NAMESPACE_URL, json.dumps(components))
     sbom = {

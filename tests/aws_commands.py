@@ -87,7 +87,7 @@ def options(arguments, subcommands=None):
     """Each option of a command with its mark, as the package's own parser takes it."""
     from awscli.argparser import ArgTableArgParser
 
-    found = {}
+    result = {}
     for action in ArgTableArgParser(arguments, subcommands or {})._actions:
         if action.dest in EVERYWHERE:
             continue
@@ -95,10 +95,10 @@ def options(arguments, subcommands=None):
         binary = argument is not None and argument.cli_type_name == "blob" and not is_streamed(argument)
         kind = {None: "%" if binary else "", 0: "^", "?": "?", "*": "+", "+": "+", 1: "", 2: "+"}[action.nargs]
         for name in action.option_strings:
-            found[name] = ("*" if action.required else "") + kind
+            result[name] = ("*" if action.required else "") + kind
         if not action.option_strings:
-            found.update({f"={action.dest}{place or ''}": "" if action.nargs == 2 else kind for place in range(action.nargs == 2, -1, -1)})
-    return found
+            result.update({f"={action.dest}{position or ''}": "" if action.nargs == 2 else kind for position in range(action.nargs == 2, -1, -1)})
+    return result
 
 
 def is_streamed(argument):
@@ -111,71 +111,71 @@ def commands():
     import awscli.clidriver
 
     services = awscli.clidriver.create_clidriver()._get_command_table()
-    found = {}
+    result = {}
     for service in SERVICES:
         for name, command in services[service].create_help_command().command_table.items():
             if type(command).__name__ == "WaitCommand":
-                for waiter, one in command.create_help_command().command_table.items():
-                    found[f"{service} wait {waiter}"] = options(one.arg_table)
+                for waiter, item in command.create_help_command().command_table.items():
+                    result[f"{service} wait {waiter}"] = options(item.arg_table)
                 continue
             # Some options, such as `--delete` of `aws s3 sync`, are added when the subcommands are asked for.
             asked = getattr(command, "subcommand_table", None)
             below = asked if asked and getattr(command, "SUBCOMMANDS", None) else {}
-            found[f"{service} {name}"] = options(command.arg_table, below)
-            for subcommand, one in below.items():
-                found[f"{service} {name} {subcommand}"] = options(one.arg_table)
+            result[f"{service} {name}"] = options(command.arg_table, below)
+            for subcommand, item in below.items():
+                result[f"{service} {name} {subcommand}"] = options(item.arg_table)
     for words, more in VERSION_2.items():
-        found.setdefault(words, {}).update(more)
-    return found
+        result.setdefault(words, {}).update(more)
+    return result
 
 
 def is_kept(service, command):
     return service not in PARTIAL or re.search(PARTIAL[service], command) is not None
 
 
-def marks_of(found):
+def marks_of(result):
     marks = []
-    for name, kind in found.items():
+    for name, kind in result.items():
         bare = name.removeprefix("--")
-        if bare in PAGE and "--starting-token" in found:
+        if bare in PAGE and "--starting-token" in result:
             continue
-        if bare.startswith("no-") and "--" + bare.removeprefix("no-") in found:
+        if bare.startswith("no-") and "--" + bare.removeprefix("no-") in result:
             continue
         star, kind = ("*", kind[1:]) if kind.startswith("*") else ("", kind)
-        if kind == "^" and "--no-" + bare in found:
+        if kind == "^" and "--no-" + bare in result:
             kind = "/"
         marks.append(f"{star}{bare}{kind}")
     # An option that must be given comes first; the rest is sorted, so that a new one is one word of a difference.
     places = [mark for mark in marks if mark.startswith("=")]
     named = sorted((mark for mark in marks if not mark.startswith("=")), key=lambda mark: (not mark.startswith("*"), mark))
-    page = ["@page"] if "--starting-token" in found else []
+    page = ["@page"] if "--starting-token" in result else []
     return " ".join([*places, *named, *page])
 
 
-def rows(service, found):
+def rows(service, result):
     """The lines of one service. `found`: its commands with their options."""
-    marks = {name.replace(" ", "."): marks_of(options) for name, options in sorted(found.items())}
-    kept = {name: row for name, row in marks.items() if is_kept(service, name)}
+    marks = {name.replace(" ", "."): marks_of(options) for name, options in sorted(result.items())}
+    retained = {name: row for name, row in marks.items() if is_kept(service, name)}
     first = {}
-    for name, row in kept.items():
+    for name, row in retained.items():
         if not name.startswith("wait."):
             first.setdefault(row, name)
-    for name, row in kept.items():
+    for name, row in retained.items():
         same = first.get(row) if name.startswith("wait.") else None
         yield f"{service} {name} as {same}" if same else f"{service} {name} {row}".rstrip()
-    if others := [name for name in marks if name not in kept]:
+    if others := [name for name in marks if name not in retained]:
         yield " ".join([service, "...", *others])
 
 
 def table():
     import awscli
 
-    found = {}
-    for words, one in commands().items():
+    result = {}
+    for words, item in commands().items():
         service, command = words.split(" ", 1)
-        found.setdefault(service, {})[command] = one
+        result.setdefault(service, {})[command] = item
     head = f"# Made by tests/aws_commands.py from awscli {awscli.__version__}, which describes the format.\n"
-    return head + "".join(f"{row}\n" for service in sorted(found) for row in rows(service, found[service]))
+    return head + "".join(f"{row}\n" for service in sorted(result) for row in rows(service, result[service]))
 
 
 def install(directory, *packages):
@@ -193,14 +193,14 @@ def differences(new):
 def main():
     with tempfile.TemporaryDirectory() as scratch:
         install(scratch, "awscli" if "--newest" in sys.argv else f"awscli=={AWSCLI}")
-        made = table()
+        created = table()
     if "--check" not in sys.argv:
         TABLE.parent.mkdir(parents=True, exist_ok=True)
-        TABLE.write_text(made)
+        TABLE.write_text(created)
         return 0
-    found = differences(made)
-    print("\n".join([*found, f"{len(found) or 'no'} lines differ"]))
-    return 1 if found else 0
+    result = differences(created)
+    print("\n".join([*result, f"{len(result) or 'no'} lines differ"]))
+    return 1 if result else 0
 
 
 if __name__ == "__main__":

@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# One JSON line a figure, each beside a peer or a floor of the same run; docs/benchmarks.md says what they mean.
+# One JSON line a figure, each beside a peer or a floor of the same run; docs/benchmarks.md explains what they mean.
 #   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [reprotect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [fence_reopened] [outage_page] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
 # The peer is Debian's etcd: `apt-get install etcd-server`. fsyncs are counted with perf: `apt-get install linux-perf`.
-# Without them the figures come without the peer or the count, and the line says so. The mesh runs as release builds, which
+# Without them the figures come without the peer or the count, and the line reports that. The mesh runs as release builds, which
 # are built here first.
 # region_loss and switchover_gap need PostgreSQL, root and TUN devices; RUNS, RTT, LEADER and SIDE_BY_SIDE choose their runs,
 # BUILT names a directory with all programs, built already, such as the static ones: then nothing is built for them.
 # incident: PROGRAMS names a directory with other builds of the three programs, as those of an earlier commit.
 # BASELINE names such a directory for switchover_gap, region_loss, fence_reopened and outage_page: they measure both builds in turns.
 # fence_reopened and outage_page also need Knot DNS.
-# PRESET=fastest: region_loss and false_failovers with the times of that profile of the manifest.
+# PRESET=fastest: region_loss and false_failovers with the times of that preset of the manifest.
 # names has BIND, Knot DNS and PowerDNS beside it: `apt-get install bind9 knot pdns-server pdns-backend-sqlite3 sqlite3`.
 # BUILD=debug takes the debug builds. patroni needs Debian's patroni; its runs are RUNS_PATRONI.
 set -euo pipefail
@@ -39,7 +39,7 @@ python_with_boto3() {
   MESH_BINARIES="$built" MESH_DOUBLE="$built/mesh-double" timeout 3600 "$target/venv/bin/python" "$@"
 }
 
-# Noise in the core simulator that must move nothing: EPISODES, a million unless told otherwise.
+# Noise in the core simulator that must move nothing: EPISODES, a million by default.
 false_failovers() {
   cargo build --locked --release -p mesh-sim
   local options=(--episodes "${EPISODES:-1000000}")
@@ -122,7 +122,7 @@ import json, statistics, sys
 
 runs = [json.loads(line) for line in open(sys.argv[1]) if line.strip()]
 if not runs or not all(run["passed"] for run in runs):
-    sys.exit("a run did not hold: " + json.dumps([run["failures"] for run in runs]))
+    sys.exit("a run failed: " + json.dumps([run["failures"] for run in runs]))
 overhead = statistics.median(run["overhead_ms"] for run in runs)
 floor = statistics.median(run["provider_ms"] for run in runs)
 wall = statistics.median(run["run_ms"] for run in runs)

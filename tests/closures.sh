@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Is there a closure in the programs, or in a crate that they use, that rustc 1.95 miscompiles in a release build?
-# docs/decisions/0007 says what it is about. Compiles nothing to machine code; 45 minutes of processor time.
+# docs/decisions/0007 explains it. Compiles nothing to machine code; 45 minutes of processor time.
 #   tests/closures.sh [PACKAGE...]        default: the three programs and the AWS double
 set -euo pipefail
 if [ "${CLOSURES_OUT:-}" ] && [ $# -gt 0 ]; then

@@ -38,7 +38,7 @@ TOKEN = re.compile(r"#\[cfg\(test\)\]|\w+|::|\S")
 
 def tokens(file):
     """The words and signs of a file with their lines, without items that only tests compile."""
-    text = NOT_CODE.sub(lambda found: "\n" * found[0].count("\n"), file.read_text())
+    text = NOT_CODE.sub(lambda result: "\n" * result[0].count("\n"), file.read_text())
     depth = None  # Of brackets, inside such an item.
     for line, row in enumerate(text.split("\n"), 1):
         for token in TOKEN.findall(row):
@@ -63,12 +63,12 @@ def expand(words, at, path):
         if words[at + 1] != "::":
             return [(path, words[at])], at + 1
         at += 2
-    found, at = [], at + 1
+    result, at = [], at + 1
     while words[at] != "}":
         more, at = expand(words, at, path)
-        found += more
+        result += more
         at += words[at] == ","
-    return found, at + 1
+    return result, at + 1
 
 
 def paths(file, module):
@@ -80,12 +80,12 @@ def paths(file, module):
         if words[at] == "mod" and words[at + 2] == "{":
             inline.append((words[at + 1], depth))
         elif (words[at] in ("crate", "super") and words[at + 1] == "::") or (not here and words[at - 1] == "use"):
-            found, end = expand(words, at, here)
-            for path, name in found:
-                whole = []
+            result, end = expand(words, at, here)
+            for path, name in result:
+                absolute = []
                 for part in path:
-                    whole = [] if part == "crate" else whole[:-1] if part == "super" else [*whole, part]
-                yield here, whole, name, f"{file}:{lines[at]}"
+                    absolute = [] if part == "crate" else absolute[:-1] if part == "super" else [*absolute, part]
+                yield here, absolute, name, f"{file}:{lines[at]}"
             at = end
             continue
         depth += (words[at] == "{") - (words[at] == "}")
@@ -107,28 +107,28 @@ def paths(file, module):
 def imports(crate):
     """For each top-level module, the modules that it imports, and where."""
     root = next(file for file in (Path(crate, name) for name in ROOTS) if file.exists())
-    found = [each for each in paths(root, []) if each[1]]
-    exported = {name: path[0] for here, path, name, _ in found if not here}
+    result = [each for each in paths(root, []) if each[1]]
+    exported = {name: path[0] for here, path, name, _ in result if not here}
     graph = {}
-    for here, path, _, place in found:
+    for here, path, _, location in result:
         target = exported.get(path[0], path[0])
         if here and target != here[0]:
-            graph.setdefault(here[0], {}).setdefault(target, []).append(f"{place}: {'::'.join(path)}")
+            graph.setdefault(here[0], {}).setdefault(target, []).append(f"{location}: {'::'.join(path)}")
         elif target in GROUPS.get(crate, ()) and len(here) > 1 < len(path) and here[1] != path[1]:
             member, other = "::".join(here[:2]), "::".join(path[:2])
-            graph.setdefault(member, {}).setdefault(other, []).append(f"{place}: {'::'.join(path)}")
+            graph.setdefault(member, {}).setdefault(other, []).append(f"{location}: {'::'.join(path)}")
     return graph
 
 
 def shortest_cycle(graph, start):
-    ways, seen = [[start]], set()
-    for way in ways:
-        for target in sorted(graph.get(way[-1], {})):
+    chains, visited = [[start]], set()
+    for chain in chains:
+        for target in sorted(graph.get(chain[-1], {})):
             if target == start:
-                return way
-            if target not in seen:
-                seen.add(target)
-                ways.append([*way, target])
+                return chain
+            if target not in visited:
+                visited.add(target)
+                chains.append([*chain, target])
     return None
 
 

@@ -40,9 +40,9 @@ def model(data, service):
         return json.load(file)
 
 
-def compare(what, ours, theirs):
-    problems = [f"{what}: {name} is missing here" for name in sorted(theirs - ours)]
-    return problems + [f"{what}: AWS has no {name} any more" for name in sorted(ours - theirs)]
+def compare(description, ours, theirs):
+    problems = [f"{description}: {name} is missing here" for name in sorted(theirs - ours)]
+    return problems + [f"{description}: AWS has no {name} any more" for name in sorted(ours - theirs)]
 
 
 def states(data):
@@ -63,7 +63,7 @@ def databases(data):
     """RDS keeps no list of its statuses in the model, but its waiters name those that never become `available`."""
     newest = sorted((data / "rds").iterdir())[-1]
     waiter = json.loads((newest / "waiters-2.json").read_text())["waiters"]["DBInstanceAvailable"]
-    lasting = {one["expected"] for one in waiter["acceptors"] if one["state"] == "failure"}
+    lasting = {item["expected"] for item in waiter["acceptors"] if item["state"] == "failure"}
     text = (ROOT / "crates/kinds/rds/spec/status.rs").read_text()
     stuck = set(re.findall(r'\("([a-z-]+)", DbStatus::Stuck\)', text))
     return [f"rds: AWS does not wait for {status} to pass, and it is not Stuck here" for status in sorted(lasting - stuck)]
@@ -81,7 +81,7 @@ def partitions(data):
             continue
         prefix, suffix, signed_for = ours[name]
         if suffix != outputs["dnsSuffix"] or signed_for != outputs["implicitGlobalRegion"]:
-            problems.append(f"{name}: AWS says {outputs['dnsSuffix']}, {outputs['implicitGlobalRegion']}")
+            problems.append(f"{name}: AWS has {outputs['dnsSuffix']}, {outputs['implicitGlobalRegion']}")
         regions = {region for region in partition["regions"] if not region.endswith("-global")}
         problems += [f"{name}: {region} does not begin with {prefix!r}" for region in regions if not region.startswith(prefix)]
         if name not in PARTITIONS_UNPUBLISHED:
@@ -91,11 +91,11 @@ def partitions(data):
 
 
 def route53(data):
-    """The page size of the record listing, which stands in the documentation of the model alone."""
+    """The page size of the record listing, which is in the documentation of the model alone."""
     text = re.sub(r"<[^>]+>", "", model(data, "route53")["operations"]["ListResourceRecordSets"]["documentation"])
     stated = re.search(r"returns up to (\d+) resource record sets", text)
     source = (ROOT / "crates/kinds/route53/provider/client.rs").read_text()
-    page = re.search(r"const PAGE: i32 = (\d+);", source)
+    page = re.search(r"const PAGE_SIZE: i32 = (\d+);", source)
     if stated is None or page is None:
         return ["route53: the size of a page was not found, there or here"]
     if page.group(1) != stated.group(1):
@@ -112,19 +112,19 @@ def private_checks(data):
     shapes, problems = route53["shapes"], []
     source = (ROOT / "crates/kinds/route53/spec/private_checks.rs").read_text()
     named = lambda words: words.title().replace("-", "")  # noqa: E731
-    given = {}
+    params = {}
     for command, rest in re.findall(r"aws route53 ([a-z-]+) (.*?'\{\w+\}')", source, re.S):
         operation = route53["operations"].get(named(command))
         if operation is None:
             problems.append(f"route53: AWS has no {command} any more")
             continue
-        given[operation["input"]["shape"]] = {named(option) for option in re.findall(r"--([a-z-]+)", rest)}
-    if len(given) != 3:
-        problems.append(f"route53: {len(given)} of 3 commands for private health checks were found")
+        params[operation["input"]["shape"]] = {named(option) for option in re.findall(r"--([a-z-]+)", rest)}
+    if len(params) != 3:
+        problems.append(f"route53: {len(params)} of 3 commands for private health checks were found")
     for shape, start in [("SubnetConfiguration", "let subnet ="), ("HealthCheckSourceConfig", "let source ="), ("HealthCheckConfig", "Some(json!")]:
-        given[shape] = set(re.findall(r'"(\w+)":', source.split(start)[1].split("})")[0]))
-    given["HealthCheckConfig"] |= set(re.findall(r'"(\w+)"', re.search("let host_key = .*", source).group()))
-    for shape, members in given.items():
+        params[shape] = set(re.findall(r'"(\w+)":', source.split(start)[1].split("})")[0]))
+    params["HealthCheckConfig"] |= set(re.findall(r'"(\w+)"', re.search("let host_key = .*", source).group()))
+    for shape, members in params.items():
         problems += [f"route53 {shape}: AWS has no {name} any more" for name in sorted(members - set(shapes[shape]["members"]))]
         problems += [f"route53 {shape}: {name} is missing here" for name in shapes[shape].get("required", []) if name not in members]
     values = [("HealthCheckConfig", *pair) for pair in re.findall(r'"(\w+)": "([A-Z]+)"', source)]

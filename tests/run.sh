@@ -17,10 +17,10 @@ skip() {
   echo "SKIPPED: $1"
   skipped=$((skipped + ${2:-1}))
 }
-# beside NAME COMMAND...: starts the command in the background, with its output in NAME.log. `timeout` is there to pass a signal on
+# background NAME COMMAND...: starts the command in the background, with its output in NAME.log. `timeout` is there to pass a signal on
 # to all of the command's processes.
 declare -A started
-beside() {
+background() {
   timeout 1d "${@:2}" >"$target/$1.log" 2>&1 &
   started[$1]=$!
 }
@@ -37,7 +37,7 @@ mkdir -p "$target"
 timeout --foreground 1h tests/install.sh "$venv" &
 installing=$!
 # Errors show when the simulations are run, further down.
-beside simulations-build nice -n 19 tests/simulations.sh --no-run
+background simulations-build nice -n 19 tests/simulations.sh --no-run
 cargo build --locked --workspace --bins --tests --examples
 wait "$installing" || { echo "FAILED: tests/install.sh" >&2; failed=1; }
 
@@ -47,29 +47,29 @@ compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
   skip "the tests with real name servers need them (Debian: bind9, knot, pdns-server, pdns-backend-sqlite3, sqlite3)"
 [ -x /usr/bin/curl ] || skip "the steps that run curl need it (Debian: curl)"
 [ -x "$venv/bin/aws" ] || skip "the migrations and the fixes of meshctl tools check need the AWS command line in $venv"
-why=$(unshare --net -- "$target/debug/mesh-wan-port" --check 2>&1) ||
-  skip "tests of regions far apart need root, network namespaces and TUN devices: $why"
+reason=$(unshare --net -- "$target/debug/mesh-wan-port" --check 2>&1) ||
+  skip "tests of regions far apart need root, network namespaces and TUN devices: $reason"
 
 # Gigabytes that the build has just written would be written out under the first tests, whose meshes wait for fsync.
 sync
 
 [ "${MESH_WHOLE_SEEDS:-}" != 0 ] || skip "the whole system in one thread (tests/whole), because MESH_WHOLE_SEEDS is 0"
 # If the simulations are still being built, cargo waits for that build.
-beside simulations nice -n 19 tests/simulations.sh
+background simulations nice -n 19 tests/simulations.sh
 
 if [ -x "$venv/bin/pytest" ]; then
   command -v terraform >/dev/null || skip 'the plan of deploy/terraform, and `meshctl tools terraform` with the real program, need terraform'
   command -v haproxy >/dev/null || skip "the test of the proxy that asks for the lease needs haproxy (Debian: haproxy)"
   command -v promtool >/dev/null || skip "playing the alert rules needs promtool (Debian: prometheus)"
   command -v chromedriver >/dev/null || skip "the web page in a real browser needs Chromium (Debian: chromium-driver)"
-  beside python tests/python.sh "$venv" "$target/debug"
+  background python tests/python.sh "$venv" "$target/debug"
 else
   skip "the boto3 suite, the suite against moto and the checks of deploy/ need python3 with venv (Debian: python3-venv)" 3
 fi
 
 if command -v cargo-nextest >/dev/null; then
   # .config/nextest.toml divides the tests between these two profiles.
-  beside computing nice -n 19 cargo nextest run --locked --workspace --no-fail-fast --profile computing
+  background computing nice -n 19 cargo nextest run --locked --workspace --no-fail-fast --profile computing
   cargo nextest run --locked --workspace --no-fail-fast --profile waiting --test-threads $((5 * $(nproc) / 2)) || failed=1
   finish computing
 else

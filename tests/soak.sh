@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# The suites that are too long for every change. Says at the end what ran; the first failure ends it.
+# The suites that are too long for every change. Reports at the end what ran; the first failure ends it.
 #   RUNS=200     failovers with random kills of leaders and executors, SERVICES (8) at a time
 #   CUTS=60      power cuts of a coordinator's disk (root and qemu-storage-daemon, else skipped)
 #   LOG_CUTS=500 power cuts of a coordinator's log while commands of up to 100 KB are written
-#   HISTORIES=25 histories of what clients are answered under faults, judged by two checkers (docs/linearizability.md)
+#   HISTORIES=25 histories of what clients are answered under faults, verified by two checkers (docs/linearizability.md)
 #   STORMS=25    storms between regions far apart: cuts, losses, kills, stops, several at a time (root and TUN devices, else skipped)
 #   OPERATOR_SEEDS=100000 sequences of the random operator in simulation
 #   SEQUENCES=50 sequences of the random operator on the real programs (root, TUN devices, PostgreSQL and Knot DNS, else skipped)
@@ -87,7 +87,7 @@ MESH_EXHAUSTIVE=pairs only pairs -p mesh-models --test exhaustive
 echo "soak: every planted bug is found: MESH_SOAK_PLANTED=all"
 MESH_SOAK_PLANTED=all only planted:: --release -p mesh-sim --test all
 
-echo "soak: $seeds seeds of the core simulator, a tenth as many with the life of a fleet, and 500 with and without what rests: MESH_SOAK_RESTING=500"
+echo "soak: $seeds seeds of the core simulator, a tenth as many with cluster lifecycle events, and 500 with and without idle skipping: MESH_SOAK_RESTING=500"
 cargo build --locked --release -p mesh-sim
 "${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$seeds"
 "${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$(((seeds + 9) / 10))" --life

@@ -90,10 +90,10 @@ status=0
   exec timeout --foreground --signal=KILL "$SECONDS_MAX" unshare --mount --pid --kill-child --net --uts --ipc --cgroup tests/systemd-boot.sh boot "$scratch"
 ) </dev/null || status=$?
 logs=$scratch/root/var/log
-if [ "$status" != 0 ] || ! grep -qx 'all held' "$logs/host.log"; then
+if [ "$status" != 0 ] || ! grep -qx 'all passed' "$logs/host.log"; then
   tail -n 40 "$logs"/*.log || true
   echo "systemd units under a real systemd: FAILED ($status)"
   exit 1
 fi
-grep '^held: ' "$logs/host.log"
+grep '^passed: ' "$logs/host.log"
 echo "systemd units under $(systemctl --version | head -n 1): good"

@@ -8,7 +8,7 @@ WITHIN=180
 units=/etc/systemd/system
 cd
 
-held() { echo "blocked: $*"; }
+passed() { echo "blocked: $*"; }
 property() { systemctl show --value --property "$2" "$1"; }
 is() { [ "$(property "$1" "$2")" = "$3" ]; }
 is_not() { ! is "$@"; }
@@ -78,7 +78,7 @@ cp /mnt/repository/deploy/systemd/* host/
 host/install.sh
 is mesh-coordinator ActiveState active
 is mesh-agent ActiveState active
-held "install.sh starts both programs, and both report READY"
+passed "install.sh starts both programs, and both report READY"
 
 meshctl admin cluster init
 eventually has_session
@@ -86,9 +86,9 @@ for unit in mesh-coordinator mesh-agent; do
   grep -qE '^Seccomp:\s+2' "/proc/$(property "$unit" MainPID)/status"
   inside "$unit" test -w /etc/mesh -a ! -w /etc -a ! -w /usr/bin
 done
-held "the agent has a session; both programs are in their sandbox, and can write their certificates"
+passed "the agent has a session; both programs are in their sandbox, and can write their certificates"
 
-# As docs/install.md says under "Secrets as systemd credentials".
+# As docs/install.md explains under "Secrets as systemd credentials".
 for file in issuing.pem issuing.key; do
   install -m 600 "/etc/mesh/$file" "/etc/credstore/mesh.$file"
   rm "/etc/mesh/$file"
@@ -101,7 +101,7 @@ systemctl restart mesh-coordinator mesh-agent
 eventually has_session
 inside mesh-coordinator test -r /run/credentials/mesh-coordinator.service/issuing.key
 inside mesh-agent test ! -r /run/credentials/mesh-coordinator.service/issuing.key -a ! -r /etc/credstore/mesh.issuing.key
-held "the coordinator starts with its issuing key as a credential, and the agent cannot open that file"
+passed "the coordinator starts with its issuing key as a credential, and the agent cannot open that file"
 
 cat >shop.yaml <<'END'
 apiVersion: mesh/v1
@@ -120,14 +120,14 @@ meshctl apply shop.yaml --yes
 meshctl service enable shop --yes --force
 meshctl run start shop copy --yes
 [ "$(cat /var/lib/mesh/agent/copied)" = secret ]
-held "the agent runs a program in its sandbox, which reads a credential"
+passed "the agent runs a program in its sandbox, which reads a credential"
 
 for unit in mesh-coordinator mesh-agent; do
   fed=$(property "$unit" WatchdogTimestampMonotonic)
   eventually is_not "$unit" WatchdogTimestampMonotonic "$fed"
   is "$unit" NRestarts 0
 done
-held "both programs feed the watchdog"
+passed "both programs feed the watchdog"
 
 printf '[Service]\nExecStart=/usr/bin/sleep infinity\n' >"$units/writer.service"
 # The drop-in that the guard's unit shows in its comment.
@@ -140,24 +140,24 @@ kill -0 "$writer"
 kill -STOP "$(property mesh-guard@shop MainPID)"
 eventually test ! -e "/proc/$writer"
 eventually missed_the_watchdog mesh-guard@shop
-held "a guard that hangs is killed, and the writer is stopped"
+passed "a guard that hangs is killed, and the writer is stopped"
 
 eventually is writer ActiveState active
 kill -STOP "$(property mesh-coordinator MainPID)" "$(property mesh-agent MainPID)"
 eventually guard_waits
 is writer MainPID 0
-held "the writer is stopped when the agent does not answer"
+passed "the writer is stopped when the agent does not answer"
 for unit in mesh-coordinator mesh-agent; do
   eventually is "$unit" NRestarts 1
   eventually is "$unit" ActiveState active
   eventually missed_the_watchdog "$unit"
 done
 eventually has_session
-held "the watchdog restarts both programs when they hang"
+passed "the watchdog restarts both programs when they hang"
 eventually is writer ActiveState active
-held "the writer starts again when its region may write again"
+passed "the writer starts again when its region may write again"
 
-# As docs/operations.md says under "Agents as name servers".
+# As docs/operations.md explains under "Agents as name servers".
 cat >>/etc/mesh/agent.toml <<'END'
 [name_server]
 listen = "127.0.0.1:53"
@@ -173,11 +173,11 @@ END
 systemctl daemon-reload
 systemctl restart mesh-agent
 : </dev/tcp/127.0.0.1/53
-held "with the drop-in the agent listens on port 53"
+passed "with the drop-in the agent listens on port 53"
 
 systemctl stop writer mesh-guard@shop mesh-agent mesh-coordinator
 is mesh-agent Result success
 is mesh-coordinator Result success
 [ "$(journalctl | grep -c panicked)" = 0 ]
-held "both programs end without an error when they are stopped"
-echo "all held"
+passed "both programs end without an error when they are stopped"
+echo "all passed"

@@ -23,11 +23,11 @@ done
 failed=0
 for unit in deploy/systemd/*.service; do
   name=$(basename "$unit")
-  said=$(systemd-analyze verify --root="$root" --man=no --recursive-errors=no "/etc/systemd/system/$name" 2>&1) || failed=1
+  output=$(systemd-analyze verify --root="$root" --man=no --recursive-errors=no "/etc/systemd/system/$name" 2>&1) || failed=1
   # Warnings do not fail `verify`; a misspelt key is one.
-  if grep -F "$name" <<<"$said"; then failed=1; fi
-  if ! systemd-analyze security --offline=true --root="$root" --no-pager --threshold="$EXPOSURE_MAX" "$name" >"$root/said" 2>&1; then
-    tail -n 1 "$root/said"
+  if grep -F "$name" <<<"$output"; then failed=1; fi
+  if ! systemd-analyze security --offline=true --root="$root" --no-pager --threshold="$EXPOSURE_MAX" "$name" >"$root/output" 2>&1; then
+    tail -n 1 "$root/output"
     echo "$name: exposed more than $EXPOSURE_MAX of 100"
     failed=1
   fi

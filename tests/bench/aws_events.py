@@ -7,7 +7,7 @@ One JSON line a rate, and one with the computed monthly cost. Each event is put 
 multi-region-notifications-checklist.md: a conditional write to the table, then a publication, in Python with boto3. It is always
 warm here and takes its events from a queue, with ten workers a region; Lambda's starts would come on top. Both use the same
 topics of one AWS double, and its clock. Each gets a few events first that are not counted: they open its connections.
-`stages` says where the mesh's time goes, by the logs of its programs.
+`stages` reports where the mesh's time goes, by the logs of its programs.
 Needs MESH_BINARIES, MESH_DOUBLE, and what tests/moto/requirements.txt names.
 """
 
@@ -27,8 +27,8 @@ sys.path.append(str(TESTS / "moto"))
 
 from botocore.exceptions import ClientError  # noqa: E402
 
-from doubled import Doubled  # noqa: E402
-from stand import NEW, OLD, wait_for  # noqa: E402
+from double_harness import DoubleHarness  # noqa: E402
+from harness import NEW, OLD, wait_for  # noqa: E402
 
 MESH, PEER, ON_CALL = "mesh-aws-health", "checklist", "shop-prod-oncall.fifo"
 WORKERS = 10
@@ -41,14 +41,14 @@ def topic(region):
     return f"arn:aws:sns:{region}:123456789012:shop-prod-alerts.fifo"
 
 
-class Site(Doubled):
+class BenchEnv(DoubleHarness):
     def arrived(self, queue):
         """When each event first arrived there, in milliseconds."""
         first = {}
         for message in self.double.control("GET", f"queues/{queue}"):
-            found = re.search(r"bench-[a-z0-9]+-\d+-\d+", message["body"])
-            if found:
-                first[found[0]] = min(message["at_ms"], first.get(found[0], math.inf))
+            match = re.search(r"bench-[a-z0-9]+-\d+-\d+", message["body"])
+            if match:
+                first[match[0]] = min(message["at_ms"], first.get(match[0], math.inf))
         return first
 
     def logged(self, message):
@@ -120,13 +120,13 @@ def load(site, queue, who, rate, seconds):
     """When each event was in a queue, and when its notification was."""
     names = [f"bench-{who}-{rate}-{nth}" for nth in range(rate * seconds)]
     clients = {region: site.client("sqs", region) for region in (OLD, NEW)}
-    began = time.monotonic()
+    started = time.monotonic()
 
     def send(region):
         sqs = clients[region]
         url = sqs.get_queue_url(QueueName=queue)["QueueUrl"]
         for nth, name in enumerate(names):
-            time.sleep(max(0, began + nth / rate - time.monotonic()))
+            time.sleep(max(0, started + nth / rate - time.monotonic()))
             sqs.send_message(QueueUrl=url, MessageBody=event(name))
 
     senders = [threading.Thread(target=send, args=(region,)) for region in (OLD, NEW)]
@@ -135,14 +135,14 @@ def load(site, queue, who, rate, seconds):
     for sender in senders:
         sender.join()
 
-    def all_shown():
+    def all_delivered():
         # The double is busy with the answer, which holds every message.
         time.sleep(1)
         return set(names) <= set(site.arrived(ON_CALL))
 
-    wait_for(f"{len(names)} notifications", all_shown, SETTLED_WITHIN)
-    sent, shown = site.arrived(queue), site.arrived(ON_CALL)
-    return {name: (sent[name], shown[name]) for name in names}
+    wait_for(f"{len(names)} notifications", all_delivered, SETTLED_WITHIN)
+    sent, delivered = site.arrived(queue), site.arrived(ON_CALL)
+    return {name: (sent[name], delivered[name]) for name in names}
 
 
 def measure(site, queue, who, rate, seconds):
@@ -151,24 +151,24 @@ def measure(site, queue, who, rate, seconds):
 
 
 def took(times):
-    return sorted(shown - sent for sent, shown in times.values())
+    return sorted(delivered - sent for sent, delivered in times.values())
 
 
 def stages(site, times):
     """p50 and p99 of each part of the mesh's way, in milliseconds."""
     reports, offers = {}, {}
-    for at, line in sorted(site.logged("AWS event reported"), key=lambda one: one[0]):
+    for at, line in sorted(site.logged("AWS event reported"), key=lambda entry: entry[0]):
         reports.setdefault(line["event"], (at - line["commit_ms"], at))
     calls = {line["intent"].rsplit(".", 1)[-1]: at for at, line in site.logged("calling")}
     for at, line in site.logged("notification offered"):
         offers.setdefault(line.get("key", "").rsplit("/", 1)[-1], (at, calls.get(line["intent"], at)))
-    ways = [(sent, *reports[name], *offers[name], shown) for name, (sent, shown) in times.items() if name in reports and name in offers]
-    names = ["queue_to_leader", "commit", "until_offered", "look_and_journal", "publish"] if ways else []
-    parts = {name: sorted(way[nth + 1] - way[nth] for way in ways) for nth, name in enumerate(names)}
-    return {name: [round(at_percent(part, percent), 1) for percent in (50, 99)] for name, part in parts.items()}
+    timelines = [(sent, *reports[name], *offers[name], delivered) for name, (sent, delivered) in times.items() if name in reports and name in offers]
+    names = ["queue_to_leader", "commit", "until_offered", "look_and_journal", "publish"] if timelines else []
+    parts = {name: sorted(timeline[nth + 1] - timeline[nth] for timeline in timelines) for nth, name in enumerate(names)}
+    return {name: [round(percentile(part, percent), 1) for percent in (50, 99)] for name, part in parts.items()}
 
 
-def at_percent(values, percent):
+def percentile(values, percent):
     return values[min(len(values) * percent // 100, len(values) - 1)]
 
 
@@ -187,7 +187,7 @@ notifications:
     sns: {{ {OLD}: "{topic(OLD)}", {NEW}: "{topic(NEW)}" }}
 """
     with tempfile.TemporaryDirectory() as directory:
-        site = Site(directory, [MESH, PEER])
+        site = BenchEnv(directory, [MESH, PEER])
         try:
             path = site.dir / "web.yaml"
             path.write_text(manifest)
@@ -199,12 +199,12 @@ notifications:
                 peer = took(measure(site, PEER, "peer", rate, arguments.seconds))
                 for function in functions:
                     function.stop()
-                value, peer_value = at_percent(own, 99), at_percent(peer, 99)
+                value, peer_value = percentile(own, 99), percentile(peer, 99)
                 print(json.dumps({
                     "bench": f"aws_events_{rate}_per_second", "value": value, "unit": "ms, p99",
                     "peer": "the runbook's function: a conditional write, then a publication", "peer_value": peer_value,
                     "ratio": round(value / peer_value, 3) if peer_value else None, "goal": 0.5,
-                    "p50": at_percent(own, 50), "peer_p50": at_percent(peer, 50), "events": len(own),
+                    "p50": percentile(own, 50), "peer_p50": percentile(peer, 50), "events": len(own),
                     "stages": stages(site, times),
                 }), flush=True)
             cost = site.ctl("generate", "aws-health", OLD, NEW, "--table", MESH, json_output=True)["usd_a_month"]

@@ -64,9 +64,9 @@ class Round:
     def run(self, command):
         """Seconds, and the most resident memory in MB."""
         own = {"AWS_ENDPOINT_URL": self.double.aws, "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_REGION": EAST}
-        kept = {name: value for name, value in os.environ.items() if not name.startswith("AWS_") and name != "XDG_STATE_HOME"}
+        retained = {name: value for name, value in os.environ.items() if not name.startswith("AWS_") and name != "XDG_STATE_HOME"}
         measured = [sys.executable, "-S", "-c", MEASURE, *command]
-        ended = subprocess.run(measured, env={**kept, **own, "HOME": str(self.home)}, stdout=subprocess.PIPE, text=True, timeout=WITHIN)
+        ended = subprocess.run(measured, env={**retained, **own, "HOME": str(self.home)}, stdout=subprocess.PIPE, text=True, timeout=WITHIN)
         if ended.returncode != 0:
             sys.exit(f"{command} ended with {ended.returncode}")
         seconds, megabytes = ended.stdout.split()
@@ -84,7 +84,7 @@ class Round:
         own = {"endpoint_url": self.double.aws, "aws_access_key_id": "test", "aws_secret_access_key": "test"}
         source = boto3.resource("dynamodb", region_name=EAST, **own).Table(TABLE)
         target = boto3.resource("dynamodb", region_name=WEST, **own).Table(PEERS_TABLE)
-        began, more = time.monotonic(), {}
+        started, more = time.monotonic(), {}
         with target.batch_writer() as batch:
             while True:
                 page = source.scan(ConsistentRead=True, **more)
@@ -93,12 +93,12 @@ class Round:
                 if "LastEvaluatedKey" not in page:
                     break
                 more = {"ExclusiveStartKey": page["LastEvaluatedKey"]}
-        return time.monotonic() - began
+        return time.monotonic() - started
 
     def expect_equal(self, path):
-        found = self.double.control("GET", path)
-        if not found["equal"]:
-            sys.exit(f"the copy is not whole: {found}")
+        result = self.double.control("GET", path)
+        if not result["equal"]:
+            sys.exit(f"the copy is not whole: {result}")
 
 
 def line(bench, unit, count, own, peers, peer, rss):
@@ -116,12 +116,12 @@ def main():
     parser.add_argument("--items", type=int, default=100_000)
     parser.add_argument("--objects", type=int, default=10_000)
     parser.add_argument("--rounds", type=int, default=3)
-    given = parser.parse_args()
+    options = parser.parse_args()
     times = {name: [] for name in ("table", "writer", "bucket", "sync")}
     memory = {"table": [], "bucket": []}
-    for _ in range(given.rounds):
+    for _ in range(options.rounds):
         with tempfile.TemporaryDirectory() as directory:
-            played = Round(pathlib.Path(directory), given.items, given.objects)
+            played = Round(pathlib.Path(directory), options.items, options.objects)
             try:
                 times["writer"].append(played.batch_writer())
                 # The peer leaves out what is written meanwhile, too.
@@ -138,8 +138,8 @@ def main():
             finally:
                 played.double.stop()
     writer = "a scan with boto3's batch writer"
-    line("copy_table", "items a second", given.items, times["table"], times["writer"], writer, memory["table"])
-    line("copy_bucket", "objects a second", given.objects, times["bucket"], times["sync"], "aws s3 sync", memory["bucket"])
+    line("copy_table", "items a second", options.items, times["table"], times["writer"], writer, memory["table"])
+    line("copy_bucket", "objects a second", options.objects, times["bucket"], times["sync"], "aws s3 sync", memory["bucket"])
 
 
 if __name__ == "__main__":

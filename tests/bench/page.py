@@ -102,8 +102,8 @@ def measure(scratch, services, loads):
             floors.append(browser.run(PAINTED))
             browser.open(page)
             pages.append(browser.run(PAINTED))
-            shown = browser.run("return document.querySelectorAll('.names li').length")
-            assert shown == services, f"the page shows {shown} of {services} services"
+            output = browser.run("return document.querySelectorAll('.names li').length")
+            assert output == services, f"the page shows {output} of {services} services"
     return pages, floors
 
 

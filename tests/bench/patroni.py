@@ -33,12 +33,12 @@ UP_WITHIN = 90
 
 
 def free_ports(count):
-    held = [socket.socket() for _ in range(count)]
-    for one in held:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in held]
-    for one in held:
-        one.close()
+    sockets = [socket.socket() for _ in range(count)]
+    for item in sockets:
+        item.bind(("127.0.0.1", 0))
+    ports = [item.getsockname()[1] for item in sockets]
+    for item in sockets:
+        item.close()
     return ports
 
 
@@ -57,7 +57,7 @@ def missing():
     return None
 
 
-class Stand:
+class Harness:
     """Three etcds, two Patronis. Everything ends with it."""
 
     def __init__(self, setting):
@@ -166,17 +166,17 @@ postgresql:
         finally:
             connection.close()
 
-    def until(self, holds, what):
+    def until(self, condition, description):
         deadline = time.monotonic() + UP_WITHIN
         while time.monotonic() < deadline:
             try:
-                if holds():
+                if condition():
                     return
             except Exception:  # It is not up yet.
                 pass
             time.sleep(0.1)
         tail = subprocess.run(f"tail -n 5 {self.dir}/*.log", shell=True, capture_output=True, text=True).stdout
-        raise RuntimeError(f"never came to: {what}\n{tail}")
+        raise RuntimeError(f"never came to: {description}\n{tail}")
 
     def lose(self, i):
         """Seconds from the loss of server i to the first write of the other; None: not within two minutes."""
@@ -199,9 +199,9 @@ postgresql:
         return None
 
 
-def end(process, how):
+def end(process, signum):
     try:
-        os.killpg(process.pid, how)
+        os.killpg(process.pid, signum)
     except ProcessLookupError:
         pass
     process.wait()
@@ -218,8 +218,8 @@ def get(url):
 
 
 def version():
-    said = subprocess.run(["patroni", "--version"], capture_output=True, text=True).stdout.strip()
-    return said or "patroni"
+    output = subprocess.run(["patroni", "--version"], capture_output=True, text=True).stdout.strip()
+    return output or "patroni"
 
 
 def main():
@@ -227,17 +227,17 @@ def main():
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument("--settings", default="defaults,fastest")
     args = parser.parse_args()
-    why = missing()
-    if why:
-        print(f"bench: Patroni is skipped: {why}", file=sys.stderr)
+    reason = missing()
+    if reason:
+        print(f"bench: Patroni is skipped: {reason}", file=sys.stderr)
         return
     for name in args.settings.split(","):
         seconds, lost = [], 0
         for _ in range(args.runs):
-            with Stand(SETTINGS[name]) as stand:
+            with Harness(SETTINGS[name]) as harness:
                 # The leader's key was renewed at some time in its turn: not always at the same one.
                 time.sleep(SETTINGS[name]["loop_wait"] * (0.5 + len(seconds) % 5 / 5))
-                took = stand.lose(0)
+                took = harness.lose(0)
             if took is None:
                 lost += 1
             else:

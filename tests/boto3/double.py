@@ -88,7 +88,7 @@ class Double:
         )
 
     def inside(self, service, region):
-        """A client whose caller stands in the region."""
+        """A client whose caller is in the region."""
         key = next(key for key in self.world["access_keys"] if key.get("region") == region)
         return self.client(service, region, key["id"], key["secret"])
 
@@ -101,10 +101,10 @@ class Double:
             return json.loads(reply.read())
 
     def effects(self, operation=None):
-        return [one for one in self.control("GET", "effects") if operation in (None, one["operation"])]
+        return [item for item in self.control("GET", "effects") if operation in (None, item["operation"])]
 
     def activities(self, operation):
-        return [one for one in self.control("GET", "activities") if one["operation"] == operation]
+        return [item for item in self.control("GET", "activities") if item["operation"] == operation]
 
     def fault(self, **fault):
         return self.control("POST", "faults", fault)["id"]
@@ -120,7 +120,7 @@ class Double:
 
     def instance(self, region, instance):
         all_of_them = self.control("GET", "state")["instances"]
-        return next(one for one in all_of_them if one["region"] == region and one["id"] == instance)
+        return next(item for item in all_of_them if item["region"] == region and item["id"] == instance)
 
     # What clients of the service itself do.
 
@@ -144,14 +144,14 @@ class Double:
 
 
 class Session:
-    """A session with a database: a line asks, a line answers."""
+    """A session with a database: one line per request and response."""
 
     def __init__(self, address):
         host, port = address.split(":")
         self.socket = socket.create_connection((host, int(port)), timeout=10)
         self.file = self.socket.makefile("rw", newline="\n")
 
-    def ask(self, line):
+    def send_request(self, line):
         """The answer, or None where the session has ended."""
         try:
             self.file.write(line + "\n")
@@ -162,7 +162,7 @@ class Session:
         return answer.strip() or None
 
     def list(self):
-        ids, line = [], self.ask("LIST")
+        ids, line = [], self.send_request("LIST")
         while line != ".":
             ids.append(line)
             line = self.file.readline().strip()
@@ -200,7 +200,7 @@ def parse(reply):
     for _ in range(questions):
         _, at = read_name(reply, at)
         at += 4
-    found = []
+    result = []
     for _ in range(answers):
         name, at = read_name(reply, at)
         kind, _, ttl, length = struct.unpack(">HHIH", reply[at : at + 10])
@@ -214,9 +214,9 @@ def parse(reply):
             value = data[1 : 1 + data[0]].decode()
         else:
             value = data.hex()
-        found.append((name, kind, ttl, value))
+        result.append((name, kind, ttl, value))
         at += length
-    return flags & 15, found
+    return flags & 15, result
 
 
 def read_name(message, at):
@@ -231,7 +231,7 @@ def read_name(message, at):
     return ".".join(labels) + ".", after or at + 1
 
 
-def eventually(condition, what):
+def eventually(condition, description):
     """Waits for a condition, never for a time."""
     deadline = time.monotonic() + WAIT_SECONDS
     while time.monotonic() < deadline:
@@ -239,4 +239,4 @@ def eventually(condition, what):
         if value:
             return value
         time.sleep(0.02)
-    raise AssertionError(f"never: {what}")
+    raise AssertionError(f"never: {description}")

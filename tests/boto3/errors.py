@@ -5,7 +5,7 @@ from botocore.exceptions import ClientError
 
 
 @contextlib.contextmanager
-def refused(code, status=None, says=None):
+def refused(code, status=None, contains=None):
     """The call inside must be refused with this error code."""
     with pytest.raises(ClientError) as caught:
         yield
@@ -13,5 +13,5 @@ def refused(code, status=None, says=None):
     assert answer["Error"]["Code"] == code, answer["Error"]
     if status is not None:
         assert answer["ResponseMetadata"]["HTTPStatusCode"] == status
-    if says is not None:
-        assert says in answer["Error"]["Message"], answer["Error"]
+    if contains is not None:
+        assert contains in answer["Error"]["Message"], answer["Error"]

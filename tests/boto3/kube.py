@@ -31,7 +31,7 @@ class Kube:
         self.authority = base64.b64decode(described["certificateAuthority"]["data"]).decode()
         self.token = token(cluster, region, key, secret)
 
-    def ask(self, method, path, body=None, kind="application/json", bearer="own", timeout=10):
+    def send_request(self, method, path, body=None, kind="application/json", bearer="own", timeout=10):
         """(status, object): also of a refusal."""
         data = None if body is None else json.dumps(body).encode()
         headers = {"Content-Type": kind}
@@ -49,9 +49,9 @@ class Kube:
             return error.code, answer
 
     def get(self, path):
-        status, found = self.ask("GET", path)
-        assert status == 200, found
-        return found
+        status, result = self.send_request("GET", path)
+        assert status == 200, result
+        return result
 
     def deployment(self, name, namespace="shop-services"):
         return self.get(f"/apis/apps/v1/namespaces/{namespace}/deployments/{name}")
@@ -59,11 +59,11 @@ class Kube:
     def pods(self, name, namespace="shop-services"):
         return self.get(f"/api/v1/namespaces/{namespace}/pods?labelSelector=app%3D{name}")["items"]
 
-    def patch(self, name, body, kind=MERGE, namespace="shop-services", **how):
-        return self.ask("PATCH", f"/apis/apps/v1/namespaces/{namespace}/deployments/{name}", body, kind, **how)
+    def patch(self, name, body, kind=MERGE, namespace="shop-services", **options):
+        return self.send_request("PATCH", f"/apis/apps/v1/namespaces/{namespace}/deployments/{name}", body, kind, **options)
 
-    def scale(self, name, replicas, **how):
-        return self.patch(name, {"spec": {"replicas": replicas}}, **how)
+    def scale(self, name, replicas, **options):
+        return self.patch(name, {"spec": {"replicas": replicas}}, **options)
 
     def ready(self, name):
         return self.deployment(name)["status"].get("readyReplicas", 0)

@@ -1,4 +1,4 @@
-"""What examples/checkpoints.yaml looks for, created with the same calls on the double and on moto."""
+"""What examples/checkpoints.yaml checks for, created with the same calls on the double and on moto."""
 
 import io
 import json
@@ -61,8 +61,8 @@ def create(aws):
     vpc = aws("ec2").create_vpc(CidrBlock="10.1.0.0/16", TagSpecifications=tagged("vpc", "Name", NAME))["Vpc"]["VpcId"]
     group = aws("ec2").create_security_group(GroupName="serverless-app-cache", Description="cache", VpcId=vpc)["GroupId"]
     aws("ec2").authorize_security_group_ingress(GroupId=group, IpProtocol="tcp", FromPort=6379, ToPort=6379, CidrIp="10.1.0.0/16")
-    for service, operation, given in creations():
-        getattr(aws(service), operation)(**given)
+    for service, operation, params in creations():
+        getattr(aws(service), operation)(**params)
     aws("iam").put_role_policy(RoleName=NAME, PolicyName="data", PolicyDocument=json.dumps(POLICY))
     aws("events").put_rule(Name="mesh-aws-health", EventPattern='{"source": ["aws.health"]}')
     manifest = {"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "layers": []}

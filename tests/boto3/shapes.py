@@ -35,33 +35,33 @@ def check_error(status, code, model):
     assert shapes[code].metadata.get("error", {}).get("httpStatusCode", status) == status, code
 
 
-def check_value(value, shape, place):
+def check_value(value, shape, location):
     if shape.type_name == "structure":
-        assert set(shape.required_members) <= set(value), place
+        assert set(shape.required_members) <= set(value), location
         for name in set(value) & set(shape.members):
-            check_value(value[name], shape.members[name], f"{place}.{name}")
+            check_value(value[name], shape.members[name], f"{location}.{name}")
     elif shape.type_name == "list":
         for item in value:
-            check_value(item, shape.member, place)
+            check_value(item, shape.member, location)
     # boto3 has already parsed IAM's policy documents.
     elif shape.type_name == "string" and shape.name != "policyDocumentType":
-        assert isinstance(value, str) and (not shape.enum or value in shape.enum), f"{place}: {value!r}"
+        assert isinstance(value, str) and (not shape.enum or value in shape.enum), f"{location}: {value!r}"
     elif shape.type_name in ("integer", "long", "boolean"):
-        assert type(value) is (bool if shape.type_name == "boolean" else int), f"{place}: {value!r}"
+        assert type(value) is (bool if shape.type_name == "boolean" else int), f"{location}: {value!r}"
 
 
-def names(shape, seen):
+def names(shape, visited):
     """The names on the wire of everything below a shape."""
-    if shape.name in seen:
+    if shape.name in visited:
         return set()
-    seen.add(shape.name)
+    visited.add(shape.name)
     below = {"member": shape.member} if shape.type_name == "list" else getattr(shape, "members", {})
-    return {found for name, one in below.items() for found in {one.serialization.get("name", name)} | names(one, seen)}
+    return {result for name, entry in below.items() for result in {entry.serialization.get("name", name)} | names(entry, visited)}
 
 
 def sent_names(body):
     if body.startswith(b"<"):
         return {element.tag.rpartition("}")[2] for child in ElementTree.fromstring(body) for element in child.iter()}
-    found = set()
-    json.loads(body, object_hook=found.update)
-    return found
+    result = set()
+    json.loads(body, object_hook=result.update)
+    return result

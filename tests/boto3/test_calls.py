@@ -34,7 +34,7 @@ def test_a_bad_signature_or_an_unknown_key_is_refused(double, service, call):
         getattr(double.client(service, secret="wrong"), call)()
     with refused("InvalidClientTokenId", 403):
         getattr(double.client(service, key="AKIANOBODY"), call)()
-    assert [one["outcome"] for one in double.effects()] == ["applied", "refused", "refused"]
+    assert [item["outcome"] for item in double.effects()] == ["applied", "refused", "refused"]
 
 
 def test_a_session_token_is_not_ours(double):
@@ -47,13 +47,13 @@ def test_a_session_token_is_not_ours(double):
 def test_a_request_is_good_for_the_lifetime_of_its_signature(double):
     double.settings(signature_lifetime_ms=0)
     time.sleep(1.1 - time.time() % 1)
-    with refused("SignatureDoesNotMatch", says="expired"):
+    with refused("SignatureDoesNotMatch", contains="expired"):
         for _ in range(20):
             double.client("sts").get_caller_identity()
             time.sleep(0.1)
 
 
-def test_an_operation_that_is_not_modelled_is_said_to_be(double):
+def test_an_operation_that_is_not_modelled_is_reported(double):
     with refused("UnsupportedByDouble", 400):
         double.client("rds").describe_db_proxies()
     with refused("UnsupportedByDouble", 400):
@@ -65,16 +65,16 @@ def test_an_operation_that_is_not_modelled_is_said_to_be(double):
 # Faults.
 
 
-def test_an_error_strikes_as_often_as_told(double):
+def test_an_error_strikes_as_often_as_configured(double):
     fault = double.fault(service="rds", operation="PromoteReadReplica", kind="error", count=2)
     client = double.client("rds", WEST)
     for _ in range(2):
         with refused("InternalFailure", 500):
             promote(client)
     promote(client)
-    assert [one["outcome"] for one in double.effects("PromoteReadReplica")] == ["refused", "refused", "applied"]
-    (shown,) = double.control("GET", "faults")
-    assert (shown["id"], shown["fired"]) == (fault, 2)
+    assert [item["outcome"] for item in double.effects("PromoteReadReplica")] == ["refused", "refused", "applied"]
+    (output,) = double.control("GET", "faults")
+    assert (output["id"], output["fired"]) == (fault, 2)
 
 
 def test_a_throttle_or_a_chosen_error(double):
@@ -163,9 +163,9 @@ def test_a_late_request_is_refused_when_its_signature_has_expired(double):
 
 def test_a_slow_call_takes_its_time(double):
     double.fault(service="sts", kind="slow", delay_ms=300)
-    began = time.monotonic()
+    started = time.monotonic()
     double.client("sts").get_caller_identity()
-    assert time.monotonic() - began >= 0.3
+    assert time.monotonic() - started >= 0.3
 
 
 # Regions.
@@ -177,12 +177,12 @@ def test_a_dead_region_answers_nobody(double):
         with pytest.raises(LOST):
             client.describe_db_instances()
     assert double.client("rds", WEST).describe_db_instances()["DBInstances"]
-    assert [one["outcome"] for one in double.effects()] == ["dropped", "dropped", "applied"]
+    assert [item["outcome"] for item in double.effects()] == ["dropped", "dropped", "applied"]
 
 
 def test_a_partitioned_region_answers_from_inside_only(double):
     def inside(at, of):
-        key = next(one for one in double.world["access_keys"] if one.get("region") == at)
+        key = next(item for item in double.world["access_keys"] if item.get("region") == at)
         return double.client("rds", of, key["id"], key["secret"])
 
     double.region(EAST, "partitioned")
@@ -207,7 +207,7 @@ def test_a_partitioned_us_east_1_keeps_route_53_to_itself(double):
 # The log and the control API.
 
 
-def test_the_log_says_what_was_asked_of_what_and_by_whom(double):
+def test_the_log_records_operation_resource_and_caller(double):
     client = double.inside("rds", EAST)
     client.modify_db_instance(DBInstanceIdentifier=PRIMARY, VpcSecurityGroupIds=["sg-closed-us-east-1"])
     client.describe_db_instances(DBInstanceIdentifier=PRIMARY)

@@ -39,16 +39,16 @@ def get(client, period=60, start=None, end=None, statistics=("Average",), name="
 def test_data_are_summed_up_by_period(cloudwatch):
     at = minute(5)
     put(cloudwatch, (at, 1.0), (at + datetime.timedelta(seconds=30), 3.0), (minute(3), 7.0))
-    found = get(cloudwatch, statistics=("Average", "Maximum", "Minimum", "Sum", "SampleCount"))
-    first = found[0]
+    actual = get(cloudwatch, statistics=("Average", "Maximum", "Minimum", "Sum", "SampleCount"))
+    first = actual[0]
     assert (first["Timestamp"], first["Unit"]) == (at, "Count")
-    assert [first[one] for one in ("Average", "Maximum", "Minimum", "Sum", "SampleCount")] == [2, 3, 1, 4, 2]
-    assert len(found) == 2
+    assert [first[item] for item in ("Average", "Maximum", "Minimum", "Sum", "SampleCount")] == [2, 3, 1, 4, 2]
+    assert len(actual) == 2
 
 
 def test_the_start_is_inclusive_and_the_end_exclusive(cloudwatch):
     put(cloudwatch, (minute(4), 1.0), (minute(3), 2.0), (minute(2), 3.0))
-    assert [one["Average"] for one in get(cloudwatch, start=minute(4), end=minute(2))] == [1, 2]
+    assert [item["Average"] for item in get(cloudwatch, start=minute(4), end=minute(2))] == [1, 2]
 
 
 def test_periods_and_times_are_checked(cloudwatch):
@@ -57,7 +57,7 @@ def test_periods_and_times_are_checked(cloudwatch):
             get(cloudwatch, period=period)
     with refused("InvalidParameterCombination"):
         get(cloudwatch, start=minute(1), end=minute(1))
-    with refused("InvalidParameterCombination", says="1,440"):
+    with refused("InvalidParameterCombination", contains="1,440"):
         get(cloudwatch, period=1, start=minute(60))
     with refused("InvalidParameterValue"):
         get(cloudwatch, statistics=("Median",))
@@ -71,7 +71,7 @@ def test_the_namespaces_of_aws_are_its_own(cloudwatch):
 def test_regions_do_not_share_metrics(double, cloudwatch):
     put(cloudwatch, (minute(1), 1.0))
     assert get(double.client("cloudwatch", WEST)) == []
-    assert [one["MetricName"] for one in cloudwatch.list_metrics(Namespace="Shop")["Metrics"]] == ["Errors"]
+    assert [item["MetricName"] for item in cloudwatch.list_metrics(Namespace="Shop")["Metrics"]] == ["Errors"]
 
 
 def test_metric_data_has_the_newest_first(cloudwatch):
@@ -91,8 +91,8 @@ def test_statistic_sets_and_value_arrays_are_summed_up(cloudwatch):
         Namespace="Shop",
         MetricData=[{**data, "StatisticValues": sums}, {**data, "Values": [7, 2], "Counts": [1, 3]}, {**data, "Value": 0.5}],
     )
-    (found,) = get(cloudwatch, statistics=("Average", "Maximum", "Minimum", "Sum", "SampleCount"))
-    assert [found[one] for one in ("Maximum", "Minimum", "Sum", "SampleCount")] == [7, 0.5, 23.5, 9]
+    (actual,) = get(cloudwatch, statistics=("Average", "Maximum", "Minimum", "Sum", "SampleCount"))
+    assert [actual[item] for item in ("Maximum", "Minimum", "Sum", "SampleCount")] == [7, 0.5, 23.5, 9]
 
 
 def test_data_that_do_not_make_sense_are_refused(cloudwatch):
@@ -143,31 +143,31 @@ def test_metric_data_come_in_pages(cloudwatch):
     metric = {"Namespace": "Shop", "MetricName": "Errors"}
     stat = {"Metric": metric, "Period": 60, "Stat": "Sum"}
     queries = [{"Id": "a", "MetricStat": stat}, {"Id": "b", "MetricStat": stat, "Label": "again"}]
-    asked = dict(MetricDataQueries=queries, StartTime=minute(10), EndTime=minute())
-    first = cloudwatch.get_metric_data(**asked, MaxDatapoints=3)
+    request = dict(MetricDataQueries=queries, StartTime=minute(10), EndTime=minute())
+    first = cloudwatch.get_metric_data(**request, MaxDatapoints=3)
     assert first["MetricDataResults"][0]["StatusCode"] == "PartialData" and first["NextToken"]
-    pages = cloudwatch.get_paginator("get_metric_data").paginate(**asked, PaginationConfig={"PageSize": 3})
-    found = {"a": [], "b": []}
+    pages = cloudwatch.get_paginator("get_metric_data").paginate(**request, PaginationConfig={"PageSize": 3})
+    actual = {"a": [], "b": []}
     for page in pages:
         for result in page["MetricDataResults"]:
-            found[result["Id"]] += result["Values"]
-    assert found == {"a": [2, 3, 4, 5, 6], "b": [2, 3, 4, 5, 6]}
+            actual[result["Id"]] += result["Values"]
+    assert actual == {"a": [2, 3, 4, 5, 6], "b": [2, 3, 4, 5, 6]}
 
 
 def test_metric_queries_that_do_not_make_sense_are_refused(cloudwatch):
     stat = {"Metric": {"Namespace": "Shop", "MetricName": "Errors"}, "Period": 60, "Stat": "Sum"}
 
-    def ask(*queries, **more):
+    def send_request(*queries, **more):
         cloudwatch.get_metric_data(MetricDataQueries=list(queries), StartTime=minute(10), EndTime=minute(), **more)
 
     with refused("ValidationError"):
-        ask({"Id": "a", "MetricStat": stat}, {"Id": "a", "MetricStat": stat})
+        send_request({"Id": "a", "MetricStat": stat}, {"Id": "a", "MetricStat": stat})
     with refused("ValidationError"):
-        ask({"Id": "Upper", "MetricStat": stat})
+        send_request({"Id": "Upper", "MetricStat": stat})
     with refused("UnsupportedByDouble"):
-        ask({"Id": "a", "Expression": "SUM(METRICS())"})
+        send_request({"Id": "a", "Expression": "SUM(METRICS())"})
     with refused("InvalidNextToken"):
-        ask({"Id": "a", "MetricStat": stat}, NextToken="x")
+        send_request({"Id": "a", "MetricStat": stat}, NextToken="x")
 
 
 ALARM = dict(Namespace="Shop", MetricName="Errors", Threshold=1.0, Period=60, EvaluationPeriods=1, Statistic="Sum")
@@ -186,7 +186,7 @@ def test_an_alarm_starts_without_data_and_can_be_set(double, cloudwatch):
     put_alarm(cloudwatch)
     assert state(cloudwatch) == "INSUFFICIENT_DATA"
     cloudwatch.set_alarm_state(AlarmName="a", StateValue="ALARM", StateReason="drill")
-    assert [one["AlarmName"] for one in cloudwatch.describe_alarms(StateValue="ALARM")["MetricAlarms"]] == ["a"]
+    assert [item["AlarmName"] for item in cloudwatch.describe_alarms(StateValue="ALARM")["MetricAlarms"]] == ["a"]
     put_alarm(cloudwatch, Threshold=2.0)
     assert state(cloudwatch) == "ALARM", "an alarm that is put again keeps its state"
     with refused("ResourceNotFound", 404):
@@ -222,16 +222,16 @@ def test_alarms_come_in_pages_and_can_be_deleted(double, cloudwatch):
     for name in ("a1", "a2", "b1"):
         put_alarm(cloudwatch, name)
     page = cloudwatch.describe_alarms(MaxRecords=2)
-    assert [one["AlarmName"] for one in page["MetricAlarms"]] == ["a1", "a2"]
+    assert [item["AlarmName"] for item in page["MetricAlarms"]] == ["a1", "a2"]
     rest = cloudwatch.describe_alarms(MaxRecords=2, NextToken=page["NextToken"])
-    assert [one["AlarmName"] for one in rest["MetricAlarms"]] == ["b1"] and "NextToken" not in rest
+    assert [item["AlarmName"] for item in rest["MetricAlarms"]] == ["b1"] and "NextToken" not in rest
     assert len(cloudwatch.describe_alarms(AlarmNamePrefix="a")["MetricAlarms"]) == 2
     with refused("InvalidParameterCombination"):
         cloudwatch.describe_alarms(AlarmNamePrefix="a", AlarmNames=["b1"])
     with refused("ResourceNotFound", 404):
         cloudwatch.delete_alarms(AlarmNames=["a1", "gone"])
     cloudwatch.delete_alarms(AlarmNames=["a1", "a2"])
-    assert [one["AlarmName"] for one in cloudwatch.describe_alarms()["MetricAlarms"]] == ["b1"]
+    assert [item["AlarmName"] for item in cloudwatch.describe_alarms()["MetricAlarms"]] == ["b1"]
 
 
 def test_alarms_that_do_not_make_sense_are_refused(cloudwatch):
@@ -247,6 +247,6 @@ def test_alarms_that_do_not_make_sense_are_refused(cloudwatch):
         put_alarm(cloudwatch, AlarmActions=["arn:aws:sns:us-east-1:123456789012:shop-prod-alerts.fifo"])
 
 
-def test_metrics_are_sampled_while_nobody_asks(double):
+def test_metrics_are_sampled_without_requests(double):
     client = double.client("cloudwatch", WEST)
     eventually(lambda: client.list_metrics(Namespace="AWS/RDS")["Metrics"], "ReplicaLag")

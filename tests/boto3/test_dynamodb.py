@@ -54,7 +54,7 @@ def get(client, merchant):
 
 
 def replicas(client, name=TABLE):
-    return {one["RegionName"]: one["ReplicaStatus"] for one in table(client, name).get("Replicas", [])}
+    return {entry["RegionName"]: entry["ReplicaStatus"] for entry in table(client, name).get("Replicas", [])}
 
 
 # Tables.
@@ -69,11 +69,11 @@ def test_a_table_is_creating_and_then_active(double, east):
         create(east)
     with refused("ResourceInUseException", 400):
         east.delete_table(TableName="orders")
-    found = active(east)
-    assert found["TableArn"] == f"arn:aws:dynamodb:{EAST}:123456789012:table/orders"
-    assert found["KeySchema"] == [{"AttributeName": "pk", "KeyType": "HASH"}]
-    assert found["BillingModeSummary"]["BillingMode"] == "PAY_PER_REQUEST"
-    assert "GlobalTableVersion" not in found and "Replicas" not in found
+    result = active(east)
+    assert result["TableArn"] == f"arn:aws:dynamodb:{EAST}:123456789012:table/orders"
+    assert result["KeySchema"] == [{"AttributeName": "pk", "KeyType": "HASH"}]
+    assert result["BillingModeSummary"]["BillingMode"] == "PAY_PER_REQUEST"
+    assert "GlobalTableVersion" not in result and "Replicas" not in result
     (activity,) = double.activities("table-creation")
     assert activity["ended_ms"] - activity["started_ms"] >= 2000
 
@@ -274,15 +274,15 @@ def test_a_batch_has_at_most_25_writes_and_no_item_twice(east):
     with refused("ValidationException", 400, "duplicates"):
         east.batch_write_item(RequestItems={TABLE: puts(1) + [{"DeleteRequest": {"Key": item("m0")}}]})
     east.batch_write_item(RequestItems={TABLE: [{"DeleteRequest": {"Key": item("m0")}}]})
-    found = east.batch_get_item(RequestItems={TABLE: {"Keys": [item("m0"), item("m1"), item("m2")]}})
-    assert sorted(one["merchant_id"]["S"] for one in found["Responses"][TABLE]) == ["m1", "m2"]
+    result = east.batch_get_item(RequestItems={TABLE: {"Keys": [item("m0"), item("m1"), item("m2")]}})
+    assert sorted(entry["merchant_id"]["S"] for entry in result["Responses"][TABLE]) == ["m1", "m2"]
 
 
 def test_a_transaction_is_all_or_nothing(east):
     put(east, "a", v=1)
 
-    def transact(seen, token=None):
-        check = dict(ConditionExpression="v = :seen", ExpressionAttributeValues={":seen": {"N": str(seen)}})
+    def transact(observed, token=None):
+        check = dict(ConditionExpression="v = :seen", ExpressionAttributeValues={":seen": {"N": str(observed)}})
         writes = [
             {"Put": {"TableName": TABLE, "Item": item("b", v=7)}},
             {"ConditionCheck": {"TableName": TABLE, "Key": item("a"), **check}},
@@ -292,7 +292,7 @@ def test_a_transaction_is_all_or_nothing(east):
 
     with pytest.raises(east.exceptions.TransactionCanceledException) as caught:
         transact(2)
-    reasons = [one["Code"] for one in caught.value.response["CancellationReasons"]]
+    reasons = [entry["Code"] for entry in caught.value.response["CancellationReasons"]]
     assert reasons == ["None", "ConditionalCheckFailed"] and get(east, "b") is None
     token = str(uuid.uuid4())
     transact(1, token)
@@ -318,16 +318,16 @@ def test_a_query_reads_a_partition_in_order(double, east):
         answer = east.query(
             TableName="orders", KeyConditionExpression=condition, ExpressionAttributeValues=more_values, **more
         )
-        return [int(one["stamp"]["N"]) for one in answer["Items"]], answer
+        return [int(entry["stamp"]["N"]) for entry in answer["Items"]], answer
 
     assert query()[0] == [-1, 9, 10, 100]
     assert query(ScanIndexForward=False)[0] == [100, 10, 9, -1]
     assert query("pk = :pk AND stamp BETWEEN :a AND :b", {":a": {"N": "9"}, ":b": {"N": "10"}})[0] == [9, 10]
-    found, page = query(Limit=2)
-    assert found == [-1, 9]
+    result, page = query(Limit=2)
+    assert result == [-1, 9]
     assert query(ExclusiveStartKey=page["LastEvaluatedKey"])[0] == [10, 100]
-    found, page = query(more_values={":yes": {"BOOL": True}}, FilterExpression="odd = :yes")
-    assert found == [-1, 9] and page["ScannedCount"] == 4
+    result, page = query(more_values={":yes": {"BOOL": True}}, FilterExpression="odd = :yes")
+    assert result == [-1, 9] and page["ScannedCount"] == 4
     assert east.scan(TableName="orders", Select="COUNT")["Count"] == 5
     pages = east.get_paginator("scan").paginate(TableName="orders", PaginationConfig={"PageSize": 2})
     assert sum(len(page["Items"]) for page in pages) == 5
@@ -344,7 +344,7 @@ def test_a_page_ends_at_a_megabyte(east):
     assert east.scan(TableName=TABLE, ExclusiveStartKey=page["LastEvaluatedKey"])["Count"] == 1
 
 
-def test_throttling_is_told_as_aws_tells_it(double, east):
+def test_throttling_is_reported_as_aws_reports_it(double, east):
     double.fault(service="dynamodb", operation="PutItem", kind="throttle")
     with refused("ProvisionedThroughputExceededException", 400):
         put(east, "m")
@@ -352,7 +352,7 @@ def test_throttling_is_told_as_aws_tells_it(double, east):
     with refused("InternalServerError", 500):
         put(east, "m")
     put(east, "m")
-    outcomes = [one["outcome"] for one in double.effects("PutItem")]
+    outcomes = [entry["outcome"] for entry in double.effects("PutItem")]
     assert outcomes == ["refused", "refused", "applied"] and double.effects("PutItem")[0]["resource"] == TABLE
 
 
@@ -366,7 +366,7 @@ def test_the_item_count_is_an_old_one(double, east):
 # Global tables.
 
 
-def test_each_replica_tells_of_the_others(east, west):
+def test_each_replica_lists_the_others(east, west):
     assert replicas(east) == {WEST: "ACTIVE"} and replicas(west) == {EAST: "ACTIVE"}
     assert table(east)["GlobalTableVersion"] == "2019.11.21"
     assert table(east)["StreamSpecification"]["StreamViewType"] == "NEW_AND_OLD_IMAGES"
@@ -390,7 +390,7 @@ def test_of_two_writes_the_later_one_stays_everywhere(double, east, west):
 
     def waiting():
         tables = double.control("GET", "state")["tables"]
-        return [other for one in tables for other in one["replicas"].values() if other["waiting"]]
+        return [other for entry in tables for other in entry["replicas"].values() if other["waiting"]]
 
     eventually(lambda: not waiting(), "everything has arrived")
     for client in (east, west):
@@ -514,14 +514,14 @@ def latency(client, receiving, ago=60, name=TABLE):
 
 def test_latency_is_published_where_the_writes_are_made(double, east):
     double.settings(dynamodb_replication_lag_ms=70)
-    here, there = double.client("cloudwatch", EAST), double.client("cloudwatch", WEST)
+    here, remote = double.client("cloudwatch", EAST), double.client("cloudwatch", WEST)
     eventually(lambda: latency(here, WEST), "measured")
     newest = latency(here, WEST)[-1]
     assert newest["Unit"] == "Milliseconds"
-    assert latency(here, EAST) == [] and latency(there, WEST) == []
-    assert eventually(lambda: latency(there, EAST), "the other way in the other region")
+    assert latency(here, EAST) == [] and latency(remote, WEST) == []
+    assert eventually(lambda: latency(remote, EAST), "the other way in the other region")
     names = here.list_metrics(Namespace="AWS/DynamoDB", Dimensions=[{"Name": "ReceivingRegion", "Value": WEST}])
-    assert [one["MetricName"] for one in names["Metrics"]] == ["ReplicationLatency"]
+    assert [entry["MetricName"] for entry in names["Metrics"]] == ["ReplicationLatency"]
 
 
 def test_a_high_latency_falls_when_the_lag_does(double, east):
@@ -537,7 +537,7 @@ def test_latency_is_what_a_write_took(double, east, west):
     double.settings(dynamodb_idle_latency=False, dynamodb_replication_lag_ms=700)
     put(east, "m", v=1)
     eventually(lambda: get(west, "m"), "replicated")
-    eventually(lambda: any(700 <= one["Maximum"] < 20_000 for one in latency(client, WEST)), "measured")
+    eventually(lambda: any(700 <= entry["Maximum"] < 20_000 for entry in latency(client, WEST)), "measured")
 
 
 @pytest.mark.parametrize("fate", ["down", "partitioned"])

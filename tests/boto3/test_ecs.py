@@ -20,8 +20,8 @@ def service(ecs, cluster=CLUSTER):
     return answer["services"][0]
 
 
-def counts(found):
-    return found["desiredCount"], found["runningCount"], found["pendingCount"]
+def counts(result):
+    return result["desiredCount"], result["runningCount"], result["pendingCount"]
 
 
 def scale(ecs, desired):
@@ -31,17 +31,17 @@ def scale(ecs, desired):
 def test_clusters_and_services_are_listed(double, ecs):
     (arn,) = ecs.list_clusters()["clusterArns"]
     assert arn == f"arn:aws:ecs:{WEST}:123456789012:cluster/{CLUSTER}"
-    (found,) = ecs.describe_clusters(clusters=[arn])["clusters"]
-    assert (found["status"], found["activeServicesCount"]) == ("ACTIVE", 1)
+    (result,) = ecs.describe_clusters(clusters=[arn])["clusters"]
+    assert (result["status"], result["activeServicesCount"]) == ("ACTIVE", 1)
     (arn,) = ecs.list_services(cluster=CLUSTER)["serviceArns"]
     assert ecs.describe_services(cluster=CLUSTER, services=[arn])["services"][0]["serviceName"] == SERVICE
     assert counts(service(double.client("ecs", EAST), "shop-prod-ecs")) == (2, 2, 0)
 
 
 def test_tasks_are_pending_then_running_and_the_deployment_completes(double, ecs):
-    found = scale(ecs, 2)
-    assert counts(found) == (2, 0, 2)
-    (deployment,) = found["deployments"]
+    result = scale(ecs, 2)
+    assert counts(result) == (2, 0, 2)
+    (deployment,) = result["deployments"]
     assert (deployment["status"], deployment["rolloutState"], deployment["pendingCount"]) == ("PRIMARY", "IN_PROGRESS", 2)
     done = eventually(lambda: counts(service(ecs)) == (2, 2, 0) and service(ecs), "running")
     assert done["deployments"][0]["rolloutState"] == "COMPLETED"
@@ -70,9 +70,9 @@ def test_the_same_number_again_starts_nothing(double, ecs):
 
 def test_a_task_definition_names_its_images(ecs):
     definition = service(ecs)["taskDefinition"]
-    found = ecs.describe_task_definition(taskDefinition=definition)["taskDefinition"]
-    assert found["taskDefinitionArn"] == definition
-    assert ".dkr.ecr." in found["containerDefinitions"][0]["image"]
+    result = ecs.describe_task_definition(taskDefinition=definition)["taskDefinition"]
+    assert result["taskDefinitionArn"] == definition
+    assert ".dkr.ecr." in result["containerDefinitions"][0]["image"]
     with refused("ClientException", 400):
         ecs.describe_task_definition(taskDefinition="gone")
 

@@ -27,7 +27,7 @@ def scale(eks, token=None, **sizes):
     return answer["update"]
 
 
-def test_a_cluster_tells_where_its_api_is_and_whom_to_trust(double, eks):
+def test_a_cluster_reports_where_its_api_is_and_whom_to_trust(double, eks):
     assert eks.list_clusters()["clusters"] == [CLUSTER]
     cluster = eks.describe_cluster(name=CLUSTER)["cluster"]
     assert cluster["status"] == "ACTIVE"
@@ -37,11 +37,11 @@ def test_a_cluster_tells_where_its_api_is_and_whom_to_trust(double, eks):
     assert cluster["createdAt"].year > 2000
 
 
-def test_a_node_group_tells_its_sizes_and_health(eks):
+def test_a_node_group_reports_its_sizes_and_health(eks):
     assert eks.list_nodegroups(clusterName=CLUSTER)["nodegroups"] == [GROUP]
-    found = group(eks)
-    assert (found["status"], found["health"]) == ("ACTIVE", {"issues": []})
-    assert found["scalingConfig"] == {"minSize": 1, "maxSize": 20, "desiredSize": 1}
+    result = group(eks)
+    assert (result["status"], result["health"]) == ("ACTIVE", {"issues": []})
+    assert result["scalingConfig"] == {"minSize": 1, "maxSize": 20, "desiredSize": 1}
 
 
 def test_what_does_not_exist_is_not_found(eks):
@@ -59,8 +59,8 @@ def test_an_update_shows_the_old_sizes_until_it_is_over(eks):
     update = scale(eks, minSize=4, maxSize=20, desiredSize=8)
     assert (update["status"], update["type"]) == ("InProgress", "ConfigUpdate")
     assert {"type": "MinSize", "value": "4"} in update["params"]
-    found = group(eks)
-    assert (found["status"], found["scalingConfig"]["desiredSize"]) == ("UPDATING", 1)
+    result = group(eks)
+    assert (result["status"], result["scalingConfig"]["desiredSize"]) == ("UPDATING", 1)
     with refused("ResourceInUseException", 409):
         scale(eks, desiredSize=9)
     eventually(lambda: group(eks)["status"] == "ACTIVE", "active")
@@ -77,24 +77,24 @@ def test_active_comes_before_the_nodes_are_ready(double, eks):
     scale(eks, desiredSize=3)
     eventually(lambda: group(eks)["status"] == "ACTIVE", "active")
     states = [
-        next(one["status"] for one in node["status"]["conditions"] if one["type"] == "Ready")
+        next(item["status"] for item in node["status"]["conditions"] if item["type"] == "Ready")
         for node in kube.get("/api/v1/nodes")["items"]
     ]
     assert sorted(states) == ["False", "False", "True"]
 
 
 def test_min_desired_and_max_keep_their_order(eks):
-    for sizes, why in [
+    for sizes, reason in [
         ({"minSize": 4}, "Minimum capacity 4 can't be greater than desired size 1"),
         ({"desiredSize": 21}, "desired capacity 21 can't be greater than max size 20"),
         ({"minSize": 5, "maxSize": 4, "desiredSize": 5}, "can't be greater than max size 4"),
     ]:
-        with refused("InvalidParameterException", 400, says=why):
+        with refused("InvalidParameterException", 400, contains=reason):
             scale(eks, **sizes)
     assert group(eks)["status"] == "ACTIVE"
 
 
-def test_a_token_stands_for_one_update(double, eks):
+def test_a_token_identifies_one_update(double, eks):
     first = scale(eks, token="one", desiredSize=2)
     assert scale(eks, token="one", desiredSize=2)["id"] == first["id"], "while it is under way"
     eventually(lambda: group(eks)["status"] == "ACTIVE", "active")

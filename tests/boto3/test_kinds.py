@@ -8,7 +8,7 @@ from double import EAST, ROOT, WEST, WORLD, Double, eventually
 from errors import refused
 
 KINDS = ROOT / "tests" / "double" / "worlds" / "kinds.json"
-# Where a test looks at what is under way, that lasts longer than a busy machine needs for the next calls.
+# Where a test observes an operation in progress, that lasts longer than a busy machine needs for the next calls.
 SETTINGS = {
     "aurora_switchover_ms": 1500,
     "aurora_failover_ms": 300,
@@ -33,8 +33,8 @@ def double(tmp_path):
 
 
 def members(rds):
-    (found,) = rds.describe_global_clusters(GlobalClusterIdentifier="shop")["GlobalClusters"]
-    return {one["DBClusterArn"].split(":")[3]: one for one in found["GlobalClusterMembers"]}
+    (result,) = rds.describe_global_clusters(GlobalClusterIdentifier="shop")["GlobalClusters"]
+    return {item["DBClusterArn"].split(":")[3]: item for item in result["GlobalClusterMembers"]}
 
 
 def writer(rds):
@@ -44,7 +44,7 @@ def writer(rds):
 
 def opened(double):
     """The regions whose clusters take writes of clients."""
-    return {one["region"] for one in double.control("GET", "state")["aurora"] if one["open"]}
+    return {item["region"] for item in double.control("GET", "state")["aurora"] if item["open"]}
 
 
 def test_a_switchover_closes_the_old_writer_before_the_new_one_opens(double):
@@ -52,8 +52,8 @@ def test_a_switchover_closes_the_old_writer_before_the_new_one_opens(double):
     target = {"GlobalClusterIdentifier": "shop", "TargetDbClusterIdentifier": members(east)[WEST]["DBClusterArn"]}
     with refused("InvalidGlobalClusterStateFault", 400):
         west.switchover_global_cluster(**target)
-    begun = east.switchover_global_cluster(**target)["GlobalCluster"]
-    assert begun["FailoverState"]["IsDataLossAllowed"] is False
+    started = east.switchover_global_cluster(**target)["GlobalCluster"]
+    assert started["FailoverState"]["IsDataLossAllowed"] is False
     assert opened(double) == set()
     with refused("InvalidGlobalClusterStateFault", 400):
         east.switchover_global_cluster(**target)
@@ -75,9 +75,9 @@ def test_after_a_failover_the_old_writer_stays_open_until_aws_has_made_it_a_repl
     eventually(lambda: members(west)[EAST]["SynchronizationStatus"] == "connected", "the old one follows")
     assert opened(double) == {WEST}
     east = double.client("rds", EAST)
-    kept = east.describe_db_cluster_snapshots(DBClusterIdentifier="shop-east", SnapshotType="automated")
-    (kept,) = kept["DBClusterSnapshots"]
-    assert kept["DBClusterSnapshotIdentifier"].startswith("rds:unplanned-global-failover-shop-east-")
+    retained = east.describe_db_cluster_snapshots(DBClusterIdentifier="shop-east", SnapshotType="automated")
+    (retained,) = retained["DBClusterSnapshots"]
+    assert retained["DBClusterSnapshotIdentifier"].startswith("rds:unplanned-global-failover-shop-east-")
 
 
 def test_what_aurora_does_not_have(double):
@@ -93,9 +93,9 @@ def test_what_aurora_does_not_have(double):
 
 def cache(client):
     answer = client.describe_global_replication_groups(GlobalReplicationGroupId="ldgnf-shop", ShowMemberInfo=True)
-    (found,) = answer["GlobalReplicationGroups"]
-    (primary,) = [one["ReplicationGroupRegion"] for one in found["Members"] if one["Role"] == "PRIMARY"]
-    return found["Status"], primary
+    (result,) = answer["GlobalReplicationGroups"]
+    (primary,) = [item["ReplicationGroupRegion"] for item in result["Members"] if item["Role"] == "PRIMARY"]
+    return result["Status"], primary
 
 
 def test_the_writes_of_a_cache_move_to_the_group_that_the_call_names(double):
@@ -117,18 +117,18 @@ def test_new_instances_are_in_service_before_the_load_balancer_finds_them_health
     scaling, balancing = double.client("autoscaling", WEST), double.client("elbv2", WEST)
 
     def group():
-        (found,) = scaling.describe_auto_scaling_groups(AutoScalingGroupNames=["shop-web-west"])["AutoScalingGroups"]
-        return found
+        (result,) = scaling.describe_auto_scaling_groups(AutoScalingGroupNames=["shop-web-west"])["AutoScalingGroups"]
+        return result
 
     def states():
         health = balancing.describe_target_health(TargetGroupArn=group()["TargetGroupARNs"][0])
-        return [one["TargetHealth"]["State"] for one in health["TargetHealthDescriptions"]]
+        return [item["TargetHealth"]["State"] for item in health["TargetHealthDescriptions"]]
 
     assert states() == ["healthy"]
     with refused("ValidationError", 400):
         scaling.update_auto_scaling_group(AutoScalingGroupName="shop-web-west", DesiredCapacity=6)
     scaling.update_auto_scaling_group(AutoScalingGroupName="shop-web-west", DesiredCapacity=6, MaxSize=6)
-    assert [one["LifecycleState"] for one in group()["Instances"]].count("Pending") == 5
+    assert [item["LifecycleState"] for item in group()["Instances"]].count("Pending") == 5
     eventually(lambda: states().count("initial") == 5, "they are in service")
     eventually(lambda: states() == ["healthy"] * 6, "they are healthy")
 
@@ -139,7 +139,7 @@ def test_groups_publish_the_capacity_that_they_want(double):
     now = datetime.now(timezone.utc)
 
     def values():
-        found = double.client("cloudwatch", EAST).get_metric_statistics(
+        result = double.client("cloudwatch", EAST).get_metric_statistics(
             Namespace="AWS/AutoScaling",
             MetricName="GroupDesiredCapacity",
             Dimensions=[{"Name": "AutoScalingGroupName", "Value": "shop-web-east"}],
@@ -148,7 +148,7 @@ def test_groups_publish_the_capacity_that_they_want(double):
             Period=3600,
             Statistics=["Maximum"],
         )
-        return [point["Maximum"] for point in found["Datapoints"]]
+        return [point["Maximum"] for point in result["Datapoints"]]
 
     eventually(lambda: 6.0 in values(), "it is published")
 

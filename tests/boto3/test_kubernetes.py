@@ -1,4 +1,4 @@
-"""The Kubernetes API of an EKS cluster: who may ask, what a deployment shows, and how it is scaled."""
+"""The Kubernetes API of an EKS cluster: who may call it, what a deployment shows, and how it is scaled."""
 
 import socket
 import ssl
@@ -22,12 +22,12 @@ def kube(double):
     return Kube(double, WEST, CLUSTER)
 
 
-# Who asks.
+# Authentication.
 
 
 def test_a_token_made_as_the_cli_makes_it_is_believed(kube):
     assert kube.get("/version")["major"] == "1"
-    names = [one["metadata"]["name"] for one in kube.get(DEPLOYMENTS)["items"]]
+    names = [item["metadata"]["name"] for item in kube.get(DEPLOYMENTS)["items"]]
     assert names == ["api", "gateway", "worker"]
 
 
@@ -49,94 +49,94 @@ def test_an_endpoint_proves_itself_by_its_own_authority(double, kube):
     dict(action="AssumeRole"),
 ])
 def test_a_token_that_is_not_this_clusters_own_is_refused(kube, bad):
-    made = token(**{"cluster": CLUSTER, "region": WEST, **bad})
-    status, refusal = kube.ask("GET", PODS, bearer=made)
+    created = token(**{"cluster": CLUSTER, "region": WEST, **bad})
+    status, refusal = kube.send_request("GET", PODS, bearer=created)
     assert (status, refusal["kind"], refusal["reason"]) == (401, "Status", "Unauthorized")
 
 
 def test_a_token_is_good_for_its_lifetime_and_no_longer(double, kube):
     double.settings(kubernetes_token_ms=0)
-    eventually(lambda: kube.ask("GET", PODS)[0] == 401, "it expires")
+    eventually(lambda: kube.send_request("GET", PODS)[0] == 401, "it expires")
 
 
 def test_what_is_no_token_is_refused(kube):
     for bearer in ["", "abc", "k8s-aws-v1.%%%", "k8s-aws-v1.", "k8s-aws-v1." + "a" * 5000]:
-        assert kube.ask("GET", PODS, bearer=bearer)[0] == 401
+        assert kube.send_request("GET", PODS, bearer=bearer)[0] == 401
 
 
 def test_without_a_token_a_caller_is_anonymous(kube):
-    assert kube.ask("GET", "/version", bearer=None)[0] == 200
-    status, refusal = kube.ask("GET", PODS, bearer=None)
+    assert kube.send_request("GET", "/version", bearer=None)[0] == 200
+    status, refusal = kube.send_request("GET", PODS, bearer=None)
     assert (status, refusal["reason"], refusal["code"]) == (403, "Forbidden", 403)
     assert 'User "system:anonymous" cannot list resource "pods"' in refusal["message"]
 
 
 def test_a_token_of_a_dead_regions_sts_cannot_be_checked(double, kube):
     east = token(CLUSTER, EAST, host="sts.amazonaws.com")
-    assert kube.ask("GET", PODS, bearer=east)[0] == 200
+    assert kube.send_request("GET", PODS, bearer=east)[0] == 200
     double.region(EAST, "down")
-    assert kube.ask("GET", PODS, bearer=east)[0] == 401
-    assert kube.ask("GET", PODS)[0] == 200
+    assert kube.send_request("GET", PODS, bearer=east)[0] == 401
+    assert kube.send_request("GET", PODS)[0] == 200
 
 
 def test_access_is_by_entry(double):
     def of(name):
-        entry = next(one for one in double.world["access_keys"] if one["name"] == name)
+        entry = next(item for item in double.world["access_keys"] if item["name"] == name)
         return Kube(double, WEST, CLUSTER, entry["id"], entry["secret"])
 
     agent = {"namespace": "shop-services", "apiGroups": ["apps"], "resources": ["deployments"], "verbs": ["get", "list", "patch"]}
     entries = {"use1-a": "view", "usw2-a": "edit", "euc1-a": "none", "euc1-b": [agent]}
     double.control("POST", f"access/{WEST}/{CLUSTER}", entries)
-    assert of("usw2-b").ask("GET", PODS)[0] == 401, "no entry"
-    assert of("euc1-a").ask("GET", PODS)[0] == 403, "no role"
-    assert of("use1-a").ask("GET", PODS)[0] == 200
+    assert of("usw2-b").send_request("GET", PODS)[0] == 401, "no entry"
+    assert of("euc1-a").send_request("GET", PODS)[0] == 403, "no role"
+    assert of("use1-a").send_request("GET", PODS)[0] == 200
     status, refusal = of("use1-a").scale("api", 2)
     assert status == 403
     assert 'cannot patch resource "deployments" in API group "apps" in the namespace "shop-services"' in refusal["message"]
     assert refusal["details"] == {"name": "api", "group": "apps", "kind": "deployments"}
     assert of("usw2-a").scale("api", 2)[0] == 200
     assert of("euc1-b").scale("api", 1)[0] == 200
-    assert of("euc1-b").ask("GET", PODS)[0] == 403
-    assert of("euc1-b").ask("PATCH", f"{DEPLOYMENTS}/api/scale", {"spec": {"replicas": 3}}, MERGE)[0] == 403
+    assert of("euc1-b").send_request("GET", PODS)[0] == 403
+    assert of("euc1-b").send_request("PATCH", f"{DEPLOYMENTS}/api/scale", {"spec": {"replicas": 3}}, MERGE)[0] == 403
 
 
 # What is shown.
 
 
 def test_a_settled_deployment(kube):
-    found = kube.deployment("api")
-    assert (found["kind"], found["apiVersion"]) == ("Deployment", "apps/v1")
-    assert found["spec"]["replicas"] == 1
-    status = found["status"]
-    assert status["observedGeneration"] == found["metadata"]["generation"] == 1
+    result = kube.deployment("api")
+    assert (result["kind"], result["apiVersion"]) == ("Deployment", "apps/v1")
+    assert result["spec"]["replicas"] == 1
+    status = result["status"]
+    assert status["observedGeneration"] == result["metadata"]["generation"] == 1
     for count in ["replicas", "readyReplicas", "updatedReplicas", "availableReplicas"]:
         assert status[count] == 1
     assert "unavailableReplicas" not in status
-    assert {one["type"]: one["status"] for one in status["conditions"]} == {"Available": "True", "Progressing": "True"}
+    assert {item["type"]: item["status"] for item in status["conditions"]} == {"Available": "True", "Progressing": "True"}
 
 
 def test_what_does_not_exist(kube):
-    status, refusal = kube.ask("GET", f"{DEPLOYMENTS}/gone")
+    status, refusal = kube.send_request("GET", f"{DEPLOYMENTS}/gone")
     assert (status, refusal["reason"], refusal["message"]) == (404, "NotFound", 'deployments.apps "gone" not found')
-    status, refusal = kube.ask("GET", "/api/v1/namespaces/gone")
+    status, refusal = kube.send_request("GET", "/api/v1/namespaces/gone")
     assert (status, refusal["message"]) == (404, 'namespaces "gone" not found')
     assert kube.get("/api/v1/namespaces/shop-services")["status"]["phase"] == "Active"
-    assert kube.ask("GET", "/apis/gone/v1/things")[0] == 404
+    assert kube.send_request("GET", "/apis/gone/v1/things")[0] == 404
     assert kube.get("/api/v1/namespaces/gone/pods")["items"] == [], "a namespace that is not there lists as empty"
 
 
 def test_lists_come_in_pages_and_by_selector(kube):
     first = kube.get(f"{DEPLOYMENTS}?limit=2")
-    assert [one["metadata"]["name"] for one in first["items"]] == ["api", "gateway"]
+    assert [item["metadata"]["name"] for item in first["items"]] == ["api", "gateway"]
     assert "kind" not in first["items"][0] and first["metadata"]["remainingItemCount"] == 1
     rest = kube.get(f"{DEPLOYMENTS}?limit=2&continue={first['metadata']['continue']}")
-    assert [one["metadata"]["name"] for one in rest["items"]] == ["worker"]
+    assert [item["metadata"]["name"] for item in rest["items"]] == ["worker"]
     (pod,) = kube.pods("worker")
     assert pod["status"]["phase"] == "Running" and pod["spec"]["nodeName"]
     assert kube.get(f"{PODS}/{pod['metadata']['name']}")["kind"] == "Pod"
     (owner,) = pod["metadata"]["ownerReferences"]
     assert (owner["kind"], owner["name"]) == ("ReplicaSet", f"worker-{pod['metadata']['labels']['pod-template-hash']}")
-    assert kube.ask("GET", f"{PODS}?watch=true")[1]["reason"] == "UnsupportedByDouble"
+    assert kube.send_request("GET", f"{PODS}?watch=true")[1]["reason"] == "UnsupportedByDouble"
 
 
 # How it is scaled.
@@ -149,16 +149,16 @@ def test_a_scaled_deployment_is_seen_then_filled_then_ready(double, kube, kind):
     assert status == 200 and answer["spec"]["replicas"] == 2
     assert (answer["metadata"]["generation"], answer["status"]["observedGeneration"]) == (2, 1)
     assert answer["status"]["replicas"] == 1, "its controller has not seen it yet"
-    seen = eventually(lambda: (found := kube.deployment("api"))["status"]["observedGeneration"] == 2 and found, "seen")
-    assert (seen["status"]["replicas"], seen["status"]["readyReplicas"]) == (2, 1)
-    assert seen["status"]["unavailableReplicas"] == 1
+    observed = eventually(lambda: (result := kube.deployment("api"))["status"]["observedGeneration"] == 2 and result, "seen")
+    assert (observed["status"]["replicas"], observed["status"]["readyReplicas"]) == (2, 1)
+    assert observed["status"]["unavailableReplicas"] == 1
     eventually(lambda: kube.ready("api") == 2, "ready")
-    (activity,) = [one for one in double.activities("deployment-scaling")]
+    (activity,) = [item for item in double.activities("deployment-scaling")]
     assert activity["resource"] == f"{WEST}/{CLUSTER}/shop-services/api"
     assert activity["ended_ms"] - activity["started_ms"] >= 600
 
 
-def test_pods_without_room_wait_and_say_so(double, kube):
+def test_pods_without_room_wait_and_report_it(double, kube):
     kube.scale("api", 4)
     eventually(lambda: kube.ready("api") == 2, "the node has room for four pods in all")
     waiting = [pod for pod in kube.pods("api") if pod["status"]["phase"] == "Pending"]
@@ -167,7 +167,7 @@ def test_pods_without_room_wait_and_say_so(double, kube):
     assert (condition["type"], condition["status"], condition["reason"]) == ("PodScheduled", "False", "Unschedulable")
     assert condition["message"].startswith("0/1 nodes are available: 1 Too many pods.")
     events = kube.get("/api/v1/namespaces/shop-services/events")["items"]
-    assert {one["reason"] for one in events} == {"FailedScheduling"} and len(events) == 2
+    assert {item["reason"] for item in events} == {"FailedScheduling"} and len(events) == 2
     assert kube.deployment("api")["status"]["conditions"][1]["status"] == "False", "not enough are available"
     sizes = {"minSize": 1, "desiredSize": 2}
     double.client("eks", WEST).update_nodegroup_config(clusterName=CLUSTER, nodegroupName=GROUP, scalingConfig=sizes)
@@ -181,8 +181,8 @@ def test_fewer_replicas_leave_those_that_are_ready(kube):
     eventually(lambda: len(kube.pods("api")) == 2, "two are gone")
     assert all(pod["status"]["phase"] == "Running" for pod in kube.pods("api"))
     kube.scale("api", 0)
-    found = eventually(lambda: "replicas" not in (one := kube.deployment("api"))["status"] and one, "none")
-    assert "readyReplicas" not in found["status"], "zeros are left out"
+    result = eventually(lambda: "replicas" not in (item := kube.deployment("api"))["status"] and item, "none")
+    assert "readyReplicas" not in result["status"], "zeros are left out"
 
 
 def test_a_patch_with_an_old_version_is_a_conflict(kube):
@@ -221,10 +221,10 @@ def test_the_scale_of_a_deployment(kube):
     path = f"{DEPLOYMENTS}/api/scale"
     scale = kube.get(path)
     assert (scale["kind"], scale["spec"], scale["status"]["selector"]) == ("Scale", {"replicas": 1}, "app=api")
-    status, answer = kube.ask("PATCH", path, {"spec": {"replicas": 2}}, MERGE)
+    status, answer = kube.send_request("PATCH", path, {"spec": {"replicas": 2}}, MERGE)
     assert (status, answer["kind"], answer["spec"]) == (200, "Scale", {"replicas": 2})
-    assert kube.ask("PUT", path, scale)[0] == 409, "it is of an older version"
-    status, answer = kube.ask("PUT", path, {"metadata": {"name": "api", "namespace": "shop-services"}, "spec": {}})
+    assert kube.send_request("PUT", path, scale)[0] == 409, "it is of an older version"
+    status, answer = kube.send_request("PUT", path, {"metadata": {"name": "api", "namespace": "shop-services"}, "spec": {}})
     assert (status, answer["spec"]) == (200, {}), "zero is left out"
     assert kube.deployment("api")["spec"]["replicas"] == 0
 
@@ -250,7 +250,7 @@ def test_a_patch_that_makes_no_sense_is_refused(kube):
 def test_a_quota_shows_as_a_replica_failure(double, kube):
     double.control("POST", f"kubernetes/{WEST}/{CLUSTER}/shop-services", {"pods_max": 3})
     kube.scale("api", 2)
-    failing = lambda: [one for one in kube.deployment("api")["status"]["conditions"] if one["type"] == "ReplicaFailure"]
+    failing = lambda: [item for item in kube.deployment("api")["status"]["conditions"] if item["type"] == "ReplicaFailure"]
     (condition,) = eventually(failing, "refused")
     assert (condition["reason"], "exceeded quota" in condition["message"]) == ("FailedCreate", True)
     double.control("POST", f"kubernetes/{WEST}/{CLUSTER}/shop-services", {"pods_max": -1})
@@ -264,7 +264,7 @@ def test_a_quota_of_requests_refuses_pods_like_one_of_their_number(double, kube)
     quotas = kube.get("/api/v1/namespaces/shop-services/resourcequotas")
     assert quotas["items"][0]["status"]["hard"] == {"requests.cpu": "1000m"}
     kube.scale("api", 4)
-    failing = lambda: [one for one in kube.deployment("api")["status"]["conditions"] if one["type"] == "ReplicaFailure"]
+    failing = lambda: [item for item in kube.deployment("api")["status"]["conditions"] if item["type"] == "ReplicaFailure"]
     (condition,) = eventually(failing, "refused")
     assert "requested: requests.cpu=250m" in condition["message"]
 
@@ -280,7 +280,7 @@ def test_without_autoscalers_there_are_none(kube):
 
 
 def test_a_dry_run_changes_nothing(kube):
-    assert kube.ask("PATCH", f"{DEPLOYMENTS}/api?dryRun=All", {"spec": {"replicas": 3}}, MERGE)[0] == 200
+    assert kube.send_request("PATCH", f"{DEPLOYMENTS}/api?dryRun=All", {"spec": {"replicas": 3}}, MERGE)[0] == 200
     assert kube.deployment("api")["spec"]["replicas"] == 1
 
 
@@ -307,7 +307,7 @@ def test_errors_and_throttles(double, kube):
     status, refusal = kube.scale("api", 2)
     assert (status, refusal["reason"]) == (503, "ServiceUnavailable")
     assert kube.scale("api", 2)[0] == 200
-    assert [one["outcome"] for one in double.effects("PatchDeployment")] == ["refused", "refused", "applied"]
+    assert [item["outcome"] for item in double.effects("PatchDeployment")] == ["refused", "refused", "applied"]
 
 
 @pytest.mark.parametrize("kind,outcome,replicas", [("timeout-applied", "applied", 2), ("timeout-not-applied", "dropped", 1)])
@@ -348,15 +348,15 @@ def test_a_dead_regions_cluster_does_not_answer(double, kube):
     double.settings(lost_reply_ms=30_000)
     double.region(WEST, "down")
     with pytest.raises((TimeoutError, socket.timeout, urllib.error.URLError)):
-        kube.ask("GET", "/version", timeout=0.5)
+        kube.send_request("GET", "/version", timeout=0.5)
     double.region(WEST, "up")
     assert kube.get("/version")
 
 
 def test_a_partitioned_cluster_answers_those_inside(double, kube):
     double.region(WEST, "partitioned")
-    of = lambda region: next(one for one in double.world["access_keys"] if one.get("region") == region)
+    of = lambda region: next(item for item in double.world["access_keys"] if item.get("region") == region)
     inside, outside = (token(CLUSTER, WEST, of(region)["id"], of(region)["secret"]) for region in (WEST, WITNESS))
-    assert kube.ask("GET", PODS, bearer=inside)[0] == 200
+    assert kube.send_request("GET", PODS, bearer=inside)[0] == 200
     with pytest.raises(LOST):
-        kube.ask("GET", PODS, bearer=outside)
+        kube.send_request("GET", PODS, bearer=outside)

@@ -14,8 +14,8 @@ def kafka(double):
 
 
 def arn(kafka):
-    (found,) = kafka.list_clusters(ClusterNameFilter=CLUSTER)["ClusterInfoList"]
-    return found["ClusterArn"]
+    (result,) = kafka.list_clusters(ClusterNameFilter=CLUSTER)["ClusterInfoList"]
+    return result["ClusterArn"]
 
 
 def test_a_cluster_is_found_by_name_and_described_by_arn(kafka):
@@ -24,7 +24,7 @@ def test_a_cluster_is_found_by_name_and_described_by_arn(kafka):
     assert info["CreationTime"].year > 2000
 
 
-def test_the_second_version_of_the_api_tells_the_same(kafka):
+def test_the_second_version_of_the_api_reports_the_same(kafka):
     (listed,) = kafka.list_clusters_v2(ClusterNameFilter=CLUSTER)["ClusterInfoList"]
     assert (listed["ClusterType"], listed["State"]) == ("PROVISIONED", "ACTIVE")
     described = kafka.describe_cluster_v2(ClusterArn=listed["ClusterArn"])["ClusterInfo"]

@@ -57,15 +57,15 @@ def test_a_new_resource_becomes_ready_and_keeps_its_name(double, aws):
     codes = """EntityAlreadyExists DocumentAlreadyExists AlreadyExistsException ClusterAlreadyExistsFault ReplicationGroupAlreadyExists
         ResourceAlreadyExistsException ResourceInUseException ResourceInUseException ResourceConflictException WAFDuplicateItemException
         ResourceAlreadyExistsException RepositoryAlreadyExistsException DistributionAlreadyExists""".split()
-    for (service, operation, given), code in zip(new_region.creations(), codes, strict=True):
+    for (service, operation, params), code in zip(new_region.creations(), codes, strict=True):
         with refused(code):
-            getattr(aws(service), operation)(**given)
+            getattr(aws(service), operation)(**params)
 
 
 def test_a_resource_is_found_only_in_its_region_unless_its_service_is_global(double, aws):
     _, machine = new_region.create(aws)
     aws("ssm").put_parameter(**SEEDED)
-    for service, operation, given, code in [
+    for service, operation, params, code in [
         ("kms", "describe_key", {"KeyId": f"alias/{NAME}"}, "NotFoundException"),
         ("cloudformation", "describe_stacks", {"StackName": NAME}, "ValidationError"),
         ("dax", "describe_clusters", {"ClusterNames": [NAME]}, "ClusterNotFoundFault"),
@@ -79,9 +79,9 @@ def test_a_resource_is_found_only_in_its_region_unless_its_service_is_global(dou
         ("events", "describe_rule", {"Name": "mesh-aws-health"}, "ResourceNotFoundException"),
         ("ecr", "describe_images", IMAGE, "RepositoryNotFoundException"),
     ]:
-        getattr(aws(service), operation)(**given)
+        getattr(aws(service), operation)(**params)
         with refused(code):
-            getattr(aws(service, EAST), operation)(**given)
+            getattr(aws(service, EAST), operation)(**params)
     for region, count in ((WEST, 1), (EAST, 0)):
         assert len(aws("wafv2", region).list_web_acls(Scope="REGIONAL")["WebACLs"]) == count
         assert len(aws("logs", region).describe_log_groups(logGroupNamePrefix="/aws/lambda/")["logGroups"]) == count
@@ -154,7 +154,7 @@ def test_the_start_of_a_workflow_is_idempotent_only_while_it_runs(double, aws):
     with refused("ExecutionAlreadyExists", 400):
         start(name="runs", input="[]")
     listed = aws("stepfunctions").list_executions(stateMachineArn=machine)["executions"]
-    assert [(one["name"], one["status"]) for one in listed] == [("runs", "RUNNING"), ("failed", "FAILED"), ("ended", "SUCCEEDED")]
+    assert [(item["name"], item["status"]) for item in listed] == [("runs", "RUNNING"), ("failed", "FAILED"), ("ended", "SUCCEEDED")]
 
 
 def test_a_command_reports_its_instances_and_a_stack_rolls_back(double, aws):
@@ -162,7 +162,7 @@ def test_a_command_reports_its_instances_and_a_stack_rolls_back(double, aws):
 
     def send(targets=TARGETS):
         sent = aws("ssm").send_command(DocumentName=DOCUMENT, Targets=targets)["Command"]["CommandId"]
-        return lambda: [(one["Status"], one["TargetCount"], one["ErrorCount"]) for one in aws("ssm").list_commands(CommandId=sent)["Commands"]]
+        return lambda: [(item["Status"], item["TargetCount"], item["ErrorCount"]) for item in aws("ssm").list_commands(CommandId=sent)["Commands"]]
 
     assert send()() == [("Success", 2, 0)]
     assert send([{"Key": "tag:app", "Values": ["shop"]}])() == [("Success", 0, 0)]
@@ -179,12 +179,12 @@ def test_a_command_whose_reply_is_lost_runs_twice_if_the_client_repeats_it(doubl
     new_region.create(aws)
     double.fault(service="ssm", operation="SendCommand", kind="timeout-applied")
     double.client("ssm", WEST, attempts=2).send_command(DocumentName=DOCUMENT, Targets=TARGETS)
-    assert [(one["resource"], one["reply"]) for one in double.effects("SendCommand")] == [(DOCUMENT, "lost"), (DOCUMENT, "sent")]
+    assert [(item["resource"], item["reply"]) for item in double.effects("SendCommand")] == [(DOCUMENT, "lost"), (DOCUMENT, "sent")]
     assert len(aws("ssm").list_commands()["Commands"]) == 2
 
 
 def test_faults_and_denials_have_the_codes_of_their_services(double, aws):
-    for service, operation, given, kind, code in [
+    for service, operation, params, kind, code in [
         ("kms", "describe_key", {"KeyId": "alias/a"}, "error", "KMSInternalException"),
         ("ssm", "list_commands", {}, "error", "InternalServerError"),
         ("wafv2", "list_web_acls", {"Scope": "REGIONAL"}, "error", "WAFInternalErrorException"),
@@ -200,7 +200,7 @@ def test_faults_and_denials_have_the_codes_of_their_services(double, aws):
     ]:
         double.fault(service=service, kind=kind)
         with refused(code):
-            getattr(aws(service), operation)(**given)
+            getattr(aws(service), operation)(**params)
     allowed = {"Effect": "Allow", "Action": "lambda:InvokeFunction", "Resource": f"arn:aws:lambda:*:*:function:{FUNCTION}"}
     double.control("POST", "policies/test", {"Version": "2012-10-17", "Statement": [allowed]})
     with refused("ResourceNotFoundException", 404):

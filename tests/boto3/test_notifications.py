@@ -38,7 +38,7 @@ def receive(sqs, **more):
 
 
 def arrived(double):
-    return [json.loads(one["body"])["Message"] for one in double.control("GET", f"queues/{QUEUE}")]
+    return [json.loads(item["body"])["Message"] for item in double.control("GET", f"queues/{QUEUE}")]
 
 
 def test_a_notification_arrives_once_in_its_envelope(double, sns, sqs):
@@ -82,7 +82,7 @@ def test_a_topic_lives_in_its_region(double, sns):
         publish(sns, region=WEST)
     with refused("NotFound", 404):
         sns.publish(TopicArn=f"arn:aws:sns:{EAST}:123456789012:gone.fifo", Message="x")
-    assert [one["TopicArn"] for one in sns.list_topics()["Topics"]] == [topic(EAST)]
+    assert [item["TopicArn"] for item in sns.list_topics()["Topics"]] == [topic(EAST)]
 
 
 def test_a_notification_waits_for_the_queues_region(double, sns):
@@ -98,10 +98,10 @@ def test_order_holds_within_a_group(sns, sqs):
         publish(sns, message=f"a{number}", key=f"a{number}", group="a")
     publish(sns, message="b", key="b", group="b")
     first = sqs.receive_message(QueueUrl=url(sqs), MaxNumberOfMessages=1)["Messages"][0]
-    rest = [json.loads(one["Body"])["Message"] for one in receive(sqs)]
+    rest = [json.loads(item["Body"])["Message"] for item in receive(sqs)]
     assert rest == ["b"], "group a waits for its message in flight"
     sqs.delete_message(QueueUrl=url(sqs), ReceiptHandle=first["ReceiptHandle"])
-    assert [json.loads(one["Body"])["Message"] for one in receive(sqs)] == ["a1", "a2"]
+    assert [json.loads(item["Body"])["Message"] for item in receive(sqs)] == ["a1", "a2"]
 
 
 def test_a_message_comes_back_when_its_visibility_is_over(sns, sqs):
@@ -121,10 +121,10 @@ def test_a_long_poll_ends_with_the_first_message(double, sns, sqs):
     assert (attributes["ApproximateNumberOfMessages"], attributes["ApproximateNumberOfMessagesNotVisible"]) == ("0", "1")
 
 
-def test_a_queue_deduplicates_by_itself(sqs):
-    one = sqs.send_message(QueueUrl=url(sqs), MessageBody="x", MessageGroupId="g", MessageDeduplicationId="k")
+def test_a_queue_deduplicates_automatically(sqs):
+    item = sqs.send_message(QueueUrl=url(sqs), MessageBody="x", MessageGroupId="g", MessageDeduplicationId="k")
     two = sqs.send_message(QueueUrl=url(sqs), MessageBody="y", MessageGroupId="g", MessageDeduplicationId="k")
-    assert one["MessageId"] == two["MessageId"] and one["SequenceNumber"] == two["SequenceNumber"]
+    assert item["MessageId"] == two["MessageId"] and item["SequenceNumber"] == two["SequenceNumber"]
     with refused("MissingParameter"):
         sqs.send_message(QueueUrl=url(sqs), MessageBody="x")
     with refused("AWS.SimpleQueueService.NonExistentQueue"):

@@ -42,16 +42,16 @@ def limited(double):
 def test_what_no_statement_allows_is_refused_as_the_service_refuses(double, limited, service, call, code, status):
     getattr(double.client(service), call)()
     limited(allow("sts:*"))
-    with refused(code, status, says="is not authorized to perform"):
+    with refused(code, status, contains="is not authorized to perform"):
         getattr(double.client(service), call)()
     assert double.effects()[-1]["outcome"] == "refused"
 
 
 def test_the_refusal_names_user_action_and_resource(double, limited):
     limited(allow("rds:DescribeDBInstances"))
-    says = f"User: arn:aws:iam::{ACCOUNT}:user/test is not authorized to perform: rds:PromoteReadReplica"
-    says += f" on resource: arn:aws:rds:{WEST}:{ACCOUNT}:db:{REPLICA} because no identity-based policy allows"
-    with refused("AccessDenied", 403, says=says):
+    contains = f"User: arn:aws:iam::{ACCOUNT}:user/test is not authorized to perform: rds:PromoteReadReplica"
+    contains += f" on resource: arn:aws:rds:{WEST}:{ACCOUNT}:db:{REPLICA} because no identity-based policy allows"
+    with refused("AccessDenied", 403, contains=contains):
         double.client("rds", WEST).promote_read_replica(DBInstanceIdentifier=REPLICA)
     assert double.instance(WEST, REPLICA)["status"] == "available"
 
@@ -76,7 +76,7 @@ def test_a_denial_outweighs(double, limited):
     limited(allow("*"), {"Effect": "Deny", "Action": "eks:Update*", "Resource": "*"})
     eks = double.client("eks", WEST)
     cluster = eks.list_clusters()["clusters"][0]
-    with refused("AccessDeniedException", 403, says="with an explicit deny in an identity-based policy"):
+    with refused("AccessDeniedException", 403, contains="with an explicit deny in an identity-based policy"):
         eks.update_nodegroup_config(
             clusterName=cluster, nodegroupName="shop-prod-dr-nodegroup", scalingConfig={"desiredSize": 2}
         )
@@ -115,7 +115,7 @@ def test_a_node_groups_arn_carries_its_cluster(double, limited):
         eks.describe_cluster(name=cluster)
 
 
-def test_who_one_is_may_always_be_asked(double, limited):
+def test_the_caller_identity_is_always_readable(double, limited):
     limited({"Effect": "Deny", "Action": "*", "Resource": "*"})
     assert double.client("sts").get_caller_identity()["Account"] == ACCOUNT
 

@@ -27,7 +27,7 @@ def status(client, instance):
 
 
 def groups(client):
-    return {one["VpcSecurityGroupId"]: one["Status"] for one in describe(client, PRIMARY)["VpcSecurityGroups"]}
+    return {item["VpcSecurityGroupId"]: item["Status"] for item in describe(client, PRIMARY)["VpcSecurityGroups"]}
 
 
 def available(client, instance):
@@ -40,7 +40,7 @@ def promoted(client):
 
 
 def test_each_region_has_its_own_instances(east, west):
-    assert [one["DBInstanceIdentifier"] for one in east.describe_db_instances()["DBInstances"]] == [PRIMARY]
+    assert [item["DBInstanceIdentifier"] for item in east.describe_db_instances()["DBInstances"]] == [PRIMARY]
     with refused("DBInstanceNotFound", 404):
         describe(west, PRIMARY)
     assert describe(east, PRIMARY)["ReadReplicaDBInstanceIdentifiers"] == [
@@ -53,18 +53,18 @@ def test_a_promotion_takes_time_and_the_source_goes_only_at_its_end(double, west
     answer = west.promote_read_replica(DBInstanceIdentifier=REPLICA, BackupRetentionPeriod=7)["DBInstance"]
     assert (answer["DBInstanceStatus"], "ReadReplicaSourceDBInstanceIdentifier" in answer) == ("available", True)
     steps = [("available", True), ("modifying", True), ("backing-up", False), ("available", False)]
-    seen = []
+    observed = []
 
     def over():
-        found = describe(west, REPLICA)
-        state = (found["DBInstanceStatus"], "ReadReplicaSourceDBInstanceIdentifier" in found)
-        if not seen or seen[-1] != state:
-            seen.append(state)
+        result = describe(west, REPLICA)
+        state = (result["DBInstanceStatus"], "ReadReplicaSourceDBInstanceIdentifier" in result)
+        if not observed or observed[-1] != state:
+            observed.append(state)
         return state == ("available", False)
 
     eventually(over, "promoted")
-    assert seen == [step for step in steps if step in seen], "no other state, and in this order"
-    assert ("modifying", True) in seen
+    assert observed == [step for step in steps if step in observed], "no other state, and in this order"
+    assert ("modifying", True) in observed
     assert describe(west, REPLICA)["BackupRetentionPeriod"] == 7
     (activity,) = double.activities("promotion")
     assert activity["ended_ms"] - activity["started_ms"] >= 2000
@@ -90,19 +90,19 @@ def test_the_old_primary_lists_no_replica_and_stays_writable_after_a_promotion(d
     west.promote_read_replica(DBInstanceIdentifier=REPLICA)
     promoted(west)
     assert describe(east, PRIMARY)["ReadReplicaDBInstanceIdentifiers"] == []
-    assert double.session(EAST, PRIMARY).ask("WRITE a") == "OK 1"
-    assert double.session(WEST, REPLICA).ask("WRITE b") == "OK 1"
+    assert double.session(EAST, PRIMARY).send_request("WRITE a") == "OK 1"
+    assert double.session(WEST, REPLICA).send_request("WRITE b") == "OK 1"
 
 
 def test_a_replica_takes_no_writes_until_it_is_promoted(double, west):
     double.settings(promotion_ms=2000)
     session = double.session(WEST, REPLICA)
-    assert session.ask("PING") == "PONG replica"
-    assert session.ask("WRITE a") == "ERR read-only"
+    assert session.send_request("PING") == "PONG replica"
+    assert session.send_request("WRITE a") == "ERR read-only"
     west.promote_read_replica(DBInstanceIdentifier=REPLICA)
-    assert session.ask("WRITE a") == "ERR read-only"
-    eventually(lambda: session.ask("PING") is None, "promotion ends the sessions")
-    assert double.session(WEST, REPLICA).ask("WRITE a") == "OK 1"
+    assert session.send_request("WRITE a") == "ERR read-only"
+    eventually(lambda: session.send_request("PING") is None, "promotion ends the sessions")
+    assert double.session(WEST, REPLICA).send_request("WRITE a") == "OK 1"
 
 
 def test_a_reboot_shows_its_states_ends_sessions_and_leaves_an_event(double, east):
@@ -110,14 +110,14 @@ def test_a_reboot_shows_its_states_ends_sessions_and_leaves_an_event(double, eas
     session = double.session(EAST, PRIMARY)
     answer = east.reboot_db_instance(DBInstanceIdentifier=PRIMARY)["DBInstance"]
     assert answer["DBInstanceStatus"] == "rebooting"
-    assert session.ask("PING") is None
-    assert double.session(EAST, PRIMARY).ask("PING") is None, "no session while it is down"
+    assert session.send_request("PING") is None
+    assert double.session(EAST, PRIMARY).send_request("PING") is None, "no session while it is down"
     with refused("InvalidDBInstanceState"):
         east.reboot_db_instance(DBInstanceIdentifier=PRIMARY)
     available(east, PRIMARY)
-    assert double.session(EAST, PRIMARY).ask("PING") == "PONG primary"
+    assert double.session(EAST, PRIMARY).send_request("PING") == "PONG primary"
     events = east.describe_events(SourceIdentifier=PRIMARY, SourceType="db-instance")["Events"]
-    assert [one["Message"] for one in events] == ["DB instance shutdown", "DB instance restarted"]
+    assert [item["Message"] for item in events] == ["DB instance shutdown", "DB instance restarted"]
     assert (events[1]["Date"] - events[0]["Date"]).total_seconds() >= 2
 
 
@@ -135,7 +135,7 @@ def test_events_are_chosen_by_source_time_and_category(east):
 
 def test_a_security_group_change_is_adding_and_removing_and_then_active(double, east):
     answer = east.modify_db_instance(DBInstanceIdentifier=PRIMARY, VpcSecurityGroupIds=[CLOSED])["DBInstance"]
-    states = {one["VpcSecurityGroupId"]: one["Status"] for one in answer["VpcSecurityGroups"]}
+    states = {item["VpcSecurityGroupId"]: item["Status"] for item in answer["VpcSecurityGroups"]}
     assert states == {CLOSED: "adding", OPEN: "removing"}
     assert answer["DBInstanceStatus"] == "available"
     eventually(lambda: groups(east) == {CLOSED: "active"}, "active")
@@ -143,20 +143,20 @@ def test_a_security_group_change_is_adding_and_removing_and_then_active(double, 
     assert activity["ended_ms"] - activity["started_ms"] >= 300
 
 
-def test_a_closed_group_refuses_new_sessions_and_keeps_open_ones_until_a_reboot(double, east):
+def test_a_fence_group_refuses_new_sessions_and_keeps_open_ones_until_a_reboot(double, east):
     double.settings(security_group_ms=2000)
     session = double.session(EAST, PRIMARY)
     assert double.http(EAST)[0] == 200
     east.modify_db_instance(DBInstanceIdentifier=PRIMARY, VpcSecurityGroupIds=[CLOSED])
-    assert double.session(EAST, PRIMARY).ask("PING") == "PONG primary", "not yet in force"
+    assert double.session(EAST, PRIMARY).send_request("PING") == "PONG primary", "not yet in force"
     eventually(lambda: groups(east) == {CLOSED: "active"}, "active")
-    assert double.session(EAST, PRIMARY).ask("PING") is None
-    assert session.ask("WRITE a") == "OK 1", "an open session goes on"
+    assert double.session(EAST, PRIMARY).send_request("PING") is None
+    assert session.send_request("WRITE a") == "OK 1", "an open session goes on"
     assert double.http(EAST)[0] == 200, "so does the application's pool"
     east.reboot_db_instance(DBInstanceIdentifier=PRIMARY)
-    assert session.ask("WRITE b") is None
+    assert session.send_request("WRITE b") is None
     available(east, PRIMARY)
-    assert double.session(EAST, PRIMARY).ask("PING") is None
+    assert double.session(EAST, PRIMARY).send_request("PING") is None
     assert double.http(EAST)[0] == 503
     assert double.instance(EAST, PRIMARY)["writes"] == 1
 
@@ -178,14 +178,14 @@ def test_an_unknown_group_or_one_of_another_region_is_refused(east):
 def test_backup_retention_waits_unless_applied_immediately(double, west):
     double.settings(modify_ms=2000, backing_up_ms=2000)
     west.modify_db_instance(DBInstanceIdentifier=REPLICA, BackupRetentionPeriod=3)
-    found = describe(west, REPLICA)
-    assert (found["BackupRetentionPeriod"], found["PendingModifiedValues"]) == (0, {"BackupRetentionPeriod": 3})
+    result = describe(west, REPLICA)
+    assert (result["BackupRetentionPeriod"], result["PendingModifiedValues"]) == (0, {"BackupRetentionPeriod": 3})
     west.modify_db_instance(DBInstanceIdentifier=REPLICA, BackupRetentionPeriod=3, ApplyImmediately=True)
     eventually(lambda: status(west, REPLICA) == "modifying", "modifying")
     eventually(lambda: status(west, REPLICA) == "backing-up", "the first backup")
     available(west, REPLICA)
-    found = describe(west, REPLICA)
-    assert (found["BackupRetentionPeriod"], found["PendingModifiedValues"]) == (3, {})
+    result = describe(west, REPLICA)
+    assert (result["BackupRetentionPeriod"], result["PendingModifiedValues"]) == (3, {})
 
 
 def test_one_retention_to_another_needs_no_window(east):
@@ -230,13 +230,13 @@ def replica(client, instance=NEW, source=SOURCE_ARN, **more):
 
 def test_a_cross_region_replica_is_creating_and_then_available_and_follows(double, east, west):
     double.settings(replica_creation_ms=1500, replication_lag_ms=0)
-    assert double.session(EAST, PRIMARY).ask("WRITE before") == "OK 1"
+    assert double.session(EAST, PRIMARY).send_request("WRITE before") == "OK 1"
     answer = replica(west, DBInstanceClass="db.r6g.xlarge", VpcSecurityGroupIds=["sg-open-us-west-2"])
     assert (answer["DBInstanceStatus"], answer["DBInstanceClass"]) == ("creating", "db.r6g.xlarge")
     assert answer["ReadReplicaSourceDBInstanceIdentifier"] == SOURCE_ARN
     assert answer["BackupRetentionPeriod"] == 0
-    made = f"arn:aws:rds:{WEST}:123456789012:db:{NEW}"
-    assert made in describe(east, PRIMARY)["ReadReplicaDBInstanceIdentifiers"]
+    created = f"arn:aws:rds:{WEST}:123456789012:db:{NEW}"
+    assert created in describe(east, PRIMARY)["ReadReplicaDBInstanceIdentifiers"]
     for change in ("reboot_db_instance", "promote_read_replica"):
         with refused("InvalidDBInstanceState", 400):
             getattr(west, change)(DBInstanceIdentifier=NEW)
@@ -244,8 +244,8 @@ def test_a_cross_region_replica_is_creating_and_then_available_and_follows(doubl
     assert describe(west, NEW)["StatusInfos"][0]["Status"] == "replicating"
     host = double.addresses["databases"][f"{EAST}/{PRIMARY}"].split(":")[0]
     session = Session(f"{host}:{describe(west, NEW)['Endpoint']['Port']}")
-    assert session.ask("PING") == "PONG replica" and session.list() == ["before"]
-    assert double.session(EAST, PRIMARY).ask("WRITE after") == "OK 2"
+    assert session.send_request("PING") == "PONG replica" and session.list() == ["before"]
+    assert double.session(EAST, PRIMARY).send_request("WRITE after") == "OK 2"
     eventually(lambda: session.list() == ["before", "after"], "it follows")
     (activity,) = double.activities("replica-creation")
     assert activity["ended_ms"] - activity["started_ms"] >= 1500
@@ -327,12 +327,12 @@ def test_an_instance_is_renamed_and_its_name_is_free_only_at_the_end(double, eas
         DBInstanceIdentifier=PRIMARY, NewDBInstanceIdentifier="shop-prod-postgres-old", ApplyImmediately=True
     )["DBInstance"]
     assert (answer["DBInstanceIdentifier"], answer["DBInstanceStatus"]) == (PRIMARY, "renaming")
-    assert session.ask("PING") is None, "it restarts"
+    assert session.send_request("PING") is None, "it restarts"
     with refused("DBInstanceAlreadyExists", 400):
         replica(east, PRIMARY, f"arn:aws:rds:{WEST}:123456789012:db:{REPLICA}")
 
     def names():
-        return [one["DBInstanceIdentifier"] for one in east.describe_db_instances()["DBInstances"]]
+        return [item["DBInstanceIdentifier"] for item in east.describe_db_instances()["DBInstances"]]
 
     eventually(lambda: names() == ["shop-prod-postgres-old"], "renamed")
     with refused("DBInstanceNotFound", 404):
@@ -353,8 +353,8 @@ def test_a_replica_has_the_settings_of_its_own_region(west):
         replica(west, DBSubnetGroupName="nowhere")
     with refused("InvalidParameterValue", 400, "reserved"):
         replica(west, Tags=[{"Key": "aws:cloudformation:stack-name", "Value": "shop"}])
-    made = replica(west, MultiAZ=True, DeletionProtection=True, Tags=[{"Key": "team", "Value": "shop"}])
-    assert (made["MultiAZ"], made["DeletionProtection"], made["TagList"]) == (
+    created = replica(west, MultiAZ=True, DeletionProtection=True, Tags=[{"Key": "team", "Value": "shop"}])
+    assert (created["MultiAZ"], created["DeletionProtection"], created["TagList"]) == (
         True,
         True,
         [{"Key": "team", "Value": "shop"}],
@@ -377,14 +377,14 @@ def written(double, region, instance):
 
 def test_writes_reach_the_replica_a_lag_later(double):
     double.settings(replication_lag_ms=2000)
-    assert double.session(EAST, PRIMARY).ask("WRITE a") == "OK 1"
+    assert double.session(EAST, PRIMARY).send_request("WRITE a") == "OK 1"
     assert written(double, WEST, REPLICA) == []
     eventually(lambda: written(double, WEST, REPLICA) == ["a"], "replicated")
 
 
 def test_the_tail_is_lost_at_promotion(double, west):
     double.settings(replication_lag_ms=60_000)
-    double.session(EAST, PRIMARY).ask("WRITE a")
+    double.session(EAST, PRIMARY).send_request("WRITE a")
     west.promote_read_replica(DBInstanceIdentifier=REPLICA)
     promoted(west)
     assert written(double, WEST, REPLICA) == []
@@ -394,9 +394,9 @@ def test_the_tail_is_lost_at_promotion(double, west):
 def test_without_lost_tail_what_was_sent_is_replayed(double, west):
     double.settings(replication_lag_ms=60_000, lose_tail=False)
     session = double.session(EAST, PRIMARY)
-    session.ask("WRITE a")
+    session.send_request("WRITE a")
     double.region(EAST, "partitioned")
-    assert session.ask("WRITE b") == "OK 2", "inside, the primary lives"
+    assert session.send_request("WRITE b") == "OK 2", "inside, the primary lives"
     west.promote_read_replica(DBInstanceIdentifier=REPLICA)
     promoted(west)
     assert written(double, WEST, REPLICA) == ["a"]
@@ -418,7 +418,7 @@ def lags(double, period=1, region=WEST):
 
 def test_replica_lag_is_a_metric_in_seconds(double):
     double.settings(replication_lag_ms=500)
-    newest = eventually(lambda: [one for one in lags(double) if 0.5 <= one["Maximum"] <= 1.5], "measured")
+    newest = eventually(lambda: [item for item in lags(double) if 0.5 <= item["Maximum"] <= 1.5], "measured")
     assert newest[-1]["Unit"] == "Seconds"
     assert lags(double, region=EAST) == []
 
@@ -446,14 +446,14 @@ def test_nothing_moves_in_a_dead_region(double, west):
 def test_a_dead_region_ends_sessions_and_a_partition_does_not(double):
     session = double.session(EAST, PRIMARY)
     double.region(EAST, "partitioned")
-    assert session.ask("WRITE a") == "OK 1"
+    assert session.send_request("WRITE a") == "OK 1"
     double.region(EAST, "down")
-    assert session.ask("WRITE b") is None
+    assert session.send_request("WRITE b") is None
     double.region(EAST, "up")
     assert written(double, EAST, PRIMARY) == ["a"]
 
 
-def test_the_application_works_where_its_database_takes_writes(double, west):
+def test_the_application_works_where_its_database_accepts_writes(double, west):
     assert double.http(EAST) == (200, {"status": "UP", "region": EAST, "writable": True})
     assert double.http(WEST)[0] == 503
     status_code, order = double.http(EAST, "/orders", {"id": "one"})
@@ -478,7 +478,7 @@ def test_a_snapshot_is_there_once_and_available_after_a_while(double, east):
         east.create_db_snapshot(DBInstanceIdentifier=PRIMARY, DBSnapshotIdentifier=f"{name}-2")
 
     def states():
-        return [one["Status"] for one in east.describe_db_snapshots(DBSnapshotIdentifier=name)["DBSnapshots"]]
+        return [item["Status"] for item in east.describe_db_snapshots(DBSnapshotIdentifier=name)["DBSnapshots"]]
 
     eventually(lambda: states() == ["available"], "the snapshot")
     available(east, PRIMARY)
@@ -490,7 +490,7 @@ def test_an_instance_in_storage_optimization_is_modified_and_rebooted_and_not_pr
     for region, instance in [(EAST, PRIMARY), (WEST, REPLICA)]:
         double.control("POST", f"rds/{region}/{instance}", {"storage_optimization": True})
     assert status(east, PRIMARY) == "storage-optimization"
-    assert double.session(EAST, PRIMARY).ask("WRITE 1").startswith("OK"), "it serves"
+    assert double.session(EAST, PRIMARY).send_request("WRITE 1").startswith("OK"), "it serves"
     east.modify_db_instance(DBInstanceIdentifier=PRIMARY, VpcSecurityGroupIds=[CLOSED])
     assert east.reboot_db_instance(DBInstanceIdentifier=PRIMARY)["DBInstance"]["DBInstanceStatus"] == "rebooting"
     eventually(lambda: status(east, PRIMARY) == "storage-optimization", "the optimization outlasts a reboot")

@@ -30,7 +30,7 @@ def change(client, *changes, zone=ZONE):
 
 def records(client, name=None):
     sets = client.list_resource_record_sets(HostedZoneId=ZONE)["ResourceRecordSets"]
-    return [one for one in sets if name in (None, one["Name"])]
+    return [item for item in sets if name in (None, item["Name"])]
 
 
 def settle(client, info):
@@ -140,9 +140,9 @@ def test_a_token_works_as_compare_and_swap(route53):
 
 
 def test_one_set_twice_in_a_batch_is_refused(route53):
-    with refused("InvalidChangeBatch", says="invalid set of changes"):
+    with refused("InvalidChangeBatch", contains="invalid set of changes"):
         change(route53, ("CREATE", simple()), ("DELETE", simple()))
-    with refused("InvalidChangeBatch", says="invalid set of changes"):
+    with refused("InvalidChangeBatch", contains="invalid set of changes"):
         change(route53, ("UPSERT", simple()), ("UPSERT", simple(ttl=5)))
 
 
@@ -162,15 +162,15 @@ def test_a_weight_is_between_0_and_255(route53):
 
 def test_a_name_outside_the_zone_is_refused(route53):
     for name in ("example.com.", "notmaip.example.com.", "www.example.org."):
-        with refused("InvalidChangeBatch", says="not permitted in zone"):
+        with refused("InvalidChangeBatch", contains="not permitted in zone"):
             change(route53, ("CREATE", simple(name)))
 
 
-def test_a_cname_stands_alone(route53):
+def test_a_cname_excludes_other_records(route53):
     change(route53, ("CREATE", simple("c.shop.example.com.", "CNAME", ("x.example.org.",))))
-    with refused("InvalidChangeBatch", says="conflicts"):
+    with refused("InvalidChangeBatch", contains="conflicts"):
         change(route53, ("CREATE", simple("c.shop.example.com.")))
-    with refused("InvalidChangeBatch", says="apex"):
+    with refused("InvalidChangeBatch", contains="apex"):
         change(route53, ("CREATE", simple("shop.example.com.", "CNAME", ("x.example.org.",))))
 
 
@@ -178,7 +178,7 @@ def test_an_alias_has_no_ttl_and_an_existing_target(route53):
     with refused("InvalidInput"):
         change(route53, ("UPSERT", alias(TTL=60)))
     for target, zone in ((EAST_ALB, WEST_ALB_ZONE), ("other.us-east-1.elb.amazonaws.com.", EAST_ALB_ZONE), ("gone.shop.example.com.", ZONE)):
-        with refused("InvalidChangeBatch", says="alias"):
+        with refused("InvalidChangeBatch", contains="alias"):
             change(route53, ("UPSERT", alias(target, zone)))
 
 
@@ -186,16 +186,16 @@ def test_a_thousand_records_and_no_more(route53):
     def batch(count):
         return [("CREATE", simple(f"n{number}.shop.example.com.")) for number in range(count)]
 
-    with refused("InvalidChangeBatch", says="limit"):
+    with refused("InvalidChangeBatch", contains="limit"):
         change(route53, *batch(1001))
     change(route53, *batch(1000))
-    with refused("InvalidChangeBatch", says="limit"):
+    with refused("InvalidChangeBatch", contains="limit"):
         change(route53, *[("UPSERT", record) for _, record in batch(501)])
 
 
 def test_the_apex_keeps_its_soa_and_ns(route53):
-    apex = [one for one in records(route53, "shop.example.com.")]
-    assert {one["Type"] for one in apex} == {"NS", "SOA"}
+    apex = [item for item in records(route53, "shop.example.com.")]
+    assert {item["Type"] for item in apex} == {"NS", "SOA"}
     for record in apex:
         with refused("InvalidChangeBatch"):
             change(route53, ("DELETE", record))
@@ -238,14 +238,14 @@ def test_five_requests_a_second_for_the_account(double, route53):
     with refused("Throttling", 400, "Rate exceeded"):
         for _ in range(50):
             route53.list_hosted_zones()
-    throttled = [one for one in double.effects() if one["error"] == "Throttling"]
+    throttled = [item for item in double.effects() if item["error"] == "Throttling"]
     assert len(throttled) == 1 and throttled[0]["outcome"] == "refused"
 
 
 def test_listing_pages_by_name_type_and_identifier(route53):
     change(route53, *[("CREATE", weighted(f"s{number}", 1)) for number in range(5)], ("CREATE", simple()))
     paginator = route53.get_paginator("list_resource_record_sets")
-    paged = [one for page in paginator.paginate(HostedZoneId=ZONE, PaginationConfig={"PageSize": 2}) for one in page["ResourceRecordSets"]]
+    paged = [item for page in paginator.paginate(HostedZoneId=ZONE, PaginationConfig={"PageSize": 2}) for item in page["ResourceRecordSets"]]
     assert paged == records(route53)
     page = route53.list_resource_record_sets(HostedZoneId=ZONE, StartRecordName="w.shop.example.com.", StartRecordType="A", MaxItems="2")
     assert page["NextRecordIdentifier"] == "s2" and page["IsTruncated"]
@@ -350,9 +350,9 @@ def promote(double):
 
 
 def test_a_cname_is_followed_within_the_zone_and_out_to_a_load_balancer(double, route53):
-    one = simple("one.shop.example.com.", "CNAME", ("two.shop.example.com.",))
+    item = simple("one.shop.example.com.", "CNAME", ("two.shop.example.com.",))
     two = simple("two.shop.example.com.", "CNAME", (WEST_ALB,))
-    settle(route53, change(route53, ("CREATE", one), ("CREATE", two)))
+    settle(route53, change(route53, ("CREATE", item), ("CREATE", two)))
     _, answers = double.resolve("one.shop.example.com")
     assert [kind for _, kind, _, _ in answers] == [5, 5, 1]
     assert answers[-1][3] == double.app_ip(WEST)
@@ -392,8 +392,8 @@ def test_the_reference_of_a_deleted_health_check_is_not_taken_again(route53):
 
 def test_health_checks_have_the_bounds_of_the_service_model(route53):
     good = {"Type": "HTTP", "FullyQualifiedDomainName": "agents.example.com", "Port": 9184, "RequestInterval": 10}
-    made = route53.create_health_check(CallerReference="good", HealthCheckConfig=good)["HealthCheck"]
-    assert made["HealthCheckConfig"]["FailureThreshold"] == 3
+    created = route53.create_health_check(CallerReference="good", HealthCheckConfig=good)["HealthCheck"]
+    assert created["HealthCheckConfig"]["FailureThreshold"] == 3
     for number, wrong in enumerate([{"RequestInterval": 20}, {"FailureThreshold": 11}, {"FailureThreshold": 0}, {"Port": 0}]):
         with refused("InvalidInput", 400):
             unchecked(route53).create_health_check(CallerReference=f"wrong-{number}", HealthCheckConfig={**good, **wrong})
@@ -414,7 +414,7 @@ def test_both_unhealthy_is_answered_by_the_primary(double, route53):
 
 
 def unchecked(client):
-    """The same client, without botocore's own look at the parameters."""
+    """The same client, without botocore's own validation of the parameters."""
     config = Config(parameter_validation=False, retries={"total_max_attempts": 1})
     return boto3.client(
         "route53",
@@ -434,23 +434,23 @@ def test_a_primary_that_is_no_alias_needs_a_health_check(route53):
 
 
 def test_a_protected_record_refuses_the_whole_batch_until_its_protection_is_deleted(route53):
-    asked = {"HostedZoneId": ZONE, "Protections": [{"RecordName": NAME, "RecordType": "A"}]}
-    route53.create_resource_record_set_protections(**asked)
+    request = {"HostedZoneId": ZONE, "Protections": [{"RecordName": NAME, "RecordType": "A"}]}
+    route53.create_resource_record_set_protections(**request)
     listed = route53.list_resource_record_set_protections(HostedZoneId=ZONE)["ResourceRecordSetProtections"]
-    assert listed == asked["Protections"]
+    assert listed == request["Protections"]
     with refused("ProtectionAlreadyExists", 409):
-        route53.create_resource_record_set_protections(**asked)
+        route53.create_resource_record_set_protections(**request)
     batch = [("CREATE", simple()), ("UPSERT", alias(WEST_ALB, WEST_ALB_ZONE))]
     with refused("InvalidChangeBatch", 400):
         change(route53, *batch)
     assert not records(route53, "www.shop.example.com."), "nothing of the batch is applied"
-    route53.delete_resource_record_set_protections(**asked)
+    route53.delete_resource_record_set_protections(**request)
     with refused("InvalidResourceRecordSetProtectionBatch", 400):
-        route53.delete_resource_record_set_protections(**asked)
+        route53.delete_resource_record_set_protections(**request)
     change(route53, *batch)
 
 
-def test_a_locked_zone_says_so_and_takes_no_change(double, route53):
+def test_a_locked_zone_reports_it_and_takes_no_change(double, route53):
     double.control("POST", f"zones/{ZONE}", {"locked": True})
     features = route53.get_hosted_zone(Id=ZONE)["HostedZone"]["Features"]
     assert features["AcceleratedRecoveryStatus"] == "ENABLING_HOSTED_ZONE_LOCKED"
@@ -461,6 +461,6 @@ def test_a_locked_zone_says_so_and_takes_no_change(double, route53):
 
 
 @pytest.mark.parametrize("kind", ["HTTPS", "SVCB"])
-def test_a_service_binding_stands_beside_an_address(route53, kind):
+def test_a_service_binding_coexists_with_an_address(route53, kind):
     change(route53, ("CREATE", simple(NAME, kind, ("1 . ipv4hint=192.0.2.1",))))
-    assert [one["Type"] for one in records(route53, NAME)] == ["A", kind]
+    assert [item["Type"] for item in records(route53, NAME)] == ["A", kind]

@@ -28,7 +28,7 @@ def west(buckets):
 
 
 def keys(client, bucket, **more):
-    return [one["Key"] for one in client.list_objects_v2(Bucket=bucket, **more).get("Contents", [])]
+    return [item["Key"] for item in client.list_objects_v2(Bucket=bucket, **more).get("Contents", [])]
 
 
 def content(client, bucket, key, **more):
@@ -40,8 +40,8 @@ def test_an_object_comes_back_as_it_was_put(east):
         Bucket="data-east", Key="a+b c/é", Body=b"hello", ContentType="text/plain", Metadata={"owner": "ann"}, Tagging="k=v%201"
     )
     assert put["ETag"] == '"5d41402abc4b2a76b9719d911017c592"'
-    found = east.get_object(Bucket="data-east", Key="a+b c/é")
-    assert (found["Body"].read(), found["ContentType"], found["Metadata"]) == (b"hello", "text/plain", {"owner": "ann"})
+    result = east.get_object(Bucket="data-east", Key="a+b c/é")
+    assert (result["Body"].read(), result["ContentType"], result["Metadata"]) == (b"hello", "text/plain", {"owner": "ann"})
     assert east.head_object(Bucket="data-east", Key="a+b c/é")["ContentLength"] == 5
     assert east.get_object_tagging(Bucket="data-east", Key="a+b c/é")["TagSet"] == [{"Key": "k", "Value": "v 1"}]
     assert content(east, "data-east", "a+b c/é", Range="bytes=1-2") == b"el"
@@ -59,7 +59,7 @@ def test_keys_are_listed_in_pages_in_the_order_of_their_bytes(east):
     assert keys(east, "data-east", Prefix="a/") == ["a/1", "a/2"]
     assert keys(east, "data-east", Prefix="a/", StartAfter="a/1") == ["a/2"]
     page = east.list_objects_v2(Bucket="data-east", MaxKeys=2)
-    assert page["IsTruncated"] and [one["Key"] for one in page["Contents"]] == ["Z", "a/1"]
+    assert page["IsTruncated"] and [item["Key"] for item in page["Contents"]] == ["Z", "a/1"]
     assert keys(east, "data-east", ContinuationToken=page["NextContinuationToken"]) == ["a/2", "b", "é"]
 
 
@@ -111,8 +111,8 @@ def test_versions_stay_behind_the_current_one(east):
 
 def test_an_object_arrives_in_parts(east, west):
     part = b"x" * (5 * MIB)
-    begun = east.create_multipart_upload(Bucket="data-east", Key="a", Metadata={"owner": "ann"})["UploadId"]
-    of = {"Bucket": "data-east", "Key": "a", "UploadId": begun}
+    started = east.create_multipart_upload(Bucket="data-east", Key="a", Metadata={"owner": "ann"})["UploadId"]
+    of = {"Bucket": "data-east", "Key": "a", "UploadId": started}
     parts = [
         {"PartNumber": number, "ETag": east.upload_part(Body=body, PartNumber=number, **of)["ETag"]}
         for number, body in ((1, part), (2, b"end"))
@@ -121,8 +121,8 @@ def test_an_object_arrives_in_parts(east, west):
     whole = east.complete_multipart_upload(MultipartUpload={"Parts": parts}, **of)["ETag"]
     assert whole.endswith('-2"') and east.head_object(Bucket="data-east", Key="a")["Metadata"] == {"owner": "ann"}
 
-    begun = west.create_multipart_upload(Bucket="data-west", Key="a")["UploadId"]
-    of = {"Bucket": "data-west", "Key": "a", "UploadId": begun}
+    started = west.create_multipart_upload(Bucket="data-west", Key="a")["UploadId"]
+    of = {"Bucket": "data-west", "Key": "a", "UploadId": started}
     source = {"Bucket": "data-east", "Key": "a"}
     ranges = (f"bytes=0-{5 * MIB - 1}", f"bytes={5 * MIB}-{5 * MIB + 2}")
     parts = [
@@ -134,11 +134,11 @@ def test_an_object_arrives_in_parts(east, west):
     ]
     west.complete_multipart_upload(MultipartUpload={"Parts": parts}, **of)
     assert content(west, "data-west", "a", Range=f"bytes={5 * MIB - 1}-{5 * MIB + 2}") == b"xend"
-    begun = west.create_multipart_upload(Bucket="data-west", Key="b")["UploadId"]
-    assert [one["Key"] for one in west.list_multipart_uploads(Bucket="data-west")["Uploads"]] == ["b"]
-    west.abort_multipart_upload(Bucket="data-west", Key="b", UploadId=begun)
+    started = west.create_multipart_upload(Bucket="data-west", Key="b")["UploadId"]
+    assert [item["Key"] for item in west.list_multipart_uploads(Bucket="data-west")["Uploads"]] == ["b"]
+    west.abort_multipart_upload(Bucket="data-west", Key="b", UploadId=started)
     with refused("NoSuchUpload", 404):
-        west.abort_multipart_upload(Bucket="data-west", Key="b", UploadId=begun)
+        west.abort_multipart_upload(Bucket="data-west", Key="b", UploadId=started)
 
 
 def test_a_bucket_names_its_region_and_there_is_one_of_each_name(east, west):
@@ -152,5 +152,5 @@ def test_a_copy_needs_to_read_the_source(double, east, west):
     east.put_object(Bucket="data-east", Key="a", Body=b"1")
     allow = {"Effect": "Allow", "Action": ["s3:PutObject"], "Resource": "*"}
     double.control("POST", "policies/test", {"Version": "2012-10-17", "Statement": [allow]})
-    with refused("AccessDenied", 403, says="s3:GetObject"):
+    with refused("AccessDenied", 403, contains="s3:GetObject"):
         west.copy_object(Bucket="data-west", Key="a", CopySource={"Bucket": "data-east", "Key": "a"})

@@ -21,8 +21,8 @@ def west(double):
 
 
 def value(client, name="db"):
-    found = client.get_secret_value(SecretId=name)
-    return found["SecretString"], found["VersionId"]
+    result = client.get_secret_value(SecretId=name)
+    return result["SecretString"], result["VersionId"]
 
 
 def test_a_value_is_put_once_under_its_token(east):
@@ -46,8 +46,8 @@ def test_a_value_is_put_once_under_its_token(east):
 def test_secrets_are_found_by_the_beginning_of_their_name(east):
     for name in ("prod/db", "prod/api", "test/db"):
         east.create_secret(Name=name, SecretBinary=b"\x00\x01")
-    found = east.list_secrets(Filters=[{"Key": "name", "Values": ["prod/"]}])["SecretList"]
-    assert sorted(one["Name"] for one in found) == ["prod/api", "prod/db"]
+    result = east.list_secrets(Filters=[{"Key": "name", "Values": ["prod/"]}])["SecretList"]
+    assert sorted(item["Name"] for item in result) == ["prod/api", "prod/db"]
     assert east.get_secret_value(SecretId="prod/db")["SecretBinary"] == b"\x00\x01"
     with refused("ResourceNotFoundException", 400):
         east.get_secret_value(SecretId="none")

@@ -31,8 +31,8 @@ def replicate(client, target="data-west", prefix=""):
 
 def test_a_new_bucket_is_private_and_encrypted_until_somebody_changes_it(buckets):
     east, _ = buckets
-    found = east.get_public_access_block(Bucket="data-east")["PublicAccessBlockConfiguration"]
-    assert found == {name: True for name in ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")}
+    result = east.get_public_access_block(Bucket="data-east")["PublicAccessBlockConfiguration"]
+    assert result == {name: True for name in ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")}
     (rule,) = east.get_bucket_encryption(Bucket="data-east")["ServerSideEncryptionConfiguration"]["Rules"]
     assert rule["ApplyServerSideEncryptionByDefault"] == {"SSEAlgorithm": "AES256"}
     east.delete_public_access_block(Bucket="data-east")
@@ -59,8 +59,8 @@ def test_only_what_is_written_after_the_rule_is_replicated(buckets):
 
     assert (status("a/old"), status("b/new")) == (None, None)
     eventually(lambda: status("a/new") == "COMPLETED", "it has arrived")
-    there = west.list_objects_v2(Bucket="data-west")["Contents"]
-    assert [one["Key"] for one in there] == ["a/new"]
+    remote = west.list_objects_v2(Bucket="data-west")["Contents"]
+    assert [item["Key"] for item in remote] == ["a/new"]
     replica = west.head_object(Bucket="data-west", Key="a/new")
     assert (replica["ReplicationStatus"], replica["VersionId"]) == ("REPLICA", east.head_object(Bucket="data-east", Key="a/new")["VersionId"])
     west.delete_object(Bucket="data-west", Key="a/new", VersionId=replica["VersionId"])
@@ -70,24 +70,24 @@ def test_only_what_is_written_after_the_rule_is_replicated(buckets):
 def test_a_role_is_assumed_with_the_code_that_it_wants(double):
     double.settings(mfa={ROLE: "123456"})
     sts = double.client("sts", EAST)
-    wanted = {"RoleArn": ROLE, "RoleSessionName": "ann"}
+    request = {"RoleArn": ROLE, "RoleSessionName": "ann"}
     with refused("AccessDenied", 403):
-        sts.assume_role(**wanted)
+        sts.assume_role(**request)
     with refused("AccessDenied", 403):
-        sts.assume_role(**wanted, SerialNumber="arn:aws:iam::1:mfa/ann", TokenCode="000000")
-    given = sts.assume_role(**wanted, SerialNumber="arn:aws:iam::1:mfa/ann", TokenCode="123456")["Credentials"]
-    keys = {"aws_access_key_id": given["AccessKeyId"], "aws_secret_access_key": given["SecretAccessKey"]}
+        sts.assume_role(**request, SerialNumber="arn:aws:iam::1:mfa/ann", TokenCode="000000")
+    assumed = sts.assume_role(**request, SerialNumber="arn:aws:iam::1:mfa/ann", TokenCode="123456")["Credentials"]
+    keys = {"aws_access_key_id": assumed["AccessKeyId"], "aws_secret_access_key": assumed["SecretAccessKey"]}
 
     def account(**more):
         session = boto3.session.Session(region_name=EAST, **keys, **more)
         return session.client("sts", endpoint_url=double.aws).get_caller_identity()["Account"]
 
-    assert account(aws_session_token=given["SessionToken"]) == "012345678901"
+    assert account(aws_session_token=assumed["SessionToken"]) == "012345678901"
     with refused("InvalidClientTokenId", 403):
         account()
 
 
-def test_a_region_is_enabled_unless_the_settings_say_otherwise(double):
+def test_a_region_is_enabled_unless_the_settings_disable_it(double):
     double.settings(disabled_regions=[WEST])
     client = double.client("account", EAST)
     assert client.get_region_opt_status(RegionName=EAST)["RegionOptStatus"] == "ENABLED_BY_DEFAULT"

@@ -51,17 +51,17 @@ def shards(streams, arn):
 def read(streams, arn, shard, kind="TRIM_HORIZON", **more):
     """All records of a shard, and whether it has ended."""
     iterator = streams.get_shard_iterator(StreamArn=arn, ShardId=shard["ShardId"], ShardIteratorType=kind, **more)["ShardIterator"]
-    found = []
+    result = []
     while iterator:
         answer = streams.get_records(ShardIterator=iterator, Limit=2)
         iterator = answer.get("NextShardIterator")
         if not answer["Records"]:
             break
-        found += answer["Records"]
-    return found, iterator is None
+        result += answer["Records"]
+    return result, iterator is None
 
 
-def test_a_record_tells_how_the_item_was_and_is(double, dynamodb, streams):
+def test_a_record_reports_how_the_item_was_and_is(double, dynamodb, streams):
     double.settings(dynamodb_shards=1)
     arn = create(dynamodb, "NEW_AND_OLD_IMAGES")
     put(dynamodb, "a", 1)
@@ -69,19 +69,19 @@ def test_a_record_tells_how_the_item_was_and_is(double, dynamodb, streams):
     put(dynamodb, "a", 2)
     dynamodb.delete_item(TableName="orders", Key={"pk": {"S": "a"}})
     records, has_ended = read(streams, arn, shards(streams, arn)[0])
-    assert [one["eventName"] for one in records] == ["INSERT", "MODIFY", "REMOVE"], "a write that changes nothing has none"
+    assert [entry["eventName"] for entry in records] == ["INSERT", "MODIFY", "REMOVE"], "a write that changes nothing has none"
     change = records[1]["dynamodb"]
     assert (change["OldImage"]["v"], change["NewImage"]["v"], change["Keys"]) == ({"N": "1"}, {"N": "2"}, {"pk": {"S": "a"}})
     assert isinstance(change["ApproximateCreationDateTime"], datetime.datetime) and not has_ended
     after = {"SequenceNumber": change["SequenceNumber"]}
     rest, _ = read(streams, arn, shards(streams, arn)[0], "AFTER_SEQUENCE_NUMBER", **after)
-    assert [one["eventName"] for one in rest] == ["REMOVE"]
+    assert [entry["eventName"] for entry in rest] == ["REMOVE"]
     hour_ago = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(hours=1)
     assert len(read(streams, arn, shards(streams, arn)[0], "AT_TIMESTAMP", Timestamp=hour_ago)[0]) == 3
     assert read(streams, arn, shards(streams, arn)[0], "LATEST")[0] == []
 
 
-def test_the_records_hold_what_was_asked_for(double, dynamodb, streams):
+def test_the_records_contain_the_requested_view(double, dynamodb, streams):
     double.settings(dynamodb_shards=1)
     arn = create(dynamodb, "KEYS_ONLY")
     put(dynamodb, "a", 1)
@@ -113,16 +113,16 @@ def test_the_parts_of_a_scan_are_the_whole_table(dynamodb):
     create(dynamodb)
     for at in range(50):
         put(dynamodb, f"item-{at}", at)
-    found = []
+    result = []
     for segment in range(4):
         more = {}
         while True:
             page = dynamodb.scan(TableName="orders", Segment=segment, TotalSegments=4, Limit=5, **more)
-            found += [item["pk"]["S"] for item in page["Items"]]
+            result += [item["pk"]["S"] for item in page["Items"]]
             if "LastEvaluatedKey" not in page:
                 break
             more = {"ExclusiveStartKey": page["LastEvaluatedKey"]}
-    assert sorted(found) == sorted(f"item-{at}" for at in range(50))
+    assert sorted(result) == sorted(f"item-{at}" for at in range(50))
     with refused("ValidationException"):
         dynamodb.scan(TableName="orders", Segment=4, TotalSegments=4)
 
@@ -133,10 +133,10 @@ def test_an_insert_replaces_nothing_and_stands_for_itself(dynamodb):
     of = lambda key, value: {**insert, "Parameters": [{"S": key}, {"N": str(value)}]}
     dynamodb.batch_execute_statement(Statements=[of("a", 1)])
     answer = dynamodb.batch_execute_statement(Statements=[of("a", 2), of("b", 3)], ReturnConsumedCapacity="TOTAL")
-    assert [one.get("Error", {}).get("Code") for one in answer["Responses"]] == ["DuplicateItem", None]
+    assert [entry.get("Error", {}).get("Code") for entry in answer["Responses"]] == ["DuplicateItem", None]
     assert answer["ConsumedCapacity"][0]["CapacityUnits"] == 1
-    found = {item["pk"]["S"]: item["v"]["N"] for item in dynamodb.scan(TableName="orders")["Items"]}
-    assert found == {"a": "1", "b": "3"}
+    result = {item["pk"]["S"]: item["v"]["N"] for item in dynamodb.scan(TableName="orders")["Items"]}
+    assert result == {"a": "1", "b": "3"}
 
 
 def test_bought_capacity_runs_out(double, dynamodb):

@@ -44,7 +44,7 @@ def block(described):
 
 
 def schemas(number, described):
-    entries = (field(1, name) + field(2, field(2, block(one))) for name, one in described.items())
+    entries = (field(1, name) + field(2, field(2, block(item))) for name, item in described.items())
     return b"".join(field(number, entry) for entry in entries)
 
 

@@ -16,7 +16,7 @@ CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 CHROMEDRIVER = shutil.which("chromedriver")
 PICTURES = os.environ.get("MESH_SCREENSHOTS")
 WITHIN = 120
-# Without them Chromium looks for Google's hosts.
+# Without them Chromium searches for Google's hosts.
 QUIET = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"]
 QUIET += ["--disable-component-update", "--disable-sync", "--hide-scrollbars"]
 SIZES = {"phone": (360, 780, 2, True), "desktop": (1280, 900, 1, False), "wall": (2560, 1440, 1, False)}
@@ -30,11 +30,11 @@ class Browser:
         # Chromium does not start as root with its sandbox.
         root = ["--no-sandbox"] if os.geteuid() == 0 else []
         options = {"binary": CHROMIUM, "args": [*QUIET, *root, f"--user-data-dir={data}"]}
-        wanted = {"acceptInsecureCerts": True, "goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL"}}
-        session = self.ask("POST", "/session", {"capabilities": {"alwaysMatch": wanted}})["sessionId"]
+        capabilities = {"acceptInsecureCerts": True, "goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL"}}
+        session = self.send_request("POST", "/session", {"capabilities": {"alwaysMatch": capabilities}})["sessionId"]
         self.root += f"/session/{session}"
 
-    def ask(self, method, path, body=None):
+    def send_request(self, method, path, body=None):
         data = json.dumps(body).encode() if body is not None else None
         request = urllib.request.Request(self.root + path, data, {"Content-Type": "application/json"}, method=method)
         try:
@@ -44,34 +44,34 @@ class Browser:
             raise AssertionError(f"{method} {path}: {error.read().decode()}") from error
 
     def open(self, url):
-        self.ask("POST", "/url", {"url": url})
+        self.send_request("POST", "/url", {"url": url})
 
     def run(self, script):
-        return self.ask("POST", "/execute/sync", {"script": script, "args": []})
+        return self.send_request("POST", "/execute/sync", {"script": script, "args": []})
 
     def click(self, selector):
-        (element,) = self.ask("POST", "/elements", {"using": "css selector", "value": selector})[0].values()
-        self.ask("POST", f"/element/{element}/click", {})
+        (element,) = self.send_request("POST", "/elements", {"using": "css selector", "value": selector})[0].values()
+        self.send_request("POST", f"/element/{element}/click", {})
 
     def devtools(self, command, **arguments):
-        return self.ask("POST", "/goog/cdp/execute", {"cmd": command, "params": arguments})
+        return self.send_request("POST", "/goog/cdp/execute", {"cmd": command, "params": arguments})
 
     def text(self):
         return self.run("return document.body.innerText")
 
-    def until(self, *said):
+    def until(self, *expected):
         deadline = time.monotonic() + WITHIN
         while time.monotonic() < deadline:
             text = self.text()
-            if any(one in text for one in said):
+            if any(item in text for item in expected):
                 return text
             time.sleep(0.2)
-        raise AssertionError(f"none of {said} is ever shown:\n{self.text()}")
+        raise AssertionError(f"none of {expected} is ever shown:\n{self.text()}")
 
-    def complaints(self):
+    def console_errors(self):
         """What the policy of the page refused, and errors of its script. A lost connection is no such thing."""
-        said = self.ask("POST", "/se/log", {"type": "browser"})
-        return [one["message"] for one in said if "Failed to load resource" not in one["message"]]
+        expected = self.send_request("POST", "/se/log", {"type": "browser"})
+        return [item["message"] for item in expected if "Failed to load resource" not in item["message"]]
 
     def pictures(self, name):
         """The page at every size, light and dark. No part of it may be wider than the screen. The map cuts off its own coasts."""
@@ -103,7 +103,7 @@ def opened(data):
         try:
             yield browser
         finally:
-            browser.ask("DELETE", "")
+            browser.send_request("DELETE", "")
     finally:
         driver.kill()
         driver.wait()

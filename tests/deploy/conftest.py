@@ -14,7 +14,7 @@ def deploy():
 
 @pytest.fixture(scope="session")
 def program():
-    """Runs a program of this build and returns what it says."""
+    """Runs a program of this build and returns its output."""
     binaries = pathlib.Path(os.environ["MESH_BINARIES"])
 
     def run(name, *args, code=0, **more):

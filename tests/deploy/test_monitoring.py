@@ -52,7 +52,7 @@ def scraped(program, tmp_path_factory):
             assert until_ready(address) == "ready\n" and get(address, "/healthz") == "ok\n"
         program("mesh-coordinator", "health", addresses["coordinator-2"], "--ready")
         program("mesh-agent", "health", addresses["agent-usw2-a"])
-        # What a leader says of services is said by the leader alone, and of their regions once it has judged them.
+        # Only the leader exports service metrics, and region metrics only after its first evaluation.
         program("meshctl", "admin", "cluster", "transfer-leader", "2", "--yes", env=env)
         deadline = time.monotonic() + WITHIN
         while True:
@@ -98,8 +98,8 @@ def names(scraped):
 
 def test_every_metric_of_the_alert_rules_exists(scraped, deploy):
     rules = (deploy / "prometheus" / "rules.yml").read_text()
-    wanted = set(re.findall(r"\bmesh_\w+", " ".join(re.findall(r"expr: (.*)", rules))))
-    assert wanted - names(scraped) <= RARE
+    expected = set(re.findall(r"\bmesh_\w+", " ".join(re.findall(r"expr: (.*)", rules))))
+    assert expected - names(scraped) <= RARE
 
 
 def test_every_metric_of_the_grafana_dashboard_exists(scraped, deploy):
@@ -108,8 +108,8 @@ def test_every_metric_of_the_grafana_dashboard_exists(scraped, deploy):
     assert len({panel["id"] for panel in panels}) == len(panels)
     for panel in panels:
         for target in panel["targets"]:
-            wanted = set(re.findall(r"\bmesh_\w+", target["expr"]))
-            assert wanted and wanted - names(scraped) <= RARE, panel["title"]
+            expected = set(re.findall(r"\bmesh_\w+", target["expr"]))
+            assert expected and expected - names(scraped) <= RARE, panel["title"]
             assert target["expr"].count("(") == target["expr"].count(")"), panel["title"]
     # No two of them overlap on the grid of 24 columns.
     cells = [(x, y) for panel in panels for grid in [panel["gridPos"]] for x in range(grid["x"], grid["x"] + grid["w"]) for y in range(grid["y"], grid["y"] + grid["h"])]
@@ -130,8 +130,8 @@ def test_the_cloudwatch_dashboard_searches_for_what_its_agent_sends(scraped, dep
     widgets = json.loads((deploy / "cloudwatch" / "dashboard.json").read_text())["widgets"]
     for widget in widgets:
         ((expression,),) = widget["properties"]["metrics"]
-        found = re.fullmatch(r"SEARCH\('\{(\w+),([\w,]+)\} MetricName=\"(\w+)\"', 'Maximum', 60\)", expression["expression"])
-        namespace, dimensions, name = found.groups()
+        result = re.fullmatch(r"SEARCH\('\{(\w+),([\w,]+)\} MetricName=\"(\w+)\"', 'Maximum', 60\)", expression["expression"])
+        namespace, dimensions, name = result.groups()
         assert namespace == declared["metric_namespace"] and dimensions.split(",") == sent[name], name
 
 

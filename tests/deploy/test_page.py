@@ -57,12 +57,12 @@ def test_a_person_sees_a_region_die_and_the_service_move_without_a_reload(progra
         browser.open(browser.run("return location.origin") + "/runs/" + run)
         browser.until("Timeline")
         browser.pictures("run")
-        assert not browser.complaints()
+        assert not browser.console_errors()
     finally:
         program("mesh-demo", "down", "--dir", demo, env=env)
 
 
-def act(browser, verb, said, reason=None):
+def act(browser, verb, expected, reason=None):
     """Follows the button for this action, and confirms it."""
     browser.until(f"{verb.capitalize()} ")
     browser.run(f"document.querySelector('a[href^=\"/act/{verb}\"]').click()")
@@ -75,7 +75,7 @@ def act(browser, verb, said, reason=None):
         browser.click(".check input")
     browser.pictures(verb)
     browser.click("#confirm button")
-    browser.until(said)
+    browser.until(expected)
     browser.click("a.button")
     browser.until("As of")
 
@@ -88,7 +88,7 @@ def enroll(browser, demo, origin):
     browser.until("is not enrolled")
     browser.pictures("key")
     sign, enroll = browser.run("return [...document.querySelectorAll('#enroll code')].map(one => one.textContent)")
-    both = [sign.replace("MY.key", f"keys/{who}.key").replace("FIRST", nth) for who, nth in (("ann", "FIRST"), ("bob", "SECOND"))]
+    both = [sign.replace("MY.key", f"keys/{principal}.key").replace("FIRST", nth) for principal, nth in (("ann", "FIRST"), ("bob", "SECOND"))]
     env = {**os.environ, "MESH_PROFILE": str(demo / "profile.toml"), "PATH": f"{os.environ['MESH_BINARIES']}:{os.environ['PATH']}"}
     for command in [*both, enroll]:
         subprocess.run(f"{command} --yes", shell=True, check=True, cwd=demo, env=env, timeout=120)
@@ -123,6 +123,6 @@ def test_people_freeze_pause_and_approve_in_a_browser(program, browser, tmp_path
         browser.until("approved by ann with key browser-")
         assert "has all signatures" in program("meshctl", "--profile", demo / "bob.toml", "run", "approve", run, "--yes")
         browser.until(f"{run}: done")
-        assert not browser.complaints()
+        assert not browser.console_errors()
     finally:
         program("mesh-demo", "down", "--dir", demo, env=env)

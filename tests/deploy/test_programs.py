@@ -71,8 +71,8 @@ def test_a_renewed_certificate_outlives_the_container_and_the_configuration_foll
     for name in ("use1-a.pem", "use1-a.key"):
         (container.disk / name).write_text(renewed[name])
     assert "use1-a.pem  kept" in container.unpack({**secret, "agent.toml": "new"})
-    there = {path.name: path.read_text() for path in container.disk.iterdir()}
-    assert there == {**renewed, "agent.toml": "new"}, "the pair stays a pair"
+    contents = {path.name: path.read_text() for path in container.disk.iterdir()}
+    assert contents == {**renewed, "agent.toml": "new"}, "the pair stays a pair"
     assert (container.disk / "use1-a.key").stat().st_mode & 0o777 == 0o600
 
 

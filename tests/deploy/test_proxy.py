@@ -17,10 +17,10 @@ pytestmark = pytest.mark.skipif(HAPROXY is None, reason="it needs haproxy")
 WITHIN = 30
 
 
-def until(holds, what):
+def until(condition, description):
     deadline = time.monotonic() + WITHIN
-    while not holds():
-        assert time.monotonic() < deadline, what
+    while not condition():
+        assert time.monotonic() < deadline, description
         time.sleep(0.01)
 
 
@@ -126,9 +126,9 @@ class Region:
         return self.session() is None
 
     def writer(self):
-        found = []
-        until(lambda: found.append(self.session()) or found[-1], "a writer is let through")
-        return found[-1]
+        result = []
+        until(lambda: result.append(self.session()) or result[-1], "a writer is let through")
+        return result[-1]
 
 
 def passes(session):
@@ -161,12 +161,12 @@ def test_a_reload_leaves_no_session_that_outlasts_the_lease(region):
     until(lambda: not passes(writer), "the old process keeps the session")
 
 
-def test_a_proxy_that_starts_in_a_closed_region_lets_nobody_through(region):
+def test_a_proxy_that_starts_in_a_fenced_region_lets_nobody_through(region):
     region.may_write = False
     for _ in range(5):
-        asked = region.agents[0].questions
+        requests_before = region.agents[0].questions
         region.start()
-        while region.agents[0].questions < asked + 5:
+        while region.agents[0].questions < requests_before + 5:
             assert region.session() is None, "let through before the first check"
         region.stop()
 

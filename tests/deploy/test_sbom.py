@@ -31,11 +31,11 @@ def test_every_crate_has_its_checksum_and_leads_to_a_program(sbom):
     for component in components.values():
         ours = component["name"].startswith("mesh")
         assert ours != ("hashes" in component), component["name"]
-    needs = {one["ref"]: one["dependsOn"] for one in listed["dependencies"]}
+    needs = {item["ref"]: item["dependsOn"] for item in listed["dependencies"]}
     reached, left = set(), ["mesh"]
     while left:
-        one = left.pop()
-        if one not in reached:
-            reached.add(one)
-            left.extend(needs[one])
+        item = left.pop()
+        if item not in reached:
+            reached.add(item)
+            left.extend(needs[item])
     assert reached == set(components) | {"mesh"}

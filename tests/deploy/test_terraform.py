@@ -36,10 +36,10 @@ def passes_its_tests(directory, tmp_path, *args):
     server, attached = serve(tmp_path / "provider")
     try:
         terraform(directory, "init", "-input=false", "-no-color", **attached)
-        said = terraform(directory, "test", "-no-color", *args, **attached)
+        output = terraform(directory, "test", "-no-color", *args, **attached)
     finally:
         server.stop(None)
-    assert re.search(r"[1-9]\d* passed, 0 failed", said), said
+    assert re.search(r"[1-9]\d* passed, 0 failed", output), output
 
 
 def test_a_mesh_in_three_regions_can_be_planned(module, tmp_path):
@@ -99,8 +99,8 @@ def test_meshctl_applies_a_configuration_once_and_keeps_the_state(program, tmp_p
     configuration.write_text('resource "terraform_data" "network" { input = "a" }\noutput "id" { value = terraform_data.network.id }\n')
 
     def apply(*args, code=0):
-        place = ["-C", infra, "--workspace", "west", "--state", tmp_path / "notes"]
-        return program("meshctl", "tools", "terraform", *args, *place, "--json", code=code, env={**os.environ, "CHECKPOINT_DISABLE": "1"})
+        location = ["-C", infra, "--workspace", "west", "--state", tmp_path / "notes"]
+        return program("meshctl", "tools", "terraform", *args, *location, "--json", code=code, env={**os.environ, "CHECKPOINT_DISABLE": "1"})
 
     apply("check", code=1)
     assert '"resources":1' in apply("apply", "--yes")

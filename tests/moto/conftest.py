@@ -1,10 +1,10 @@
 import pytest
 
-from stand import Stand
+from harness import Harness
 
 
 @pytest.fixture
-def stand(tmp_path):
-    running = Stand(tmp_path)
+def harness(tmp_path):
+    running = Harness(tmp_path)
     yield running
     running.stop()

@@ -1,4 +1,4 @@
-"""What notifications are sent to: an HTTP receiver that answers as it is told, and a mail server."""
+"""What notifications are sent to: an HTTP receiver that responds as configured, and a mail server."""
 
 import contextlib
 import http.server
@@ -8,7 +8,7 @@ import time
 
 from aiosmtpd.controller import Controller
 
-from stand import free_port
+from harness import free_port
 
 
 class Webhook:

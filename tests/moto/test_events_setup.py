@@ -11,7 +11,7 @@ import boto3
 import pytest
 
 import fresh_moto
-from stand import BINARIES, free_port, wait_for
+from harness import BINARIES, free_port, wait_for
 
 REGION = "us-west-2"
 AWS = pathlib.Path(sys.executable).parent / "aws"

@@ -31,9 +31,9 @@ class Cluster:
 
         class Endpoint(http.server.BaseHTTPRequestHandler):
             def do_POST(self):
-                asked = json.loads(self.rfile.read(int(self.headers["content-length"])))
+                request = json.loads(self.rfile.read(int(self.headers["content-length"])))
                 signed_for = self.headers["authorization"].split("/")[2]
-                status, answer = cluster.answer(signed_for, self.headers["x-amz-target"].split(".")[1], asked)
+                status, answer = cluster.answer(signed_for, self.headers["x-amz-target"].split(".")[1], request)
                 body = json.dumps(answer).encode()
                 self.send_response(status)
                 self.send_header("content-length", str(len(body)))
@@ -48,7 +48,7 @@ class Cluster:
         self.closed = socket.socket()
         self.closed.bind(("127.0.0.1", 0))
 
-    def answer(self, region, operation, asked):
+    def answer(self, region, operation, request):
         self.calls.append((region, operation))
         if region == WEST:
             return 503, {"__type": "EndpointTemporarilyUnavailableException", "message": "try another"}
@@ -56,7 +56,7 @@ class Cluster:
             return 200, {"RoutingControls": [{"RoutingControlArn": arn, "RoutingControlState": state} for arn, state in self.states.items()]}
         if self.refusal:
             return 409, {"__type": "ConflictException", "message": self.refusal}
-        self.states.update({one["RoutingControlArn"]: one["RoutingControlState"] for one in asked["UpdateRoutingControlStateEntries"]})
+        self.states.update({item["RoutingControlArn"]: item["RoutingControlState"] for item in request["UpdateRoutingControlStateEntries"]})
         return 200, {}
 
     def switch(self, argument, code=0):
@@ -88,7 +88,7 @@ def test_both_controls_turn_in_one_call_at_the_first_endpoint_that_accepts(clust
     assert cluster.switch("--show") == WEST
 
 
-def test_a_switch_that_no_endpoint_accepts_fails_and_says_why(cluster):
+def test_a_switch_that_no_endpoint_accepts_fails_and_reports_why(cluster):
     cluster.refusal = "safety rule min-one"
     assert "safety rule min-one" in cluster.switch(WEST, code=1)
 
@@ -105,8 +105,8 @@ def test_a_control_that_the_cluster_does_not_list_is_not_taken_for_off(cluster):
 
 def target_group(elb, ec2, protocol="TCP", terminates="true", addresses=ADDRESSES):
     vpc = ec2.create_vpc(CidrBlock="10.0.0.0/16")["Vpc"]["VpcId"]
-    made = elb.create_target_group(Name="web", Protocol=protocol, Port=80, VpcId=vpc, TargetType="ip")
-    arn = made["TargetGroups"][0]["TargetGroupArn"]
+    created = elb.create_target_group(Name="web", Protocol=protocol, Port=80, VpcId=vpc, TargetType="ip")
+    arn = created["TargetGroups"][0]["TargetGroupArn"]
     attributes = {"deregistration_delay.timeout_seconds": "30", "deregistration_delay.connection_termination.enabled": terminates}
     elb.modify_target_group_attributes(TargetGroupArn=arn, Attributes=[{"Key": key, "Value": value} for key, value in attributes.items()])
     elb.register_targets(TargetGroupArn=arn, Targets=[{"Id": address, "Port": 8080} for address in addresses])
@@ -114,8 +114,8 @@ def target_group(elb, ec2, protocol="TCP", terminates="true", addresses=ADDRESSE
 
 
 def registered(elb, arn):
-    found = elb.describe_target_health(TargetGroupArn=arn)["TargetHealthDescriptions"]
-    return sorted((one["Target"]["Id"], one["Target"]["Port"]) for one in found)
+    result = elb.describe_target_health(TargetGroupArn=arn)["TargetHealthDescriptions"]
+    return sorted((item["Target"]["Id"], item["Target"]["Port"]) for item in result)
 
 
 class Killed(BaseException):
@@ -123,12 +123,12 @@ class Killed(BaseException):
 
 
 class Region:
-    """moto, where a deregistered target drains for two looks. `ended` has the targets that were registered whenever a drain ended."""
+    """moto, where a deregistered target drains for two polls. `ended` has the targets that were registered whenever a drain ended."""
 
     def __init__(self, patch):
         self.elb, self.ec2 = boto3.client("elbv2"), boto3.client("ec2")
         self.main = runpy.run_path(str(PROGRAMS / "drain-targets"))["main"]
-        self.ended, self.looks = {}, {}
+        self.ended, self.polls = {}, {}
         self.kills = self.dead = False
         health_for = moto.elbv2.models.FakeTargetGroup.health_for
 
@@ -136,8 +136,8 @@ class Region:
             health = health_for(group, target, *more)
             if target["Id"] in group.deregistered_targets:
                 self.dead = self.kills
-                self.looks[target["Id"]] = self.looks.get(target["Id"], 0) + 1
-                if self.looks[target["Id"]] <= 2:
+                self.polls[target["Id"]] = self.polls.get(target["Id"], 0) + 1
+                if self.polls[target["Id"]] <= 2:
                     health.status = "draining"
                 else:
                     self.ended[target["Id"]] = sorted(group.targets)
@@ -183,17 +183,17 @@ def test_targets_that_a_killed_drain_left_out_are_restored_by_another_process(re
 
 
 @pytest.mark.parametrize(
-    "group, says",
+    "group, contains",
     [
         ({"protocol": "HTTP"}, "no group of a Network Load Balancer"),
         ({"terminates": "false"}, "connection_termination.enabled=true"),
         ({"addresses": ADDRESSES[:1]}, "fewer than two healthy targets"),
     ],
 )
-def test_a_drain_that_would_move_nobody_or_empty_the_region_is_refused(region, group, says):
+def test_a_drain_that_would_move_nobody_or_empty_the_region_is_refused(region, group, contains):
     target_group(region.elb, region.ec2, **group)
-    assert says in region.main(["drain", "web"])
-    assert not region.looks
+    assert contains in region.main(["drain", "web"])
+    assert not region.polls
 
 
 def test_targets_that_ecs_or_auto_scaling_manage_are_left_alone(region):
@@ -209,4 +209,4 @@ def test_targets_that_ecs_or_auto_scaling_manage_are_left_alone(region):
     sizes = {"MinSize": 0, "MaxSize": 0, "AvailabilityZones": ["us-east-1a"]}
     scaling.create_auto_scaling_group(AutoScalingGroupName="web", LaunchConfigurationName="web", TargetGroupARNs=[arn], **sizes)
     assert "Auto Scaling group web manages" in region.main(["drain", "web"])
-    assert not region.looks
+    assert not region.polls

@@ -6,7 +6,7 @@ import pathlib
 import sys
 import types
 
-from stand import BINARIES, NEW, OLD, REGIONS, Stand
+from harness import BINARIES, NEW, OLD, REGIONS, Harness
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "boto3"))
 os.environ.setdefault("MESH_DOUBLE", str(BINARIES / "mesh-double"))
@@ -15,7 +15,7 @@ import double  # noqa: E402
 import new_region  # noqa: E402, F401
 
 
-class Doubled(Stand):
+class DoubleHarness(Harness):
     """`names`: of queues and global tables for AWS Health events. The agents use the first."""
 
     def __init__(self, dir, names=(), agents=""):
@@ -23,7 +23,7 @@ class Doubled(Stand):
         events = f'\n[aws_events]\nqueue = "{names[0]}"\ntable = "{names[0]}"\n' if names else ""
         super().__init__(dir, agents=events + agents)
 
-    def raise_moto(self):
+    def start_aws(self):
         world = json.loads(double.WORLD.read_text())
         world["queues"] += [{"region": region, "name": name} for region in REGIONS for name in self.inboxes]
         world["dynamodb"] += [{"table": name, "regions": [OLD, NEW], "hash_key": "communicationId"} for name in self.inboxes]

@@ -14,7 +14,7 @@ import urllib.request
 import boto3
 
 import fresh_moto
-from names import Names
+from name_server import NameServer
 
 REGIONS = ["us-east-1", "us-west-2", "eu-central-1"]
 OLD, NEW = "us-east-1", "us-west-2"
@@ -22,14 +22,14 @@ BINARIES = pathlib.Path(os.environ["MESH_BINARIES"])
 WITHIN = 90
 
 
-def wait_for(what, reached, within=WITHIN):
+def wait_for(description, reached, within=WITHIN):
     deadline = time.monotonic() + within
     while time.monotonic() < deadline:
-        found = reached()
-        if found:
-            return found
+        result = reached()
+        if result:
+            return result
         time.sleep(0.1)
-    raise AssertionError(f"{what}: not within {within} s")
+    raise AssertionError(f"{description}: not within {within} s")
 
 
 def free_port(ip):
@@ -46,7 +46,7 @@ def free_port(ip):
 
 
 class App:
-    """Says which region it is of."""
+    """Responds with its region."""
 
     def __init__(self, region, ip, port=0):
         body = json.dumps({"status": "UP", "region": region}, separators=(",", ":")).encode()
@@ -69,7 +69,7 @@ class App:
         self.server.shutdown()
 
 
-class Stand:
+class Harness:
     def __init__(self, dir, agents=""):
         """`agents`: more of their configuration."""
         self.dir = pathlib.Path(dir)
@@ -79,9 +79,9 @@ class Stand:
         self.processes = []
         self.stops = []
         try:
-            self.raise_moto()
-            self.raise_apps()
-            self.raise_mesh()
+            self.start_aws()
+            self.start_apps()
+            self.start_mesh()
         except BaseException:
             self.stop()
             raise
@@ -93,11 +93,11 @@ class Stand:
 
     def kill(self, name):
         """As a power cut would. Returns what starts it again."""
-        [found] = [one for one in self.processes if one[0] == name]
-        self.processes.remove(found)
-        found[1].kill()
-        found[1].wait()
-        return lambda: self.start(name, found[1].args)
+        [result] = [item for item in self.processes if item[0] == name]
+        self.processes.remove(result)
+        result[1].kill()
+        result[1].wait()
+        return lambda: self.start(name, result[1].args)
 
     def stop(self):
         for _, child in self.processes:
@@ -117,7 +117,7 @@ class Stand:
             config=fresh_moto.CLIENT_CONFIG,
         )
 
-    def raise_moto(self):
+    def start_aws(self):
         port = free_port("127.0.0.1")
         self.aws = f"http://127.0.0.1:{port}"
         self.stops.append(fresh_moto.start(port, self.dir / "moto.log"))
@@ -131,10 +131,10 @@ class Stand:
         wait_for("moto answers", up)
         # moto also builds its data for a region at the first call there, which takes longest for RDS.
         self.client("rds").describe_db_instances()
-        self.names = Names(self.client("route53"))
+        self.names = NameServer(self.client("route53"))
         self.stops.append(self.names.stop)
 
-    def raise_apps(self):
+    def start_apps(self):
         east = App(OLD, "127.0.0.1")
         west = App(NEW, "127.0.0.2", east.port)
         self.port = east.port
@@ -153,14 +153,14 @@ class Stand:
         out = self.dir / name
         out.mkdir(exist_ok=True)
         command = ["admin", "pki", "issue", "--dir", pki, "--role", role, "--region", region, "--name", name, "--hours", "24"]
-        made = subprocess.run(
+        created = subprocess.run(
             [BINARIES / "meshctl", "--json", *command, "--out", out, *more], capture_output=True, text=True, timeout=60
         )
-        assert made.returncode == 0, made.stderr
-        files = json.loads(made.stdout)
+        assert created.returncode == 0, created.stderr
+        files = json.loads(created.stdout)
         return f'certificate = "{files["certificate"]}"\nkey = "{files["key"]}"\nauthorities = "{pki / "ca.pem"}"\n'
 
-    def raise_mesh(self):
+    def start_mesh(self):
         pki = self.dir / "pki"
         subprocess.run(
             [BINARIES / "meshctl", "admin", "pki", "init", "--dir", pki, "--mesh", "moto"], check=True, capture_output=True
@@ -186,21 +186,21 @@ class Stand:
         self.ctl("--timeout", "60", "admin", "cluster", "init")
         for region in REGIONS:
             for letter in "ab":
-                self.raise_agent(f"{region}-{letter}", region, listed)
-        wait_for("a leader and six agents", self.whole)
+                self.start_agent(f"{region}-{letter}", region, listed)
+        wait_for("a leader and six agents", self.is_complete)
 
     def restart_agents(self, region, change):
         """With another configuration."""
-        for name, child in [one for one in self.processes if one[0].startswith(f"{region}-")]:
+        for name, child in [item for item in self.processes if item[0].startswith(f"{region}-")]:
             child.kill()
             child.wait()
             self.processes.remove((name, child))
             config = self.dir / f"{name}.toml"
             config.write_text(change(config.read_text()))
             self.start(name, [BINARIES / "mesh-agent", "--config", config])
-        wait_for("six agents", self.whole)
+        wait_for("six agents", self.is_complete)
 
-    def raise_agent(self, name, region, coordinators):
+    def start_agent(self, name, region, coordinators):
         tls = self.issue("agent", region, name)
         config = self.dir / f"{name}.toml"
         config.write_text(
@@ -211,7 +211,7 @@ class Stand:
         )
         self.start(name, [BINARIES / "mesh-agent", "--config", config])
 
-    def whole(self):
+    def is_complete(self):
         for name, child in self.processes:
             assert child.poll() is None, f"{name} ended: {(self.dir / f'{name}.log').read_text()[-2000:]}"
         try:

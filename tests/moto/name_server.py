@@ -12,7 +12,7 @@ import dns.rrset
 TTL = 0
 
 
-class Names:
+class NameServer:
     def __init__(self, route53):
         self.route53 = route53
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -37,17 +37,17 @@ class Names:
         question = dns.message.from_wire(packet)
         reply = dns.message.make_response(question)
         reply.flags |= dns.flags.AA
-        asked = question.question[0]
-        wanted = dns.rdatatype.to_text(asked.rdtype)
+        request = question.question[0]
+        expected = dns.rdatatype.to_text(request.rdtype)
         known = False
         for zone in self.route53.list_hosted_zones()["HostedZones"]:
-            for found in self.route53.list_resource_record_sets(HostedZoneId=zone["Id"])["ResourceRecordSets"]:
-                if found["Name"].rstrip(".").lower() != asked.name.to_text().rstrip(".").lower():
+            for record_set in self.route53.list_resource_record_sets(HostedZoneId=zone["Id"])["ResourceRecordSets"]:
+                if record_set["Name"].rstrip(".").lower() != request.name.to_text().rstrip(".").lower():
                     continue
                 known = True
-                if found["Type"] == wanted and found.get("ResourceRecords"):
-                    values = [record["Value"] for record in found["ResourceRecords"]]
-                    reply.answer.append(dns.rrset.from_text(asked.name, TTL, "IN", wanted, *values))
+                if record_set["Type"] == expected and record_set.get("ResourceRecords"):
+                    values = [record["Value"] for record in record_set["ResourceRecords"]]
+                    reply.answer.append(dns.rrset.from_text(request.name, TTL, "IN", expected, *values))
         if not known:
             reply.set_rcode(dns.rcode.NXDOMAIN)
         return reply.to_wire()
