@@ -212,7 +212,7 @@ fn noise(preset: Preset, from: u64, episodes: u64, planted_bug: Option<Bug>) -> 
         noise.simulate(seed, planted_bug);
         seed += 1;
         if noise.worlds.is_multiple_of(2_000) {
-            eprintln!("{} alerts of {episodes} in {:?}, {} a world", noise.episodes, started_at.elapsed(), EPISODES);
+            eprintln!("{} episodes of {episodes} in {:?}, {} a world", noise.episodes, started_at.elapsed(), EPISODES);
         }
     }
     for seed in noise.false_failovers.iter().take(20) {

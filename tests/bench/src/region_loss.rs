@@ -37,9 +37,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Of a mesh that did not come up, on a busy machine; not of a run that began.
 const START_ATTEMPTS_MAX: u32 = 3;
 const GOAL_MS: [(Leader, f64); 2] = [(Leader::Elsewhere, 8_000.0), (Leader::Lost, 12_000.0)];
-/// With `--profile fastest`: for the slowest of all runs.
+/// With `--preset fastest`: for the slowest of all runs.
 const FASTEST_GOAL_MS: [(Leader, f64); 2] = [(Leader::Elsewhere, 5_000.0), (Leader::Lost, 6_000.0)];
-/// With `--profile fastest` and the leader elsewhere: for the median.
+/// With `--preset fastest` and the leader elsewhere: for the median.
 const FASTEST_MEDIAN_GOAL_MS: f64 = 4_000.0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -63,7 +63,7 @@ pub struct RegionLossOptions {
     /// Meshes at a time.
     #[arg(long, default_value_t = 4)]
     side_by_side: usize,
-    /// `fastest`: the manifest names this profile, and what follows does not count but for `reaction-ms`.
+    /// `fastest`: the manifest names this preset, and what follows does not count but for `reaction-ms`.
     #[arg(long, value_enum, default_value_t = TimingPreset::Custom)]
     preset: TimingPreset,
     #[arg(long, default_value_t = 3000)]

@@ -81,7 +81,7 @@ impl OrdersConfig {
             "apiVersion: mesh/v1
 service: {SERVICE}
 writer: single
-profile: {}
+preset: {}
 regions: {{ {PRIMARY}: primary, {STANDBY}: standby }}
 objectives: {{ rto: 30s, rpo: 10s }}
 checks:

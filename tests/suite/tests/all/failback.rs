@@ -90,7 +90,7 @@ async fn dry_runs_of_switchover_and_failback_start_no_run() {
     rig.ctl(&["switchover", "shop", "--to", WEST, "--dry-run"])
         .await
         .expect(0)
-        .assert_contains("would stop this switchover");
+        .assert_contains("would block this switchover");
     assert_one_writer(&rig, EAST, WEST).await;
     fail_over(&rig).await;
     let result = rig.ctl(&["--json", "failback", "shop", "--dry-run"]).await.expect(0).json();

@@ -82,7 +82,7 @@ async fn after_random_faults_one_region_writes_and_nothing_happened_twice() {
     let mut tally = Tally::default();
     for seed in first..first + rounds {
         let repeat = ReplayHint(format!(
-            "{SEED}={seed} {ROUNDS}=1 {FAULTS}={faults} cargo test -p mesh-suite --test all storms:: -- --nocapture"
+            "{SEED}={seed} {ROUNDS}=1 {FAULTS}={faults} cargo test -p mesh-suite --test all random_faults:: -- --nocapture"
         ));
         if !chaos_round(seed, usize::try_from(faults).expect("a small number"), &mut tally).await {
             return;
