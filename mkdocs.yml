@@ -1,0 +1,97 @@
+site_name: mesh
+site_dir: target/site
+strict: true
+use_directory_urls: false
+theme:
+  name: readthedocs
+  highlightjs: false
+plugins: [search]
+hooks: [docs/hooks.py]
+exclude_docs: |
+  *.py
+  *.sh
+  __pycache__/
+  requirements.txt
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+nav:
+  - index.md
+  - Start:
+      - start/demo.md
+      - start/install.md
+      - start/aws.md
+      - start/postgresql.md
+  - Concepts:
+      - concepts/failover.md
+      - concepts/fencing.md
+      - concepts/detection.md
+      - concepts/data-loss.md
+      - concepts/failure-model.md
+      - concepts/glossary.md
+  - Incidents:
+      - incident/region-down.md
+      - incident/blocked-run.md
+      - incident/abort.md
+      - incident/failback.md
+      - incident/quorum-lost.md
+      - incident/emergency.md
+      - incident/no-writer.md
+      - incident/restore.md
+  - Guides:
+      - guides/services.md
+      - guides/dns.md
+      - guides/traffic.md
+      - guides/drills.md
+      - guides/steps.md
+      - guides/safety-rules.md
+      - guides/migration.md
+      - guides/notifications.md
+      - guides/clients.md
+      - guides/simulation.md
+      - guides/web.md
+  - Admin:
+      - admin/configuration.md
+      - admin/deployment.md
+      - admin/membership.md
+      - admin/backup.md
+      - admin/upgrade.md
+      - admin/certificates.md
+      - admin/security.md
+      - admin/monitoring.md
+  - Reference:
+      - reference/commands.md
+      - reference/configuration.md
+      - reference/metrics.md
+      - reference/scripting.md
+      - reference/manifest.md
+      - reference/rds.md
+      - reference/postgresql.md
+      - reference/resources.md
+      - reference/fences.md
+      - reference/limits.md
+  - Tools:
+      - tools/copy.md
+      - tools/check.md
+      - tools/terraform.md
+      - tools/runbook-linter.md
+  - Internals:
+      - architecture.md
+      - internals/invariants.md
+      - internals/adding-a-kind.md
+      - internals/testing.md
+      - internals/benchmarks.md
+      - internals/soak.md
+  - Decisions:
+      - decisions/0001-openraft-alpha-pinned.md
+      - decisions/0002-log-apart-from-sled.md
+      - decisions/0003-agents-act-coordinators-decide.md
+      - decisions/0004-retry-creates-a-missing-token.md
+      - decisions/0005-history-in-sealed-segments.md
+      - decisions/0006-leases-only-with-a-fence.md
+      - decisions/0007-release-builds-with-rustc-1.95.md
+      - decisions/0008-one-group-one-history.md
+      - decisions/0010-maintained-clients.md
+      - decisions/0011-one-workflow-engine.md
