@@ -2,17 +2,18 @@
 CARGO ?= cargo
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
 
-.PHONY: help build demo check test lint fmt docs bench soak simulate fuzz
+.PHONY: help build demo check test lint fmt docs site bench soak simulate fuzz
 
 help:
 	@echo "make demo    build, then play an incident: a region dies, its service moves, the region comes back"
 	@echo "make check   the quick check: format, clippy, the unit tests of the core, some seeds"
 	@echo "make test    all tests (installs boto3 and pytest into a Python venv under the target directory)"
 	@echo "make lint    formatting, clippy, dependency rules"
-	@echo "make docs    writes the tables of docs/manifest.md anew, from the keys that the manifest has"
+	@echo "make docs    regenerates the references for the manifest, commands, configuration and metrics"
+	@echo "make site    builds the searchable manual (installs MkDocs into a Python venv under the target directory)"
 	@echo "make bench   speed, as ratios to a peer or a physical floor of the same run"
 	@echo "make simulate SEED=n   one seed of the core simulator, the same bytes each time; SEEDS=n: so many, and one JSON object"
-	@echo "make fuzz MINUTES=m TARGET=t   searches for bytes that break a decoder, guided by the code they reach (docs/fuzzing.md)"
+	@echo "make fuzz MINUTES=m TARGET=t   searches for bytes that break a decoder, guided by the code they reach (docs/internals/testing.md)"
 	@echo "make soak    the suites that are too long for every change"
 
 build:
@@ -36,8 +37,12 @@ lint:
 fmt:
 	$(CARGO) fmt --all
 
-docs:
+docs: build
 	MESH_BLESS=1 $(CARGO) test --locked --quiet -p mesh-manifest --test manifest the_tables_of_the_manual
+	./docs/generate.py $(CARGO_TARGET_DIR)/debug
+
+site:
+	./docs/site.sh
 
 bench: build
 	./tests/bench.sh

@@ -16,7 +16,7 @@ checks:
       urls:
         us-east-1: https://a1b2c3d4e5.execute-api.us-east-1.amazonaws.com/prod/health
         us-west-2: https://f6g7h8i9j0.execute-api.us-west-2.amazonaws.com/prod/health
-    # A closed stage answers 429 to its own checks, too: unknown, and so neither for nor against its region.
+    # A throttled stage answers 429 to its own checks, too: unknown, and so neither for nor against its region.
     observe-only: true
 
 traffic:
@@ -27,7 +27,7 @@ traffic:
       us-east-1: [{ type: CNAME, ttl: 60s, values: [d-a1.execute-api.us-east-1.amazonaws.com] }]
       us-west-2: [{ type: CNAME, ttl: 60s, values: [d-f6.execute-api.us-west-2.amazonaws.com] }]
 
-# The hook closes the region. The throttle is no proof that it is closed: API Gateway keeps it as well as it can.
+# The hook fences the region. The throttle is no proof that it is fenced: API Gateway throttles on a best-effort basis.
 fence:
   - hook: stop-writers
   - api-gateway-throttle:

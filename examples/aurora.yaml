@@ -1,5 +1,5 @@
 # A shop on Aurora, ElastiCache, EC2 and Lambda. A switchover loses no order: AWS itself exchanges the roles of the two database
-# clusters. If the region is lost, two people must accept that it is not proven closed.
+# clusters. If the region is lost, two people must accept that it is not proven fenced.
 #
 #   meshctl validate -f examples/aurora.yaml
 #   meshctl generate iam examples/aurora.yaml --account 123456789012  # what the agents' roles must allow
@@ -30,7 +30,7 @@ resources:
   - name: web
     auto-scaling:
       groups: { us-east-1: shop-web-east, us-west-2: shop-web-west }
-      # A region that is lost cannot be asked how much it had: `meshctl doctor` says when this is too low.
+      # A region that is lost cannot report its capacity: `meshctl doctor` shows when this is too low.
       min-capacity: 6
   - name: invoices
     lambda-event-source:

@@ -1,5 +1,5 @@
 # A move from ECS to Lambda in one region, in the steps of a blue/green runbook: 10 % for 48 hours, 50 % for 72 hours, 100 % for
-# 7 days. Errors above 1 % or a p95 above 500 ms hold it; above 2 % or 1,000 ms all traffic goes back to ECS.
+# 7 days. Errors above 1 % or a p95 above 500 ms pause it; above 2 % or 1,000 ms all traffic goes back to ECS.
 #
 #   meshctl apply -f examples/blue-green.yaml
 #   meshctl traffic init shop

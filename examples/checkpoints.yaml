@@ -1,4 +1,4 @@
-# The "validation checkpoints" of a new region as one procedure. Each step holds the run until AWS shows what it expects.
+# The "validation checkpoints" of a new region as one procedure. Each step blocks the run until AWS shows what it expects.
 # Copy the steps that you need into `migration.test` (region-migration.yaml), or into `steps` for every failover.
 #
 #   meshctl generate iam examples/checkpoints.yaml
@@ -102,7 +102,7 @@ procedures:
         check: aws lambda invoke --function-name serverless-app-processor-prod --query FunctionError --output text /dev/null
         expect: None
       # An invocation that changes something is a `run`. The function sets the parameter last, so the check waits for its result.
-      # If the reply is lost before that, the run is held: let the function finish before `meshctl run retry`.
+      # If the reply is lost before that, the run is blocked: let the function finish before `meshctl run retry`.
       - name: seed
         region: target
         run: >-

@@ -10,7 +10,7 @@ objectives:
   rpo: 5s
 
 checks:
-  # Asks the service itself, past its public name. Agents of other regions decide; those of its own tell a dead link from
+  # Probes the service directly, bypassing its public name. Agents of other regions decide; those of its own tell a dead link from
   # a dead region.
   - name: api
     http:

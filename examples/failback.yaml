@@ -1,4 +1,4 @@
-# The way home after a failover, as a runbook has it: 10, 50, 90 and then 100 % of the traffic to the old primary region.
+# Failback after a failover, as a runbook has it: 10, 50, 90 and then 100 % of the traffic to the old primary region.
 #
 # The service is active in us-west-2. When the old region is a standby again (`meshctl service reprotect web`), its clients go back step
 # by step; with the last step us-east-1 is the active region.

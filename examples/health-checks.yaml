@@ -1,5 +1,5 @@
 # A stateless service whose name leaves us-east-1 although Route 53's control plane is lost with it: health checks of Route 53 ask
-# the agents where traffic goes (docs/operations.md).
+# the agents where traffic goes (docs/guides/dns.md).
 apiVersion: mesh/v1
 service: web
 writer: multi

@@ -1,10 +1,10 @@
-# People are notified once of each event of AWS Health, whichever of two regions hears of it first.
+# People are notified once of each event of AWS Health, whichever of two regions receives it first.
 #
 #   meshctl generate aws-health us-east-1 us-west-2 --table mesh-aws-health --apply
 #   meshctl apply -f examples/notifications.yaml
 #   meshctl alert test aws-account
 #
-# Each agent needs [aws_events], and the files that `secret-file` and `server-file` name (docs/notifications.md).
+# Each agent needs [aws_events], and the files that `secret-file` and `server-file` name (docs/guides/notifications.md).
 apiVersion: mesh/v1
 service: aws-account
 description: Events of AWS Health that concern our account

@@ -2,8 +2,8 @@
 #
 #   meshctl validate -f examples/postgres.yaml
 #
-# The mesh's user is a superuser of its own on every server: a fence closes all databases to everybody else, and only a
-# superuser can change a server's settings, end others' sessions and promote it. Its password, and the authorities that
+# The mesh's user is a superuser of its own on every server: a fence blocks all databases for everybody else, and only a
+# superuser can change a server's settings, end others' sessions and promote it. Its password, and the CA certificates that
 # the servers' certificates are verified with, are files of these names in the agents' directory of credentials
 # (agent.toml, credentials_dir).
 apiVersion: mesh/v1
@@ -51,7 +51,7 @@ resources:
             ca-file: orders-postgres-ca.pem
           data-directory: /var/lib/postgresql/15/main
 
-# Applications write through a proxy in their own region that asks that region's agents before it lets anyone through:
+# Applications write through a proxy in their own region that polls that region's agents before it lets anyone through:
 # postgres-haproxy.cfg, beside this file.
 #
 # reaction: the check's interval and time-out (500 ms), or as long as a reload of the proxy leaves old sessions alone

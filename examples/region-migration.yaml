@@ -1,4 +1,4 @@
-# A move permanently from us-west-1 to us-west-2: an HTTP API with functions, a table, a bucket and secrets. docs/migrate.md explains the
+# A permanent move from us-west-1 to us-west-2: an HTTP API with functions, a table, a bucket and secrets. docs/guides/migration.md explains the
 # phases.
 #
 #   meshctl apply -f examples/region-migration.yaml
@@ -147,7 +147,7 @@ migration:
       timeout: 3h
     - { name: documents, approve: "Diagrams and runbooks name the new region, and the last state of the old one is archived" }
 
-# What the step `security` looks at.
+# What the step `security` checks.
 infrastructure:
   environments:
     new-region: { account: "123456789012", regions: [us-west-2] }

@@ -1,5 +1,5 @@
 # Buckets and tables in three environments, each with an AWS account of its own: deployed by procedures, and looked at by
-# `meshctl tools check`. docs/check.md explains it.
+# `meshctl tools check`. docs/tools/check.md explains it.
 #
 #   meshctl tools check examples/s3-dynamodb-deployment.yaml -e dev
 #   meshctl run start site-data deploy-prod

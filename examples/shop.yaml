@@ -20,7 +20,7 @@ objectives:
   rpo: 30s
 
 checks:
-  # Asked past the public name, so that each region is seen for itself. It asks whether the API runs, not whether it can
+  # Bypasses the public name, so that each region is probed separately. It checks whether the API runs, not whether it can
   # write: an idle standby has to pass, too, since only a healthy region can take over.
   - name: api
     http:

@@ -6,7 +6,7 @@ Happens:  a client that keeps its connection never looks the name up again. One 
           packets for as long as the kernel repeats them, and one that has not lost it waits for an answer even longer.
 Matters:  after a planned move most clients are in the old region for as long as that serves; a fence that drops packets costs
           them two minutes more than one that refuses.
-The mesh: docs/clients.md has 54 kinds of client, and the rules that follow.
+The mesh: docs/guides/clients.md has the measurements, and the rules that follow.
 
 It measures the clients that are installed, on loopback, in a network of its own (`unshare`). For all of them:
 

@@ -12,7 +12,7 @@
 #             host=db.example.com, replica stopped: 127.0.0.2
 # Matters:  after a failover half of the applications find no writer, depending on the order of the answer, although it serves. psql,
 #           psycopg and everything else on libpq are affected. Give each server a name, and list the names: host=db-east,db-west.
-# The mesh: docs/postgresql.md says so, under "Applications that look for the writer themselves".
+# The mesh: docs/reference/postgresql.md says so, under "Limits".
 set -euo pipefail
 
 conda=$(command -v micromamba || command -v mamba || command -v conda) || { echo "cannot run: needs micromamba or conda"; exit 2; }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# One JSON line a figure, each beside a peer or a floor of the same run; docs/benchmarks.md explains what they mean.
+# One JSON line a figure, each beside a peer or a floor of the same run; docs/internals/benchmarks.md explains what they mean.
 #   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [reprotect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [fence_reopened] [outage_page] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
 # The peer is Debian's etcd: `apt-get install etcd-server`. fsyncs are counted with perf: `apt-get install linux-perf`.
 # Without them the figures come without the peer or the count, and the line reports that. The mesh runs as release builds, which

@@ -46,10 +46,20 @@ done
 git grep -nE '#\[ignore' -- '*.rs' && complain "an ignored test"
 git grep -nE '\b(todo|unimplemented)!\(' -- '*.rs' && complain "an unfinished function"
 
+skipped=0
+docs/site.sh || case $? in
+  77)
+    echo "SKIPPED: the manual's link check (MkDocs cannot be installed)"
+    skipped=$((skipped + 1))
+    ;;
+  *) complain "the manual does not build, or has a broken link" ;;
+esac
+
 if command -v cargo-deny >/dev/null; then
   cargo deny --offline check bans licenses sources
 else
   echo "lint: cargo-deny is not installed, licence and source rules skipped (cargo install cargo-deny --locked)"
+  skipped=$((skipped + 1))
 fi
 [ "$fail" = 0 ]
-echo "lint: clean"
+echo "lint: clean, $skipped skipped"

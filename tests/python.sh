@@ -12,4 +12,5 @@ for suite in moto boto3 deploy; do
 done
 # The tables of AWS's facts against the service models that boto3 has.
 "$python" tests/facts.py "$("$python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')" || status=1
+"$python" docs/generate.py --check "$MESH_BINARIES" || status=1
 exit "$status"

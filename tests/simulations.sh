@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-$PWD/target}
 seeds=${MESH_SIM_SEEDS:-10000}
 
-# A workspace of its own: docs/simulation.md explains why.
+# A workspace of its own: docs/internals/testing.md explains why.
 [ "${MESH_WHOLE_SEEDS:-}" = 0 ] || (cd tests/whole && CARGO_TARGET_DIR="$target/whole" cargo test --locked "$@")
 
 # A release build of the simulator pays off only for more seeds than these. The debug build is that of `make build`.

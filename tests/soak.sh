@@ -3,7 +3,7 @@
 #   RUNS=200     failovers with random kills of leaders and executors, SERVICES (8) at a time
 #   CUTS=60      power cuts of a coordinator's disk (root and qemu-storage-daemon, else skipped)
 #   LOG_CUTS=500 power cuts of a coordinator's log while commands of up to 100 KB are written
-#   HISTORIES=25 histories of what clients are answered under faults, verified by two checkers (docs/linearizability.md)
+#   HISTORIES=25 histories of what clients are answered under faults, verified by two checkers (docs/internals/testing.md)
 #   STORMS=25    storms between regions far apart: cuts, losses, kills, stops, several at a time (root and TUN devices, else skipped)
 #   OPERATOR_SEEDS=100000 sequences of the random operator in simulation
 #   SEQUENCES=50 sequences of the random operator on the real programs (root, TUN devices, PostgreSQL and Knot DNS, else skipped)
@@ -77,7 +77,7 @@ MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite copies::a_table_and_a_bucket_a
 echo "soak: a migration of $copy_items items and its rollback: MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items"
 MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite migrations::no_acknowledged_write
 
-echo "soak: the rows of docs/failure-model.md: MESH_SOAK_ROWS=all"
+echo "soak: the rows of docs/concepts/failure-model.md: MESH_SOAK_ROWS=all"
 MESH_SOAK_ROWS=all suite partitions::
 MESH_SOAK_ROWS=all suite losses::
 

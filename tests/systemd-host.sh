@@ -88,7 +88,7 @@ for unit in mesh-coordinator mesh-agent; do
 done
 passed "the agent has a session; both programs are in their sandbox, and can write their certificates"
 
-# As docs/install.md explains under "Secrets as systemd credentials".
+# As docs/admin/deployment.md explains under "Secrets as systemd credentials".
 for file in issuing.pem issuing.key; do
   install -m 600 "/etc/mesh/$file" "/etc/credstore/mesh.$file"
   rm "/etc/mesh/$file"
@@ -157,7 +157,7 @@ passed "the watchdog restarts both programs when they hang"
 eventually is writer ActiveState active
 passed "the writer starts again when its region may write again"
 
-# As docs/operations.md explains under "Agents as name servers".
+# As docs/guides/dns.md explains under "Agents as name servers".
 cat >>/etc/mesh/agent.toml <<'END'
 [name_server]
 listen = "127.0.0.1:53"

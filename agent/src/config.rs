@@ -22,11 +22,15 @@ const CALL_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 100..=60_000;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AgentConfig {
+    /// The mesh's name. Must match the certificate.
     pub mesh: String,
+    /// This agent's unique name.
     pub agent: AgentId,
+    /// This agent's region.
     pub region: RegionId,
     /// `host:port` of each.
     pub coordinators: Vec<String>,
+    /// Directory for the journal. Must survive restarts.
     pub data_dir: PathBuf,
     pub tls: TlsFiles,
     #[serde(default)]
@@ -94,7 +98,9 @@ pub struct NameServerConfig {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DnsConfig {
+    /// Resolvers for probes and verification. Default: the system's.
     pub nameservers: Vec<SocketAddr>,
+    /// Authoritative servers of the hosted zones. Default: each zone's NS records.
     pub route53_nameservers: Vec<SocketAddr>,
     /// The servers that this agent updates for `rfc2136` routing, by zone name.
     pub zones: BTreeMap<String, ZoneConfig>,

@@ -1,4 +1,4 @@
-//! Exit codes: what a script may branch on. They are documented in `meshctl COMMAND --help` and docs/cli.md.
+//! Exit codes: what a script may branch on. They are documented in `meshctl COMMAND --help` and docs/reference/scripting.md.
 
 use std::process::ExitCode;
 

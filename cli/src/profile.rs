@@ -10,6 +10,7 @@ use crate::failure::Failure;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profile {
+    /// The mesh's name. Must match the certificate.
     pub mesh: String,
     /// host:port of each coordinator.
     pub coordinators: Vec<String>,
@@ -32,8 +33,9 @@ pub fn load(explicit: Option<&Path>) -> Result<Profile, Failure> {
         .or_else(default_path)
         .ok_or_else(|| Failure::usage("no profile: neither --profile nor HOME is set"))?;
     if explicit.is_none() && !path.exists() {
-        return Err(Failure::usage(format!("no profile at {}", path.display()))
-            .hint("give one with --profile FILE or MESH_PROFILE; docs/cli.md shows its three entries"));
+        return Err(Failure::usage(format!("no profile at {}", path.display())).hint(
+            "give one with --profile FILE or MESH_PROFILE; docs/reference/scripting.md shows its three entries",
+        ));
     }
     let mut profile: Profile = mesh_runtime::config::load(&path).map_err(|error| Failure::usage(error.to_string()))?;
     if profile.coordinators.is_empty() {

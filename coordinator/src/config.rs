@@ -29,11 +29,17 @@ const INITIAL_MEMBERS_MAX: usize = 7;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
+    /// The mesh's name. Must match the certificate.
     pub mesh: String,
+    /// Unique id. Never reuse it after a disk loss.
     pub node_id: u64,
+    /// This coordinator's region.
     pub region: RegionId,
+    /// The gRPC listen address.
     pub listen: SocketAddr,
+    /// The `host:port` that others connect to.
     pub advertise: String,
+    /// Directory for the log, snapshots and history.
     pub data_dir: PathBuf,
     #[serde(default)]
     pub bootstrap: Vec<InitialMemberConfig>,
@@ -53,19 +59,26 @@ pub struct Config {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InitialMemberConfig {
+    /// An initial member's `node_id`. All initial members list the same set.
     pub id: u64,
+    /// Its `advertise` address.
     pub address: String,
+    /// Its region.
     pub region: RegionId,
 }
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsConfig {
+    /// Leaf and chain, PEM. Renewal rewrites it.
     pub certificate: PathBuf,
+    /// Private key, PEM.
     pub key: PathBuf,
+    /// Trusted root CAs, PEM.
     pub authorities: PathBuf,
     /// The certificate and key that sign renewals. Set both or neither.
     pub issuing_certificate: Option<PathBuf>,
+    /// The key of `issuing_certificate`.
     pub issuing_key: Option<PathBuf>,
 }
 
@@ -73,9 +86,13 @@ pub struct TlsConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimingConfig {
+    /// Raft heartbeat interval. All timings are in milliseconds. Default: 300.
     pub heartbeat: u64,
+    /// Shortest election timeout. Default: 1000.
     pub election_min: u64,
+    /// Longest election timeout. Default: 1500.
     pub election_max: u64,
+    /// Time without a message after which an agent's steps are reassigned. Default: 6000.
     pub agent_silence: u64,
     /// Maximum time between two checks of whether a service's standby could take over.
     pub readiness_interval: u64,

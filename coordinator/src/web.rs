@@ -42,12 +42,15 @@ const BODY_BYTES_MAX: usize = 16 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WebConfig {
+    /// The HTTPS listen address.
     pub listen: SocketAddr,
     /// How browsers reach it: `https://HOST:PORT`. Without it, the host of `advertise` and the port of `listen`.
     pub url: Option<String>,
     /// A certificate that browsers trust; set it together with its key. Without it the coordinator presents its own.
     pub certificate: Option<PathBuf>,
+    /// The key of `certificate`.
     pub key: Option<PathBuf>,
+    /// `coordinator-can-use-browser-keys` enables approval keys in browsers.
     #[serde(default)]
     pub accepted_risks: Vec<WebRisk>,
 }

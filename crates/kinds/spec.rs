@@ -1,4 +1,4 @@
-//! The pure half of every kind of resource: its keys, rules, steps and permissions (docs/adding-a-resource.md).
+//! The pure half of every kind of resource: its keys, rules, steps and permissions (docs/internals/adding-a-kind.md).
 //!
 //! Every kind implements [`ResourceKind`], and its steps implement [`StepSpec`]. A database that the mesh fences and
 //! promotes step by step also has a [`writer::Writer`], and a DNS name has a [`dns::DnsProvider`].

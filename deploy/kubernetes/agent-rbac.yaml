@@ -12,7 +12,7 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [list]
-  # Why a pod stands pending, whether there may be more, and whether something else sets the replicas.
+  # Why a pod is pending, whether there may be more, and whether something else sets the replicas.
   - apiGroups: [""]
     resources: [pods, resourcequotas]
     verbs: [list]

@@ -1,5 +1,5 @@
 # What an operator must know. Scrape the coordinators as job `mesh-coordinator` and the agents as `mesh-agent`
-# (docs/operations.md, Monitoring). `promtool test rules tests.yml` plays each alert.
+# (docs/admin/monitoring.md). `promtool test rules tests.yml` plays each alert.
 groups:
   - name: mesh
     rules:
@@ -17,7 +17,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Most coordinators are down or out of reach: nothing can be decided"
-          description: "Start them again with their disks. If the disks are lost, too: docs/operations.md, Restore."
+          description: "Start them again with their disks. If the disks are lost, too: docs/incident/restore.md."
 
       - alert: MeshCoordinatorDown
         expr: min by (mesh, coordinator, region) (mesh_coordinator_reachable) == 0
@@ -25,7 +25,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Coordinator {{ $labels.coordinator }} in {{ $labels.region }} does not answer the leader"
-          description: "Of three coordinators one may be down. Start it again, or replace it: docs/operations.md, Membership."
+          description: "Of three coordinators one may be down. Start it again, or replace it: docs/admin/membership.md."
 
       - alert: MeshCoordinatorNotReady
         expr: mesh_coordinator_ready == 0
@@ -33,7 +33,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Coordinator {{ $labels.node }} of mesh {{ $labels.mesh }} takes no part"
-          description: "/readyz on {{ $labels.instance }} says why."
+          description: "/readyz on {{ $labels.instance }} shows why."
 
       - alert: MeshAgentWithoutSession
         expr: mesh_agent_connected == 0
@@ -41,7 +41,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Agent {{ $labels.agent }} has no session with the leader"
-          description: "It sees and does nothing for the mesh. Its log says which coordinators it has tried."
+          description: "It runs no probes or steps for the mesh. Its log shows which coordinators it has tried."
 
       - alert: MeshAgentsMissing
         expr: sum by (mesh, region) (mesh_agents_registered) > sum by (mesh, region) (mesh_agents_connected)
@@ -63,7 +63,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.service }}: {{ $labels.region }} was left and may still accept writes"
-          description: "Keep clients away from it. The mesh closes it as soon as anything there answers; `meshctl status` shows the run."
+          description: "Keep clients away from it. The mesh fences it as soon as anything there answers; `meshctl status` shows the run."
 
       - alert: MeshNeedsAPerson
         expr: max by (mesh, service, kind) (mesh_service_alerts) > 0
@@ -87,12 +87,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }} and was not renewed"
-          description: "Its log says why. Once it has expired, the program cannot talk to the mesh: `meshctl admin pki issue` makes a new one."
+          description: "Its log shows why. Once it has expired, the program cannot talk to the mesh: `meshctl admin pki issue` makes a new one."
 
       - alert: MeshAuthorityExpires
         expr: min by (mesh) (mesh_certificate_expiry_timestamp_seconds{certificate="authority"}) - time() < 30 * 86400
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The issuing authority of mesh {{ $labels.mesh }} expires in {{ $value | humanizeDuration }}"
-          description: "`meshctl admin pki renew`: docs/operations.md, Once a year."
+          summary: "The issuing CA of mesh {{ $labels.mesh }} expires in {{ $value | humanizeDuration }}"
+          description: "`meshctl admin pki renew`: docs/admin/certificates.md."

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs or updates the mesh on this host, from the directory that this script is in: programs, units, and the files of
-# `config/`. Run it as root. docs/install.md makes the directory.
+# `config/`. Run it as root. docs/start/install.md makes the directory.
 set -eu
 cd "$(dirname "$0")"
 root=${DESTDIR:-}

@@ -1,5 +1,5 @@
 output "configurations" {
-  description = "Configuration file of each program, by its name: to be packed with its certificate into its secret (docs/install.md)."
+  description = "Configuration file of each program, by its name: to be packed with its certificate into its secret (docs/admin/deployment.md)."
   value = merge(
     {
       for name, region in var.regions : "coordinator-${region.coordinator_id}" => replace(replace(replace(replace(replace(replace(
@@ -24,6 +24,6 @@ output "secrets" {
 }
 
 output "lease_endpoints" {
-  description = "Where proxies of each region ask for the lease: http://NAME:9180/v1/lease/SERVICE."
+  description = "Where proxies of each region poll the lease: http://NAME:9180/v1/lease/SERVICE."
   value       = { for name, region in module.region : name => region.lease_endpoint }
 }

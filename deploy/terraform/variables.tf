@@ -43,7 +43,7 @@ variable "mesh_networks" {
 }
 
 variable "lease_networks" {
-  description = "CIDR blocks of the proxies and load balancers that ask the lease endpoint. Plain HTTP."
+  description = "CIDR blocks of the proxies and load balancers that poll the lease endpoint. Plain HTTP."
   type        = list(string)
   default     = []
 }

@@ -1,5 +1,5 @@
-"""docs/install.md, command by command, as a reader would paste it into one shell; then the upgrade and the new root
-authority of docs/operations.md, on the same hosts.
+"""docs/start/install.md and docs/start/aws.md, command by command, as a reader would paste them into one shell; then
+docs/admin/upgrade.md and the new root CA of docs/admin/certificates.md, on the same hosts.
 
 The three hosts are directories with an address of the loopback network each. `ssh`, `scp` and `systemctl` are small
 programs that act there; the commands themselves, the units' command lines and the daemons are the real ones. In AWS's
@@ -16,8 +16,8 @@ import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BINARIES = pathlib.Path(os.environ["MESH_BINARIES"])
-PAGE = ROOT / "docs" / "install.md"
-OPERATIONS = ROOT / "docs" / "operations.md"
+DOCS = ROOT / "docs"
+PAGES = ["start/install.md", "start/aws.md", "admin/deployment.md"]
 WITHIN = 300
 UNTIL_AGENTS_ARE_IN = "until [ $(meshctl status | grep -cE '^  (use1|usw2|euc1)-a .*(connected|via)') = 3 ]; do sleep 0.2; done"
 
@@ -63,14 +63,14 @@ esac""",
 }
 
 
-def blocks(page=None):
+def blocks(page):
     """(language, text) of each code block; `sh aws` needs an account."""
-    return re.findall(r"^```(\w+(?: \w+)?)\n(.*?)^```$", page or PAGE.read_text(), re.S | re.M)
+    return re.findall(r"^```(\w+(?: \w+)?)\n(.*?)^```$", page, re.S | re.M)
 
 
-def commands(heading):
-    """The code blocks of one section of docs/operations.md."""
-    section = OPERATIONS.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+def commands(page, heading):
+    """The code blocks of one section of a page."""
+    section = (DOCS / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return [text for _, text in blocks(section)]
 
 
@@ -136,7 +136,7 @@ def test_every_command_of_the_page_runs_and_says_what_the_page_says(site):
     shell = Shell(tmp_path / "repository", env)
     net = f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}"
     said = ""
-    for language, text in blocks():
+    for language, text in blocks("".join((DOCS / page).read_text() for page in PAGES)):
         for number in (1, 2, 3):
             text = text.replace(f"10.{number}.0.10", f"{net}.{number}")
             (tmp_path / "site" / f"{net}.{number}").mkdir(exist_ok=True)
@@ -156,8 +156,8 @@ def test_every_command_of_the_page_runs_and_says_what_the_page_says(site):
 
 def upgrade_and_replace_the_root(shell, tmp_path):
     """One round of restarts serves both."""
-    install, restart = commands("Upgrade")
-    trust_both, issue, trust_new, give_issuing = commands("Replacing the root authority")
+    install, restart = commands("admin/upgrade.md", "Rolling upgrade")
+    trust_both, issue, trust_new, give_issuing = commands("admin/certificates.md", "Replacing the root CA")
     roots = sorted((tmp_path / "site").glob("*/root"))
 
     def processes():

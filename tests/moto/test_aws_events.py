@@ -1,4 +1,4 @@
-"""The four tests of the runbook that `docs/runbooks.md` compares: AWS Health events of two regions, each notified once."""
+"""The four tests of the runbook that `docs/tools/runbook-linter.md` compares: AWS Health events of two regions, each notified once."""
 
 import json
 import time

@@ -27,7 +27,7 @@ pub async fn check(context: &Context, args: &CheckArgs) -> CommandResult {
             "the manifest of {} has no `infrastructure`, so there is nothing to check",
             manifest.service
         ))
-        .hint("list your buckets, tables and environments there: docs/check.md has an example")
+        .hint("list your buckets, tables and environments there: docs/tools/check.md has an example")
     };
     let infrastructure = manifest.infrastructure.as_ref().ok_or_else(no_infrastructure)?;
     let names: Vec<&str> = infrastructure.environments.iter().map(|candidate| candidate.name.as_str()).collect();

@@ -196,7 +196,7 @@ mod tests {
         );
     }
 
-    /// docs/notifications.md has the sum in parts; the runbook that this replaces has a limit of $15.
+    /// docs/guides/notifications.md has the sum in parts; the runbook that this replaces has a limit of $15.
     #[test]
     fn the_script_states_its_cost() {
         assert!(script(&regions(), "mesh-aws-health", Some("seen")).contains("about $0.22 a month"));

@@ -215,7 +215,7 @@ fn to_failure(error: PkiError) -> Failure {
     match error {
         PkiError::AuthorityExpired => failure.hint(
             "where ca.key is kept, run `meshctl admin pki renew --dir DIR`, then copy issuing.pem and issuing.key to \
-             every coordinator (docs/operations.md has the other steps)",
+             every coordinator (docs/admin/certificates.md has the other steps)",
         ),
         PkiError::File { .. }
         | PkiError::KeyMismatch

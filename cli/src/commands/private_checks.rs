@@ -14,7 +14,7 @@ pub fn print(context: &Context, path: &Path) -> CommandResult {
     let lines = private_check_commands(&manifest.context());
     if lines.is_empty() {
         return Err(Failure::failed(format!("{} has no private `health-endpoints`", manifest.service)).hint(
-            "write `routing: route53-health` and the agents' private addresses into `traffic` (docs/operations.md)",
+            "write `routing: route53-health` and the agents' private addresses into `traffic` (docs/guides/dns.md)",
         ));
     }
     let commands: Vec<&String> = lines.iter().filter(|line| !line.starts_with('#')).collect();

@@ -32,7 +32,7 @@ fn select_rollout<'s>(service: &'s Service, name: Option<&str>) -> Result<&'s Ro
     let names = || specs.iter().map(|spec| spec.name.as_str()).collect::<Vec<_>>().join(", ");
     match (name, specs) {
         (_, []) => Err(Failure::usage(format!("the manifest of {id} has no `rollouts`"))
-            .hint("docs/traffic.md has an example; `meshctl traffic shift` changes the shares once")),
+            .hint("docs/guides/traffic.md has an example; `meshctl traffic shift` changes the shares once")),
         (None, [only]) => Ok(only),
         (None, _) => Err(Failure::usage(format!("{id} has several rollouts: name one of {}", names()))),
         (Some(name), _) => specs

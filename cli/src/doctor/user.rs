@@ -16,9 +16,9 @@ const EXPIRY_WARNING: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// No profile, or none that can be read.
 pub fn without_profile(path: &Path, failure: &Failure) -> Diagnostic {
     let remediation = if path.exists() {
-        "correct it; docs/cli.md shows its three entries"
+        "correct it; docs/reference/scripting.md shows its three entries"
     } else {
-        "write it: name of the mesh, its coordinators, [tls] with certificate, key and authorities (docs/cli.md); \
+        "write it: name of the mesh, its coordinators, [tls] with certificate, key and authorities (docs/reference/scripting.md); \
          a new mesh starts with: meshctl admin pki init --dir DIR --mesh NAME; to try it without a cloud: mesh-demo up"
     };
     Diagnostic::problem(format!("profile {}", path.display()), failure.message.clone(), remediation)

@@ -206,7 +206,7 @@ fn checks(scope: &DraftScope<'_>, databases: &[DatabasePair<'_>]) -> String {
     let mut out = text::comment(
         0,
         "Check the application of each region directly, not via the public DNS name: an http check with the URL \
-         of each region's load balancer detects more than these port checks (docs/manifest.md).",
+         of each region's load balancer detects more than these port checks (docs/reference/manifest.md).",
     );
     let in_both_regions = databases.iter().zip(1..).filter_map(|(DatabasePair { primary, replica, .. }, nth)| {
         let (in_primary, in_standby) = (primary.endpoint.as_ref()?, replica.endpoint.as_ref()?);

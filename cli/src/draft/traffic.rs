@@ -127,7 +127,7 @@ fn render_no_records(
         ),
     };
     let note = format!(
-        "The DNS records by which clients find the service. None was drafted: {reason}.{others} docs/manifest.md \
+        "The DNS records by which clients find the service. None was drafted: {reason}.{others} docs/reference/manifest.md \
          shows how to write one. Without any, clients stay at the fenced region after a failover: delete this \
          line only if they find the region by other means."
     );

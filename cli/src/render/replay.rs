@@ -69,7 +69,7 @@ fn describe(decision: &PolicyDecision) -> String {
     }
 }
 
-/// docs/what-if.md has the shape. Times are Unix milliseconds.
+/// docs/guides/simulation.md has the shape. Times are Unix milliseconds.
 pub fn json(result: &ReplayResult) -> Value {
     json!({
         "moments": result.samples,

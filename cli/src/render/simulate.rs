@@ -50,7 +50,7 @@ impl SecondFaultSummary {
 }
 
 impl SimulationReport<'_> {
-    /// docs/what-if.md has the shape.
+    /// docs/guides/simulation.md has the shape.
     pub fn json(&self) -> Value {
         let objectives = &self.input.manifest.objectives;
         let assumptions = self.input.assumptions.all();

@@ -78,9 +78,13 @@ fn the_help_documents_every_exit_code() {
     for exit in meshctl::exit::Exit::ALL {
         assert!(help.contains(exit.meaning()), "{} is missing in\n{help}", exit.meaning());
     }
-    let docs = include_str!("../../../docs/cli.md");
+    let docs = include_str!("../../../docs/reference/scripting.md");
     for exit in meshctl::exit::Exit::ALL {
-        assert!(docs.contains(&format!("| {} | {} |", exit.code(), exit.meaning())), "docs/cli.md: {}", exit.code());
+        assert!(
+            docs.contains(&format!("| {} | {} |", exit.code(), exit.meaning())),
+            "docs/reference/scripting.md: {}",
+            exit.code()
+        );
     }
 }
 

@@ -19,7 +19,7 @@ const TERMINATORS: [&str; 13] = ["`", "\"", "\\", "](", "  ", " #", "|", ";", "&
 fn every_mentioned_command_and_flag_exists() {
     let (root, mut problems) = (command_tree(), Vec::new());
     let files = files(Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the repository"));
-    assert!(files.iter().any(|file| file.ends_with("docs/cli.md")));
+    assert!(files.iter().any(|file| file.ends_with("docs/reference/scripting.md")));
     for file in files {
         let bytes = std::fs::read(&file).expect("a readable file");
         let unknown = unknown_words(&root, &String::from_utf8_lossy(&bytes));

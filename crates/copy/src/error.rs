@@ -35,7 +35,7 @@ impl CopyError {
         );
         Self::refused(reason).hint(
             "run it where it was started, or move that directory here. Only if both sides are equal now \
-             (`meshctl tools copy verify`), start it with --begin. Otherwise see docs/copy.md, \"Lost progress\"",
+             (`meshctl tools copy verify`), start it with --begin. Otherwise see docs/tools/copy.md, \"Lost progress\"",
         )
     }
 

@@ -4,7 +4,7 @@
 //! position and that a coordinator checks again before it commits.
 //!
 //! A type that derives `JsonSchema` declares keys of the file. The comments of its fields are what `meshctl explain` and
-//! docs/manifest.md show. `mesh_manifest::schema` lists the attributes.
+//! docs/reference/manifest.md show. `mesh_manifest::schema` lists the attributes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

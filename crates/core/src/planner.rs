@@ -71,7 +71,7 @@ pub enum PlanError {
     NothingToReprotect { service: ServiceId },
     #[error("{service} has no procedure {name}: its procedures: {known}")]
     NoProcedure { service: ServiceId, name: String, known: String },
-    #[error("the manifest of {service} has no `migration`: docs/migrate.md has an example")]
+    #[error("the manifest of {service} has no `migration`: docs/guides/migration.md has an example")]
     NoMigration { service: ServiceId },
     #[error("{service} has no traffic record: there is nothing to set up")]
     NoTraffic { service: ServiceId },

@@ -52,7 +52,7 @@ pub(crate) struct Document {
     /// Recovery objectives: acceptable downtime and data loss.
     objectives: Objectives,
     /// Default times of automatic failovers. fastest: critical checks twice a second, sustained 2s, leases of 2s with a
-    /// margin of 500ms (docs/detection.md).
+    /// margin of 500ms (docs/concepts/detection.md).
     #[schemars(extend("default" = "standard"))]
     pub preset: Preset,
     /// Health checks that agents run.
@@ -75,20 +75,20 @@ pub(crate) struct Document {
     fence: Option<Vec<fence::FenceKeys>>,
     /// Length and margin of the leases. Needs a fence.
     lease: Option<fence::LeaseKeys>,
-    /// Commands of your own that are part of every failover (docs/steps.md).
+    /// Commands of your own that are part of every failover (docs/guides/steps.md).
     steps: Option<Vec<CustomStep>>,
     /// Runbooks other than failovers, by name: `meshctl run start SERVICE PROCEDURE`.
     procedures: Option<BTreeMap<String, Procedure>>,
-    /// The kinds of client (docs/clients.md): `doctor` and `simulate` report how long each of them hangs, and a move
+    /// The kinds of client (docs/guides/clients.md): `doctor` and `simulate` report how long each of them hangs, and a move
     /// waits until they have left the old region.
     #[serde(default)]
     #[schemars(extend("items" = {"enum": mesh_core::plan::clients::NAMES.as_slice()}))]
     clients: Vec<String>,
-    /// How often a failover is tested (docs/drills.md).
+    /// How often a failover is tested (docs/guides/drills.md).
     drills: Option<DrillPolicy>,
-    /// How the service moves to another region permanently: `meshctl migrate` (docs/migrate.md).
+    /// How the service moves to another region permanently: `meshctl migrate` (docs/guides/migration.md).
     migration: Option<Migration>,
-    /// Buckets and tables of each environment, which `meshctl tools check` checks (docs/check.md).
+    /// Buckets and tables of each environment, which `meshctl tools check` checks (docs/tools/check.md).
     infrastructure: Option<InfrastructureKeys>,
     /// Known risks that you accept. A configuration that has any other one is refused.
     accepted_risks: Option<BTreeSet<Risk>>,

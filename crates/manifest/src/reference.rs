@@ -1,4 +1,4 @@
-//! The keys as people look them up: `meshctl explain`, and the tables of docs/manifest.md.
+//! The keys as people look them up: `meshctl explain`, and the tables of docs/reference/manifest.md.
 
 use crate::read::{describe, example};
 use crate::schema::{Field, Kind, Schema};

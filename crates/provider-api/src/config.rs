@@ -83,6 +83,7 @@ pub struct AwsConfig {
     pub endpoint_url: Option<String>,
     /// Set both the key id and the secret, or neither.
     pub access_key_id: Option<String>,
+    /// Default: the standard AWS credential chain.
     pub secret_access_key: Option<String>,
     /// The role that is assumed only for calls to Route 53, if the zones are in another account.
     pub route53_role_arn: Option<String>,
@@ -154,6 +155,7 @@ pub struct ProgramConfig {
     /// In place of `allow`: a manifest may give it any arguments.
     #[serde(default)]
     pub allow_any_arguments: bool,
+    /// `wildcard-can-select-server-or-program` permits `*` in `allow`.
     #[serde(default)]
     pub accepted_risks: Vec<ProgramRisk>,
     /// Further variables of its environment.

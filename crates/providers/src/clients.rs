@@ -162,7 +162,7 @@ fn evaluate(all: &[(&'static str, RemainingTraffic)], from: &RegionId, percent: 
     ResourceObservation::Pending {
         note: format!(
             "{}. Connected clients stay until their connections end: lower `client_keep_alive.seconds` of the load balancer, \
-             or restart them (docs/clients.md)",
+             or restart them (docs/guides/clients.md)",
             undrained.join("; ")
         ),
     }

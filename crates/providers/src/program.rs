@@ -273,7 +273,7 @@ fn executable(name: &str, program: &ProgramConfig) -> Result<PathBuf, Problem> {
             program.path.as_ref().map_or_else(|| format!("in {PATH}"), |path| format!("at {}", path.display()));
         Problem::new(
             format!("{name} is not installed on this agent's host: there is no executable {location}"),
-            format!("install it (docs/steps.md#install-the-programs), or set `path` in `[programs.{name}]`"),
+            format!("install it (docs/guides/steps.md#install-the-programs), or set `path` in `[programs.{name}]`"),
         )
     })
 }

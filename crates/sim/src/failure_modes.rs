@@ -1,4 +1,4 @@
-//! The rows of docs/failure-model.md: a fault, the allowed health of the primary's region, and whether the service
+//! The rows of docs/concepts/failure-model.md: a fault, the allowed health of the primary's region, and whether the service
 //! fails over.
 
 use mesh_core::health::HealthStatus;

@@ -3,7 +3,7 @@
 //! Single-threaded and deterministic for a seed. `mesh-core` itself decides: the agents' hysteresis, lease holders,
 //! gates and executors; the leader's signals, health evaluation, engine, proposals and lease table; the replicated
 //! state. The environment is modelled: network links, clocks, processes, disks, a replicated log, databases. The
-//! checkers see all of it, and share no code with what they check. docs/simulation.md lists what is covered.
+//! checkers see all of it, and share no code with what they check. docs/internals/testing.md lists what is covered.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "an oracle, fault or planted bug concerns few variants")]
 #![allow(

@@ -1,4 +1,4 @@
-//! Noise that must move nothing: alerts of the kinds of docs/failure-model.md, several at a time, drawn from the seed.
+//! Noise that must move nothing: alerts of the kinds of docs/concepts/failure-model.md, several at a time, drawn from the seed.
 //!
 //! What must not happen is known from the faults, not from what anybody saw: the primary's workload lives all the time, and
 //! no two other regions have lost their way to it, nor does one flap or fail questions, for as long as `sustained`.

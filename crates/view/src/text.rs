@@ -128,7 +128,7 @@ pub fn lost_writes_details(entry: &LostWrites) -> String {
     }
     for directory in &entry.data_directories {
         out.push_str(&format!(
-            "  copy of the data directory on the server's host in {}: {directory} (docs/postgresql.md, \"Read lost writes\")\n",
+            "  copy of the data directory on the server's host in {}: {directory} (docs/reference/postgresql.md, \"Read lost writes\")\n",
             entry.region
         ));
     }

@@ -89,7 +89,7 @@ resource "aws_ecs_service" "agent" {
   deployment_maximum_percent         = 100
   availability_zone_rebalancing      = "DISABLED"
   # ECS would stop each agent that the load balancer finds without a session: all of them, while the coordinators are lost. An agent
-  # that starts holds no right, so the region could not write any more. It ignores the health checks for the longest time there is.
+  # that starts has no lease, so the region could not write any more. It ignores the health checks for the longest time there is.
   health_check_grace_period_seconds = 2147483647
   network_configuration {
     subnets         = var.subnet_ids

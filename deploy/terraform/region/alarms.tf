@@ -1,4 +1,4 @@
-# What AWS itself can see. What only the mesh knows (a leader, a region that is not closed) is in deploy/prometheus.
+# What AWS itself can see. What only the mesh knows (a leader, a region that is not fenced) is in deploy/prometheus.
 
 resource "aws_cloudwatch_metric_alarm" "stopped" {
   for_each            = local.programs

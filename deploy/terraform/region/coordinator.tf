@@ -59,7 +59,7 @@ resource "aws_instance" "coordinator" {
   "VOLUME", replace(aws_ebs_volume.coordinator.id, "-", ""))
   tags = { Name = "${local.name}-${local.coordinator}" }
   lifecycle {
-    # A new image of the host must not replace all coordinators at once: README.md says how to do it one by one.
+    # A new image of the host must not replace all coordinators at once: README.md shows how to do it one by one.
     ignore_changes = [ami, user_data]
   }
 }

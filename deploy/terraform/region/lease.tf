@@ -1,5 +1,5 @@
 # The lease endpoint of the region, for proxies on the writer's path. Only agents with a session get questions. While no agent
-# has one (all coordinators are lost) the load balancer asks all of them, and a region that holds its right still gets its yes.
+# has one (all coordinators are lost) the load balancer polls all of them, and a region that has its lease still gets status 200.
 
 resource "aws_lb" "lease" {
   # checkov:skip=CKV_AWS_91:A network load balancer writes access logs to S3 only for TLS listeners, and this one has none.

@@ -24,7 +24,7 @@ resource "aws_cloudwatch_log_group" "this" {
   retention_in_days = 365
 }
 
-# Terraform makes the secrets and never sees what is in them: `meshctl admin pki pack` makes that (docs/install.md).
+# Terraform makes the secrets and never sees what is in them: `meshctl admin pki pack` makes that (docs/admin/deployment.md).
 resource "aws_secretsmanager_secret" "files" {
   # checkov:skip=CKV_AWS_149:AWS's own key encrypts it. A key of your own that is disabled would stop the mesh.
   # checkov:skip=CKV2_AWS_57:The programs renew their certificate and key on their own disk. The secret is for the first start.

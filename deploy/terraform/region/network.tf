@@ -1,4 +1,4 @@
-# The lists of networks are few and fixed, so each rule is one resource: a change of one closes no other.
+# The lists of networks are few and fixed, so each rule is one resource: a change of one affects no other.
 
 locals {
   # Port, whom it is for, and which security group it is a rule of.
@@ -55,7 +55,7 @@ resource "aws_vpc_security_group_ingress_rule" "open" {
   cidr_ipv4         = each.value.cidr
 }
 
-# The load balancer asks 9182 whether the agent has a session, and sends questions to 9180.
+# The load balancer polls 9182 whether the agent has a session, and sends requests to 9180.
 resource "aws_vpc_security_group_ingress_rule" "agent_from_lease" {
   for_each                     = toset(["9180", "9182"])
   region                       = var.region

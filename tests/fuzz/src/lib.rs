@@ -2,7 +2,7 @@
 //!
 //! A target is a function of bytes that panics where a rule is broken. The short run (`tests/short.rs`) feeds it mutated
 //! copies of its seeds and of its corpus, the same ones each time; the long run (`make fuzz`) has libFuzzer look for
-//! inputs that reach new code. docs/fuzzing.md lists the targets and what each promises.
+//! inputs that reach new code. docs/internals/testing.md lists the targets and what each promises.
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "a rule that is broken is reported by a panic")]
 

@@ -1,4 +1,4 @@
-//! The rules of the lease protocol (docs/invariants.md), each of which can be broken.
+//! The rules of the lease protocol (docs/internals/invariants.md), each of which can be broken.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rules {

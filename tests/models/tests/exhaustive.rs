@@ -107,7 +107,7 @@ fn run_until(initial: &Mesh, first: &Fault, others: &[&Fault]) -> Tally {
     tally
 }
 
-/// With a topic that drops repeats, as docs/manifest.md advises.
+/// With a topic that drops repeats, as docs/reference/manifest.md advises.
 fn manifest() -> String {
     MANIFEST.replace("shop-oncall", "shop-oncall.fifo")
 }
@@ -322,7 +322,7 @@ fn waits_for(plan: &Plan, step: &str, other: &str) -> bool {
 
 #[test]
 fn the_documented_warm_up_precedes_a_switchover_s_fence_and_delays_no_failover_s_promotion() {
-    let page = include_str!("../../../docs/steps.md");
+    let page = include_str!("../../../docs/guides/steps.md");
     let example = page.split("```yaml\n").find(|block| block.contains("name: warm-up"));
     let example = example.and_then(|block| block.split("```").next()).expect("the page has the example");
     let yaml = format!("{}{example}", manifest());

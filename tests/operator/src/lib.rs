@@ -2,7 +2,7 @@
 //!
 //! A sequence is a [`script::Script`]: a setup and lines such as `meshctl run abort RUN:orders` or `lose us-east-1`.
 //! The model works with whole steps and rounds of a second or more, not with packets. Its world has data, and the
-//! checkers follow every acknowledged write. docs/simulation.md says what is covered.
+//! checkers follow every acknowledged write. docs/internals/testing.md says what is covered.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "a judge, fault or planted bug concerns few variants")]
 #![allow(

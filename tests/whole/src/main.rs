@@ -1,5 +1,5 @@
 //! The whole system in one thread, from one seed: the coordinators and agents as they run in production, on simulated
-//! hosts, disks and clocks. docs/simulation.md says what is real.
+//! hosts, disks and clocks. docs/internals/testing.md says what is real.
 
 use std::process::ExitCode;
 

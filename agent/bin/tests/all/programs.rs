@@ -55,7 +55,7 @@ async fn a_request_of_curl_whose_reply_is_lost_blocks_the_run_without_a_secret_i
     received.await.expect("the request arrived");
 }
 
-/// With the options and variables that docs/steps.md recommends.
+/// With the options and variables that docs/guides/steps.md recommends.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_of_psql_whose_reply_is_lost_is_found_by_its_check_and_no_row_is_logged() {
     let Some(pair) = Pair::start().await else { return };

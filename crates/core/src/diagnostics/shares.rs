@@ -100,7 +100,7 @@ pub fn evaluate(record: &str, shares: &Shares, request_counts: &BTreeMap<String,
         (true, Some(_)) => Diagnostic::warning(
             subject,
             text,
-            "clients that stay connected do not resolve the name again: docs/clients.md explains how to move them",
+            "clients that stay connected do not resolve the name again: docs/guides/clients.md explains how to move them",
         ),
     }
 }

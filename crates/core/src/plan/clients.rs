@@ -1,7 +1,7 @@
 //! What clients do when a service moves, and how the manifest declares them.
 //!
 //! A DNS change does not move clients that are already connected. How long each kind of client takes was measured
-//! against names with a TTL of 5 s, on Linux and with the client's own defaults (docs/clients.md has the whole table
+//! against names with a TTL of 5 s, on Linux and with the client's own defaults (docs/guides/clients.md has the measurements
 //! and how it was made).
 
 use std::collections::BTreeSet;
@@ -268,7 +268,7 @@ pub fn persistent_connection_warnings(manifest: &Manifest, region: &RegionId) ->
         ),
         true => format!(
             "connections to load balancer {name} stay in {region} until their clients end them: add a step with `after: \
-             switchover` that drains it (docs/clients.md). Its target group needs \
+             switchover` that drains it (docs/guides/clients.md). Its target group needs \
              `deregistration_delay.connection_termination.enabled=true` and a short `deregistration_delay.timeout_seconds` \
              (300 unless it was changed)"
         ),

@@ -302,7 +302,7 @@ fn check_clients(manifest: &Manifest, problems: &mut Problems) {
             CLIENTS.iter().any(|client| client.name == kind),
             &format!("clients[{i}]"),
             format!("{kind:?} is not one of the measured kinds of client"),
-            "docs/clients.md lists them; leave others out",
+            "docs/guides/clients.md lists them; leave others out",
         );
     }
     let Some(DrainPolicy { percent, timeout }) = drain else { return };

@@ -28,7 +28,8 @@ pub(super) async fn check_server(
         preflight::run(context, request, &subject, Action::Resource(ResourceStep::Postgresql(check))).await;
     for diagnostic in diagnostics.iter_mut().filter(|diagnostic| diagnostic.level == DiagnosticLevel::Unknown) {
         diagnostic.remediation =
-            "check that the server runs, and that the agent reaches it and may log in (docs/postgresql.md)".to_owned();
+            "check that the server runs, and that the agent reaches it and may log in (docs/reference/postgresql.md)"
+                .to_owned();
     }
     diagnostics
 }

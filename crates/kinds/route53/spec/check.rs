@@ -90,6 +90,6 @@ fn check_endpoint(endpoint: &str, path: &str, problems: &mut Problems) {
         !matches!(address, Some(IpAddr::V4(ip)) if is_local(ip)),
         path,
         format!("Route 53's health checkers cannot reach {endpoint}"),
-        "give the public address of the agents, or their address in a VPC (docs/operations.md)",
+        "give the public address of the agents, or their address in a VPC (docs/guides/dns.md)",
     );
 }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::harness::{Harness, Run, execute, observe, providers};
 use super::rejoin::rejoin_config;
 
-const GUIDE: &str = include_str!("../../../../docs/postgresql.md");
+const GUIDE: &str = include_str!("../../../../docs/reference/postgresql.md");
 /// A superuser passes the fence.
 const LATE_ROWS: &str = "BEGIN READ WRITE; INSERT INTO ledger SELECT generate_series(1, 30); COMMIT";
 

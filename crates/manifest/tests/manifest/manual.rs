@@ -1,4 +1,4 @@
-//! The tables of docs/manifest.md come from the keys themselves, so that none is missing there. `make docs` writes them anew.
+//! The tables of docs/reference/manifest.md come from the keys themselves, so that none is missing there. `make docs` writes them anew.
 
 use std::collections::BTreeSet;
 
@@ -14,9 +14,9 @@ const END: &str = "<!-- end of keys -->";
 const TOP: &str = "the manifest";
 /// Where the manual says more about a key.
 const LINKS: &[(&str, &str)] = &[
-    ("standby-serves", "clients.md#names-before-the-writer"),
-    ("standbys", "operations.md#more-than-two-regions"),
-    ("objectives.max-time-without-standby", "operations.md#protected-or-not"),
+    ("standby-serves", "../guides/clients.md#dns-before-the-writer"),
+    ("standbys", "../concepts/failover.md#more-than-two-regions"),
+    ("objectives.max-time-without-standby", "../concepts/failover.md#readiness"),
     ("lease", "#fence"),
     ("checks", "#checks"),
     ("resources", "#resources"),
@@ -32,11 +32,11 @@ const LINKS: &[(&str, &str)] = &[
     ("migration", "#migration"),
     ("infrastructure", "#infrastructure"),
     ("accepted-risks", "#accepted-risks"),
-    ("policy.reprotect", "operations.md#without-a-person"),
-    ("resources.rds.instances.subnet-group", "operations.md#the-old-region-is-gone-for-good"),
-    ("traffic.variants", "traffic.md#variants"),
-    ("steps.run", "steps.md#allow-a-program"),
-    ("safety.name", "operations.md#setting-a-safety-rule-aside"),
+    ("policy.reprotect", "../incident/failback.md#automatic-reprotect"),
+    ("resources.rds.instances.subnet-group", "../reference/rds.md#reprotect"),
+    ("traffic.variants", "../guides/traffic.md#variants"),
+    ("steps.run", "../guides/steps.md#allow-a-program"),
+    ("safety.name", "../guides/safety-rules.md#override-a-rule"),
 ];
 
 /// What the tables of one page share.
@@ -114,7 +114,7 @@ fn linked(text: &str) -> String {
     let (mut out, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once("docs/") {
         let (name, more) = after.split_once(".md").expect("docs/ has pages");
-        out.push_str(&format!("{before}[{name}.md]({name}.md)"));
+        out.push_str(&format!("{before}[{name}.md](../{name}.md)"));
         rest = more;
     }
     out + rest
@@ -146,7 +146,7 @@ fn render_page(page: &str) -> String {
 
 #[test]
 fn the_tables_of_the_manual_are_those_of_the_keys() {
-    let file = root("../../docs/manifest.md");
+    let file = root("../../docs/reference/manifest.md");
     let page = std::fs::read_to_string(&file).expect("the manual");
     assert!(
         page.contains(&format!("{BEGIN}{TOP} -->")),
@@ -158,7 +158,7 @@ fn the_tables_of_the_manual_are_those_of_the_keys() {
         return;
     }
     let differs = page.lines().zip(expected.lines()).find(|(actual, desired)| actual != desired);
-    assert!(page == expected, "docs/manifest.md is not what the keys say; run `make docs`: {differs:?}");
+    assert!(page == expected, "docs/reference/manifest.md is not what the keys say; run `make docs`: {differs:?}");
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn a_path_suffix_is_enough_and_a_typo_gets_a_suggestion() {
 /// Files that the page about new kinds names, and lines of code that it shows of them.
 #[test]
 fn the_page_about_new_kinds_shows_code_that_exists() {
-    let page = std::fs::read_to_string(root("../../docs/adding-a-resource.md")).expect("the page");
+    let page = std::fs::read_to_string(root("../../docs/internals/adding-a-kind.md")).expect("the page");
     assert!(page.lines().count() < 150, "it is short");
     let (mut rendered, mut inside) = (String::new(), false);
     for line in page.lines() {

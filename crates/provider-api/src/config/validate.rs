@@ -55,14 +55,14 @@ pub fn programs(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
             return Some(format!("{name}: at most {PATTERNS_MAX} patterns and variables"));
         }
         if program.allow.is_empty() != program.allow_any_arguments {
-            return Some(format!("{name}: set either `allow` or `allow_any_arguments = true` (docs/steps.md)"));
+            return Some(format!("{name}: set either `allow` or `allow_any_arguments = true` (docs/guides/steps.md)"));
         }
         if program.allow.iter().any(allow::Pattern::has_wildcard)
             && !program.accepted_risks.contains(&ProgramRisk::WildcardCanSelectServerOrProgram)
         {
             return Some(format!(
                 "{name}: a `*` in `allow` could let a manifest select a server, a file or a program. Write each value in \
-                 full, or check every `*` and add `{WILDCARD_RISK}` (docs/steps.md#allow-a-program)"
+                 full, or check every `*` and add `{WILDCARD_RISK}` (docs/guides/steps.md#allow-a-program)"
             ));
         }
         let reserved = program.environment.keys().find(|name| name.starts_with("MESH_") || name.contains('='));

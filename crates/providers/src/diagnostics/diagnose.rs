@@ -73,7 +73,7 @@ fn without_dns_records(request: &DiagnoseParams) -> Diagnostic {
         format!("{service} traffic"),
         "the manifest names no DNS record: after a failover clients keep connecting to the fenced region, unless \
          they find the new one by other means",
-        "list its records under `traffic` (docs/manifest.md); if a proxy or a queue routes the clients, no \
+        "list its records under `traffic` (docs/reference/manifest.md); if a proxy or a queue routes the clients, no \
          action is needed",
     )
 }

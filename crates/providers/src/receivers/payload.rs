@@ -58,7 +58,7 @@ pub(crate) fn request(payload: Payload, target: &Target, alert: &AlertPayload, k
     }
 }
 
-/// docs/notifications.md promises these fields.
+/// docs/guides/notifications.md promises these fields.
 fn plain(alert: &AlertPayload, key: &str) -> Value {
     json!({
         "service": alert.service,

@@ -102,16 +102,19 @@ fn deep_nesting_and_growing_variables_are_refused_and_not_followed() {
 
 #[test]
 fn the_documentation_lists_each_rule_and_shows_a_finding_as_it_is() {
-    let page = include_str!("../../../../docs/runbooks.md");
+    let page = include_str!("../../../../docs/tools/runbook-linter.md");
     for rule in Rule::ALL {
         let row = format!("| `{}` | {} |", rule.id(), rule.summary());
-        assert!(page.contains(&row), "docs/runbooks.md lacks the row {row}");
+        assert!(page.contains(&row), "docs/tools/runbook-linter.md lacks the row {row}");
     }
     let report = lint(include_str!("../../../../examples/runbook.md"));
     let example = report.findings.iter().find(|finding| finding.rule == Rule::AliasZone).expect("the zone is wrong");
     let line = format!("examples/runbook.md:{}: error: {} [alias-zone]", example.line, example.problem);
-    assert!(page.contains(&line), "docs/runbooks.md lacks the line {line}");
+    assert!(page.contains(&line), "docs/tools/runbook-linter.md lacks the line {line}");
     for rule in report.findings.iter().map(|finding| finding.rule.id()) {
-        assert!(page.matches(&format!("`{rule}`")).count() > 1, "docs/runbooks.md does not name {rule} at its step");
+        assert!(
+            page.matches(&format!("`{rule}`")).count() > 1,
+            "docs/tools/runbook-linter.md does not name {rule} at its step"
+        );
     }
 }

@@ -1,5 +1,5 @@
 //! Every coordinator loses its disk, and the mesh continues from an older backup: `mesh-coordinator restore`, and what
-//! docs/operations.md asks of people after it.
+//! docs/incident/restore.md asks of people after it.
 
 use std::rc::Rc;
 

@@ -162,7 +162,7 @@ impl Summary {
         }
     }
 
-    /// Times in milliseconds from the fault on. docs/what-if.md has the shape.
+    /// Times in milliseconds from the fault on. docs/guides/simulation.md has the shape.
     pub fn json(&self) -> Value {
         let named = |tallies: &BTreeMap<String, Tally>| -> BTreeMap<String, Value> {
             tallies.iter().map(|(name, tally)| (name.clone(), tally.json())).collect()

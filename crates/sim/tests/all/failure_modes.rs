@@ -1,4 +1,4 @@
-//! The rows of docs/failure-model.md in simulation, each with every leader, over short and long distances.
+//! The rows of docs/concepts/failure-model.md in simulation, each with every leader, over short and long distances.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a test that finds something else fails")]
 

@@ -1,5 +1,5 @@
 # A mesh in three regions, with a network of its own (network.tf). Change the regions and address ranges before the first apply.
-# docs/install.md, "On ECS", says what comes before and after.
+# docs/admin/deployment.md, "On ECS", shows what comes before and after.
 #
 # Peering is not transitive. Connect the VPCs of your services, and the machine that runs meshctl, to each of these VPCs.
 

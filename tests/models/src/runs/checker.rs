@@ -11,7 +11,7 @@ use mesh_core::state::run::{ExecutionState, OutcomeResult, RunState};
 use super::cloud::Effect;
 use super::mesh::Mesh;
 
-/// A rule of docs/invariants.md, and what broke it.
+/// A rule of docs/internals/invariants.md, and what broke it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub rule: &'static str,

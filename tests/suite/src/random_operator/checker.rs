@@ -10,7 +10,7 @@ use crate::orders::REGIONS;
 const EXTERNAL_CHANGE_DELAY: Duration = Duration::from_secs(3);
 /// A proof that a region is fenced can be this old at the promotion.
 const PROOF_AGE_MAX: Duration = Duration::from_secs(15);
-/// A problem that returns within this time is not paged again (docs/notifications.md).
+/// A problem that returns within this time is not paged again (docs/guides/notifications.md).
 const SAME_PROBLEM_TIMEOUT: Duration = Duration::from_secs(90);
 /// A shorter time without a write is not an outage.
 const OUTAGE_MIN: Duration = Duration::from_secs(1);

@@ -22,7 +22,7 @@ pub struct History {
     pub approvals: Vec<Duration>,
     pub moves: Vec<Move>,
     /// From and until when the mesh only pages about a second writer, and leaves the decision to people or to a run
-    /// (docs/failure-model.md): by the freeze, the run or the promotion by hand that causes it.
+    /// (docs/concepts/fencing.md): by the freeze, the run or the promotion by hand that causes it.
     pub grace_periods: BTreeMap<String, (Duration, Duration)>,
 }
 

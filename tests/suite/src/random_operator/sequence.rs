@@ -82,7 +82,7 @@ impl FromStr for Action {
             [fault, role] => named(&FAULTS, fault).zip(named(&ROLES, role)).map(|(fault, at)| Self::Fault(fault, at)),
             _ => None,
         };
-        action.ok_or_else(|| format!("`{text}` is not an action: see docs/simulation.md"))
+        action.ok_or_else(|| format!("`{text}` is not an action: see docs/internals/testing.md"))
     }
 }
 

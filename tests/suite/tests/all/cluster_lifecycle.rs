@@ -2,7 +2,7 @@
 //! somebody keeps a plan, a key is stolen. Clients write to both databases all along, and ask nobody: the service has
 //! only active fences.
 //!
-//! The test follows "Replacing an agent" and "Revoking a certificate or a key" of docs/operations.md. An agent can be retired after two
+//! The test follows "Replacing an agent" and "Revoking a certificate or a key" of docs/admin/membership.md. An agent can be retired after two
 //! minutes of silence, and a plan is refused after two minutes of growing lag. One mesh waits for both at once.
 
 #![allow(

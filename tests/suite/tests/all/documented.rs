@@ -11,26 +11,23 @@ use clap::Parser;
 use meshctl::args::Cli;
 use tempfile::TempDir;
 
-/// The pages, each run by the test of its name.
-const PAGES: &[&str] = &[
+/// Path prefixes of the pages. Each has a test below.
+const SECTIONS: &[&str] = &[
     "README.md",
-    "docs/cli.md",
-    "docs/manifest.md",
-    "docs/operations.md",
-    "docs/simulation.md",
-    "docs/what-if.md",
-    "docs/benchmarks.md",
-    "docs/traffic.md",
-    "docs/notifications.md",
-    "docs/runbooks.md",
-    "docs/drills.md",
-    "docs/web.md",
-    "docs/copy.md",
-    "docs/migrate.md",
-    "docs/check.md",
+    "docs/start/",
+    "docs/incident/",
+    "docs/guides/",
+    "docs/admin/",
+    "docs/reference/",
+    "docs/tools/",
+    "docs/internals/",
 ];
-/// It sets up hosts: `tests/deploy/test_install.py` runs it.
-const INSTALL: &str = "docs/install.md";
+/// These pages need hosts: `tests/deploy/test_install.py` covers them.
+const HOST_PAGES: &[&str] = &["docs/start/install.md", "docs/start/aws.md", "docs/admin/deployment.md"];
+/// The demo has no PostgreSQL servers, so these commands are only parsed. postgres.rs fails over and back.
+const POSTGRESQL_TUTORIAL: &str = "docs/start/postgresql.md";
+/// Its code blocks are the output of `--help`.
+const COMMAND_REFERENCE: &str = "docs/reference/commands.md";
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// A command that continues until Ctrl-C gets it after this time.
 const INTERRUPTED_AFTER: &str = "5";
@@ -262,7 +259,7 @@ fn is_only_parsed(command: &str) -> bool {
 async fn assert_all_run(page: &str) {
     let text = std::fs::read_to_string(root().join(page)).expect("the page");
     for block in blocks(&text) {
-        if block.iter().all(|command| is_only_parsed(command)) {
+        if page == POSTGRESQL_TUTORIAL || block.iter().all(|command| is_only_parsed(command)) {
             block.iter().for_each(|command| parse(command));
             continue;
         }
@@ -280,86 +277,70 @@ async fn the_commands_of_the_readme_run() {
 }
 
 #[tokio::test]
-async fn the_commands_of_the_page_about_meshctl_run() {
-    assert_all_run("docs/cli.md").await;
+async fn the_commands_of_the_start_section_run() {
+    assert_section_runs("docs/start/").await;
 }
 
 #[tokio::test]
-async fn the_commands_of_the_page_about_manifests_run() {
-    assert_all_run("docs/manifest.md").await;
+async fn the_commands_of_the_incident_section_run() {
+    assert_section_runs("docs/incident/").await;
 }
 
 #[tokio::test]
-async fn the_commands_of_the_page_about_operations_run() {
-    assert_all_run("docs/operations.md").await;
+async fn the_commands_of_the_guides_section_run() {
+    assert_section_runs("docs/guides/").await;
 }
 
 #[tokio::test]
-async fn the_commands_of_the_page_about_traffic_run() {
-    assert_all_run("docs/traffic.md").await;
+async fn the_commands_of_the_admin_section_run() {
+    assert_section_runs("docs/admin/").await;
 }
 
 #[tokio::test]
-async fn the_commands_of_the_page_about_notifications_run() {
-    assert_all_run("docs/notifications.md").await;
+async fn the_commands_of_the_reference_section_run() {
+    assert_section_runs("docs/reference/").await;
 }
 
 #[tokio::test]
-async fn the_commands_of_the_page_about_simulation_run() {
-    assert_all_run("docs/simulation.md").await;
+async fn the_commands_of_the_tools_section_run() {
+    assert_section_runs("docs/tools/").await;
 }
 
 #[tokio::test]
-async fn the_commands_of_the_page_about_simulated_outages_run() {
-    assert_all_run("docs/what-if.md").await;
+async fn the_commands_of_the_internals_section_run() {
+    assert_section_runs("docs/internals/").await;
 }
 
-#[tokio::test]
-async fn the_commands_of_the_page_about_benchmarks_run() {
-    assert_all_run("docs/benchmarks.md").await;
-}
-
-#[tokio::test]
-async fn the_commands_of_the_page_about_runbooks_run() {
-    assert_all_run("docs/runbooks.md").await;
-}
-
-#[tokio::test]
-async fn the_commands_of_the_page_about_drills_run() {
-    assert_all_run("docs/drills.md").await;
-}
-
-#[tokio::test]
-async fn the_commands_of_the_page_about_the_web_page_run() {
-    assert_all_run("docs/web.md").await;
-}
-
-#[tokio::test]
-async fn the_commands_of_the_page_about_copies_run() {
-    assert_all_run("docs/copy.md").await;
-}
-
-#[tokio::test]
-async fn the_commands_of_the_page_about_migrations_run() {
-    assert_all_run("docs/migrate.md").await;
-}
-
-#[tokio::test]
-async fn the_commands_of_the_page_about_checks_run() {
-    assert_all_run("docs/check.md").await;
+async fn assert_section_runs(section: &str) {
+    let mut pages = all_pages();
+    pages.retain(|page| page.starts_with(section));
+    pages.retain(|page| page.as_str() != COMMAND_REFERENCE && !HOST_PAGES.contains(&page.as_str()));
+    assert!(!pages.is_empty(), "{section} has no pages");
+    for page in &pages {
+        assert_all_run(page).await;
+    }
 }
 
 fn all_pages() -> Vec<String> {
     let mut pages = vec!["README.md".to_owned(), "CONTRIBUTING.md".to_owned()];
-    let docs = std::fs::read_dir(root().join("docs")).expect("the documentation");
-    pages.extend(docs.filter_map(|entry| Some(format!("docs/{}", entry.ok()?.file_name().into_string().ok()?))));
-    pages.retain(|page| page.ends_with(".md"));
+    let mut directories = vec!["docs".to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(root().join(&directory)).expect("the documentation").flatten() {
+            let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
+            if entry.path().is_dir() {
+                directories.push(path);
+            } else if path.ends_with(".md") {
+                pages.push(path);
+            }
+        }
+    }
+    pages.sort();
     pages
 }
 
 #[test]
 fn every_page_with_commands_is_run_here() {
-    for page in all_pages().iter().filter(|page| page.as_str() != INSTALL && !PAGES.contains(&page.as_str())) {
+    for page in all_pages().iter().filter(|page| !SECTIONS.iter().any(|section| page.starts_with(*section))) {
         let text = std::fs::read_to_string(root().join(page)).expect("the page");
         assert!(blocks(&text).is_empty(), "{page} has commands that no test runs: {:?}", blocks(&text));
     }

@@ -339,7 +339,7 @@ fn expire_all_certificates(harness: &Harness, programs: &[(String, &str)]) {
     }
 }
 
-/// "If it has ended already" of docs/operations.md.
+/// "If it has already expired" of docs/admin/certificates.md.
 #[tokio::test]
 async fn a_mesh_whose_certificates_have_all_expired_is_recovered_by_the_documented_commands() {
     let mut harness = Harness::start().await;

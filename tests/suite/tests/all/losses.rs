@@ -1,4 +1,4 @@
-//! The rows of docs/failure-model.md in which the primary's region is lost, in part or whole, or the quorum is, between
+//! The rows of docs/concepts/failure-model.md in which the primary's region is lost, in part or whole, or the quorum is, between
 //! regions that are far apart: the service moves automatically once and only one region ever writes, or nothing happens at all.
 //!
 //! `make test` runs one of them; `MESH_SOAK_ROWS=all` runs the others, too.

@@ -398,7 +398,7 @@ async fn reissue(harness: &Harness, pki: &Path, tls: &TlsFiles) {
     }
 }
 
-/// The steps of "Replacing the root authority" in docs/operations.md.
+/// The steps of "Replacing the root CA" in docs/admin/certificates.md.
 #[tokio::test]
 async fn the_root_authority_is_replaced_under_a_service_that_needs_its_lease() {
     let mut harness = Harness::start_automatic(LEASED).await;

@@ -1,4 +1,4 @@
-//! The rows of docs/failure-model.md that must move nothing, though the service would move automatically: links are
+//! The rows of docs/concepts/failure-model.md that must move nothing, though the service would move automatically: links are
 //! cut, slowed or lossy, processes are paused; the mesh answers, says what it sees, and changes nothing outside.
 //!
 //! `make test` runs the rows that are marked so, one mesh going through them one after the other; `MESH_SOAK_ROWS=all`, or

@@ -1,4 +1,4 @@
-//! Random commands and faults on the real programs, with real PostgreSQL servers (docs/simulation.md).
+//! Random commands and faults on the real programs, with real PostgreSQL servers (docs/internals/testing.md).
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 

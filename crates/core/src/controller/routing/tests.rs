@@ -66,7 +66,7 @@ fn answered(primary: bool, secondary: bool) -> Site {
 }
 
 /// Every state of both regions' agents, with and without leases. DNS differs from the committed target only in the
-/// cases that `docs/failure-model.md` lists.
+/// cases that `docs/guides/dns.md` lists.
 #[test]
 fn the_name_points_to_the_target_except_in_the_documented_states() {
     let mut cases = 0;

@@ -41,7 +41,7 @@ pub(super) fn check_custom(manifest: &Manifest, problems: &mut Problems) {
             !step.is_drain() || step.task.undo.is_none(),
             &format!("steps[{i}].undo"),
             "nothing is undone after a switchover",
-            "let the command itself leave the old region able to serve (docs/clients.md)",
+            "let the command itself leave the old region able to serve (docs/guides/clients.md)",
         );
     }
     check_procedures(manifest, problems);

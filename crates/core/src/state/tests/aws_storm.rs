@@ -773,7 +773,7 @@ fn ten_thousand_events_are_each_notified_once_while_everything_fails() {
     ] {
         assert!(faults.get(fault).is_some_and(|count| *count >= 50), "hardly ever: {fault}: {faults:#?}");
     }
-    // Each of them has its reason, and they stay as rare as docs/notifications.md says.
+    // Each of them has its reason, and they stay as rare as docs/guides/notifications.md says.
     assert!(
         channels[FIFO].marked <= 10 && channels[CHAT].marked <= 1_000 && channels[CHAT].unknown <= 15,
         "{channels:?}"

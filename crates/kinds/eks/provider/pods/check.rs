@@ -82,7 +82,7 @@ pub(super) fn observe(
         warnings.push(Problem::new(
             format!("stateful sets without pods: {idle}"),
             "a failover to this region scales only deployments: scale the stateful sets now, or with a command \
-             under `steps` (docs/steps.md)",
+             under `steps` (docs/guides/steps.md)",
         ));
     }
     let rollouts = constraints.rollouts.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ");
@@ -90,7 +90,7 @@ pub(super) fn observe(
         warnings.push(Problem::new(
             format!("a failover does not scale Argo Rollouts: {rollouts}"),
             "keep enough of their pods running in each region, or scale them by a command under `steps` \
-             (docs/steps.md)",
+             (docs/guides/steps.md)",
         ));
     }
     let baseline = DeploymentBaseline { warnings, ..baseline };

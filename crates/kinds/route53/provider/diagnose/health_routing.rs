@@ -105,7 +105,7 @@ pub(super) async fn check_health_checks(
 
 fn evaluate(subject: &str, check: &str, is_active: bool, reports: &[String]) -> Diagnostic {
     let hint =
-        "open the agents' port for Route 53's health checkers (docs/operations.md), and check that the agents run";
+        "open the agents' port for Route 53's health checkers (docs/guides/dns.md), and check that the agents run";
     match (checker_status(reports), is_active) {
         (CheckerStatus::Pass, true) => Diagnostic::ok(subject, format!("{check} passes: traffic goes there")),
         (CheckerStatus::Refused, false) => Diagnostic::ok(subject, format!("{check} gets 503: traffic goes elsewhere")),
