@@ -1,6 +1,6 @@
 locals {
   coordinators = { for name, region in var.regions : name => "${region.coordinator_address}:7001" }
-  founders = join(", ", [
+  initial_members = join(", ", [
     for name, region in var.regions :
     "{ id = ${region.coordinator_id}, address = \"${local.coordinators[name]}\", region = \"${name}\" }"
   ])

@@ -5,7 +5,7 @@ output "configurations" {
       for name, region in var.regions : "coordinator-${region.coordinator_id}" => replace(replace(replace(replace(replace(replace(
         file("${path.module}/../ecs/coordinator.toml"),
         "MESH", var.mesh), "NODE_ID", region.coordinator_id), "REGION", name), "ADDRESS", region.coordinator_address),
-      "FOUNDERS", local.founders), "NAME", "coordinator-${region.coordinator_id}")
+      "INITIAL_MEMBERS", local.initial_members), "NAME", "coordinator-${region.coordinator_id}")
     },
     merge([
       for name, region in var.regions : {

@@ -28,7 +28,7 @@ def test_a_packed_secret_becomes_files_that_the_daemon_accepts(deploy, program, 
     config = (deploy / "ecs" / f"{role}.toml").read_text()
     member = '{ id = 1, address = "10.1.0.10:7001", region = "us-east-1" }'
     for placeholder, value in [
-        ("MESH", "prod"), ("NODE_ID", "1"), ("REGION", "us-east-1"), ("ADDRESS", "10.1.0.10"), ("FOUNDERS", member),
+        ("MESH", "prod"), ("NODE_ID", "1"), ("REGION", "us-east-1"), ("ADDRESS", "10.1.0.10"), ("INITIAL_MEMBERS", member),
         ("COORDINATORS", '"10.1.0.10:7001"'), ("NAME", name), ("/var/lib/mesh/", f"{host}/"),
     ]:
         config = config.replace(placeholder, value)

@@ -29,10 +29,10 @@ run "a_mesh_in_three_regions" {
   }
   assert {
     condition     = strcontains(output.configurations["coordinator-2"], "{ id = 3, address = \"10.3.0.10:7001\", region = \"eu-central-1\" }")
-    error_message = "Every coordinator lists all founders."
+    error_message = "Every coordinator lists all initial members."
   }
   assert {
-    condition     = length(regexall("\\b(MESH|NAME|NODE_ID|REGION|ADDRESS|FOUNDERS|COORDINATORS)\\b", join("", values(output.configurations)))) == 0
+    condition     = length(regexall("\\b(MESH|NAME|NODE_ID|REGION|ADDRESS|INITIAL_MEMBERS|COORDINATORS)\\b", join("", values(output.configurations)))) == 0
     error_message = "No placeholder is left in a configuration."
   }
 }
