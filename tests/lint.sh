@@ -33,6 +33,7 @@ grep -rlE '\baws_sdk_' --include='*.rs' coordinator agent cli proto crates/core 
 cargo tree --locked -p mesh-agent-lib -e normal --prefix none | grep -E '^(aws-sdk-|mesh-kinds |mesh-providers )' &&
   complain "the agent's library depends on a provider: it may use mesh-provider-api only"
 
+tests/retired_words.sh || complain "a retired word: docs/concepts/glossary.md has the terms"
 tests/cycles.py || complain "modules import each other: docs/architecture.md describes the layers"
 
 # One TLS provider, one HTTP stack.

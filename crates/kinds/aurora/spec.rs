@@ -170,7 +170,7 @@ impl ResourceKind for Aurora {
             context.writer == WriterMode::Single,
             path,
             "a global cluster accepts writes in one region, but `writer` specifies all regions",
-            "say `writer: single`",
+            "set `writer: single`",
         );
     }
 

@@ -213,7 +213,7 @@ fn print_report(measurement: &Measurement, smallest: Option<&Measurement>) {
         "own_p50_ms": rounded(measurement.own.percentile(50), 1), "own_p99_ms": rounded(measurement.own.percentile(99), 1),
         "from_failure_p50_ms": rounded(measurement.total.percentile(50), 0),
         "from_failure_p99_ms": rounded(measurement.total.percentile(99), 0),
-        "sustained_ms": SUSTAINED.as_millis(), "alerts": measurement.own.latencies.len(),
+        "sustained_ms": SUSTAINED.as_millis(), "trials": measurement.own.latencies.len(),
         "cpu_ms_per_s_leader_first": all(&measurement.cpu_ms_per_s), "cpu_ms_per_s": rounded(cpu, 1),
         "cpu_ms_per_s_per_agent": rounded(cpu / agents, 4),
         "cpu_us_per_signal": rounded(cpu * 1e3 / (agents * SIGNALS_PER_S), 1),

@@ -103,7 +103,7 @@ fn a_failure_without_a_duration_starts_at_its_first_report() {
     leader.receive(20, signal("usw2-a", "api", failing(1)), age(0, None));
     assert_eq!(leader.observations(20), [(20, Some(10))]);
     leader.receive(30, signal("usw2-a", "api", failing(25)), age(0, None));
-    assert_eq!(leader.observations(30), [(30, Some(30))], "another row");
+    assert_eq!(leader.observations(30), [(30, Some(30))], "a new failure streak");
 }
 
 #[test]

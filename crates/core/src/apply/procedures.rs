@@ -189,7 +189,7 @@ pub(super) fn request_approval(run: &mut Run, now: Timestamp) {
         return;
     };
     let ApprovalPrompt { text, people, .. } = question;
-    log_event(run, now, Some(step.clone()), format!("asks: {text}"));
+    log_event(run, now, Some(step.clone()), format!("approval requested: {text}"));
     run.state = RunState::Blocked { reason: text, need: RequiredAction::Approval { step, people } };
 }
 

@@ -46,9 +46,9 @@ fn no_truncated_manifest_panics() {
 /// Seeded edits of the examples: bytes replaced, lines dropped, doubled and swapped.
 #[test]
 fn no_mutated_example_panics() {
-    const MARKS: &[u8] = b"{}[]:-,&*!|>'\"%@`#? \n\t~0aZ\\";
+    const YAML_INDICATORS: &[u8] = b"{}[]:-,&*!|>'\"%@`#? \n\t~0aZ\\";
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    let mut draw = |below: usize| {
+    let mut random_below = |below: usize| {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
@@ -56,15 +56,15 @@ fn no_mutated_example_panics() {
     };
     let all = examples();
     for _ in 0..2_000 {
-        let (name, text) = &all[draw(all.len())];
+        let (name, text) = &all[random_below(all.len())];
         let mut bytes = text.as_bytes().to_vec();
-        for _ in 0..=draw(4) {
-            let at = draw(bytes.len());
-            match draw(3) {
-                0 => bytes[at] = MARKS[draw(MARKS.len())],
-                1 => bytes.insert(at, MARKS[draw(MARKS.len())]),
+        for _ in 0..=random_below(4) {
+            let at = random_below(bytes.len());
+            match random_below(3) {
+                0 => bytes[at] = YAML_INDICATORS[random_below(YAML_INDICATORS.len())],
+                1 => bytes.insert(at, YAML_INDICATORS[random_below(YAML_INDICATORS.len())]),
                 _ => {
-                    bytes.truncate(bytes.len().max(64) - draw(64));
+                    bytes.truncate(bytes.len().max(64) - random_below(64));
                 }
             }
         }

@@ -13,7 +13,7 @@ use crate::people::OperatorAction;
 use crate::world::World;
 use crate::{MILLI, Micros};
 
-/// Clocks run apart by less in the seconds that an answer names.
+/// Clocks drift by less in the seconds that an answer names.
 const TOLERANCE: Micros = 100 * MILLI;
 
 /// From then on nothing is sent; for a freeze, until then.
