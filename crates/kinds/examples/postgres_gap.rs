@@ -6,7 +6,7 @@
 
 #[path = "../tests/postgres/harness.rs"]
 #[expect(dead_code, clippy::panic, reason = "the tests use more of it, and may end so")]
-mod rig;
+mod harness;
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use mesh_kinds::Providers;
 use mesh_provider_api::config::PostgresConfig;
 use mesh_support::postgres::{Pair, Settings};
 
-use rig::Rig;
+use harness::Harness;
 
 const WARM_UP: usize = 200;
 
@@ -49,7 +49,7 @@ fn durable_settings() -> Settings {
 }
 
 async fn gap_with_mesh() -> Option<(Duration, Vec<Duration>)> {
-    let harness = Rig::start_with(&durable_settings(), PostgresConfig::default()).await?;
+    let harness = Harness::start_with(&durable_settings(), PostgresConfig::default()).await?;
     let writer = harness.pair.writer().await;
     writer.until(|written| written.len() > WARM_UP).await;
     let mut run = harness.run(1);

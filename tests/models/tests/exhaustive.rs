@@ -12,7 +12,7 @@ use mesh_core::model::ids::StepId;
 use mesh_core::plan::{Action, Direction, Plan, ResourceStep, Reversibility};
 use mesh_core::state::run::RunState;
 use mesh_models::runs::{
-    Abort, CallOutcome, Fault, InjectedFault, Mesh, Violation, checker, reprotect, runbook, sites, switchover,
+    Abort, CallOutcome, Fault, InjectedFault, Mesh, Violation, check_invariants, reprotect, runbook, sites, switchover,
 };
 
 const MANIFEST: &str = include_str!("../../../examples/shop.yaml");

@@ -102,10 +102,10 @@ async fn hundreds_of_agents_all_count_toward_the_health_of_a_region() {
         let evaluation = why_not(&harness, 1).await;
         let east = evaluation.regions.get(EAST).expect("the east is judged");
         let fresh = east.quorum.as_ref().map_or(0, |quorum| quorum.fresh);
-        if east.result() == v1::HealthStatus::Down && fresh == OUTSIDE {
+        if east.health() == v1::HealthStatus::Down && fresh == OUTSIDE {
             break;
         }
-        let (health, missing) = (east.result(), &east.missing);
+        let (health, missing) = (east.health(), &east.missing);
         assert!(tokio::time::Instant::now() < deadline, "{fresh} of {OUTSIDE} outside, {health:?}: {missing:?}");
     }
     let status = harness.operator(1, AccessRole::Viewer, "vic").get_status(v1::GetStatusRequest::default()).await;

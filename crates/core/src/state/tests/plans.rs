@@ -350,10 +350,10 @@ fn scaling_is_undone_to_the_capacity_that_preflight_recorded() {
     };
     let restores: Vec<(StepId, StepId)> = plan.steps.iter().filter_map(baseline_of).collect();
     assert_eq!(restores.len(), 3);
-    for (step, baseline_of) in restores {
+    for (step, baseline_step) in restores {
         assert!(
-            waits_for(&plan, step.as_str()).contains(baseline_of.as_str()),
-            "{step} is undone by what {as_of} saw before"
+            waits_for(&plan, step.as_str()).contains(baseline_step.as_str()),
+            "{step} is undone by what {baseline_step} saw before"
         );
     }
 }
