@@ -24,7 +24,7 @@ const SECTIONS: &[&str] = &[
 ];
 /// These pages need hosts: `tests/deploy/test_install.py` covers them.
 const HOST_PAGES: &[&str] = &["docs/start/install.md", "docs/start/aws.md", "docs/admin/deployment.md"];
-/// The demo has no PostgreSQL servers, so these commands are only parsed. postgres.rs fails over and back.
+/// The demo has no PostgreSQL servers, so these commands are only parsed here. postgres.rs runs them.
 const POSTGRESQL_TUTORIAL: &str = "docs/start/postgresql.md";
 /// Its code blocks are the output of `--help`.
 const COMMAND_REFERENCE: &str = "docs/reference/commands.md";

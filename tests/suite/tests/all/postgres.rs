@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use mesh_core::model::ids::{RunId, StepId};
 use mesh_core::state::run::{Run, RunCause, RunState};
 use mesh_demo::child::Programs;
+use mesh_suite::ctl::meshctl;
 use mesh_suite::harness::describe;
 use mesh_suite::orders::{OrdersConfig, OrdersHarness, PRIMARY, SERVICE, STANDBY, service};
 use mesh_support::postgres::{APP, Pair, RowIds, Server};
@@ -221,4 +222,50 @@ fn writers(orders: &OrdersHarness) -> Vec<&'static str> {
     let mut regions: Vec<&str> = writes.into_iter().map(|(_, region)| region).collect();
     regions.dedup();
     regions
+}
+
+/// The harness has already applied and enabled its own `orders.yaml`, so the tutorial repeats these two commands.
+#[tokio::test]
+async fn the_commands_of_the_tutorial_fail_over_and_back() {
+    let Some(orders) = start("off").await else { return };
+    let page = include_str!("../../../../docs/start/postgresql.md");
+    let blocks: Vec<&str> = page.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect();
+    assert_eq!(blocks.len(), 3, "the tutorial has one block each for setup, failover and failback");
+    for (block, active) in blocks.into_iter().zip([PRIMARY, STANDBY, PRIMARY]) {
+        for line in block.lines() {
+            run_tutorial_command(&orders, line).await;
+        }
+        let writer = &orders.application(active).writer;
+        let before = writer.acknowledged().0.len();
+        writer.until(|written| written.len() >= before + WRITES).await;
+        // Bypasses the proxy: the server itself must refuse.
+        let standby = if active == PRIMARY { &orders.pair.replica } else { &orders.pair.primary };
+        if let Ok(client) = standby.connect(APP).await {
+            let insert = client.simple_query("INSERT INTO ledger VALUES (0)").await;
+            assert!(insert.is_err(), "OneWriter: only {active} may accept writes after:\n{block}");
+        }
+    }
+    assert_eq!(writers(&orders), [PRIMARY, STANDBY, PRIMARY], "OneWriter: the regions accepted writes in turns");
+}
+
+async fn run_tutorial_command(orders: &OrdersHarness, line: &str) {
+    let manifest = orders.layout.dir.join("orders.yaml").display().to_string();
+    let words = line.strip_prefix("meshctl ").expect("a meshctl command").split_whitespace();
+    let mut args: Vec<&str> = words.map(|word| if word == "orders.yaml" { manifest.as_str() } else { word }).collect();
+    let is_read_only = ["validate", "doctor", "status", "--dry-run"].iter().any(|word| args.contains(word));
+    if !is_read_only {
+        args.push("--yes");
+    }
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    loop {
+        let output = meshctl(&orders.layout.profile(), &args).await;
+        // `doctor` fails until approval keys are enrolled.
+        if output.code == 0 || (output.code == 1 && args.contains(&"doctor")) {
+            return;
+        }
+        // A health check can time out on a busy machine. A refusal (exit code 3) has changed nothing.
+        let may_retry = is_read_only || output.code == 3;
+        assert!(may_retry && Instant::now() < deadline, "`{line}` failed: {output:?}");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
