@@ -659,7 +659,7 @@ fn a_waiting_rollback_shows_the_blocking_run_and_how_to_abort_it() {
         note: String::new(),
     });
     let status = |kind| rollout::status(&service, Some(kind), &[], at(0));
-    assert!(status(PlanKind::Reprotect).contains("WAITS for run shop-g2 (protect): meshctl run abort shop-g2"));
+    assert!(status(PlanKind::Reprotect).contains("WAITS for run shop-g2 (reprotect): meshctl run abort shop-g2"));
     assert!(status(PlanKind::Shift).contains("run shop-g2 changes its traffic"));
 }
 

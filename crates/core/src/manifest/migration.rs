@@ -59,6 +59,7 @@ pub struct Migration {
 
 /// Data that is copied from the region that serves to the other one. Each command can be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct DataCopy {
     /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
     #[schemars(with = "Name")]
