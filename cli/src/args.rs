@@ -54,13 +54,13 @@ pub struct Cli {
 pub enum Command {
     /// Show alerts, the health of each service, and what to do next.
     Status(StatusArgs),
-    /// Leave a failed region: `meshctl failover --to us-west-2`.
+    /// Move out of a failed region: `failover --to us-west-2`.
     ///
     /// Shows the plan, asks for confirmation, and runs it. Writes that were not replicated may be lost: while the old
     /// region is healthy, use `switchover`. Without a SERVICE, every service that can move there moves, in dependency
     /// order. Repeating the command attaches to the run in progress. Ctrl-C stops watching, not the run.
     Failover(FailoverArgs),
-    /// Leave a healthy region, without data loss.
+    /// Move out of a healthy region, without data loss.
     ///
     /// Fences the primary only when the replication lag is below one second. If the target does not take over in the
     /// time that the plan states, the mesh rolls back and unfences the old region.
@@ -124,7 +124,7 @@ pub enum Command {
         #[arg(long)]
         once: bool,
     },
-    /// Print a sign-in link to the web page.
+    /// Print a sign-in link to the web dashboard.
     ///
     /// The link works once, within 5 minutes.
     Ui {
@@ -190,7 +190,7 @@ pub enum Command {
     /// Manage the cluster, approval keys, certificates and audit log.
     #[command(subcommand)]
     Admin(admin::AdminCommand),
-    /// Copy or check AWS data, run Terraform, or lint a runbook.
+    /// Copy tables and buckets, run Terraform, lint a runbook.
     #[command(subcommand)]
     Tools(ToolsCommand),
 }

@@ -185,7 +185,8 @@ impl<P> Harness<P> {
 #[tokio::test]
 async fn a_probe_that_does_not_end_is_this_agents_own_error() {
     let harness = scripted(ScriptedProbes::default(), vec![watched("us-east-1", "health")]);
-    let unknown = |signal: &Signal| matches!(&signal.reading, Reading::Unknown { reason } if reason.contains("end"));
+    let unknown =
+        |signal: &Signal| matches!(&signal.reading, Reading::Unknown { reason } if reason.contains("did not finish"));
     harness
         .wait_for("both are unknown", |harness| {
             let readings = harness.readings("health");

@@ -51,6 +51,6 @@ mod tests {
             ca_expiry_warning(&status, TextStyle::PLAIN)
         };
         assert_eq!(warning(90), "");
-        assert!(warning(30).starts_with("WARNING: the authority") && warning(30).contains("meshctl admin pki renew"));
+        assert!(warning(30).starts_with("WARNING: the issuing CA") && warning(30).contains("meshctl admin pki renew"));
     }
 }

@@ -9,9 +9,15 @@ use meshctl::args::{parser, suggest};
 
 const EXTENSIONS: [&str; 14] =
     ["cfg", "js", "json", "md", "proto", "py", "rs", "service", "sh", "tf", "toml", "txt", "yaml", "yml"];
-/// Build output, files with old or wrong commands on purpose, and a model whose scripts have a syntax of their own.
-const SKIPPED: [&str; 5] =
-    ["target", "CHANGELOG.md", "cli/src/args/parser.rs", "cli/tests/all/mentions.rs", "tests/operator"];
+/// Build output, generated usage lines, files with old or wrong commands on purpose, and a model whose scripts have a syntax of their own.
+const SKIPPED: [&str; 6] = [
+    "target",
+    "CHANGELOG.md",
+    "docs/reference/commands.md",
+    "cli/src/args/parser.rs",
+    "cli/tests/all/mentions.rs",
+    "tests/operator",
+];
 /// Text that ends a command.
 const TERMINATORS: [&str; 13] = ["`", "\"", "\\", "](", "  ", " #", "|", ";", "&&", ")", "$(", ", ", ": "];
 

@@ -687,7 +687,8 @@ fn ending_a_drill_reports_whether_its_run_continues() {
     assert!(text.contains("shop-g2 is rolling back") && !text.contains("abort"), "{text}");
     let text = drill::ended_early(&service, false);
     assert!(
-        text.contains("its run shop-g2 continues: out to us-west-2") && text.contains("meshctl run abort shop-g2"),
+        text.contains("its run shop-g2 continues: switching over to us-west-2")
+            && text.contains("meshctl run abort shop-g2"),
         "{text}"
     );
 }

@@ -354,8 +354,7 @@ impl Builder<'_> {
                 body_contains: verification.body_contains.as_deref().map(fill),
                 consecutive: verification.consecutive,
             };
-            let draft =
-                StepDraft::new(format!("verify that {} responds from {}", fill(&verification.url), self.to), action);
+            let draft = StepDraft::new(format!("verify {} in {}", fill(&verification.url), self.to), action);
             let timeout = self.manifest.policy.verify_timeout;
             verified.insert(self.add_step(&verification.name, draft, self.to, after.clone(), timeout)?);
         }

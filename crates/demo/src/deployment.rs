@@ -250,14 +250,14 @@ impl Deployment {
         }
         let [old, _] = self.world.database_regions();
         progress.log(&format!(
-            "service {} is applied and enabled, active in {old}; keys of {} are enrolled",
+            "service {} is applied and enabled, active in {old}; approval keys of {} are enrolled",
             shop::SERVICE,
             APPROVERS.join(" and ")
         ));
         self.meshctl(&admin, &["traffic", "init", "--service", shop::SERVICE, "--yes"]).await?;
         progress.log(match self.health_routing {
             true => "the public DNS name is routed by two health checks, which query the agents of each region",
-            false => "the traffic record has its fencing token",
+            false => "the DNS record has a fencing token, which rejects stale updates",
         });
         Ok(())
     }

@@ -60,7 +60,7 @@ pub async fn execute(
     report.missing_writes = Some(lost_writes(&accepted, NEW, &stored_ids));
     progress.log(&format!(
         "{SERVICE} has failed back to {OLD}, with every write that {NEW} had accepted. {NEW} is fenced, and the \
-         former primary is kept under another name. `meshctl service reprotect {SERVICE}` makes {NEW} the \
+         diverged database is renamed and kept. `meshctl service reprotect {SERVICE}` makes {NEW} the \
          standby again."
     ));
     Ok(())

@@ -247,7 +247,7 @@ async fn move_service(
                     let _ = command_json(deployment, person, &["run", "approve", &run, "--key", &key, "--yes"]).await;
                 }
                 if !std::mem::replace(&mut signed, true) {
-                    progress.log(&format!("Two people sign: {}, each with their own key.", APPROVERS.join(" and ")));
+                    progress.log(&format!("Two people approve: {}, each with their own key.", APPROVERS.join(" and ")));
                 }
             }
             Some(_) | None => {}
@@ -407,7 +407,7 @@ impl ScenarioReport for IncidentReport {
         };
         let two = |value: Option<u64>| if value == Some(0) { "never".to_owned() } else { ms(value) };
         let row = |label: &str, value: String| format!("    {label:<27}{value}\n");
-        let fenced = format!("{} (RDS: {})", ms(self.fenced_ms), ms(self.provider_ms));
+        let fenced = format!("{} (of which RDS took {})", ms(self.fenced_ms), ms(self.provider_ms));
         let mut out = format!("\nMeasured from outside the mesh\n\n  after the loss of {OLD}\n");
         for (label, value) in [
             ("reported as down".to_owned(), ms(self.down_ms)),

@@ -72,10 +72,7 @@ fn a_check_without_a_vantage_is_probed_from_all_regions_and_counts() {
     let read = Manifest::try_from(wire).expect("it is accepted");
     let check = read.checks.first().expect("a check");
     assert_eq!((check.from, check.observe_only), (Vantage::Both, false));
-    assert_starts_with(
-        &manifest(|m| m.checks[0].vantage = 9),
-        "Manifest.checks[0].vantage: has the unknown value 9",
-    );
+    assert_starts_with(&manifest(|m| m.checks[0].vantage = 9), "Manifest.checks[0].vantage: has the unknown value 9");
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn every_format_of_a_report_states_the_facts_of_its_json() {
         let json = mesh_view::report::json(&report);
         let mut facts = vec![format!("state {}", json["state"]), format!("{} of the oldest", json["left_out"])];
         let paths = "/summary /reason /aborted/reason /former_targets/eu-central-1 /overrides/0 /approvals/0/subject \
-                     /open/0/text /open/0/remedies/0/command /timeline/1/text /audit_head/hash";
+                     /open/0/text /open/0/remediations/0/command /timeline/1/text /audit_head/hash";
         facts.extend(paths.split(' ').filter_map(|path| json.pointer(path)?.as_str()).map(str::to_owned));
         assert!(facts.len() >= 10, "{facts:?}");
         let formats = [

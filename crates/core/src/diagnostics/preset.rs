@@ -258,7 +258,7 @@ mod tests {
         manifest.fence.fences = vec![Fence::PostgresqlReadOnly];
         assert!(warnings(&manifest).iter().any(|text| text.contains("a lost region is not fenced automatically")));
         manifest.fence.fences = vec![Fence::Watchdog { reaction: Duration::from_secs(7) }];
-        assert!(warnings(&manifest).iter().any(|text| text.contains("7s to close")), "{:?}", warnings(&manifest));
+        assert!(warnings(&manifest).iter().any(|text| text.contains("7s to take effect")), "{:?}", warnings(&manifest));
         manifest.policy.automatic = AutomaticMode::Notify;
         assert_eq!(advice(&manifest), [], "people decide, and they take longer");
     }

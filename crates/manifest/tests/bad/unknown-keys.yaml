@@ -12,4 +12,4 @@ checks:
     http:
       urls: { eu-west-1: http://a.example.com/ }
       expectStatus: 200
-    failAfter: 3
+    failureThreshold: 3

@@ -187,7 +187,7 @@ pub(super) fn active_health(service: &Service, active: Option<&RegionHealth>, no
         HealthStatus::Down => {
             result("health", RuleState::Passed, format!("{region} is down{since}; {required} are needed"))
         }
-        HealthStatus::Healthy => result("health", RuleState::Blocking, format!("{region} is healthy ({pattern})")),
+        HealthStatus::Healthy => result("health", RuleState::Blocking, format!("{region} is healthy")),
         HealthStatus::Suspect => {
             let text = format!("{region} is suspect{since} ({pattern}), which is not down{missing}");
             result("health", RuleState::Blocking, text)

@@ -11,14 +11,14 @@ fn cases(cases: &[(&str, &str)]) {
 #[test]
 fn without_fresh_data_nothing_is_down() {
     cases(&[
-        ("", "unknown blind"),
-        ("w1-90@5 w2-90@5 x1-90@5 x2-90@5", "unknown blind"),
-        ("w1-90@3600 x1-90@3600", "unknown blind"),
-        ("w1? w2? x1? x2?", "unknown blind"),
-        ("w1-90z w2-90z x1-90z x2-90z", "unknown blind"),
-        ("e1+ e2+", "unknown blind"),
-        ("e1-90 e2-90", "suspect blind"),
-        ("e1-90 w1-90@5 x1-90@5", "suspect blind"),
+        ("", "unknown no-data"),
+        ("w1-90@5 w2-90@5 x1-90@5 x2-90@5", "unknown no-data"),
+        ("w1-90@3600 x1-90@3600", "unknown no-data"),
+        ("w1? w2? x1? x2?", "unknown no-data"),
+        ("w1-90z w2-90z x1-90z x2-90z", "unknown no-data"),
+        ("e1+ e2+", "unknown no-data"),
+        ("e1-90 e2-90", "suspect no-data"),
+        ("e1-90 w1-90@5 x1-90@5", "suspect no-data"),
     ]);
 }
 
@@ -62,8 +62,8 @@ fn a_failure_that_the_region_alone_sees_is_suspect() {
     cases(&[
         ("e1-90 e2-90 w1+ w2+ x1+ x2+", "suspect local-only"),
         ("e1-90 w1+", "suspect local-only"),
-        ("e1+ e2+ w1+ x1+", "healthy well"),
-        ("w1+", "healthy well"),
+        ("e1+ e2+ w1+ x1+", "healthy healthy"),
+        ("w1+", "healthy healthy"),
     ]);
 }
 
@@ -103,7 +103,7 @@ fn a_degraded_observer_has_no_vote() {
     cases(&[
         ("w1-30! w2-30! x1-30 x2-30", "suspect outage"),
         ("w1-30! w2-30 x1-30 x2+!", "down outage"),
-        ("w1-30! x1-30!", "unknown blind"),
+        ("w1-30! x1-30!", "unknown no-data"),
         ("w1+! x1-30 w2-30", "down outage"),
     ]);
     let view = Scenario::east("w1-30!").health_of(EAST).reports.remove(0);
@@ -118,7 +118,7 @@ fn when_most_regions_are_unreachable_nothing_is_down() {
     assert_eq!(scenario.summary(EAST), "suspect most-regions-down");
     assert_eq!(scenario.summary(WEST), "suspect most-regions-down");
     let one = Scenario::east(outside).and(WEST, "api", "x1+ x2+ y1+ y2+");
-    assert_eq!((one.summary(EAST), one.summary(WEST)), ("down outage".to_owned(), "healthy well".to_owned()));
+    assert_eq!((one.summary(EAST), one.summary(WEST)), ("down outage".to_owned(), "healthy healthy".to_owned()));
     let three = |west: &str| {
         let role = (fixtures::region(EU), crate::manifest::RegionRole::Standby);
         let scenario = Scenario::east(outside).and(WEST, "api", west).and(EU, "api", "w1+ y1+");
@@ -143,7 +143,7 @@ fn a_failing_region_that_responds_does_not_count_as_unreachable() {
 fn losing_an_observer_region_leaves_the_decision_to_the_others() {
     cases(&[
         // The observers of x are silent and have no vote, so one region is left.
-        ("w1+ w2+ x1-90z x2-90z", "healthy well"),
+        ("w1+ w2+ x1-90z x2-90z", "healthy healthy"),
         ("w1-90 w2-90 x1-90z x2-90z", "suspect outage"),
         ("w1-90 w2-90 x1+z x2+z y1-90 y2-90", "down outage"),
     ]);
@@ -200,12 +200,12 @@ fn a_critical_check_vetoes_and_others_do_not() {
     let (down, healthy) = ("w1-30 x1-30", "w1+ x1+");
     assert_eq!(both([http("api"), http("web")], down, healthy), "down outage", "one critical check is enough");
     assert_eq!(both([http("api"), other("web")], down, healthy), "down outage");
-    assert_eq!(both([other("web"), http("api")], healthy, down), "suspect grey", "web is not critical");
-    assert_eq!(both([other("api"), other("web")], down, healthy), "suspect grey");
+    assert_eq!(both([other("web"), http("api")], healthy, down), "suspect gray-failure", "web is not critical");
+    assert_eq!(both([other("api"), other("web")], down, healthy), "suspect gray-failure");
     assert_eq!(both([other("api"), other("web")], down, down), "down outage", "nothing of it is left");
     assert_eq!(both([other("api"), other("web")], down, "w1-30 x1+"), "suspect outage");
-    assert_eq!(both([http("api"), other("web")], healthy, healthy), "healthy well");
-    assert_eq!(both([http("api"), other("web")], "", healthy), "unknown blind", "the critical one is not known");
+    assert_eq!(both([http("api"), other("web")], healthy, healthy), "healthy healthy");
+    assert_eq!(both([http("api"), other("web")], "", healthy), "unknown no-data", "the critical one is not known");
     // Different observers see different checks fail: no quorum for either.
     assert_eq!(both([http("api"), http("web")], "w1-30 x1+", "w1+ x1-30"), "suspect asymmetric");
 }
@@ -215,10 +215,10 @@ fn an_observe_only_check_does_not_count() {
     let watched = Check { observe_only: true, ..http("web") };
     let scenario = |api: &str| Scenario::east(api).and(EAST, "web", "w1-90 w2-90 x1-90 x2-90");
     let evaluate = |api: &str| scenario(api).set_checks(vec![http("api"), watched.clone()]).summary(EAST);
-    assert_eq!(evaluate("w1+ x1+"), "healthy well");
+    assert_eq!(evaluate("w1+ x1+"), "healthy healthy");
     assert_eq!(evaluate("w1-90 x1+"), "suspect asymmetric");
     let alone = scenario("").set_checks(vec![watched.clone()]);
-    assert_eq!(alone.summary(EAST), "unknown blind");
+    assert_eq!(alone.summary(EAST), "unknown no-data");
     assert!(
         alone.health_of(EAST).reports.iter().all(|view| !view.has_vote && view.reason == "the check is observed only")
     );
@@ -227,13 +227,13 @@ fn an_observe_only_check_does_not_count() {
 #[test]
 fn a_removed_check_or_an_excluded_observer_has_no_vote() {
     let scenario = Scenario::east("w1+ x1+").and(EAST, "gone", "w1-90 w2-90 x1-90 x2-90");
-    assert_eq!(scenario.summary(EAST), "healthy well");
+    assert_eq!(scenario.summary(EAST), "healthy healthy");
     assert_eq!(scenario.health_of(EAST).reports.len(), 2);
     let own = Check { from: Vantage::Own, ..http("api") };
     let evaluate = |script: &str| Scenario::east(script).set_checks(vec![own.clone()]).summary(EAST);
-    assert_eq!(evaluate("w1-90 w2-90 x1-90 x2-90"), "unknown blind", "they are not asked any more");
+    assert_eq!(evaluate("w1-90 w2-90 x1-90 x2-90"), "unknown no-data", "they are not asked any more");
     assert_eq!(evaluate("e1-90 e2-90"), "suspect local-only");
-    assert_eq!(evaluate("e1+ e2+"), "healthy well");
+    assert_eq!(evaluate("e1+ e2+"), "healthy healthy");
     let others = Check { from: Vantage::Others, ..http("api") };
     let evaluate = |script: &str| Scenario::east(script).set_checks(vec![others.clone()]).summary(EAST);
     assert_eq!(evaluate("e1+ e2+ w1-30 x1-30"), "down outage", "the region's own word is not asked");
@@ -244,7 +244,7 @@ fn observations_from_before_a_check_changed_do_not_count() {
     let evaluate =
         |since| Scenario::east("w1-90@2 x1-90@2").set(|service| service.checks_since = ago(since)).summary(EAST);
     assert_eq!(evaluate(3), "down outage");
-    assert_eq!(evaluate(1), "unknown blind");
+    assert_eq!(evaluate(1), "unknown no-data");
 }
 
 #[test]
@@ -265,7 +265,7 @@ fn those_that_answer_a_new_check_first_are_no_majority() {
 fn only_the_newest_observation_of_an_observer_votes() {
     cases(&[
         ("w1-90 w1-90 w1-90@1 x1+ x2+", "suspect asymmetric"),
-        ("w1-90@2 w1+ x1-90@2 x1+", "healthy well"),
+        ("w1-90@2 w1+ x1-90@2 x1+", "healthy healthy"),
         ("w1+@2 w1-32 x1-32 x1+@2", "down outage"),
     ]);
 }
@@ -291,7 +291,7 @@ fn a_flapping_check_must_fail_for_longer_up_to_a_limit() {
         ("w1-119~8 w2-119~8 x1-119~8 x2-119~8", "suspect flapping"),
         ("w1-120~8 w2-120~8 x1-120~8 x2-120~8", "down outage"),
         ("w1+~3 w2+~3 x1+~3 x2+~3", "suspect flapping"),
-        ("w1+~3 w2+ x1+ x2+", "healthy well"),
+        ("w1+~3 w2+ x1+ x2+", "healthy healthy"),
     ]);
 }
 

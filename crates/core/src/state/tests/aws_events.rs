@@ -61,7 +61,7 @@ fn assigned_keys(cluster: &mut ClusterState, second: u64) -> Vec<String> {
 fn the_first_report_notifies_people_and_the_second_region_is_a_duplicate() {
     let mut cluster = cluster();
     assert_accepted(&mut cluster, at(10), &event_report("c-1", WEST));
-    assert_eq!(assigned_keys(&mut cluster, 11), ["shop/health/sns-notify-oncall/c-1"]);
+    assert_eq!(assigned_keys(&mut cluster, 11), ["shop/aws-health/sns-notify-oncall/c-1"]);
     assert_accepted(&mut cluster, at(12), &event_report("c-1", EAST));
     assert_eq!(assert_refused(&mut cluster, at(13), &event_report("c-1", EAST)), RefusalCode::Conflict);
     assert_eq!(assigned_keys(&mut cluster, 14).len(), 1, "the same one");
@@ -193,7 +193,7 @@ fn a_channel_that_an_agent_missed_without_a_quorum_gets_the_event_from_the_mesh(
     let sent_by = Some(aws_event::direct_delivery("east-a", manifests, &[]));
     assert_eq!(sent_by, Some(missed_oncall()));
     assert_accepted(&mut cluster, at(10), &report("c-1", EAST, details(EAST), sent_by));
-    assert_eq!(assigned_keys(&mut cluster, 11), ["shop/health/sns-notify-oncall/c-1"]);
+    assert_eq!(assigned_keys(&mut cluster, 11), ["shop/aws-health/sns-notify-oncall/c-1"]);
 }
 
 #[test]
