@@ -32,7 +32,7 @@ async fn requests_to_the_old_load_balancer_are_counted_and_those_to_others_are_n
     let balancers = BTreeSet::from(["shop-alb-1234567890.us-east-1.elb.amazonaws.com".to_owned()]);
     let action = Action::AwaitClientDrain { from: region("us-east-1"), balancers, percent: 99 };
     let watching = job("client-drain-api", "7.1", action);
-    publish(&harness, "app/shop-alb/50dc6c495c0c9188", 900.0);
+    publish(&harness, "app/wiki-alb/50dc6c495c0c9188", 900.0);
     assert!(matches!(harness.observe(&watching).await, ResourceObservation::Satisfied { .. }), "nobody is at this one");
     publish(&harness, "app/shop-alb/50dc6c495c0c9189", 40.0);
     let ResourceObservation::Pending { note } = harness.observe(&watching).await else { panic!("clients are there") };

@@ -86,7 +86,9 @@ async fn only_an_event_skips_the_topic_check_and_only_while_the_topic_works() {
     })
     .await;
     let providers = stub.providers().await;
-    for (key, reads) in [("health/a", 1), ("health/b", 1), ("began/c", 2), ("health/lost", 2), ("health/d", 3)] {
+    for (key, reads) in
+        [("aws-health/a", 1), ("aws-health/b", 1), ("started/c", 2), ("aws-health/lost", 2), ("aws-health/d", 3)]
+    {
         let step = jobs::notify("ops.fifo");
         let job = Job {
             run: notification::notification_run_id(&step.service).expect("a name"),
