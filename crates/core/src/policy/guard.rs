@@ -116,7 +116,10 @@ pub fn check(
         }
         StepEffect::TransfersWriter(region) => {
             let is_third = |other: &RegionId| other != region && *other != run.plan.from;
+            // The alert also covers the time in which the leader has no current reading.
+            let alerted = writer::third_writer(service, &run.plan.from, region);
             observed(&|health| health.require_no_writer(service, is_third))
+                .max(alerted.map_or(GuardDecision::Allow, |reason| GuardDecision::Wait { reason }))
                 .max(check_no_conflicting_step(cluster, service, run, region))
         }
         StepEffect::MovesClients(region) => check_no_conflicting_step(cluster, service, run, region),
