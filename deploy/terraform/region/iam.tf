@@ -7,7 +7,7 @@ locals {
     var.may_act && var.service != null ? {
       act = replace(replace(replace(
         file("${path.module}/../../iam/agent-act.json"),
-      "ZONE", var.service.hosted_zone), "api.shop.example.com", var.service.record), "shop-prod", var.service.prefix)
+      "ZONE", var.service.hosted_zone), "shop-prod", var.service.prefix), "api.shop.example.com", var.service.record)
     } : {},
   )
   assume = {

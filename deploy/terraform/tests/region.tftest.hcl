@@ -31,7 +31,7 @@ variables {
   mesh_networks       = ["10.0.0.0/8"]
   lease_networks      = ["10.1.0.0/16"]
   metrics_networks    = ["10.9.0.0/16"]
-  service             = { prefix = "shop", hosted_zone = "Z1", record = "api.shop.example.com" }
+  service             = { prefix = "wiki", hosted_zone = "Z1", record = "api.wiki.example.com" }
   may_act             = true
   instance_type       = "t3.medium"
 }
@@ -46,7 +46,7 @@ run "agents_may_do_what_deploy_iam_says_for_this_region_and_service" {
     error_message = "Two policies, and no other."
   }
   assert {
-    condition     = jsondecode(aws_iam_role_policy.agent["act"].policy).Statement[0].Resource == "arn:aws:rds:us-east-1:123456789012:db:shop-*"
+    condition     = jsondecode(aws_iam_role_policy.agent["act"].policy).Statement[0].Resource == "arn:aws:rds:us-east-1:123456789012:db:wiki-*"
     error_message = "Databases of this service in this region."
   }
   assert {
