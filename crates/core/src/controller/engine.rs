@@ -355,7 +355,8 @@ fn due_step(
     view: &LeaderView,
 ) -> Option<Command> {
     if run.retries_forever(direction) {
-        return retry_fence(run, step, work, view);
+        let is_allowed = decide(cluster, run, step, direction, view) == GuardDecision::Allow;
+        return retry_fence(run, step, work, view).filter(|_| is_allowed);
     }
     let generation = service.intent_generation(run, direction);
     let action = step.action_in(direction)?;

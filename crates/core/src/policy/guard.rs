@@ -26,7 +26,7 @@ pub enum GuardDecision {
     Allow,
     /// These steps must read their databases again first.
     Recheck(Vec<StepId>),
-    /// Another step must end first.
+    /// Another step, or an alert, must end first.
     Wait {
         reason: String,
     },
