@@ -24,13 +24,16 @@ pub struct ReadinessCheck {
 pub enum Readiness {
     Ready {
         by: String,
-        #[serde(rename = "checked_at")]
         checked_at: Timestamp,
     },
     /// Committed: it lasts until a check finds a standby that could take over.
-    NotReady { since: Timestamp },
+    NotReady {
+        since: Timestamp,
+    },
     /// Readiness is unknown, which must never be treated as ready.
-    Unknown { reason: String },
+    Unknown {
+        reason: String,
+    },
 }
 
 /// `None` if the service is disabled.

@@ -51,7 +51,7 @@ async fn until_notified(harness: &Harness, about: &str) {
 #[tokio::test]
 async fn people_are_notified_once_of_a_replica_that_broke_and_once_of_its_repair() {
     let mut harness = Harness::start_with_fast_readiness_checks().await;
-    assert_eq!(until(&harness, "ready").await["standby"], NEW);
+    assert_eq!(until(&harness, "ready").await["by"], NEW);
     harness.post("links", &json!({ "cut": [[OLD, NEW]] })).await;
     let noted = until(&harness, "not-ready").await;
     let output = harness.ctl(&["status"]).await.expect(0).stdout;
