@@ -74,7 +74,7 @@ async fn a_failover_is_one_trace_from_the_command_through_its_commit_to_each_cal
         .iter()
         .map(|operation| [format!("{root} > "), format!(" > mesh-agent: call > mesh-agent: aws {operation}")])
         .collect();
-    expected.push([format!("{root} > "), " > mesh-agent: look > mesh-agent: aws DescribeDBInstances".to_owned()]);
+    expected.push([format!("{root} > "), " > mesh-agent: observe > mesh-agent: aws DescribeDBInstances".to_owned()]);
     expected
         .push([format!("{root} > meshctl: start > mesh-coordinator: rpc"), " > mesh-coordinator: commit".to_owned()]);
 
