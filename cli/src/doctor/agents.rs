@@ -169,7 +169,7 @@ mod tests {
         response.agents[0].via = Some("c2 of us-west-2".to_owned());
         let diagnostics = check(&response, std::iter::empty());
         let diagnostic =
-            diagnostics.iter().find(|diagnostic| diagnostic.text.contains("c2 of us-west-2")).expect("it is told");
+            diagnostics.iter().find(|diagnostic| diagnostic.text.contains("c2 of us-west-2")).expect("reported");
         assert_eq!(diagnostic.level, DiagnosticLevel::Warning);
     }
 

@@ -359,7 +359,7 @@ fn initial_member(id: u64) -> NodeInfo {
 pub async fn wait_for<F: Future<Output = bool>>(description: &str, condition: impl Fn() -> F) {
     let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     while !condition().await {
-        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {description}");
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for {description}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -54,6 +54,6 @@ mod tests {
         assert!(suspects.take_foreign(Some(10_500)).is_empty(), "its record may still come");
         suspects.resolve("a");
         assert_eq!(suspects.take_foreign(Some(11_001)), ["b"]);
-        assert!(suspects.take_foreign(Some(20_000)).is_empty(), "each is told once");
+        assert!(suspects.take_foreign(Some(20_000)).is_empty(), "each is reported once");
     }
 }

@@ -132,7 +132,7 @@ fn nobody_promises_what_no_leader_reported() {
         let mut peer = peer_at(4);
         let before = peer.clone();
         assert_eq!(peer.promise(&request(generation), at(0)), Err(PromiseRefusal::Unreported(Generation(generation))));
-        assert_eq!(peer, before, "whoever asks changes nothing");
+        assert_eq!(peer, before, "a request changes nothing");
     }
 }
 

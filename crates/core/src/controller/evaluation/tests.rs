@@ -226,9 +226,7 @@ fn mode_notify_reports_the_failover_and_its_blockers_once_per_alert() {
     assert_eq!(to, region(WEST));
     assert!(text.contains("meshctl failover shop --to us-west-2") && !text.contains("Blocked by"), "{text}");
     harness.shop().enabled = false;
-    let Conclusion::Notify { text, .. } = harness.evaluate().conclusion else {
-        panic!("an outage is told all the same")
-    };
+    let Conclusion::Notify { text, .. } = harness.evaluate().conclusion else { panic!("an outage is still reported") };
     assert!(text.contains("Blocked by: enabled"), "{text}");
     let due = harness.due();
     let [command] = due.as_slice() else { panic!("{due:?}") };
