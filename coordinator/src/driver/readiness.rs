@@ -237,6 +237,9 @@ async fn run_checks<'a>(node: &Node, plan: &'a Plan) -> Option<Vec<(&'a Step, Pr
 
 async fn check_step<'a>(node: &Node, plan: &Plan, step: &'a Step, position: usize) -> (&'a Step, PreflightResult) {
     let report = check::check_step(node, plan, step, position).await;
+    for warning in mesh_view::text::warnings(&report.detail) {
+        info!(service = %plan.service, standby = %plan.to, step = %step.id, %warning, "a readiness check has a warning");
+    }
     (step, check_result::interpret(&step.action, report.result(), report.detail))
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mesh_core::auth::Identity;
-use mesh_core::model::ids::{IntentSeq, RegionId, StepId, Token};
+use mesh_core::model::ids::{RegionId, StepId, Token};
 use mesh_core::plan::job::Job;
 use mesh_core::plan::{Action, Direction, Plan, PlanKind, Step, StepRole, TargetSystem};
 use mesh_core::state::Service;
@@ -132,8 +132,7 @@ fn job(plan: &Plan, step: &Step, time_left: Duration) -> Result<Job, String> {
         run,
         step: step.id.clone(),
         direction: Direction::Forward,
-        // Newer than everything that an active run of this generation has done.
-        token: Token { generation: plan.generation, intent: IntentSeq(u64::MAX) },
+        token: Token { generation: plan.generation, intent: Job::DRY_RUN_INTENT },
         region: step.region.clone(),
         action: step.action.clone(),
         time_left,

@@ -25,11 +25,13 @@ use mesh_providers::diagnostics::{DiagnosticContext, Discovery, with_timeout};
 use mesh_providers::kind::{ProviderContext, ResourceProvider, not_in_manifest};
 use mesh_providers::probe::aws_status;
 use mesh_providers::probe_error::ProbeError;
+use mesh_providers::read_back::with_warnings;
 use serde::Deserialize;
 
 use client::{Instance, RdsClient, replica_lag};
 use source_cache::SourceCache;
 
+mod backups;
 mod caught_up;
 mod check_replica;
 pub(crate) mod client;
@@ -210,11 +212,21 @@ impl RdsProvider {
                 Ok(check_replica::check_still_replica(&self.rds.describe(instance).await?))
             }
             RdsStep::CheckReplica { instance, source_instance, source_region, fence_security_group, standalone_ok } => {
-                let observed = self.rds.describe(instance).await?;
+                let warning = async {
+                    match job.is_dry_run() {
+                        true => Box::pin(backups::warning(&self.aws, source_region, source_instance)).await,
+                        // A failover must not wait for the region that it leaves.
+                        false => None,
+                    }
+                };
+                let (observed, warning) = tokio::join!(self.rds.describe(instance), warning);
+                let observed = observed?;
                 self.sources.record(&observed);
                 let source = observed.id.sibling(source_region, source_instance);
                 let former = self.sources.source_of(&observed);
-                Ok(check_replica::observe(&observed, &source, fence_security_group, *standalone_ok, former.as_ref()))
+                let observation =
+                    check_replica::observe(&observed, &source, fence_security_group, *standalone_ok, former.as_ref());
+                Ok(with_warnings(observation, warning.as_slice()))
             }
             RdsStep::AwaitCaughtUp { instance } => {
                 let observed = self.rds.describe(instance).await?;

@@ -90,7 +90,7 @@ impl ResourceProvider for Route53Provider {
                 Err(observation) => observation,
             },
             DnsStep::HealthRoutingCheck { zone_id, record, sets } => {
-                self.check_health_routing(zone_id, record, sets).await
+                self.check_health_routing(job, zone_id, record, sets).await
             }
             DnsStep::HealthRoutingSwitch { record, sets, .. } => self.observe_health_routing(record, sets).await,
             DnsStep::DnsCheck { .. }

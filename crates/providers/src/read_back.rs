@@ -1,6 +1,8 @@
 //! Writes a read-back that the mesh decides on.
 
+use mesh_core::model::problem::Problem;
 use mesh_core::model::step_output::StepOutput;
+use mesh_core::plan::job::{ResourceObservation, WARNINGS};
 use serde_json::{Value, json};
 
 /// One JSON object with the findings and with `rest`, which is for people and for later steps of the same provider.
@@ -9,6 +11,20 @@ pub fn encode(output: &StepOutput, mut rest: Value) -> String {
         all.extend(fields);
     }
     rest.to_string()
+}
+
+/// Adds warnings to a check that has passed. They never change its result.
+pub fn with_warnings(mut observation: ResourceObservation, warnings: &[Problem]) -> ResourceObservation {
+    if !warnings.is_empty()
+        && let ResourceObservation::Satisfied { read_back } = &mut observation
+        && let Ok(Value::Object(mut fields)) = serde_json::from_str::<Value>(read_back.as_str())
+    {
+        if let Value::Array(all) = fields.entry(WARNINGS).or_insert_with(|| json!([])) {
+            all.extend(warnings.iter().map(|warning| json!(warning)));
+        }
+        *read_back = Value::Object(fields).to_string();
+    }
+    observation
 }
 
 #[cfg(test)]

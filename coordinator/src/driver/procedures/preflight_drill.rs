@@ -13,7 +13,7 @@ use crate::operator::check;
 /// Bounds the text of an agent in the log.
 const DETAIL_MAX: usize = 300;
 
-/// Returns a remark on the steps that could not be confirmed, or the reason why the preflight drill fails.
+/// Returns a remark on the steps that are unconfirmed or have warnings, or the reason why the drill fails.
 pub async fn run(node: &Node, service: &Service, to: &RegionId) -> Result<String, String> {
     let plan = planner::plan_failover(service, to, &LossEvidence::default()).map_err(|error| error.to_string())?;
     let checks = check::check_steps(node, &plan, service).await;
@@ -21,7 +21,23 @@ pub async fn run(node: &Node, service: &Service, to: &RegionId) -> Result<String
         Some(check) => {
             Err(format!("{}: {}", check.step, extract_note(&check.detail).chars().take(DETAIL_MAX).collect::<String>()))
         }
-        None => Ok(unconfirmed(&checks)),
+        None => Ok(remark(&checks)),
+    }
+}
+
+fn remark(checks: &[StepCheck]) -> String {
+    let mut parts = vec![unconfirmed(checks), warned(checks)];
+    parts.retain(|part| !part.is_empty());
+    parts.join(", and ")
+}
+
+/// Names the steps whose checks have warnings.
+fn warned(checks: &[StepCheck]) -> String {
+    let warned = checks.iter().filter(|check| !mesh_view::text::warnings(&check.detail).is_empty());
+    let steps: Vec<&str> = warned.map(|check| check.step.as_str()).collect();
+    match steps.is_empty() {
+        true => String::new(),
+        false => format!("with warnings from {}, which `meshctl failover --dry-run` shows", steps.join(", ")),
     }
 }
 
@@ -53,4 +69,22 @@ fn extract_note(detail: &str) -> String {
     let evidence = serde_json::from_str::<Value>(detail).ok();
     let note = evidence.as_ref().and_then(|evidence| evidence.get("note")).and_then(Value::as_str);
     note.unwrap_or(detail).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drill_that_passes_names_the_steps_with_warnings() {
+        let passed = |step: &str, detail: &str| StepCheck {
+            step: step.to_owned(),
+            result: CheckResult::Satisfied.into(),
+            detail: detail.to_owned(),
+            agent: String::new(),
+        };
+        assert_eq!(remark(&[passed("dns", r#"{"warnings":[]}"#)]), "");
+        let text = remark(&[passed("dns", "{}"), passed("database", r#"{"warnings":[{"message":"no backups"}]}"#)]);
+        assert!(text.starts_with("with warnings from database, which"), "{text}");
+    }
 }

@@ -64,6 +64,11 @@ mod tests {
     }
 
     #[test]
+    fn a_standby_with_warnings_is_ready() {
+        assert_eq!(satisfied(&rds(), r#"{"warnings":[{"message":"no backups"}]}"#), PreflightResult::Passed);
+    }
+
+    #[test]
     fn a_database_that_is_being_modified_is_not_ready() {
         let changing = |action: &Action| interpret(action, CheckResult::Ready, "a change is under way".to_owned());
         assert!(matches!(changing(&rds()), PreflightResult::Failed(_)));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::ids::{RegionId, RunId, ServiceId, StepId, Token};
+use crate::model::ids::{IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use crate::model::problem::Problem;
 use crate::model::time::Timestamp;
 use crate::plan::{Action, Direction, RetryPolicy};
@@ -42,6 +42,15 @@ pub struct Job {
 }
 
 impl Job {
+    /// The intent number of a job that is only observed. It is newer than every intent of a run of the same generation.
+    pub const DRY_RUN_INTENT: IntentSeq = IntentSeq(u64::MAX);
+
+    /// Whether the job is for `--dry-run`, a preflight drill or the readiness check. No run waits for its result to
+    /// move a service, so a provider may add reads that only yield warnings.
+    pub fn is_dry_run(&self) -> bool {
+        self.token.intent == Self::DRY_RUN_INTENT
+    }
+
     /// The job as passed to a provider: with the current mesh time, and with this intent's own call of unknown outcome,
     /// which only this agent knows about. That call was dated by the wall clock, so the time of the offer is used if it
     /// is earlier.

@@ -15,6 +15,7 @@ use mesh_providers::aws::error::ReadError;
 use mesh_providers::clock::unix_now;
 use mesh_providers::diagnostics::{DiagnosticContext, read_failure};
 
+use super::backups;
 use super::check_replica::{self, ReplicaDefect};
 use super::client::{Instance, InstanceSettings, RdsClient, replica_lag};
 
@@ -131,7 +132,7 @@ fn evaluate(subject: &str, observed: &Instance, expected: &Expected<'_>) -> Vec<
         });
     }
     match expected.source {
-        None => diagnostics.extend(check_writer(subject, observed, expected)),
+        None => diagnostics.extend(check_writer(subject, observed)),
         Some(_)
             if [ReplicaDefect::OtherSource, ReplicaDefect::Standalone, ReplicaDefect::ReplicationBroken]
                 .into_iter()
@@ -180,7 +181,7 @@ fn replicate_hint(ResourceId { region, account, name, .. }: &ResourceId, local_r
     )
 }
 
-fn check_writer(subject: &str, observed: &Instance, expected: &Expected<'_>) -> Vec<Diagnostic> {
+fn check_writer(subject: &str, observed: &Instance) -> Vec<Diagnostic> {
     let mut diagnostics = Vec::new();
     if let Some(source) = &observed.source {
         let text = format!("is active according to the mesh, but is a replica of {source}");
@@ -190,15 +191,9 @@ fn check_writer(subject: &str, observed: &Instance, expected: &Expected<'_>) -> 
             "name the region that serves as `primary` in the manifest",
         ));
     }
-    diagnostics.push(if observed.backup_retention_days == 0 {
-        let hint = format!(
-            "aws rds modify-db-instance --region {} --db-instance-identifier {} --backup-retention-period 7 \
-             --apply-immediately",
-            expected.region, expected.declared.instance
-        );
-        Diagnostic::problem(subject, "has no automated backups, which read replicas and failback need", hint)
-    } else {
-        Diagnostic::ok(subject, format!("keeps backups for {} days", observed.backup_retention_days))
+    diagnostics.push(match backups::diagnose(observed) {
+        Some(problem) => Diagnostic::problem(subject, &problem.message, problem.hint_or("")),
+        None => Diagnostic::ok(subject, format!("keeps backups for {} days", observed.backup_retention_days)),
     });
     diagnostics
 }

@@ -1,11 +1,13 @@
 //! Health checks that probe agents, and the failover record sets that depend on them.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use mesh_core::kinds::dns::DnsStep;
 use mesh_core::kinds::route53::is_private;
 use mesh_core::manifest::{RecordSet, RoutingPolicy, TrafficRecord};
+use mesh_core::model::problem::Problem;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, ResourceStep};
@@ -57,6 +59,19 @@ pub(crate) fn checker_status(reports: &[String]) -> CheckerStatus {
     } else {
         CheckerStatus::Fail(failure.clone())
     }
+}
+
+/// The id of each region's health check.
+pub(crate) fn checks_by_region(listing: &RecordListing) -> BTreeMap<String, String> {
+    listing.sets.iter().filter_map(|set| set.set_identifier.clone().zip(set.health_check_id.clone())).collect()
+}
+
+/// Describes [`CheckerStatus::Fail`], which is a problem whichever region is active.
+pub(crate) fn unreachable_agents(check: &str, reason: &str) -> Problem {
+    Problem::new(
+        format!("{check} gets no answer from an agent, so traffic could not be routed there: {reason}"),
+        "open the agents' port for Route 53's health checkers (docs/guides/dns.md), and check that the agents run",
+    )
 }
 
 #[derive(Deserialize)]

@@ -1,7 +1,7 @@
 //! Routing without Route 53's control plane: the agents' health responses select the region, and queries to the zone's
 //! name servers confirm it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -10,14 +10,17 @@ use hickory_proto::rr::RecordType;
 use mesh_core::health::signal::DnsDrift;
 use mesh_core::manifest::{RecordData, RecordSet, TrafficRecord};
 use mesh_core::model::ids::RegionId;
-use mesh_core::plan::job::ResourceObservation;
+use mesh_core::model::problem::Problem;
+use mesh_core::plan::job::{Job, ResourceObservation};
 use mesh_provider_api::records::{normalize_name, normalize_set};
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::dns::{self, query_name, record_type};
+use mesh_providers::read_back::with_warnings;
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
-use super::{Route53Provider, health};
+use super::Route53Provider;
+use super::health::{self, CheckerStatus};
 use crate::dns::provider::zone::RecordListing;
 
 /// A delegation set has four.
@@ -30,6 +33,7 @@ impl Route53Provider {
     /// The preflight check that this region's agents can route the DNS name.
     pub(crate) async fn check_health_routing(
         &self,
+        job: &Job,
         zone_id: &str,
         record: &str,
         sets: &[RecordSet],
@@ -45,14 +49,41 @@ impl Route53Provider {
             Ok(servers) => servers,
             Err(reason) => return ResourceObservation::Unreadable { reason },
         };
-        let listed = timeout(CONTROL_PLANE_TIMEOUT, self.route53().list(zone_id, record)).await.ok();
+        let deadline = Instant::now() + CONTROL_PLANE_TIMEOUT;
+        let listed = timeout_at(deadline, self.route53().list(zone_id, record)).await.ok();
+        // A failover spends neither time nor Route 53's request quota on the status of health checks.
+        let checks = match &listed {
+            Some(Ok(listing)) if job.is_dry_run() => health::checks_by_region(listing),
+            Some(_) | None => BTreeMap::new(),
+        };
         match check_setup(record, sets, listed) {
             Ok(note) => {
                 let read_back = json!({ "note": note, "servers": servers.len() });
-                ResourceObservation::Satisfied { read_back: read_back.to_string() }
+                let warnings = self.health_check_warnings(&checks, deadline).await;
+                with_warnings(ResourceObservation::Satisfied { read_back: read_back.to_string() }, &warnings)
             }
             Err(observation) => observation,
         }
+    }
+
+    /// The health checks that reach no agent, or whose status cannot be read before the deadline.
+    async fn health_check_warnings(&self, checks: &BTreeMap<String, String>, deadline: Instant) -> Vec<Problem> {
+        let mut warnings = Vec::new();
+        for (region, check) in checks {
+            let unknown = |reason: &str| Problem::from(format!("cannot read the status of {check}: {reason}"));
+            let problem = match timeout_at(deadline, self.route53().health_status(check)).await {
+                Ok(Ok(reports)) => match health::checker_status(&reports) {
+                    CheckerStatus::Fail(reason) => health::unreachable_agents(check, &reason),
+                    CheckerStatus::NoData => unknown("it has sent no request yet"),
+                    // The step does not name the active region. Drift detection reports traffic that goes elsewhere.
+                    CheckerStatus::Pass | CheckerStatus::Refused => continue,
+                },
+                Ok(Err(error)) => unknown(&error.reason()),
+                Err(_) => unknown("the request timed out"),
+            };
+            warnings.push(problem.context(format!("health check of {region}")));
+        }
+        warnings
     }
 
     /// The zone's name servers, if at least one answers this agent. Only they show that the name has moved.

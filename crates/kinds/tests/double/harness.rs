@@ -92,6 +92,17 @@ impl Harness {
         panic!("never seen; last: {:?}", self.observe(job).await);
     }
 
+    /// Polls until a dry run of the check passes with a warning that contains `fragment`.
+    pub async fn until_dry_run_warns(&self, check: &Job, fragment: &str) {
+        let mut dry_run = check.clone();
+        dry_run.token.intent = Job::DRY_RUN_INTENT;
+        self.observe_until(&dry_run, |observation| {
+            let ResourceObservation::Satisfied { read_back } = observation else { return false };
+            serde_json::from_str::<Value>(read_back).expect("JSON")["warnings"].to_string().contains(fragment)
+        })
+        .await;
+    }
+
     pub fn fault(&self, fault: Value) -> u64 {
         let body = serde_json::from_value(fault).expect("a fault");
         self.double.double.faults(|faults| faults.add(body)).expect("it is taken")

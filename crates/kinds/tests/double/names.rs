@@ -11,7 +11,7 @@ use mesh_provider_api::config::ProvidersConfig;
 use mesh_providers::dns::Resolver;
 use serde_json::{Value, json};
 
-use super::harness::{Harness, config, job};
+use super::harness::{Harness, config, job, region};
 use crate::Providers;
 
 const RECORD: &str = "api.shop.example.com";
@@ -232,4 +232,42 @@ async fn a_wildcard_name_is_moved_like_any_other() {
         matches!(observation, ResourceObservation::Satisfied { .. }),
         "the token is found without the change's id: {observation:?}"
     );
+}
+
+/// Gives the name a failover set whose health check probes a closed port. Returns the name's preflight check.
+async fn route_by_failing_health_check(harness: &Harness) -> Job {
+    let dns_job = |token: &str, step: DnsStep| job("dns", token, Action::Resource(ResourceStep::Dns(step)));
+    let url = "http://127.0.0.1:1/v1/traffic/shop/us-west-2".to_owned();
+    let create = dns_job("6.2", DnsStep::Route53HealthCheck { region: region("us-west-2"), url, passes: false });
+    let result = harness.providers.call(&create, "{}").await;
+    let CallResult::Accepted { reference } = result else { panic!("no health check was created: {result:?}") };
+    let sets = vec![RecordSet {
+        set_identifier: Some("us-west-2".to_owned()),
+        routing: RoutingPolicy::FailoverPrimary,
+        health_check_id: Some(reference),
+        ..west().remove(0)
+    }];
+    set_up(harness, ZONE, RECORD).await;
+    let publish = DnsStep::Route53Replace { zone_id: ZONE.to_owned(), record: RECORD.to_owned(), sets: sets.clone() };
+    harness.execute(&dns_job("6.3", publish)).await;
+    dns_job("7.1", DnsStep::HealthRoutingCheck { zone_id: ZONE.to_owned(), record: RECORD.to_owned(), sets })
+}
+
+#[tokio::test]
+async fn a_dry_run_warns_of_a_health_check_that_reaches_no_agent() {
+    let harness = start(|_| {}).await;
+    let check = route_by_failing_health_check(&harness).await;
+    harness.until_dry_run_warns(&check, "gets no answer from an agent").await;
+}
+
+#[tokio::test]
+async fn a_denied_health_check_status_is_a_warning_in_a_dry_run_and_is_not_read_by_a_run() {
+    let harness = start(|_| {}).await;
+    let check = route_by_failing_health_check(&harness).await;
+    let denied = harness.fault(json!({
+        "service": "route53", "operation": "GetHealthCheckStatus", "kind": "error", "code": "AccessDenied", "status": 403, "count": 0
+    }));
+    harness.execute(&check).await;
+    assert_eq!(harness.fired(denied), 0, "a run must not wait for the status");
+    harness.until_dry_run_warns(&check, "route53:GetHealthCheckStatus").await;
 }

@@ -263,3 +263,34 @@ async fn a_promotion_that_rds_refuses_during_storage_optimization_is_repeated() 
     optimize(false);
     assert_eq!(harness.execute(&promote).await.0["source"], json!(null));
 }
+
+fn check_replica() -> Job {
+    let check = RdsStep::CheckReplica {
+        instance: INSTANCE.to_owned(),
+        source_instance: SOURCE.to_owned(),
+        source_region: region(EAST),
+        fence_security_group: FENCE_GROUP.to_owned(),
+        standalone_ok: false,
+    };
+    job("rds-check-replica-database", "7.1", Action::Resource(ResourceStep::Rds(check)))
+}
+
+#[tokio::test]
+async fn a_dry_run_warns_of_a_writer_without_backups() {
+    let harness = Harness::start(|file| file.rds[0].backup_retention = 0).await;
+    harness.until_dry_run_warns(&check_replica(), &format!("{SOURCE} of {EAST}: has no automated backups")).await;
+}
+
+#[tokio::test]
+async fn an_unreadable_writer_is_a_warning_in_a_dry_run_and_is_not_read_by_a_run() {
+    for fault in [
+        json!({ "service": "rds", "region": EAST, "kind": "error", "code": "AccessDenied", "status": 403, "count": 0 }),
+        json!({ "service": "rds", "region": EAST, "kind": "slow", "delay_ms": 60_000, "count": 0 }),
+    ] {
+        let harness = Harness::start(|_| {}).await;
+        let fault = harness.fault(fault);
+        harness.execute(&check_replica()).await;
+        assert_eq!(harness.fired(fault), 0, "a run must not wait for the writer's region");
+        harness.until_dry_run_warns(&check_replica(), "cannot read its backup retention").await;
+    }
+}

@@ -1,7 +1,5 @@
 //! Diagnostics for health check routing: the health checks exist, probe the agents, and pass only in the active region.
 
-use std::collections::BTreeMap;
-
 use mesh_core::controller::routing::is_health_routed;
 use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
 use mesh_core::kinds::route53::{failover_sets, url};
@@ -13,7 +11,9 @@ use crate::dns::provider::zone::RecordListing;
 use crate::route53::provider::Route53Provider;
 use crate::route53::provider::client::Route53Client;
 use crate::route53::provider::client::health::HealthCheckTarget;
-use crate::route53::provider::health::{CheckerStatus, checker_status, failover_set_mismatch};
+use crate::route53::provider::health::{
+    CheckerStatus, checker_status, checks_by_region, failover_set_mismatch, unreachable_agents,
+};
 
 /// Checks that this agent serves the health endpoint.
 pub(super) fn check_endpoint(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Option<Diagnostic> {
@@ -71,14 +71,9 @@ pub(super) async fn check_health_checks(
     request: &DiagnoseParams,
     listing: &RecordListing,
 ) -> Vec<Diagnostic> {
-    let mut checks: BTreeMap<&String, &String> = BTreeMap::new();
-    for set in &listing.sets {
-        if let Some((region, check)) = set.set_identifier.as_ref().zip(set.health_check_id.as_ref()) {
-            checks.insert(region, check);
-        }
-    }
+    let checks = checks_by_region(listing);
     let mut diagnostics = Vec::new();
-    for (region, check) in checks {
+    for (region, check) in &checks {
         let subject = format!("{subject} health check of {region}");
         let read = async {
             let endpoint = traffic.health_endpoints.iter().find(|(id, _)| id.as_str() == region);
@@ -104,8 +99,6 @@ pub(super) async fn check_health_checks(
 }
 
 fn evaluate(subject: &str, check: &str, is_active: bool, reports: &[String]) -> Diagnostic {
-    let hint =
-        "open the agents' port for Route 53's health checkers (docs/guides/dns.md), and check that the agents run";
     match (checker_status(reports), is_active) {
         (CheckerStatus::Pass, true) => Diagnostic::ok(subject, format!("{check} passes: traffic goes there")),
         (CheckerStatus::Refused, false) => Diagnostic::ok(subject, format!("{check} gets 503: traffic goes elsewhere")),
@@ -124,14 +117,10 @@ fn evaluate(subject: &str, check: &str, is_active: bool, reports: &[String]) -> 
             "check again in a minute; if nothing has changed, find out why the region has no lease: meshctl \
              status",
         ),
-        (CheckerStatus::Fail(reason), true) => {
-            Diagnostic::problem(subject, format!("{check} gets no answer from an agent: {reason}"), hint)
+        (CheckerStatus::Fail(reason), _) => {
+            let problem = unreachable_agents(check, &reason);
+            Diagnostic::problem(subject, &problem.message, problem.hint_or(""))
         }
-        (CheckerStatus::Fail(reason), false) => Diagnostic::problem(
-            subject,
-            format!("{check} gets no answer from an agent, so traffic could not be routed there: {reason}"),
-            hint,
-        ),
     }
 }
 
