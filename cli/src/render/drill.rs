@@ -13,11 +13,14 @@ use crate::render::text;
 pub fn describe_plan(service: &Service, to: &RegionId) -> String {
     let (id, source) = (&service.manifest.service, &service.active);
     let soak = text::duration(drill_soak_time(&service.manifest));
+    let retained = match service.manifest.databases().any(|database| !database.rebuilds_in_place) {
+        true => " Instances that are replaced are kept under another name, and cost money until you delete them.",
+        false => "",
+    };
     let runs = match has_databases(service) {
         true => format!(
             "After that {source} gets new replicas, {id} switches back to {source} without asking again, and {to} gets new \
-             replicas as before. While a replica is created, no other region can take over. RDS instances that are \
-             replaced are kept under another name, and cost money until you delete them."
+             replicas as before. While a replica is created, no other region can take over.{retained}"
         ),
         false => format!("After that {id} switches back to {source} without asking again."),
     };
