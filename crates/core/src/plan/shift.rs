@@ -27,11 +27,9 @@ pub struct Shares(BTreeMap<String, u32>);
 /// Why the requested shares are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SharesError {
-    #[error(
-        "every weight is 0, and Route 53 would then use all destinations equally: give one of them a weight above 0"
-    )]
+    #[error("every weight is 0: give one of them a weight above 0")]
     AllZero,
-    #[error("weight {weight} of {destination} is above {WEIGHT_MAX}, the highest of Route 53")]
+    #[error("weight {weight} of {destination} is above {WEIGHT_MAX}, the maximum")]
     TooHigh { destination: String, weight: u32 },
     #[error("{count} destinations, and a shift has at most {DESTINATIONS_MAX}")]
     TooMany { count: usize },
@@ -241,7 +239,7 @@ fn merge_record_sets(
         RoutingPolicy::Simple => Ok(1u128),
         RoutingPolicy::Weighted(weight) => Ok(u128::from(weight)),
         RoutingPolicy::FailoverPrimary | RoutingPolicy::FailoverSecondary => Err(format!(
-            "{record} has failover records, and Route 53 allows one routing policy for a name and type: use simple or weighted \
+            "{record} has failover records, which cannot be mixed with weighted ones: use simple or weighted \
              records to shift traffic"
         )),
     };

@@ -76,7 +76,7 @@ fn what_route_53_cannot_mix_is_refused_with_the_reason() {
         answers(&manifest, &manifest.traffic[0], &shares(&[(EAST, 1), (WEST, 1)])).expect_err("it cannot be mixed")
     };
     let failover = vec![set(RecordKind::A, Some("a"), RoutingPolicy::FailoverSecondary, "192.0.2.1")];
-    assert!(refused(failover, plain("192.0.2.2")).contains("one routing policy"));
+    assert!(refused(failover, plain("192.0.2.2")).contains("has failover records"));
     let ipv6 = set(RecordKind::Aaaa, None, RoutingPolicy::Simple, "2001:db8::1");
     let both_types = [plain("192.0.2.1"), vec![ipv6]].concat();
     assert!(
