@@ -67,7 +67,7 @@ pub struct FailureStreaks {
 
 pub struct Checker {
     pub violations: Vec<Violation>,
-    /// The runs as they stood at the first of them.
+    /// The state of the runs at the first violation.
     pub report: Vec<String>,
     /// The committed entries, as first reported by any node, and the resulting state.
     pub committed: Vec<Rc<Entry>>,

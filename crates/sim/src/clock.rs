@@ -19,9 +19,9 @@ pub struct Clocks {
     drifted: i64,
     /// By how much the wall clock is off.
     pub wall_offset: i64,
-    /// Time in which the machine was suspended: its monotonic clock stood.
+    /// Time in which the machine was suspended: its monotonic clock was stopped.
     pub suspended: Micros,
-    /// Time in which every clock stood.
+    /// Time in which every clock was stopped.
     pub frozen: Micros,
 }
 

@@ -188,13 +188,13 @@ impl World {
         }
     }
 
-    /// What an agent's lease endpoint says now; nothing, if it is paused.
+    /// The current response of an agent's lease endpoint; none if the agent is paused.
     fn endpoint_allows(&self, agent: usize) -> bool {
         let is_saturated = self.cloud.servers[self.agents[agent].region].clients > 0;
         !(is_saturated && self.bug(Bug::EndpointWithoutBounds)) && self.permits_writes(agent)
     }
 
-    /// It would say yes to any client that gets an answer.
+    /// It would permit writes for any client that gets a response.
     pub fn permits_writes(&self, agent: usize) -> bool {
         let state = &self.agents[agent];
         let is_reachable = self.net.is_connected(Self::agents_of(state.region), workload(state.region));

@@ -100,7 +100,7 @@ impl Default for SimConfig {
     }
 }
 
-/// Names that are looked up all the time.
+/// Frequently used names.
 pub struct Names {
     /// The one with the database.
     pub service: ServiceId,
@@ -242,7 +242,7 @@ impl SimConfig {
         if self.features.lifecycle.slow_fence { self.reaction_s + SLOWER_S } else { self.reaction_s }
     }
 
-    /// Agents of a trial that is over, registered in the first region. Their names stand before those of the standby's.
+    /// Agents of a trial that is over, registered in the first region. Their names sort before those of the standby's.
     pub fn stale_agents(&self, names: &Names) -> Vec<AgentId> {
         let count =
             if self.features.lifecycle.stale_agents { REGISTERED_AGENTS.saturating_sub(names.agents.len()) } else { 0 };

@@ -59,7 +59,7 @@ pub struct Node {
     resending: bool,
     silent_since: Option<Micros>,
     election_timer: u32,
-    /// Its time is what its wall clock says.
+    /// Its time is that of its wall clock.
     pub clock_in_sync: bool,
     /// The last stamp and the steady clock then.
     last_stamp: Option<(u64, Micros)>,

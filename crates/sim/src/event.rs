@@ -94,7 +94,7 @@ pub enum DiskWrite {
         generation: Generation,
         notify_leader: bool,
     },
-    /// `kept`: what stands in the journal for it, as of `since`.
+    /// `kept`: the promise's journal entry, as of `since`.
     Promise {
         promise: Promise,
         since: Micros,

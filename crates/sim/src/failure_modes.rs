@@ -174,9 +174,9 @@ pub const FAILURE_MODES: &[FailureMode] = &[
         .writes(None),
     mode("the primary's agents have no name server", || vec![Fault::DnsOutage(PRIMARY)]),
     mode("no agent has a name server", || (0..REGIONS).map(Fault::DnsOutage).collect()).expect_health(NOT_DOWN),
-    mode("the primary's agents stand still", || agents_stop(Fault::Pause)).writes(Some(false)),
+    mode("the primary's agents are paused", || agents_stop(Fault::Pause)).writes(Some(false)),
     mode("the primary's machines are suspended", || agents_stop(Fault::Suspend)).writes(Some(false)),
-    mode("the leader stands still", || vec![Fault::Pause(Process::Node(WITNESS))]).led_by(WITNESS),
+    mode("the leader is paused", || vec![Fault::Pause(Process::Node(WITNESS))]).led_by(WITNESS),
     mode("clocks jump ahead by ten minutes", || clock_steps(600_000)),
     mode("clocks jump back by ten minutes", || clock_steps(-600_000)),
     mode("the primary's coordinator is lost, which leads", || vec![Fault::Crash(Process::Node(PRIMARY))])
@@ -262,7 +262,7 @@ impl FailureMode {
 }
 
 impl FailureMode {
-    /// What is not as the row says; empty if all is.
+    /// The deviations from the row's expectations.
     pub fn mismatches(&self, result: &FailureModeResult, leader: usize) -> Vec<String> {
         let mut problems: Vec<String> = result
             .violations

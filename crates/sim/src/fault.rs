@@ -32,9 +32,9 @@ pub enum Fault {
     SlowResponses(usize, Micros),
     /// A process that is paused while all clocks continue.
     Pause(Process),
-    /// A machine that is suspended: its monotonic clock stands.
+    /// A machine that is suspended: its monotonic clock stops.
     Suspend(Process),
-    /// A machine of which every clock stands.
+    /// A machine whose clocks all stop.
     Freeze(Process),
     Crash(Process),
     /// An agent dies at this point of its work, and is back after the given time.
@@ -85,7 +85,7 @@ pub const CRASH_POINTS: [CrashPoint; 6] = [
 ];
 
 impl Fault {
-    /// It strikes when something is called or written.
+    /// Whether the fault takes effect only on a call or a write.
     const fn needs_run(&self) -> bool {
         matches!(
             self,

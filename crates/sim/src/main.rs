@@ -166,7 +166,7 @@ fn explain(seed: u64, minutes: u64, lifecycle: bool) -> ExitCode {
     passed(world.checker.violations.is_empty())
 }
 
-/// What plays a seed again, and says all about it.
+/// The command that replays a seed with full output.
 fn repro_command(seed: u64, minutes: u64, lifecycle: bool) -> String {
     let minutes = if minutes == MINUTES { String::new() } else { format!(" --minutes {minutes}") };
     let lifecycle = if lifecycle { " --life" } else { "" };

@@ -145,7 +145,7 @@ impl World {
             });
         }
         if self.config.features.agent_pauses {
-            // Each time for too short to miss, and all through what makes the region look down.
+            // Each pause is too short to be detected. They repeat for as long as the region appears down.
             let mut at = from;
             while at + 8 * SECOND < from + duration {
                 for agent in AGENTS_PER_REGION..self.agents.len() {
@@ -207,7 +207,7 @@ impl World {
         from.flat_map(to).flat_map(|(from, to)| [(from, to), (to, from)]).collect()
     }
 
-    /// The first region looks down, and its agents reach no leader, but each other and the agents of other regions;
+    /// The first region appears down, and its agents reach no leader, but each other and the agents of other regions;
     /// those die now and then.
     fn partition_agents_from_leader(&mut self, rng: &mut Rng, from: Micros, until: Micros) {
         let agents = Endpoint { region: 0, component: Component::Agents };
@@ -232,7 +232,7 @@ impl World {
             from + rng.below(4 * SECOND)
         };
         if loses_promises {
-            // Nobody promises it anything, until those who could have forgotten what they said.
+            // The region gets no new promises until its lease peers have lost their earlier ones.
             self.schedule_fault(ScheduledFault { fault: Fault::Cut(self.lease_peer_links()), from: cut, until });
         }
         if !loses_promises && rng.per_mille(300) {

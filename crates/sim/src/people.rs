@@ -35,7 +35,7 @@ const APPLY: &str = "/mesh.v1.Operator/ApplyManifest";
 /// From a person to any coordinator, one way.
 const CLIENT_LATENCY: Micros = 40 * MILLI;
 
-/// One who asks, what their certificate says, and whose keys they hold.
+/// A caller, with the identity in their certificate and the keys that they hold.
 #[derive(Clone, Copy, Debug)]
 pub struct Person {
     pub name: &'static str,

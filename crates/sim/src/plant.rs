@@ -74,7 +74,7 @@ pub fn detectable_bugs() -> impl Iterator<Item = Bug> {
     BUGS.iter().copied().filter(|bug| bug.is_excused().is_none())
 }
 
-/// What every seed that looks for a bug has.
+/// The settings shared by all seeds that search for one planted bug.
 #[derive(Clone, Copy, Debug)]
 enum Bias {
     /// Nothing beside what was drawn.
@@ -174,7 +174,7 @@ bugs! {
     NotSustained: "ObserverQuorum", WithCheckers, Any;
     /// Agents of one region count as those of many.
     OneRegionIsEnough: "ObserverQuorum", WithCheckers, Any;
-    /// What observers say of themselves is ignored.
+    /// The observers' reports of their own health are ignored.
     NoSelfDoubt: "SelfDoubt", WithCheckers, AgentPauses;
     /// What failed while an observer was cut off counts once the first region answers it again.
     IsolationCounts: "SelfDoubt", WithCheckers, Isolated;
@@ -200,7 +200,7 @@ bugs! {
     SignaturesUnchecked: "TwoPerson", WithCheckers, Approved;
     /// A coordinator that does not lead answers what it has as if it were the newest.
     FollowerReads: "Linearizable", WithCheckers, People;
-    /// A stale answer does not say that it is one.
+    /// A stale response is not marked as stale.
     StaleReadSaysNothing: "Linearizable", WithCheckers, People;
     /// A person is answered once the entry is proposed.
     AnsweredBeforeCommit: "Linearizable", WithCheckers, People;
@@ -212,7 +212,7 @@ bugs! {
     CooldownInMemory: "NoFlap", WithCheckers, SecondOutage;
     /// However many services move, the next begins.
     NoWaves: "BlastCap", WithCheckers, ManyServices;
-    /// Measurements of a lag say zero.
+    /// Lag measurements report zero.
     LagIsZero: "RpoGate", WithCheckers, DataLoss;
     /// Commands that were refused leave no record.
     RefusedUnaudited: "AuditChain", WithCheckers, People;
@@ -222,7 +222,7 @@ bugs! {
     SlowLook: "FailoverDeadline", WithCheckers, FinalOutage;
     /// An agent that is sent away asks the next one at once.
     NoRest: "ColdStart", WithCheckers, ColdStart;
-    /// What cannot be done as things stand is tried again and again.
+    /// An action that cannot succeed in the current state is retried indefinitely.
     BlockedIsRetried: "RepairsAny", WithCheckers, ExternalEdits;
     /// Intents of agents that are gone stay open.
     LostIntentsKept: "Converges", WithCheckers, Targeted;
@@ -234,7 +234,7 @@ bugs! {
     NoOrder: "BlastCap", AfterCheckers, ManyServices;
     /// A run begins while another of the same service has not ended.
     TwoAtOnce: "BlastCap", AfterCheckers, Paused;
-    /// Any loss is accepted, whatever the policy says.
+    /// Any loss is accepted, regardless of the policy.
     LossAccepted: "RpoGate", AfterCheckers, DataLoss;
     /// Of the lags that were measured, the smallest counts.
     BestLagCounts: "RpoGate", AfterCheckers, DataLoss;
@@ -244,7 +244,7 @@ bugs! {
     OneOwnerTwoKeys: "TwoPerson", AfterCheckers, Approved;
     /// An approval of one plan counts for every plan.
     AnyPlanApproved: "TwoPerson", AfterCheckers, Approved;
-    /// Answers to pings do not say what is paused.
+    /// Ping responses omit the pauses.
     PauseUntold: "HumanWins", AfterCheckers, Paused;
     /// A follower reports that it has an entry before it is on its disk.
     AckBeforeFsync: "DurableAck", AfterCheckers, PowerLoss;
@@ -280,7 +280,7 @@ bugs! {
     SlipUnseen: "SelfDoubt", AfterCheckers, AgentPauses;
     /// Whatever a person does ends the cooldown.
     AnyDeedAcknowledges: "NoFlap", AfterCheckers, SecondOutage;
-    /// The region is watched for five times as long as the policy says.
+    /// The region is watched for five times as long as the policy specifies.
     SustainedLonger: "FailoverDeadline", AfterCheckers, FinalOutage;
     /// The active region counts as failing for long until it was asked.
     FailsAtFirst: "ColdStart", AfterCheckers, ColdStart;

@@ -6,7 +6,7 @@ use crate::plant::Bug;
 use crate::swarm;
 use crate::world::World;
 
-/// The seed that found it, by which rule, and what was said.
+/// The seed that detected a planted bug, the violated invariant, and its message.
 #[derive(Clone, Debug)]
 pub struct Detection {
     pub seed: u64,

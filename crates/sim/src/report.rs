@@ -18,7 +18,7 @@ const REPORTED_MAX: usize = 1_000;
 /// A long run reports its progress at this interval, in seeds.
 const REPORT_EVERY: u64 = 5_000;
 
-/// Situations in which a rule could break: a run that never came into one of them says nothing about it.
+/// Situations in which an invariant could break. A run that reaches none of them does not test it.
 pub const SOMETIMES: [&str; 12] = [
     "the active region was suspect",
     "the active region was down",
@@ -45,7 +45,7 @@ pub const LIFECYCLE_SOMETIMES: [&str; 12] = [
     "a denied certificate was refused",
     "the certificate of an agent was denied during a run",
     "a mesh was restored",
-    "a person said which region writes",
+    "a person declared the writer",
     "a viewer drafted a manifest",
     "a service was switched over",
 ];
@@ -193,7 +193,7 @@ impl Swarm {
         kinds.chain(expected.filter(|situation| !self.sometimes.contains_key(situation))).collect()
     }
 
-    /// `pass`: no seed broke a rule, each seed's faults struck, and every situation occurred.
+    /// `pass`: no seed broke a rule, each seed's faults took effect, and every situation occurred.
     pub fn result(&self) -> &'static str {
         match (self.violating.is_empty(), self.unknown == 0 && self.uncovered().is_empty()) {
             (false, _) => "violated",

@@ -23,7 +23,7 @@ const FAULTS_MAX: u64 = 36;
 const MISSES_MAX: u32 = 64;
 const WARM_UP: Micros = 20 * SECOND;
 
-/// Everything that a seed says.
+/// Everything that is generated from a seed.
 #[derive(Clone, Debug)]
 pub struct TestCase {
     pub config: SimConfig,

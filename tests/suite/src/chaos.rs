@@ -26,7 +26,7 @@ const REGION_LOSS_PROBABILITY: f64 = 0.6;
 const MANUAL_FAILOVER_PROBABILITY: f64 = 0.4;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What strikes.
+/// A fault to inject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChaosFault {
     Cut(Vec<Direction>),
@@ -46,7 +46,7 @@ impl ChaosFault {
     }
 }
 
-/// A strike, and when since the storm began.
+/// A fault, and its time relative to the start of the round.
 #[derive(Clone, Debug)]
 pub struct ScheduledFault {
     pub from: Duration,
@@ -55,7 +55,7 @@ pub struct ScheduledFault {
     pub fault: ChaosFault,
 }
 
-/// What the seed says.
+/// The schedule that is generated from a seed.
 pub struct ChaosSchedule {
     pub scheduled: Vec<ScheduledFault>,
     /// When somebody asks for a failover, if anybody does.
@@ -165,7 +165,7 @@ impl ChaosSchedule {
 /// What is going on just now.
 #[derive(Default)]
 struct ActiveFaults {
-    /// Strikes, and what was counted of each before it began.
+    /// The counter of each active fault before it began.
     baselines: BTreeMap<usize, u64>,
     hits: Vec<u64>,
     dead: BTreeSet<String>,
@@ -174,7 +174,7 @@ struct ActiveFaults {
 }
 
 impl ActiveFaults {
-    /// Without a time: nothing strikes any more.
+    /// If `now` is `None`, all faults end.
     fn advance_to(&mut self, schedule: &ChaosSchedule, wan_harness: &mut WanHarness, now: Option<Duration>) {
         let before = self.baselines.len();
         let mut result = false;
@@ -202,7 +202,7 @@ impl ActiveFaults {
         self.baselines.keys().filter_map(|nth| schedule.scheduled.get(*nth)).map(|scheduled| &scheduled.fault).collect()
     }
 
-    /// A link is cut for as long as any strike cuts it.
+    /// A link is cut for as long as any fault cuts it.
     fn set_links(&self, schedule: &ChaosSchedule, wan_harness: &WanHarness) {
         let mut desired: BTreeMap<&Direction, (bool, u16)> = BTreeMap::new();
         for scheduled in &schedule.scheduled {

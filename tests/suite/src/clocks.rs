@@ -68,7 +68,7 @@ impl Harness {
     pub fn step_clock(&self, name: &str, seconds: i64) {
         let clock_file = file(&self.deployment.layout.dir, name);
         assert!(clock_file.is_file(), "{name} has no clock of its own");
-        // At once, whoever reads meanwhile.
+        // Replace the file atomically, because it is read concurrently.
         let new = clock_file.with_extension("new");
         std::fs::write(&new, format!("{seconds:+}"))
             .and_then(|()| std::fs::rename(&new, &clock_file))

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 /// Longer than any command that waits for a run in these tests.
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// For so long a command looks for a coordinator that can answer, unless it says otherwise: the machine may be busy.
+/// A command's default timeout for finding a coordinator. It allows for a busy machine.
 const CONNECT_TIMEOUT_SECONDS: &str = "40";
 
 /// A command's output.

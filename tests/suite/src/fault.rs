@@ -23,9 +23,9 @@ pub enum WanFault {
     Slow(Links, Duration),
     /// So many of a thousand packets are lost.
     Lossy(Links, u16),
-    /// These processes are paused, told who leads.
+    /// Pauses the processes that the function selects, given the leader.
     Stopped(fn(&WanHarness, &str) -> Vec<String>),
-    /// The wall clocks of these processes are stepped by so many seconds, told who leads.
+    /// Steps the wall clocks of the processes that the function selects, given the leader, by this many seconds.
     ClockStep(fn(&WanHarness, &str) -> Vec<String>, i64),
 }
 

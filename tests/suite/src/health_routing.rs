@@ -93,7 +93,7 @@ impl Harness {
         let (http, deadline) = (reqwest::Client::new(), Instant::now() + LONG_TIMEOUT);
         for url in &self.deployment.leases[region] {
             while http.get(url).send().await.is_ok_and(|response| response.status().is_success()) {
-                assert!(Instant::now() < deadline, "{url} still says yes");
+                assert!(Instant::now() < deadline, "{url} still passes");
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }

@@ -5,7 +5,7 @@
 //! `make test` does so first.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
-#![allow(clippy::panic, clippy::indexing_slicing, reason = "a rig that cannot do what it was told fails its test")]
+#![allow(clippy::panic, clippy::indexing_slicing, reason = "a harness error fails the test")]
 
 pub mod application;
 pub mod assertions;

@@ -1,5 +1,5 @@
 //! A mesh with many services of one kind, each with a database pair, a record and notifications of its own, whose runs
-//! continue at the same time; and what the outside says became of each.
+//! continue at the same time; and the externally visible outcome of each.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -116,7 +116,7 @@ impl Harness {
             let runs = output["runs"].as_array().cloned().unwrap_or_default();
             assert_eq!(runs.len(), wave.len(), "{output}");
             for (service, run) in wave.iter().zip(runs.iter().filter_map(Value::as_str)) {
-                assert!(run.starts_with(&format!("{service}-")), "runs are told in the order of services: {output}");
+                assert!(run.starts_with(&format!("{service}-")), "runs are listed in the order of services: {output}");
                 all.insert(service.clone(), RunId::new(run).expect("a run's name"));
             }
         }

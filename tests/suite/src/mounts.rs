@@ -20,7 +20,7 @@ pub fn skip_reason(programs: &[&str]) -> Option<String> {
     missing.map(|program| format!("{program} is not installed"))
 }
 
-/// Runs a program to its end; what it said, or why it failed.
+/// Runs a program to completion. Returns its output or its error.
 pub fn run(program: &str, args: &[&str]) -> Result<String, String> {
     let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
     let output = Command::new(program).args(args).env("PATH", path).output();

@@ -36,7 +36,7 @@ impl Harness {
     pub async fn until_logged(&self, name: &str, words: &str) {
         let deadline = Instant::now() + LONG_TIMEOUT;
         while !self.log(name).contains(words) {
-            assert!(Instant::now() < deadline, "{name} never said {words:?}: {}", self.log(name));
+            assert!(Instant::now() < deadline, "{name} never logged {words:?}: {}", self.log(name));
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -142,7 +142,7 @@ impl Harness {
         Mesh::open(&profile).expect("the profile is good")
     }
 
-    /// Waits until all three coordinators stand at the same index, and with the same state there.
+    /// Waits until all three coordinators have the same index and the same state.
     pub async fn until_replicas_agree(&self) {
         let addresses = self.addresses().await;
         let deadline = Instant::now() + LONG_TIMEOUT;
@@ -163,7 +163,7 @@ impl Harness {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        panic!("the replicas never stood at one index: {last:?}");
+        panic!("the replicas never reached the same index: {last:?}");
     }
 
     /// Each coordinator's own word, without a quorum: applied index and state hash.

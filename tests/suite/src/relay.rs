@@ -106,7 +106,7 @@ impl Harness {
         relays
     }
 
-    /// Tells the relays who is who; again after a restart.
+    /// Registers the processes with the relays. Call it again after a restart.
     pub fn register_processes(&self, relays: &Relays) {
         let processes = self.deployment.mesh.all.iter().map(|process| (process.name.clone(), process.pid())).collect();
         relays.dialers.set_processes(processes);

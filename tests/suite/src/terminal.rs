@@ -36,7 +36,7 @@ impl Terminal {
         Self { child, stdout, stderr }
     }
 
-    /// Waits until these words stand on stderr.
+    /// Waits until stderr contains this text.
     pub async fn until_stderr_contains(&self, words: &str) {
         let deadline = Instant::now() + LONG_TIMEOUT;
         while !self.stderr.text().contains(words) {

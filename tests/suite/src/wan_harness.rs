@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `REGION/coordinator`, `REGION/agents` | one each, of the same name |
 //! | `aws` | `aws`: the double's endpoint; `dns`: its name server; `REGION/workload`: that region's application and databases |
-//! | `operator` | the test itself, and whoever runs `meshctl`; nothing delays or cuts it |
+//! | `operator` | the test itself, and `meshctl`; nothing delays or cuts it |
 //!
 //! The double is near everybody: its own regions are cut off with `Harness::region`.
 
@@ -166,7 +166,7 @@ pub fn component_links(region: &str, component: Component) -> Vec<Direction> {
 }
 
 impl WanHarness {
-    /// A mesh with the demo's service, or nothing, said aloud, where such a network is not permitted.
+    /// A mesh with the demo's service. Reports a skip and returns `None` if such a network is not permitted.
     pub async fn start(
         round_trips: [Duration; 3],
         manifest_options: impl FnOnce(&DoubleEndpoints) -> ManifestOptions,

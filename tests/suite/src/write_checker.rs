@@ -15,7 +15,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Hours of writing by every client.
 const ACCEPTED_MAX: usize = 2_000_000;
 
-/// A write that the database said OK to: it was taken at some time between the two.
+/// A write that the database acknowledged. It was committed between the two times.
 #[derive(Clone, Copy, Debug)]
 struct AcceptedWrite {
     sent_at: Instant,

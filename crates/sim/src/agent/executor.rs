@@ -85,7 +85,7 @@ impl World {
         job.action.enables_writes() && self.config.is_leased()
     }
 
-    /// The intent's entry, and what the gate and the journal say about it now.
+    /// The intent's entry, and its current state in the gate and the journal.
     fn check(&self, agent: usize, seq: IntentSeq) -> Option<(JournalEntry, CallConditions)> {
         let state = &self.agents[agent];
         let (entry, work) = (state.disk.entry(seq)?, state.tasks.get(&seq)?.work.as_ref()?);

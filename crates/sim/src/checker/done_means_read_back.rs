@@ -26,7 +26,7 @@ impl World {
         // The report of an agent that was silent for long may come after the next run's call.
         let newest = Token { generation, intent: IntentSeq(u64::MAX) };
         if action.as_ref().is_some_and(|action| self.is_superseded(action, newest)) {
-            self.record_coverage("it is told late that a name was moved");
+            self.record_coverage("a DNS change was reported late");
             return;
         }
         if let Some(Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. }))) = action {

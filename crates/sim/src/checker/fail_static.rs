@@ -6,7 +6,7 @@ use crate::consensus::coordinator;
 use crate::world::World;
 use crate::{MILLI, Micros, SECOND};
 
-/// The last permission that a leader can have given runs out, on a clock that is slow, or stood for as long as is assumed.
+/// The longest life of a leader's last permit, with the assumed maximum of clock drift and clock pause.
 const PERMIT_MAX: Micros = 5 * SECOND + 2 * SECOND + 100 * MILLI;
 /// Long enough that something could have happened.
 const LONG_OUTAGE: Micros = 10 * SECOND;

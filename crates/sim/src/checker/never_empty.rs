@@ -1,4 +1,4 @@
-//! NeverEmpty: no batch of the mesh leaves a name without answers, and each leaves there what its plan says.
+//! NeverEmpty: no change batch leaves a DNS name without records, and each writes the records of its plan.
 
 use std::collections::BTreeMap;
 

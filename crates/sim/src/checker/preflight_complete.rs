@@ -14,7 +14,7 @@ use crate::Micros;
 use crate::event::Call;
 use crate::world::World;
 
-/// How things stood when a run began.
+/// The state at the start of a run.
 struct RunStart {
     at: Micros,
     /// The timeline of the target's server, if that was a primary.
@@ -80,7 +80,7 @@ impl World {
             }
         }
         let context = format!("{id} fences {} for a move to {}", run.plan.from, run.plan.to);
-        self.record_coverage("a writer was closed after every look");
+        self.record_coverage("a writer was fenced after all preflight checks");
         for text in problems {
             self.record_violation("PreflightComplete", format!("{context}: {text}"));
         }

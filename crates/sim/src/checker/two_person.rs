@@ -134,7 +134,7 @@ impl World {
             for authority in service.authority.values() {
                 if let AuthorityState::AssumedFenced { run, .. } = &authority.state
                     && !keyring.loss_approved.contains(run)
-                    // One person says after a restore which region writes, and the mesh fences the others.
+                    // One person declares after a restore which region writes, and the mesh fences the others.
                     && let Some(run) = cluster.runs.get(run).filter(|run| run.plan.kind != PlanKind::Fence)
                 {
                     loss_approved.push(run.id.clone());

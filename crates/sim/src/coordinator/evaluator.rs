@@ -327,7 +327,7 @@ impl World {
     }
 }
 
-/// Every measurement says the smallest of all.
+/// Every measurement reports the minimum.
 fn best_lag(observations: &mut [Observation]) {
     let lag = |observation: &Observation| match observation.signal.reading {
         Reading::ReplicaLag { lag } => Some(lag),

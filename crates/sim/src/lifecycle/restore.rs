@@ -128,7 +128,7 @@ impl World {
         for service in waiting {
             let writer = Some(region.clone()).filter(|_| self.nodes[leader].cluster.services[&service].unconfirmed);
             let command = Command::SetEnabled { service, enabled: true, writer, by: "ann".to_owned() };
-            self.record_coverage("a person said which region writes");
+            self.record_coverage("a person declared the writer");
             self.send_request(ANN, ENABLE, OperatorAction::Commit(Box::new(command)), leader);
         }
     }

@@ -80,7 +80,7 @@ impl World {
             return Some((ANN, CONTROL, commit(resume(run))));
         }
         let sample = self.rng.below(100);
-        let abort = || Command::Abort { run: run.id.clone(), by: by(BOB), reason: "a person says so".to_owned() };
+        let abort = || Command::Abort { run: run.id.clone(), by: by(BOB), reason: "operator request".to_owned() };
         let retry = || Command::Retry { run: run.id.clone(), by: by(ANN) };
         let pause = || Command::Pause { run: run.id.clone(), by: by(ANN) };
         match &run.state {
@@ -215,7 +215,7 @@ impl World {
         (person, APPROVE, commit(command))
     }
 
-    /// By a key of theirs, or by one that they say is another's.
+    /// Signs with the person's own key, or with one that they attribute to another person.
     fn approval_of(&mut self, node: usize, person: usize, subject: String) -> Approval {
         let duration = self.rng.pick(&[3, 60, 600]);
         let expires_at = later(&self.nodes[node].cluster, duration);
@@ -270,7 +270,7 @@ fn resume(run: &Run) -> Command {
     Command::Resume { run: run.id.clone(), by: by(ANN) }
 }
 
-/// What stands for a signature: who made it, and a sum of what it covers.
+/// A simulated signature: the signer, and a checksum of the signed content.
 pub fn signed(key_name: &str, subject: String, expires_at: Timestamp, signer: usize) -> Approval {
     let mut signature = vec![u8::try_from(signer).unwrap_or(u8::MAX)];
     signature.extend(checksum(&subject, expires_at).to_le_bytes());

@@ -259,7 +259,7 @@ impl HistoryClient {
         *known_version = version.max(*known_version);
     }
 
-    /// Records how it ended. Whoever has no answer continues as another.
+    /// Records the outcomes. A client without a response continues under a new id.
     fn end(&mut self, ends: &[(String, Option<Outcome>)]) -> bool {
         let mut answered = true;
         for (object, outcome) in ends {

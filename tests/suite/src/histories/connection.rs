@@ -27,7 +27,7 @@ pub enum CallResult<T> {
     NotSent,
     /// It may be carried out, or have been, or not.
     Unknown,
-    /// It was not carried out, or is said not to have been.
+    /// The call was not applied, or was reported as not applied.
     Rejected(Status),
 }
 
@@ -60,7 +60,7 @@ pub async fn call_once<T>(call: impl Future<Output = Result<Response<T>, Status>
         Ok(Ok(response)) => CallResult::Ok(response.into_inner()),
         Ok(Err(status)) if connect_error(&status).is_some() => CallResult::NotSent,
         Ok(Err(status)) => match status.code() {
-            // A connection that ended under the call is told by tonic as one of these.
+            // tonic reports a connection that closed during the call as one of these.
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::Internal => {
                 CallResult::Unknown
             }

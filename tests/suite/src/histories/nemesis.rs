@@ -15,7 +15,7 @@ use crate::harness::{LONG_TIMEOUT, POLL_INTERVAL};
 use crate::processes::Signal;
 use crate::relay::Relays;
 
-/// After others have gone on without it for so long: time for an old leader to tell what it still believes.
+/// How long the others continue without the old leader, so that it has time to serve stale reads.
 const STALE_LEADER_MS: std::ops::Range<u64> = 300..2500;
 /// One that nobody waits for is paused, or is away, for so long.
 const DOWNTIME_MS: std::ops::Range<u64> = 100..2500;
@@ -76,7 +76,7 @@ impl Nemesis {
         leaders.windows(2).filter(|pair| pair.first() != pair.last()).count()
     }
 
-    /// Strikes, waits, heals, and waits for a leader. It panics if the fault did not come about.
+    /// Injects a fault, waits, heals it, and waits for a leader. Panics if the fault had no effect.
     pub async fn inject(
         &mut self,
         harness: &mut Harness,
@@ -153,7 +153,7 @@ impl Nemesis {
         harness.signal(&name(node), Signal::STOP);
         let deadline = Instant::now() + LONG_TIMEOUT;
         while !harness.is_stopped(&name(node)) {
-            assert!(Instant::now() < deadline, "{} never stood still", name(node));
+            assert!(Instant::now() < deadline, "{} was never paused", name(node));
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -190,7 +190,7 @@ impl Nemesis {
         self.until(|(_, leader)| leader != old).await;
     }
 
-    /// Waits until a quorum says who leads.
+    /// Waits until a quorum reports a leader.
     pub async fn until_leader(&mut self) -> (u64, u64) {
         self.until(|_| true).await
     }

@@ -3,7 +3,7 @@
 use mesh_history::Outcome;
 use mesh_proto::v1;
 
-/// The numbered manifest of a service. The number stands in what is stored, and in the text that is kept beside it.
+/// The numbered manifest of a service. Both the stored manifest and its source text contain the number.
 pub fn manifest(service: &str, value: u64) -> (v1::Manifest, String) {
     let text = format!(
         "apiVersion: mesh/v1\nservice: {service}\nwriter: multi\nregions: {{ us-east-1: primary, us-west-2: standby }}\n\

@@ -1,4 +1,4 @@
-//! How far apart the regions are, and what the manifest says.
+//! The latency between the regions, and the manifest's settings.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Whoever does not belong is refused: by certificate, by role, by signature, by what they send. Each refusal says
+//! Unauthorized callers are refused: by certificate, role, signature or request content. Each refusal explains
 //! what to do, and the mesh is as it was before.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]

@@ -101,7 +101,7 @@ async fn install_the_hook(harness: &mut Harness) {
     harness.until_all_connected().await;
 }
 
-/// Until so many agents of the old region say that it may write.
+/// Waits until this many agents of the old region report that it may write.
 async fn until_leased(harness: &Harness, agents: usize) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
@@ -173,7 +173,10 @@ async fn a_stolen_key_approves_nothing_once_it_is_revoked(harness: &Harness) {
 
     harness.ctl(&["admin", "pki", "revoke", "ann", "--reason", "laptop stolen", "--yes"]).await.expect(0);
     let alone = harness.ctl(&["admin", "key", "revoke", "ann", "--yes"]).await;
-    assert!(alone.code != 0 && alone.stderr.contains("revoke-key ann"), "it says what to sign: {alone:?}");
+    assert!(
+        alone.code != 0 && alone.stderr.contains("revoke-key ann"),
+        "the error names the subject to sign: {alone:?}"
+    );
     approved_by(harness, ["bob", "cat"], "revoke-key ann", &["admin", "key", "revoke", "ann"]).await.expect(0);
     let thief = approved_by(harness, ["ann", "cat"], "revoke-key bob", &["admin", "key", "revoke", "bob"]).await;
     assert!(thief.code != 0 && thief.stderr.contains("key ann is not enrolled"), "{thief:?}");

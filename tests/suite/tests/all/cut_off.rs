@@ -47,14 +47,14 @@ async fn until_other_leader(harness: &Harness, relays: &Relays, old: &str) -> St
     }
 }
 
-/// Whatever needs a quorum is refused by the one that has none; what it knows it says only as stale.
+/// A coordinator without a quorum refuses requests that need one, and serves only stale reads.
 async fn assert_answers_nothing(harness: &Harness, relays: &Relays, name: &str, run: &RunId) {
     let alone = harness.mesh_at(&relays.upstream(name)).with_limits(CALL_LIMITS);
     let service = ServiceId::new("shop").expect("a name");
-    assert!(alone.status(false).await.is_err(), "{name} tells what the mesh is");
-    assert!(alone.run(run).await.is_err(), "{name} tells of a run");
+    assert!(alone.status(false).await.is_err(), "{name} serves the status without a quorum");
+    assert!(alone.run(run).await.is_err(), "{name} serves a run without a quorum");
     assert!(alone.set_enabled(&service, false).await.is_err(), "{name} takes a decision");
-    let stale = alone.status(true).await.unwrap_or_else(|failure| panic!("{name} says nothing at all: {failure}"));
+    let stale = alone.status(true).await.unwrap_or_else(|failure| panic!("{name} refuses a stale read: {failure}"));
     assert!(stale.stale, "what it knows automatically is no truth");
 }
 

@@ -99,7 +99,7 @@ async fn counts_that_differ_block_a_failover_until_two_people_override_the_rule_
     external.put_item(LOST, TABLE, "merchant_id", "m-2").await;
     until_rule(&harness, "same-items", "blocking", &format!("2 items in {LOST}, 1 in {NEW}, counted")).await;
 
-    let (file, hash) = plan(&harness, "looked-at.plan").await;
+    let (file, hash) = plan(&harness, "reviewed.plan").await;
     let (_, other) = plan(&harness, "another.plan").await;
     assert_ne!(hash, other, "a plan of another moment expects another loss");
     let people = Approvers(&harness);

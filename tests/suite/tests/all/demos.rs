@@ -33,7 +33,7 @@ async fn assert_passes(scenario: Scenario) {
     let report: Value = serde_json::from_slice(&result.stdout).unwrap_or_default();
     assert!(result.status.success() && report["passed"] == true, "{}\n{stderr}", report["failures"]);
     let long_line = stderr.lines().find(|line| scenario == Scenario::Incident && line.chars().count() > 80);
-    assert_eq!(long_line, None, "the story is told in 80 columns");
+    assert_eq!(long_line, None, "the output fits in 80 columns");
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@
     clippy::indexing_slicing,
     clippy::panic,
     clippy::print_stderr,
-    reason = "a helper that finds something else fails its test, and a skipped test says so"
+    reason = "helpers panic to fail the test, and skips are printed"
 )]
 
 use std::io::Write as _;
@@ -198,7 +198,7 @@ async fn the_stored_state_is_rebuilt_whatever_became_of_its_files() {
         harness.commit_dummy_service(damage).await;
         harness.until_replicas_agree().await;
     }
-    // It can lead, and what it tells is what was decided.
+    // It can lead, and it serves the committed state.
     let node = name.trim_start_matches("coordinator-").to_owned();
     let deadline = Instant::now() + LONG_TIMEOUT;
     while harness.leader().await != name {

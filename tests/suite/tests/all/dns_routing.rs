@@ -56,7 +56,7 @@ async fn a_name_follows_a_failover_without_route_53_s_control_plane_and_stays_wh
     harness.until_all_connected().await;
     let refused =
         |checked: &mesh_suite::health_routing::HealthCheckStatus| checked.last.contains("503") && !checked.healthy;
-    harness.until_health_check(OLD, NEW, "its agents are back, and say no", refused).await;
+    harness.until_health_check(OLD, NEW, "its agents are back, and fail the check", refused).await;
 }
 
 #[tokio::test]
@@ -76,7 +76,7 @@ async fn without_a_quorum_the_name_stays_where_it_is_in_either_region() {
     MAJORITY.iter().for_each(|name| harness.kill(name));
     harness.until_without_lease(NEW).await;
     assert_eq!((harness.health_endpoint_status(NEW).await, harness.health_endpoint_status(OLD).await), (200, 503));
-    harness.until_health_check(OLD, NEW, "the old region says no", |checked| !checked.healthy).await;
+    harness.until_health_check(OLD, NEW, "the old region fails the check", |checked| !checked.healthy).await;
 }
 
 #[tokio::test]

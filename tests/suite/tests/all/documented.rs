@@ -1,4 +1,4 @@
-//! Every `meshctl`, `mesh-demo` and `make` command in the code blocks of the documentation runs, as it stands there and in its order. Each
+//! Every `meshctl`, `mesh-demo` and `make` command in the code blocks of the documentation runs, verbatim and in order. Each
 //! block has a demo of its own, in which the block's files exist.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
@@ -59,15 +59,15 @@ const SPECIAL: &[(&str, RunMode)] = &[
         RunMode::ExtraArgs("--runs 50", "ten thousand runs take minutes in a build for tests"),
     ),
     ("meshctl admin cluster init", RunMode::AllowExitCodes(&[3], "the demo has founded its mesh")),
-    ("meshctl admin pki renew --dir DIR", RunMode::ParseOnly("DIR stands for where you keep ca.key")),
-    ("meshctl admin pki issue --dir DIR", RunMode::ParseOnly("DIR stands for where you keep ca.key")),
+    ("meshctl admin pki renew --dir DIR", RunMode::ParseOnly("DIR is the directory of ca.key")),
+    ("meshctl admin pki issue --dir DIR", RunMode::ParseOnly("DIR is the directory of ca.key")),
     ("meshctl admin pki init --dir new-pki", RunMode::ParseOnly("tests/deploy/test_install.py has the hosts for it")),
     ("meshctl admin pki issue --dir new-pki", RunMode::ParseOnly("tests/deploy/test_install.py has the hosts for it")),
-    ("meshctl admin audit erase", RunMode::ParseOnly("the indexes stand for those that `admin audit list` shows")),
-    ("meshctl admin audit redact", RunMode::ParseOnly("the indexes stand for those that `admin audit list` shows")),
+    ("meshctl admin audit erase", RunMode::ParseOnly("the indexes are placeholders")),
+    ("meshctl admin audit redact", RunMode::ParseOnly("the indexes are placeholders")),
     ("meshctl admin audit verify audit.redacted", RunMode::ParseOnly("nothing was redacted")),
-    ("meshctl admin pki revoke", RunMode::ParseOnly("whoever is denied stays denied")),
-    ("meshctl admin key revoke ann-2026", RunMode::ParseOnly("the key stands for the one that was lost")),
+    ("meshctl admin pki revoke", RunMode::ParseOnly("a revocation is permanent")),
+    ("meshctl admin key revoke ann-2026", RunMode::ParseOnly("the key is a placeholder")),
     ("meshctl service enable shop --writer", RunMode::ParseOnly("the demo was not restored")),
     ("meshctl admin key sign --subject \"name-writer", RunMode::ParseOnly("two people have the keys")),
     ("meshctl emergency", RunMode::ParseOnly("no agent carries an order out while a leader answers")),
@@ -80,10 +80,7 @@ const SPECIAL: &[(&str, RunMode)] = &[
     ("meshctl admin cluster transfer-leader 4", RunMode::ParseOnly("the demo has no fourth host")),
     ("meshctl admin cluster remove 2", RunMode::ParseOnly("a group of three does not lose one before it has a fourth")),
     ("meshctl admin cluster remove 3", RunMode::ParseOnly("a group of three does not lose one before it has a fourth")),
-    (
-        "meshctl admin key sign --subject \"override-rule RULE",
-        RunMode::ParseOnly("RULE and HASH stand for what a refusal names"),
-    ),
+    ("meshctl admin key sign --subject \"override-rule RULE", RunMode::ParseOnly("RULE and HASH are placeholders")),
     (
         "meshctl generate aws-health us-east-1 us-west-2 --table mesh-aws-health --apply",
         RunMode::ParseOnly("it changes an AWS account"),
@@ -92,7 +89,7 @@ const SPECIAL: &[(&str, RunMode)] = &[
     ("meshctl admin key sign --subject \"erase", RunMode::ParseOnly("two people have the keys")),
     ("meshctl migrate", RunMode::ParseOnly("migrations.rs moves two services")),
     ("meshctl status serverless-app --migration", RunMode::ParseOnly("migrations.rs moves two services")),
-    ("meshctl tools check", RunMode::ParseOnly("check.rs looks at buckets and tables")),
+    ("meshctl tools check", RunMode::ParseOnly("check.rs covers buckets and tables")),
     ("meshctl tools terraform", RunMode::ParseOnly("cli/tests/all/terraform.rs applies a configuration")),
     ("meshctl failover shop --to us-west-2 --plan", RunMode::ParseOnly("the demo has no safety rule to override")),
 ];
@@ -228,7 +225,7 @@ fn parse(command: &str) {
     for letter in command.chars() {
         match letter {
             '"' => quoted = !quoted,
-            // A variable's name stands for its value.
+            // A variable's name is a placeholder for its value.
             '$' => {}
             ' ' if !quoted => words.push(String::new()),
             other => words.last_mut().expect("never empty").push(other),

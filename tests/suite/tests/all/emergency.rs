@@ -52,7 +52,7 @@ async fn until_peer_known(harness: &Harness, agent: &str, other: &str) {
     while !std::fs::read(&path).is_ok_and(|bytes| reports(&bytes, other) && reports(&bytes, "shop")) {
         assert!(
             Instant::now() < deadline,
-            "{agent} was never told of {other}: {}",
+            "{agent} never learned of {other}: {}",
             harness.log(&format!("agent-{agent}"))
         );
         tokio::time::sleep(POLL_INTERVAL).await;

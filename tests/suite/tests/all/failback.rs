@@ -160,7 +160,7 @@ async fn a_planned_move_that_hangs_is_turned_into_a_forced_one() {
     let output = harness.ctl(&["failover", "shop", "--to", WEST, "--yes", "--no-wait"]).await.expect(0);
     let words = output.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
     let ends = format!("run {planned} moves the service to {WEST} now: this ends it");
-    assert!(words.contains(&ends), "the plan says so: {}", output.stderr);
+    assert!(words.contains(&ends), "the plan names the run that it ends: {}", output.stderr);
     harness.release(&fault).await;
     let run = harness.until_settled(&current_run(&harness).await).await;
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));

@@ -21,7 +21,7 @@ const RECORD: &str = "api.shop.example.com";
 const OLD: &str = "us-east-1";
 const NEW: &str = "us-west-2";
 
-/// All that a command said, however it is wrapped.
+/// A command's whole output, without line wrapping.
 fn words(output: &CommandOutput) -> String {
     output.stdout.split_whitespace().chain(output.stderr.split_whitespace()).collect::<Vec<_>>().join(" ")
 }

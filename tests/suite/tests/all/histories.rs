@@ -1,5 +1,5 @@
 //! Linearizability of real coordinators: what clients were answered under faults, checked by two independent checkers,
-//! and what was acknowledged, looked up in the log.
+//! and acknowledged writes, checked against the log.
 //!
 //! One history by default; `make soak` makes many. A seed decides what is asked and which faults come; what the machine's
 //! scheduler adds, no seed repeats, so a history that is wrong is kept as a file.
@@ -9,7 +9,7 @@
     clippy::indexing_slicing,
     clippy::panic,
     clippy::print_stdout,
-    reason = "a helper that finds something else fails its test, and a soak says what it did"
+    reason = "helpers panic to fail the test, and a soak prints a summary"
 )]
 
 use std::collections::BTreeMap;
@@ -156,7 +156,7 @@ async fn a_stale_read_from_an_old_leader_is_detected() {
     assert!(matches!(honest, CallResult::Unknown), "it has no quorum and answers");
     let sound = recorder.take();
     let stale = call_once(connection.get_status(v1::GetStatusRequest { stale: true })).await;
-    let CallResult::Ok(status) = stale else { panic!("{leader} says nothing at all") };
+    let CallResult::Ok(status) = stale else { panic!("{leader} refuses a stale read") };
     let entity = status
         .services
         .into_iter()

@@ -57,7 +57,7 @@ async fn an_agent_that_lost_its_data_directory_is_refused_and_one_that_restarts_
     std::fs::remove_dir_all(config_dir.join("data")).expect("a disk to lose");
     harness.restart(PROCESS);
     harness.until_logged(PROCESS, REFUSED).await;
-    assert!(harness.log(PROCESS).contains("meshctl admin cluster replace-agent use1-a"), "it says what to do");
+    assert!(harness.log(PROCESS).contains("meshctl admin cluster replace-agent use1-a"), "the log names the fix");
     until_connected(&harness, false).await;
     let early = harness.ctl(&["admin", "cluster", "replace-agent", NAME, "--yes"]).await;
     assert!(early.code != 0 && early.stderr.contains("may still have a lease"), "{early:?}");

@@ -122,14 +122,14 @@ async fn a_late_fencing_of_a_security_group_is_waited_out_before_the_group_is_un
     assert_eq!(opened().await, 0, "the group was opened while a closing call was on its way");
     harness.release(&late).await;
     let packet = late_call_outcome(&harness, &late).await;
-    assert_eq!(packet["outcome"], "applied", "RDS cannot tell that it is late: {packet}");
+    assert_eq!(packet["outcome"], "applied", "RDS cannot detect a late call: {packet}");
     tokio::time::sleep(QUIET_PERIOD).await;
     assert_eq!(opened().await, 0, "nobody can know that this was the last packet");
     let now = harness.mesh().run(&run).await.expect("the run");
     assert_eq!(now.state, RunState::RollingBack, "{}", describe(&now));
     assert!(
         !harness.accepts_writes(OLD).await && !harness.accepts_writes(NEW).await,
-        "no two writers, whoever comes late"
+        "a late call creates no second writer"
     );
 }
 

@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const LATE_MAX: usize = 2;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the lease endpoint of one agent says: the HTTP status, and the body's `state`.
+/// The response of one agent's lease endpoint: the HTTP status, and the body's `state`.
 async fn query_lease(http: &reqwest::Client, url: &str) -> (u16, String) {
     let response = http.get(url).send().await.unwrap_or_else(|error| panic!("GET {url}: {error}"));
     let status = response.status().as_u16();
@@ -92,7 +92,7 @@ async fn without_coordinators_a_region_keeps_writing_while_every_other_region_pr
         until(&http, &wan_harness, PRIMARY, 503, "none").await;
         // A write that had its yes before the end may be answered after it.
         let late = writers.accepted_in(PRIMARY) - written;
-        assert!(late <= LATE_MAX, "{late} writes were accepted after the endpoint had said no");
+        assert!(late <= LATE_MAX, "{late} writes were accepted after the endpoint had denied the lease");
         assert!(wan_harness.fired(&broken) > 0, "the cut met nothing");
         wan_harness.heal(&broken);
         until(&http, &wan_harness, PRIMARY, 200, "extension").await;

@@ -158,7 +158,7 @@ async fn the_leader_s_region_is_lost_and_the_service_moves() {
 
 type Effects = std::collections::BTreeMap<(String, String), usize>;
 
-/// Nobody has a quorum: no second region writes, nobody says what the mesh is, and nothing outside is changed.
+/// Without a quorum, no second region writes, only stale reads succeed, and no resource changes.
 async fn assert_nothing_moves(wan_harness: &WanHarness, writers: Writers, alive: &[&str], before: &Effects) {
     tokio::time::sleep(QUIET_PERIOD).await;
     assert_eq!(
@@ -168,8 +168,8 @@ async fn assert_nothing_moves(wan_harness: &WanHarness, writers: Writers, alive:
     );
     for region in alive {
         let alone = wan_harness.harness.mesh_at(&wan_harness.coordinator(region)).with_limits(CALL_LIMITS);
-        assert!(alone.status(false).await.is_err(), "{region}: one of three tells what the mesh is");
-        assert!(alone.status(true).await.expect("it tells what it knows").stale);
+        assert!(alone.status(false).await.is_err(), "{region}: a minority serves the status");
+        assert!(alone.status(true).await.expect("a stale read").stale);
     }
     let accepted = writers.stop().await;
     assert!(accepted.iter().all(|write| write.region == PRIMARY), "OneWriter");

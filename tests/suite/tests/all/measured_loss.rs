@@ -200,5 +200,5 @@ async fn an_approval_expires_when_more_is_expected_to_be_lost_from_grpc_to_the_c
             }
         }
     }
-    panic!("two people who look at the same number never let it go on");
+    panic!("two approvals of the same loss never unblocked the run");
 }

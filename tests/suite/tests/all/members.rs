@@ -1,4 +1,4 @@
-//! Coordinators that lose their disk, come back, are replaced, are told to stop.
+//! Coordinators that lose their disk, return, are replaced, or are shut down.
 
 #![allow(
     clippy::expect_used,
@@ -67,7 +67,7 @@ async fn a_coordinator_without_its_disk_is_no_member_until_it_has_a_new_id() {
     std::fs::remove_dir_all(harness.data_dir(&name)).expect("a disk to lose");
     harness.restart(&name);
     harness.until_logged(&name, "must not take part in the mesh").await;
-    assert!(harness.log(&name).contains("under a new id"), "it says what to do");
+    assert!(harness.log(&name).contains("under a new id"), "the log names the fix");
 
     // It runs and has no vote: with the other follower gone there is no majority, and with it there is.
     harness.kill(&format!("coordinator-{other}"));
@@ -141,7 +141,7 @@ async fn a_node_with_a_damaged_log_refuses_to_start_and_the_others_continue() {
     let last = output.lines().last().unwrap_or_default();
     assert!(last.starts_with("mesh-coordinator: ") && last.contains("corrupt"), "{last}");
     assert!(last.contains(&log.display().to_string()), "it names the directory: {last}");
-    assert!(last.contains("new id"), "it says what to do: {last}");
+    assert!(last.contains("new id"), "the error names the fix: {last}");
 
     let run = harness.begin_failover().await;
     let run = harness.until_settled(&run).await;
@@ -177,7 +177,7 @@ async fn a_leader_that_is_reported_to_stop_hands_over_and_all_replicas_agree_aft
             assert!(states.iter().all(|(_, hash)| *hash == states[0].1), "same index, other state: {states:?}");
             break;
         }
-        assert!(Instant::now() < deadline, "the replicas never stood at one index: {states:?}");
+        assert!(Instant::now() < deadline, "the replicas never reached the same index: {states:?}");
     }
     harness.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
@@ -234,7 +234,7 @@ async fn a_removed_coordinators_certificate_neither_renews_nor_votes_nor_imperso
     let others: Vec<&String> = members.iter().filter(|(id, _)| *id != 4).map(|(_, address)| address).collect();
     for address in &others {
         for status in call_with_certificate(address, &tls).await {
-            assert_ne!(status.code(), Code::PermissionDenied, "a member is heard: {status}");
+            assert_ne!(status.code(), Code::PermissionDenied, "a member is authorized: {status}");
         }
     }
     change(&harness, &["remove", "4"], "remove 4").await;
@@ -248,7 +248,7 @@ async fn a_removed_coordinators_certificate_neither_renews_nor_votes_nor_imperso
                 assert_eq!(codes, [Code::PermissionDenied, Code::PermissionDenied, Code::Unavailable]);
                 break;
             }
-            assert!(Instant::now() < deadline, "{address} still hears it: {refused:?}");
+            assert!(Instant::now() < deadline, "{address} still accepts its calls: {refused:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -256,7 +256,7 @@ async fn a_removed_coordinators_certificate_neither_renews_nor_votes_nor_imperso
     let mut again = vec!["admin", "cluster", "add", "4", &address, "--region", region, "--yes"];
     again.extend(approvals.iter().map(String::as_str));
     let output = harness.ctl(&again).await;
-    assert!(output.code != 0 && output.stderr.contains("another name"), "it says what to do: {output:?}");
+    assert!(output.code != 0 && output.stderr.contains("another name"), "the error names the fix: {output:?}");
     until_written(&writers, LOST, WRITES).await;
     let accepted = writers.stop().await;
     assert!(accepted.iter().all(|write| write.region == LOST), "only the active region has accepted writes");
@@ -287,7 +287,7 @@ async fn without_a_quorum_refused_sessions_do_not_fill_the_log() {
     let name = "coordinator-1";
     (1..=3).for_each(|node| harness.kill(&format!("coordinator-{node}")));
     let before = harness.log(name).len();
-    // A coordinator that starts alone refuses every session, and stands for election again and again.
+    // A coordinator that starts alone refuses every session, and keeps starting elections.
     harness.restart(name);
     let (mut refused, deadline) = (0, Instant::now() + LONG_TIMEOUT);
     while refused < 2 * ATTEMPTS {

@@ -90,7 +90,7 @@ fn configuration(harness: &Harness, aws: &Path) -> String {
     let hook: String = hook.iter().map(|(key, words)| format!("{key} = {words}\n")).collect();
     let program = json!(mesh_suite::binaries().join("meshctl"));
     let (state, terraform) = (json!(harness.path("state")), json!(terraform()));
-    // `s*` stands for both services.
+    // `s*` matches both services.
     let replaced = [
         ("[programs.aws]", format!("[programs.aws]\npath = {}", json!(aws))),
         ("[programs.meshctl]", format!("[programs.meshctl]\npath = {program}")),

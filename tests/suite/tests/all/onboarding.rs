@@ -15,7 +15,7 @@ use serde_json::Value;
 
 const RECORD: &str = "api.shop.example.com";
 
-/// Findings of a level, as `subject: text -> mend`.
+/// Findings of a level, as `subject: text -> remediation`.
 fn findings_of_level(report: &Value, level: &str) -> Vec<String> {
     let parts = report["parts"].as_array().cloned().unwrap_or_default();
     let findings = parts.iter().filter_map(|part| part["findings"].as_array()).flatten();
@@ -48,7 +48,7 @@ async fn until_connected(harness: &Harness, expected: usize) {
     }
 }
 
-/// What `doctor` finds once nobody was too late to tell, as an agent of a busy machine may be.
+/// The output of `doctor` once no agent times out, which can happen on a busy machine.
 async fn run_doctor(harness: &Harness, service: &str) -> CommandOutput {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
@@ -59,7 +59,7 @@ async fn run_doctor(harness: &Harness, service: &str) -> CommandOutput {
     }
 }
 
-/// Drafts a manifest once every region has told what is there.
+/// Drafts a manifest once every region has reported its resources.
 async fn run_import(harness: &Harness, file: &str) -> CommandOutput {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
@@ -160,7 +160,7 @@ async fn agents_connect_to_the_databases_of_a_draft_only_for_who_may_apply_it() 
     assert_finding(&findings_of_level(&report, "warning"), &["us-east-1 postgresql 127.0.0.1", "was not checked"]);
     assert!(!connected(), "an agent connected to a host that an operator's draft names");
     harness.ctl(&["--json", "doctor", "-f", &file]).await;
-    assert!(connected(), "an admin's draft is looked at in full");
+    assert!(connected(), "an admin's draft is checked in full");
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
 //! The rows of docs/concepts/failure-model.md that must move nothing, though the service would move automatically: links are
-//! cut, slowed or lossy, processes are paused; the mesh answers, says what it sees, and changes nothing outside.
+//! cut, slowed or lossy, processes are paused; the mesh responds, reports health, and changes no resource.
 //!
 //! `make test` runs the rows that are marked so, one mesh going through them one after the other; `MESH_SOAK_ROWS=all`, or
 //! names of rows with semicolons between them, runs others, each for longer, and each with a mesh of its own: agents remember
@@ -44,7 +44,7 @@ const STEP_SECONDS: i64 = 600;
 struct Row {
     name: &'static str,
     fault: WanFault,
-    /// What may be said of the primary's region in the end.
+    /// The allowed final health of the primary region.
     allowed_health: &'static [&'static str],
     /// Where a coordinator has no quorum meanwhile.
     without_quorum: Option<&'static str>,
@@ -111,7 +111,7 @@ impl Row {
 
 /// Some see it fail, and others see it well.
 const DISPUTED: &[&str] = &["suspect"];
-/// As it happens to look in the end.
+/// The final health depends on timing.
 const UNSTEADY: &[&str] = &["healthy", "suspect"];
 /// Nobody knows.
 const UNKNOWN: &[&str] = &["unknown"];
@@ -163,8 +163,8 @@ const ROWS: &[Row] = &[
     row("no agent has a name server", WanFault::Cut(|| agent_links(&REGIONS, DNS))).with_health(UNKNOWN),
     row("the primary's agents do not reach AWS", WanFault::Cut(|| agent_links(&[PRIMARY], AWS))),
     row("no agent reaches AWS", WanFault::Cut(|| agent_links(&REGIONS, AWS))),
-    row("the primary's agents stand still", WanFault::Stopped(agents_of_primary)).writes(Writes::Stop).always(),
-    row("the leader stands still", WanFault::Stopped(|_, leader| vec![leader.to_owned()])),
+    row("the primary's agents are paused", WanFault::Stopped(agents_of_primary)).writes(Writes::Stop).always(),
+    row("the leader is paused", WanFault::Stopped(|_, leader| vec![leader.to_owned()])),
     row("the primary's links lose a tenth", WanFault::Lossy(|| region_links(PRIMARY), 100))
         .with_health(UNSTEADY)
         .writes(Writes::Vary),
@@ -222,7 +222,7 @@ async fn assert_health(wan_harness: &WanHarness, row: &Row) -> Value {
     observed
 }
 
-/// Whoever has a quorum answers; whoever has none says nothing but what it calls stale.
+/// Coordinators with a quorum respond. Those without one serve only stale reads.
 async fn assert_answers(wan_harness: &WanHarness, row: &Row) {
     let deadline = Instant::now() + LONG_TIMEOUT;
     while let Err(failure) = wan_harness.harness.mesh().with_limits(CALL_LIMITS).status(false).await {
@@ -231,9 +231,9 @@ async fn assert_answers(wan_harness: &WanHarness, row: &Row) {
     }
     let Some(region) = row.without_quorum else { return };
     let without_quorum = wan_harness.harness.mesh_at(&wan_harness.coordinator(region)).with_limits(CALL_LIMITS);
-    assert!(without_quorum.status(false).await.is_err(), "{}: one without a quorum tells what the mesh is", row.name);
+    assert!(without_quorum.status(false).await.is_err(), "{}: a minority serves the status", row.name);
     let stale = without_quorum.status(true).await;
-    let stale = stale.unwrap_or_else(|failure| panic!("{}: it says nothing at all: {failure}", row.name));
+    let stale = stale.unwrap_or_else(|failure| panic!("{}: a stale read fails: {failure}", row.name));
     assert!(stale.stale, "{}: what it knows automatically is no truth", row.name);
 }
 
@@ -251,7 +251,7 @@ async fn assert_writes(writers: &Writers, row: &Row) {
 async fn assert_resumes_without_lease(wan_harness: &WanHarness, row: &Row, active_fault: &ActiveFault) {
     let mut requests = Vec::new();
     for url in &wan_harness.harness.deployment.leases[PRIMARY] {
-        requests.push(LeaseRequest::send(url).await.expect("the kernel of one that stands still takes questions"));
+        requests.push(LeaseRequest::send(url).await.expect("the kernel of a paused agent accepts connections"));
     }
     let disconnected = wan_harness.inject(WanFault::Cut(|| component_links(PRIMARY, Component::Agents))).await;
     wan_harness.heal(active_fault);
@@ -267,7 +267,7 @@ async fn assert_resumes_without_lease(wan_harness: &WanHarness, row: &Row, activ
     wan_harness.heal(&disconnected);
 }
 
-/// Its lease endpoints are asked all the time where they must never say no: one at least says yes to each round. On a machine
+/// Polls the lease endpoints where writes must never stop: in each round, at least one permits writes. On a machine
 /// that plays other meshes beside this one a lease may end before the other way is found, so there it is enough that they
 /// write again while the link is still cut ([`assert_writes`]).
 async fn sustain_fault(wan_harness: &WanHarness, row: &Row, active_fault: &ActiveFault, duration: Duration) {

@@ -8,7 +8,7 @@
     clippy::panic,
     clippy::print_stderr,
     clippy::print_stdout,
-    reason = "a helper that finds something else fails its test, and a skipped test says so"
+    reason = "helpers panic to fail the test, and skips are printed"
 )]
 
 use std::collections::BTreeSet;
@@ -187,7 +187,7 @@ async fn what_was_acknowledged_before_a_power_cut_is_there_after_it() {
     deployment::bootstrap(&node.layout, &mut node.processes).await.expect("it founds a mesh alone");
     node.services().await;
     let mesh = node.mesh();
-    // Where the disk stood when each commit was acknowledged.
+    // The disk's position when each commit was acknowledged.
     let mut acknowledged = vec![recorder.mark().expect("the record")];
     // On the same disk somebody writes and never syncs.
     let careless = node.data().join("careless");
@@ -229,7 +229,7 @@ async fn what_was_acknowledged_before_a_power_cut_is_there_after_it() {
     assert!(forgotten > 0, "no cut lost what was never synced: this showed nothing");
 }
 
-/// The same disk under a program that acknowledges too early: what it said is there is not.
+/// The same disk under a program that acknowledges too early: acknowledged data is lost.
 #[test]
 fn a_disk_without_power_forgets_what_was_not_synced_and_keeps_what_was() {
     if skipped() {

@@ -3,14 +3,14 @@
 //! regions accept writes, every run ended or is blocked, all replicas have one state, and somebody may write or reports
 //! why not.
 //!
-//! `make soak` makes storms of it. The seed decides what strikes, and when; what the machine's scheduler adds, no seed repeats.
+//! `make soak` runs many rounds. The seed determines the faults and their times, but not the machine's scheduling.
 
 #![allow(
     clippy::expect_used,
     clippy::indexing_slicing,
     clippy::panic,
     clippy::print_stdout,
-    reason = "a helper that finds something else fails its test, and a soak says what it did"
+    reason = "helpers panic to fail the test, and a soak prints a summary"
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +44,7 @@ fn number(variable: &str, default: u64) -> u64 {
 #[derive(Default)]
 struct Tally {
     rounds: usize,
-    /// Strikes, and those that met nothing, by kind.
+    /// The number of injected faults, and of those without effect, by kind.
     faults: BTreeMap<&'static str, (usize, usize)>,
     moved: usize,
     automatic: usize,
@@ -54,7 +54,7 @@ struct Tally {
 
 impl Tally {
     fn print(&self) {
-        println!("{} storms; strikes, and how many of them met nothing: {:?}", self.rounds, self.faults);
+        println!("{} rounds; faults, and how many had no effect: {:?}", self.rounds, self.faults);
         println!(
             "{} moved the service, {} of them automatically; {} runs are held; somebody asked {} times",
             self.moved, self.automatic, self.blocked, self.manual
@@ -91,7 +91,7 @@ async fn after_random_faults_one_region_writes_and_nothing_happened_twice() {
     }
     tally.print();
     for (kind, (faults, missed)) in &tally.faults {
-        assert!(faults > missed, "none of {faults} strikes of the kind {kind} met anything: this showed nothing");
+        assert!(faults > missed, "none of {faults} faults of the kind {kind} had an effect");
     }
 }
 
@@ -111,7 +111,7 @@ async fn chaos_round(seed: u64, faults: usize, tally: &mut Tally) -> bool {
     let writers = wan_harness.writers().await;
     wan_harness.harness.move_leader_to(chaos_round.leader).await;
     let (hits, output) = chaos_round.run(&mut wan_harness).await;
-    println!("  met {hits:?}; told {output:?}");
+    println!("  hits {hits:?}; output {output:?}");
     tally.rounds += 1;
     tally.manual += usize::from(output.is_some());
     for (planned, hits) in chaos_round.scheduled.iter().zip(&hits) {
@@ -178,7 +178,7 @@ async fn check_effects(wan_harness: &WanHarness, before: usize, result: &[Run]) 
     assert!(done <= 1, "the service moved {done} times to where it was");
     let promoted = counts.keys().any(|(operation, region, _)| *operation == PROMOTE && *region == STANDBY);
     assert!(promoted || done == 0, "a run is done that promoted nothing: {counts:?}");
-    assert!(notifications.len() >= done, "nobody was told: {notifications:?}");
+    assert!(notifications.len() >= done, "notifications are missing: {notifications:?}");
 }
 
 /// The keys of the notifications that arrived.

@@ -9,7 +9,7 @@
     clippy::indexing_slicing,
     clippy::panic,
     clippy::print_stdout,
-    reason = "a helper that finds something else fails its test, and a soak says what it did"
+    reason = "helpers panic to fail the test, and a soak prints a summary"
 )]
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -143,7 +143,7 @@ async fn the_blue_green_runbook_goes_to_lambda_and_back_when_errors_rise() {
             ("Z0123456789SHOPEXAMPLE", ZONE),
             ("shop-ecs.us-east-1.elb.amazonaws.com", OLD_ALB.1),
             ("shop-ecs-dr.us-west-2.elb.amazonaws.com", NEW_ALB.1),
-            // The double has no API Gateway domain: the other load balancer stands for Lambda.
+            // The double has no API Gateway domain: the other load balancer substitutes for Lambda.
             ("Z1UJRXOUMOOFQ8", NEW_ALB.0),
             ("d-a1b2c3d4e5.execute-api.us-east-1.amazonaws.com", NEW_ALB.1),
             ("interval: 30s", "interval: 1s"),
@@ -163,7 +163,7 @@ async fn the_blue_green_runbook_goes_to_lambda_and_back_when_errors_rise() {
     ten.sort();
     assert_eq!(weights(&harness, record).await, ten);
 
-    // The soak time is the mesh's, not that of whoever leads.
+    // The soak time survives a change of leader.
     let before = until_phase(&harness, "shop", "soaking").await["rollout"]["since"].clone();
     let leader = harness.leader().await;
     harness.kill(&leader);

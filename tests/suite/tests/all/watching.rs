@@ -171,7 +171,7 @@ async fn a_record_that_others_changed_since_the_set_up_is_replaced_by_what_the_p
     assert_eq!(done.state, RunState::Done, "{}", describe(&done));
     assert_points_at(&harness, NEW_ALB).await;
     let report = harness.ctl(&["--json", "run", "show", run.as_str()]).await.expect(0);
-    assert!(report.stdout.contains("192.0.2.9"), "the report says what was replaced: {}", report.stdout);
+    assert!(report.stdout.contains("192.0.2.9"), "the report shows what was replaced: {}", report.stdout);
 }
 
 #[tokio::test]
@@ -236,7 +236,7 @@ async fn until_both_agents_saw_the_replica(harness: &Harness) {
             .len()
     };
     while harness.get("effects").await.as_array().is_none_or(|all| agents(all) < 2) {
-        assert!(Instant::now() < deadline, "the agents of us-west-2 never looked at the replica");
+        assert!(Instant::now() < deadline, "the agents of us-west-2 never checked the replica");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

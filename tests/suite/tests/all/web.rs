@@ -17,7 +17,7 @@ use serde_json::Value;
 
 mod actions;
 
-/// A browser that knows the mesh's CA, and goes nowhere without being told.
+/// A browser that trusts the mesh's CA, and follows no redirects.
 fn browser(harness: &Harness) -> ClientBuilder {
     let profile = meshctl::profile::load(Some(&harness.deployment.layout.profile())).expect("the profile was written");
     let authorities = std::fs::read(&profile.tls.authorities).expect("the authority's certificate");
@@ -74,7 +74,7 @@ async fn sign_in(harness: &Harness) -> BrowserSession {
         .to_owned();
     let (base, token) = link.split_once("/enter/").expect("a token");
     let request = client.get(&link).send().await.expect("an answer");
-    assert!(request.text().await.expect("text").contains("operator"), "it says who is signed in");
+    assert!(request.text().await.expect("text").contains("operator"), "the page names the signed-in user");
     let enter = || client.post(format!("{base}/enter")).form(&[("token", token)]).send();
     let entered = enter().await.expect("an answer");
     assert_eq!(
@@ -148,7 +148,7 @@ async fn a_link_opens_the_page_once_and_without_a_quorum_it_shows_stale_state() 
     }
     let deadline = Instant::now() + LONG_TIMEOUT;
     while !session.page("/").await.contains("No quorum") {
-        assert!(Instant::now() < deadline, "it never says that the quorum is lost");
+        assert!(Instant::now() < deadline, "the loss of quorum is never reported");
     }
     let page = session.page("/").await;
     assert!(page.contains("shop") && page.contains("The signals are from <b>"), "{page}");

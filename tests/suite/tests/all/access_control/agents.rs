@@ -58,7 +58,7 @@ pub async fn with_foreign_certificates_are_kept_out_and_report_why(harness: &mut
         assert!(!listed.contains(name), "{name} is listed: {listed}");
         harness.kill(&format!("agent-{name}"));
     }
-    // The coordinators say so as well: whoever runs them need not have the agent's log.
+    // The coordinators report it too, because their operator may not have the agent's log.
     let mut logs = String::new();
     for nth in 1..=3 {
         let log = harness.deployment.layout.log(&format!("coordinator-{nth}"));
@@ -95,7 +95,7 @@ pub async fn that_lie_about_themselves_are_refused(harness: &Harness) {
     let address = certificates::coordinators(harness).swap_remove(nth - 1);
     let use1_c = "spiffe://demo/region/us-east-1/agent/use1-c";
     for (agent, region) in [("use1-b", "us-east-1"), ("use1-c", "us-west-2"), ("usw2-a", "us-west-2")] {
-        let status = hello(harness, &address, use1_c, agent, region).await.expect_err("not who it says");
+        let status = hello(harness, &address, use1_c, agent, region).await.expect_err("a false identity");
         assert_eq!(status.code(), Code::PermissionDenied, "{status}");
         assert!(status.message().contains("correct `agent` and `region`"), "{status}");
     }

@@ -42,7 +42,7 @@ fn agent_text(mesh: &str, agent: &str, region: &str, addresses: &[String], data:
 async fn a_coordinator_refuses_a_bad_configuration_before_it_binds_its_port() {
     let dir = tempfile::tempdir().expect("a directory");
     let layout = Layout::create(dir.path()).expect("a layout");
-    // The port is ours: a coordinator that got as far as binding it would say so.
+    // The port is ours: a coordinator that got as far as binding it would report a conflict.
     let port = TcpListener::bind("127.0.0.1:0").expect("a port");
     let world = World::read().expect("the world is good");
     let files = layout.coordinators(&[port.local_addr().expect("bound")], &world).expect("configurations");

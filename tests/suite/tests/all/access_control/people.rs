@@ -108,7 +108,7 @@ pub async fn a_viewer_s_draft_makes_no_agent_connect_to_its_hosts(harness: &Harn
         if output.stdout.contains("was not checked") && output.stdout.contains("were not checked") {
             break;
         }
-        assert!(Instant::now() < deadline, "no agent has looked at the draft: {output:?}");
+        assert!(Instant::now() < deadline, "no agent has checked the draft: {output:?}");
     }
     // The same draft of an admin reaches all three.
     loop {
@@ -148,7 +148,7 @@ pub async fn refused(profile: &Path, command: &[&str], code: i32, expected_text:
     let output = meshctl(profile, command).await;
     assert_eq!(output.code, code, "{command:?} with {}: {output:?}", profile.display());
     for word in expected_text {
-        assert!(output.stderr.contains(word), "{command:?} must say {word:?}: {}", output.stderr);
+        assert!(output.stderr.contains(word), "{command:?} must print {word:?}: {}", output.stderr);
     }
     output
 }

@@ -29,8 +29,11 @@ pub async fn an_altered_plan_is_neither_run_nor_checked(harness: &Harness) {
         assert!(failure.message.len() > 20, "{description}: {failure}");
     }
     for (description, plan) in forgeries(good) {
-        let failure =
-            mesh.check(&plan).await.err().unwrap_or_else(|| panic!("{description}: agents were sent to look"));
+        let failure = mesh
+            .check(&plan)
+            .await
+            .err()
+            .unwrap_or_else(|| panic!("{description}: agents were asked to check the plan"));
         assert_eq!(failure.exit, Exit::Refused, "{description}: {failure}");
     }
     mesh.check(good).await.expect("the planner's own plan is checked");
