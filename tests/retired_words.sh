@@ -5,6 +5,7 @@ cd "$(dirname "$0")/.."
 words='verdicts?|consent(s|ed)?|(dis|un)?armed|disarm|unprotected|unclosed|astray|unfit|fitness|surveys?|founders?|steer(s|ed|ing)?'
 words+='|rehears(e|es|al|als)|outlets?|judgements?|notices|maip|way.home|look.whether|ask.lists?|right.to.write|set.aside'
 words+='|run.is.held|held.runs?|proven.closed|for.good|by.itself|takes.writes'
+words+='|name[-_]writer|why[-_]?not|left-at|--life|"blanks"|mod.alike|(?-i:STORMS)'
 # These map old words to new ones, or read other people's documents.
 exempt=(CHANGELOG.md 'LICENSE*' '*/glossary.md' cli/src/args/suggest.rs crates/runbook/tests/runbooks
   crates/runbook/src/{document/outline,situation}.rs findings tests/fuzz/regressions tests/retired_words.sh)

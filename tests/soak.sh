@@ -4,7 +4,7 @@
 #   CUTS=60      power cuts of a coordinator's disk (root and qemu-storage-daemon, else skipped)
 #   LOG_CUTS=500 power cuts of a coordinator's log while commands of up to 100 KB are written
 #   HISTORIES=25 histories of what clients are answered under faults, verified by two checkers (docs/internals/testing.md)
-#   STORMS=25    storms between regions far apart: cuts, losses, kills, stops, several at a time (root and TUN devices, else skipped)
+#   CHAOS_ROUNDS=25 rounds of faults between regions far apart: cuts, losses, kills, stops, several at a time (root and TUN devices, else skipped)
 #   OPERATOR_SEEDS=100000 sequences of the random operator in simulation
 #   SEQUENCES=50 sequences of the random operator on the real programs (root, TUN devices, PostgreSQL and Knot DNS, else skipped)
 #   COPY_ITEMS=1000000 items of a table, and a tenth as many objects, copied and migrated while they are written and processes are killed
@@ -13,7 +13,7 @@
 #   SEED=…       where the seeds begin; by default the date
 set -euo pipefail
 cd "$(dirname "$0")/.."
-runs=${RUNS:-200} services=${SERVICES:-8} cuts=${CUTS:-60} log_cuts=${LOG_CUTS:-500} histories=${HISTORIES:-25} storms=${STORMS:-25} sequences=${SEQUENCES:-50} operator_seeds=${OPERATOR_SEEDS:-100000} seeds=${SEEDS:-100000} rounds=${ROUNDS:-3} copy_items=${COPY_ITEMS:-1000000} seed=${SEED:-$(date +%Y%m%d)}
+runs=${RUNS:-200} services=${SERVICES:-8} cuts=${CUTS:-60} log_cuts=${LOG_CUTS:-500} histories=${HISTORIES:-25} chaos_rounds=${CHAOS_ROUNDS:-25} sequences=${SEQUENCES:-50} operator_seeds=${OPERATOR_SEEDS:-100000} seeds=${SEEDS:-100000} rounds=${ROUNDS:-3} copy_items=${COPY_ITEMS:-1000000} seed=${SEED:-$(date +%Y%m%d)}
 waves=$(((runs + services - 1) / services))
 cargo build --locked --workspace --bins
 # All whole-mesh tests share one process and its limit of open files.
@@ -65,8 +65,8 @@ MESH_TEST_SEED=$seed MESH_SOAK_LOG_CUTS=$log_cuts only raft_store::power:: -p me
 echo "soak: $histories histories: MESH_SOAK_SEED=$seed MESH_SOAK_HISTORIES=$histories"
 MESH_SOAK_SEED=$seed MESH_SOAK_HISTORIES=$histories suite histories::
 
-echo "soak: $storms storms: MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms"
-MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms suite random_faults::
+echo "soak: $chaos_rounds chaos rounds: MESH_SOAK_SEED=$seed MESH_SOAK_CHAOS_ROUNDS=$chaos_rounds"
+MESH_SOAK_SEED=$seed MESH_SOAK_CHAOS_ROUNDS=$chaos_rounds suite random_faults::
 
 echo "soak: $sequences sequences of the random operator on the real programs: MESH_SOAK_SEED=$seed MESH_SOAK_SEQUENCES=$sequences MESH_SOAK_ACTIONS=16"
 MESH_SOAK_SEED=$seed MESH_SOAK_SEQUENCES=$sequences MESH_SOAK_ACTIONS=16 MESH_SHRINK_REPLAYS=12 suite random_operator::random
@@ -90,7 +90,7 @@ MESH_SOAK_PLANTED=all only planted:: --release -p mesh-sim --test all
 echo "soak: $seeds seeds of the core simulator, a tenth as many with cluster lifecycle events, and 500 with and without idle skipping: MESH_SOAK_RESTING=500"
 cargo build --locked --release -p mesh-sim
 "${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$seeds"
-"${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$(((seeds + 9) / 10))" --life
+"${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$(((seeds + 9) / 10))" --lifecycle
 MESH_SOAK_RESTING=500 only idle:: --release -p mesh-sim --test all
 
 echo "soak: $operator_seeds sequences of the random operator in simulation"
@@ -103,4 +103,4 @@ for round in $(seq 1 "$rounds"); do
   echo "soak: round $round of $rounds of the whole-mesh suite"
   cargo test --locked -p mesh-suite --no-fail-fast
 done
-echo "soak: $((waves * services)) runs with random kills, $cuts power cuts, $log_cuts of a log, $histories histories, $storms storms, $sequences sequences on the real programs, a copy and a migration of $copy_items items, the rows of the failure model, $seeds seeds of the core, $operator_seeds sequences in simulation, $rounds rounds of the suite: all passed"
+echo "soak: $((waves * services)) runs with random kills, $cuts power cuts, $log_cuts of a log, $histories histories, $chaos_rounds chaos rounds, $sequences sequences on the real programs, a copy and a migration of $copy_items items, the rows of the failure model, $seeds seeds of the core, $operator_seeds sequences in simulation, $rounds rounds of the suite: all passed"

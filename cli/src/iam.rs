@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn a_long_name_may_be_shortened_for_the_instance_that_is_kept() {
         let long = "merchant-service-production-postgresql-primary-east-1a";
-        let renamed = "merchant-service-production-postgresql-primary-e-left-at-g12";
+        let renamed = "merchant-service-production-postgresql-primary-e-retained-g12";
         assert!(renamed.starts_with(&instance_prefix(long)), "{}", instance_prefix(long));
     }
 

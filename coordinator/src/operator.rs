@@ -258,8 +258,11 @@ impl v1::operator_server::Operator for OperatorService {
         at_leader!(self, request, why, why::why)
     }
 
-    async fn why_not(&self, request: Request<v1::WhyNotRequest>) -> Result<Response<v1::WhyNotResponse>, Status> {
-        at_leader!(self, request, why_not, why::why_not)
+    async fn get_evaluation(
+        &self,
+        request: Request<v1::GetEvaluationRequest>,
+    ) -> Result<Response<v1::GetEvaluationResponse>, Status> {
+        at_leader!(self, request, get_evaluation, why::get_evaluation)
     }
 
     async fn freeze(&self, request: Request<v1::FreezeRequest>) -> Result<Response<v1::FreezeResponse>, Status> {

@@ -133,7 +133,7 @@ fn routes(reader: Arc<StatusReader>, forms: Arc<CsrfGuard>) -> Router {
         .route("/key", get(actions::key))
         .route("/api/status", get(api::status))
         .route("/api/services/{service}", get(api::service))
-        .route("/api/services/{service}/why-not", get(api::why_not))
+        .route("/api/services/{service}/evaluation", get(api::get_evaluation))
         .route("/api/runs", get(api::runs))
         .route("/api/runs/{run}", get(api::run))
         .route("/api/notifications", get(api::notifications))
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn the_page_makes_only_calls_that_a_viewer_may_make() {
-        for call in ["GetStatus", "GetRun", "ListRuns", "WhyNot", "ExportAudit", "ListKeys"] {
+        for call in ["GetStatus", "GetRun", "ListRuns", "GetEvaluation", "ExportAudit", "ListKeys"] {
             assert!(is_allowed(AccessRole::Viewer, &format!("/mesh.v1.Operator/{call}")), "{call}");
         }
     }

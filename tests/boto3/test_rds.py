@@ -467,7 +467,7 @@ def test_the_application_works_where_its_database_accepts_writes(double, west):
 
 
 def test_a_snapshot_is_there_once_and_available_after_a_while(double, east):
-    name = f"{PRIMARY}-left-at-g2"
+    name = f"{PRIMARY}-retained-g2"
     with refused("DBSnapshotNotFound", 404):
         east.describe_db_snapshots(DBSnapshotIdentifier=name)
     taken = east.create_db_snapshot(DBInstanceIdentifier=PRIMARY, DBSnapshotIdentifier=name)["DBSnapshot"]

@@ -176,7 +176,7 @@ def upgrade_and_replace_the_root(shell, tmp_path):
 
 
 def fill(draft):
-    """What a person does at the blanks."""
+    """Fills the placeholders, as a person would."""
     if not draft.exists():
         return
     text = draft.read_text()

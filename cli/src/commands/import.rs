@@ -108,7 +108,7 @@ fn write(
         save(path, yaml)?;
     }
     let value = json!({
-        "service": service, "primary": regions.primary, "standby": regions.standby, "blanks": placeholders,
+        "service": service, "primary": regions.primary, "standby": regions.standby, "placeholders": placeholders,
         "file": args.output, "manifest": yaml,
     });
     context.output.emit(&value, || match &args.output {

@@ -56,10 +56,10 @@ impl Mesh {
         to: Option<&RegionId>,
     ) -> Result<EvaluationDetails, Failure> {
         let to = to.map(RegionId::to_string).unwrap_or_default();
-        let request = v1::WhyNotRequest { service: service.to_string(), to };
+        let request = v1::GetEvaluationRequest { service: service.to_string(), to };
         let response = self.call(|mut client| {
             let request = request.clone();
-            async move { client.why_not(request).await }
+            async move { client.get_evaluation(request).await }
         });
         let response = response.await?;
         Ok(EvaluationDetails {

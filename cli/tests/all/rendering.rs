@@ -803,7 +803,7 @@ fn region_lost() -> EvaluationRecord {
 
 #[test]
 fn why_shows_observer_reports_and_the_blocking_rule() {
-    assert_golden("why-not.txt", &why::evaluation(&local_only(), TextStyle::PLAIN));
+    assert_golden("evaluation.txt", &why::evaluation(&local_only(), TextStyle::PLAIN));
     let value = why::json(&local_only());
     assert_eq!(
         (&value["conclusion"], &value["regions"]["us-east-1"]["pattern"]),

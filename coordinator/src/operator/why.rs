@@ -1,4 +1,4 @@
-//! `Why` returns the evaluation that started a run, and `WhyNot` the leader's current evaluation of a service.
+//! `Why` returns the evaluation that started a run, and `GetEvaluation` the leader's current evaluation of a service.
 
 use mesh_core::alerts;
 use mesh_core::auth::Identity;
@@ -20,7 +20,11 @@ pub async fn why(node: &Node, _: &Identity, request: v1::WhyRequest) -> Result<v
 }
 
 /// Evaluates the service again for each request, because the stored evaluation may be a second old.
-pub async fn why_not(node: &Node, _: &Identity, request: v1::WhyNotRequest) -> Result<v1::WhyNotResponse, Status> {
+pub async fn get_evaluation(
+    node: &Node,
+    _: &Identity,
+    request: v1::GetEvaluationRequest,
+) -> Result<v1::GetEvaluationResponse, Status> {
     let service = reads::service_id(&request.service)?;
     let to = match request.to.as_str() {
         "" => None,
@@ -36,7 +40,7 @@ pub async fn why_not(node: &Node, _: &Identity, request: v1::WhyNotRequest) -> R
     let now = node.now();
     let alert_conditions = node.replica.with_cluster(|cluster| alerts::service_conditions(cluster, &service, now));
     let alert_conditions = alert_conditions.iter().map(Into::into).collect();
-    Ok(v1::WhyNotResponse { evaluation: Some(evaluation), forwarded: forwarded_agents(node), alert_conditions })
+    Ok(v1::GetEvaluationResponse { evaluation: Some(evaluation), forwarded: forwarded_agents(node), alert_conditions })
 }
 
 /// The agents whose sessions are forwarded, each with the forwarding coordinator.

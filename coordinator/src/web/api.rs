@@ -82,18 +82,18 @@ pub async fn service(State(reader): State<Arc<StatusReader>>, Path(service): Pat
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WhyNotQuery {
+pub struct EvaluationQuery {
     #[serde(default)]
     to: String,
 }
 
-pub async fn why_not(
+pub async fn get_evaluation(
     State(reader): State<Arc<StatusReader>>,
     Path(service): Path<String>,
-    Query(to): Query<WhyNotQuery>,
+    Query(to): Query<EvaluationQuery>,
 ) -> ApiResult {
     let (snapshot, id) = (reader.status().await?, service_id(&service)?);
-    let response = reader.why_not(&snapshot, &id, &to.to).await?;
+    let response = reader.get_evaluation(&snapshot, &id, &to.to).await?;
     let response =
         response.ok_or_else(|| Status::unavailable("no leader is known, and only a leader evaluates services"))?;
     let unreadable = |error: mesh_view::InvalidResponse| Status::internal(error.to_string());

@@ -145,7 +145,7 @@ pub async fn service(request: PageRequest, Path(service): Path<String>) -> PageR
     let id: ServiceId = service_id(&service).map_err(&page_error)?;
     let snapshot = request.reader.status().await.map_err(&page_error)?;
     let service = snapshot.view.services.get(&id).ok_or_else(|| page_error(service_not_found(&id)))?;
-    let evaluation = request.reader.why_not(&snapshot, &id, "").await.map_err(&page_error)?;
+    let evaluation = request.reader.get_evaluation(&snapshot, &id, "").await.map_err(&page_error)?;
     // Without the evaluation the page still shows the data from the status.
     let evaluation: Option<EvaluationRecord> =
         evaluation.and_then(|evaluation| decode_required(evaluation.evaluation, "evaluation").ok());

@@ -261,14 +261,14 @@ impl StatusReader {
     }
 
     /// The leader's current evaluation of the service. `None` if there is no leader.
-    pub async fn why_not(
+    pub async fn get_evaluation(
         &self,
         snapshot: &StatusSnapshot,
         service: &ServiceId,
         to: &str,
-    ) -> Result<Option<v1::WhyNotResponse>, Status> {
-        let request = v1::WhyNotRequest { service: service.to_string(), to: to.to_owned() };
-        match query_leader!(self, snapshot, why_not, why::why_not, request) {
+    ) -> Result<Option<v1::GetEvaluationResponse>, Status> {
+        let request = v1::GetEvaluationRequest { service: service.to_string(), to: to.to_owned() };
+        match query_leader!(self, snapshot, get_evaluation, why::get_evaluation, request) {
             Ok(response) => Ok(Some(response)),
             Err(status) if is_leader_unavailable(&status) => Ok(None),
             Err(status) => Err(status),

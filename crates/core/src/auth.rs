@@ -137,7 +137,7 @@ pub const PERMISSIONS: &[(&str, &[AccessRole])] = {
         ("/mesh.v1.Operator/Bootstrap", ADMINISTER),
         ("/mesh.v1.Operator/Backup", ADMINISTER),
         ("/mesh.v1.Operator/Why", READ),
-        ("/mesh.v1.Operator/WhyNot", READ),
+        ("/mesh.v1.Operator/GetEvaluation", READ),
         ("/mesh.v1.Operator/Freeze", OPERATE),
         ("/mesh.v1.Operator/Unfreeze", OPERATE),
         ("/mesh.v1.Operator/Acknowledge", OPERATE),
@@ -281,7 +281,7 @@ pub fn erase_subject(records: &BTreeSet<u64>) -> String {
 
 /// What two people sign to let a region write although the others are not proven fenced.
 pub fn writer_subject(service: &ServiceId, writer: &RegionId) -> String {
-    format!("name-writer {service} {writer}")
+    format!("accept-writer {service} {writer}")
 }
 
 /// Whether `subject` is an [`emergency_subject`] of this run.

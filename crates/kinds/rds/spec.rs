@@ -17,7 +17,7 @@ mod writer;
 pub use status::{BUSY_DURATION_TEXT, DbStatus};
 pub use step::{FormerInstance, RETAINED_SUFFIX, RdsStep, SecurityGroupPurpose};
 
-/// `reprotect` renames an old instance to NAME-left-at-gN, and shortens a long name for that. This many characters of
+/// `reprotect` renames an old instance to NAME-retained-gN, and shortens a long name for that. This many characters of
 /// the name are always kept.
 const NAME_PREFIX_CHARS: usize = 40;
 
@@ -140,7 +140,7 @@ impl Rds {
         let database = |region: &RegionId, instance: &RdsInstance| {
             arn(region, &format!("db:{}*", name_prefix(&instance.instance)))
         };
-        let snapshot = arn(region, &format!("snapshot:{}*-left-at-*", name_prefix(&local.instance)));
+        let snapshot = arn(region, &format!("snapshot:{}*-retained-*", name_prefix(&local.instance)));
         let sources = self.instances.iter().filter(|(other, _)| *other != region);
         vec![
             IamStatement {

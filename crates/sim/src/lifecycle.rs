@@ -104,7 +104,7 @@ pub enum LifecycleEvent {
     BackUp,
     LoseCoordinators,
     Restore,
-    NameWriter,
+    DeclareWriter,
     StartSecondMove,
     AbortSecondMove(RunId),
 }
@@ -125,7 +125,7 @@ impl LifecycleEvent {
             Self::BackUp => 6,
             Self::LoseCoordinators => 7,
             Self::Restore => 8,
-            Self::NameWriter => 9,
+            Self::DeclareWriter => 9,
             Self::StartSecondMove => 11,
             Self::AbortSecondMove(_) => 12,
             Self::Rename { agent, .. } => 0x400 + *agent as u64,
@@ -230,7 +230,7 @@ impl World {
             LifecycleEvent::BackUp => self.back_up(),
             LifecycleEvent::LoseCoordinators => self.lose_coordinators(),
             LifecycleEvent::Restore => self.restore(),
-            LifecycleEvent::NameWriter => self.name_writer(),
+            LifecycleEvent::DeclareWriter => self.declare_writer(),
             LifecycleEvent::StartSecondMove => self.start_second_move(),
             LifecycleEvent::AbortSecondMove(run) => {
                 if let Some(leader) = self.leader() {

@@ -19,10 +19,10 @@ use mesh_sim::{MILLI, SECOND};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const USAGE: &str = "mesh-sim run SEED [--minutes M] [--life] | \
-                     swarm --seeds N [--from SEED] [--minutes M] [--life] [--threads N] [--planted SEEDS] | \
+const USAGE: &str = "mesh-sim run SEED [--minutes M] [--lifecycle] | \
+                     swarm --seeds N [--from SEED] [--minutes M] [--lifecycle] [--threads N] [--planted SEEDS] | \
                      noise --episodes N [--from SEED] [--fastest] | rows [--seeds N] | planted [BUG] [--seeds N] | control [BUG] [--from SEED] [--seeds N] | \
-                     episodes --from SEED [--fastest] | explain SEED [--minutes M] [--life]";
+                     episodes --from SEED [--fastest] | explain SEED [--minutes M] [--lifecycle]";
 const MINUTES: u64 = 30;
 /// Entries of the log that explain a violation.
 const EXPLAIN_ENTRIES: usize = 45;
@@ -32,8 +32,8 @@ const MINIMISED_MAX: usize = 3;
 /// Options with a number.
 const NUMERIC_OPTIONS: [&str; 6] = ["--seeds", "--from", "--minutes", "--threads", "--planted", "--episodes"];
 
-/// Options without one. `--life`: seeds have long-term lifecycle activity. `--fastest`: as with that profile.
-const FLAGS: [&str; 3] = ["--verbose", "--life", "--fastest"];
+/// Options without one. `--lifecycle`: seeds have long-term lifecycle activity. `--fastest`: as with that profile.
+const FLAGS: [&str; 3] = ["--verbose", "--lifecycle", "--fastest"];
 
 /// An option that is not known, or has no number where it wants one.
 fn usage_error(args: &[String]) -> Option<String> {
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
         let at = args.iter().position(|arg| arg == name);
         at.and_then(|at| args.get(at + 1)).and_then(|value| value.parse().ok()).unwrap_or(default)
     };
-    let lifecycle = args.iter().any(|arg| arg == "--life");
+    let lifecycle = args.iter().any(|arg| arg == "--lifecycle");
     match args.first().map(String::as_str) {
         Some("run") => {
             let Some(seed) = args.get(1).and_then(|seed| seed.parse().ok()) else { return usage() };
@@ -169,7 +169,7 @@ fn explain(seed: u64, minutes: u64, lifecycle: bool) -> ExitCode {
 /// The command that replays a seed with full output.
 fn repro_command(seed: u64, minutes: u64, lifecycle: bool) -> String {
     let minutes = if minutes == MINUTES { String::new() } else { format!(" --minutes {minutes}") };
-    let lifecycle = if lifecycle { " --life" } else { "" };
+    let lifecycle = if lifecycle { " --lifecycle" } else { "" };
     format!("mesh-sim run {seed}{minutes}{lifecycle}")
 }
 

@@ -717,7 +717,7 @@ pub fn dns_actions() -> Vec<Action> {
 
 pub fn hook_actions() -> Vec<Action> {
     let hook = || "stop-writers".to_owned();
-    let (instance, snapshot) = ("shop".to_owned(), "shop-left-at-g6".to_owned());
+    let (instance, snapshot) = ("shop".to_owned(), "shop-retained-g6".to_owned());
     vec![
         Action::HookFence { hook: hook() },
         Action::HookUnfence { hook: hook() },
@@ -734,7 +734,7 @@ pub fn reprotect_actions() -> Vec<Action> {
     let text = str::to_owned;
     let former = || FormerInstance {
         instance: text("shop"),
-        retained_name: text("shop-left-at-g1"),
+        retained_name: text("shop-retained-g1"),
         fence_security_group: text("sg-closed"),
         security_groups: [text("sg-a"), text("sg-b")].into(),
         source_instance: text("shop-replica"),
@@ -1183,7 +1183,7 @@ fn lost_writes(note: Option<&str>) -> LostWrites {
         replicated_through: note.map(|_| at(3_001)),
         fenced_at: Some(at(3_002)),
         bytes: note.map(|_| 3_003),
-        copies: vec!["snapshot shop-left-at-g6 in us-east-1".to_owned()],
+        copies: vec!["snapshot shop-retained-g6 in us-east-1".to_owned()],
         data_directories: Vec::new(),
         resolution: note.map(|note| LostWritesResolution {
             by: "ada".to_owned(),

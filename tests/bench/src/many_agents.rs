@@ -36,7 +36,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(8);
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Alerts begin at different moments of the second.
 const STAGGER: Duration = Duration::from_millis(1370);
-/// How often status and why-not are asked.
+/// How often the status and the evaluation are requested.
 const REQUEST_SAMPLES: u32 = 5;
 /// Each agent reports one signal per region.
 const SIGNALS_PER_S: f64 = 2.0;
@@ -60,7 +60,7 @@ struct Measurement {
     own: Round,
     pongs: Round,
     status_ms: f64,
-    why_not_ms: f64,
+    evaluation_ms: f64,
     load: f64,
 }
 
@@ -122,7 +122,7 @@ async fn measure(env: &BenchEnv, agents: usize, trials: u32, window: Duration) -
         tokio::time::sleep(STAGGER).await;
     }
     let mut client = OperatorClient::new(mesh.channel(leader)?);
-    let (status_ms, why_not_ms) = (status_latency_ms(&mut client).await?, why_not_latency_ms(&mut client).await?);
+    let (status_ms, evaluation_ms) = (status_latency_ms(&mut client).await?, evaluation_latency_ms(&mut client).await?);
     ensure!(mesh.leader().await? == leader, "the leader has changed");
     let (retries, lost) = swarm.shutdown();
     let load = std::fs::read_to_string("/proc/loadavg")?.split(' ').next().context("no load")?.parse()?;
@@ -140,7 +140,7 @@ async fn measure(env: &BenchEnv, agents: usize, trials: u32, window: Duration) -
         own,
         pongs,
         status_ms,
-        why_not_ms,
+        evaluation_ms,
         load,
     })
 }
@@ -194,11 +194,11 @@ async fn status_latency_ms(client: &mut OperatorClient<tonic::transport::Channel
     Ok(median(durations_ms))
 }
 
-async fn why_not_latency_ms(client: &mut OperatorClient<tonic::transport::Channel>) -> anyhow::Result<f64> {
+async fn evaluation_latency_ms(client: &mut OperatorClient<tonic::transport::Channel>) -> anyhow::Result<f64> {
     let mut durations_ms = Vec::new();
     for _ in 0..REQUEST_SAMPLES {
         let started_at = Instant::now();
-        client.why_not(v1::WhyNotRequest { service: SERVICE.to_owned(), to: String::new() }).await?;
+        client.get_evaluation(v1::GetEvaluationRequest { service: SERVICE.to_owned(), to: String::new() }).await?;
         durations_ms.push(started_at.elapsed().as_secs_f64() * 1e3);
     }
     Ok(median(durations_ms))
@@ -222,7 +222,7 @@ fn print_report(measurement: &Measurement, smallest: Option<&Measurement>) {
         "rss_mb_leader_first": all(&measurement.rss_mb),
         "pong_p50_ms": rounded(measurement.pongs.percentile(50), 1), "pong_p99_ms": rounded(measurement.pongs.percentile(99), 1),
         "pongs": measurement.pongs.latencies.len(),
-        "status_ms": rounded(measurement.status_ms, 1), "why_not_ms": rounded(measurement.why_not_ms, 1),
+        "status_ms": rounded(measurement.status_ms, 1), "evaluation_ms": rounded(measurement.evaluation_ms, 1),
         "certificates_s": rounded(measurement.certificates.as_secs_f64(), 1),
         "joining_cpu_ms_per_agent": rounded(measurement.joining_cpu_ms.0 / agents, 2),
         "joining_simulator_cpu_ms_per_agent": rounded(measurement.joining_cpu_ms.1 / agents, 2),

@@ -570,7 +570,7 @@ impl World {
             Event::Restore => self.restore()?,
             Event::Outage(ordered) => self.outage(*ordered),
             Event::Reports(id) => self.reports(id)?,
-            Event::WriterNamed(writer) => self.name_writer(writer)?,
+            Event::WriterNamed(writer) => self.declare_writer(writer)?,
             Event::AdvanceNaming => {
                 let due = self.naming_command()?;
                 self.commit(&due)?;
@@ -834,7 +834,7 @@ impl World {
         ClusterState { services, agents: self.constants.agents.clone(), ..ClusterState::default() }
     }
 
-    fn name_writer(&mut self, writer: &RegionId) -> Option<()> {
+    fn declare_writer(&mut self, writer: &RegionId) -> Option<()> {
         let (service, writer, by) = (self.constants.id.clone(), Some(writer.clone()), "ann".to_owned());
         self.commit(&Command::SetEnabled { service, enabled: true, writer, by })
     }

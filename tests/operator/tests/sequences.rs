@@ -56,7 +56,7 @@ const RPCS: &[(&str, &[&str])] = &[
     ("ExportAudit", READS),
     ("GetMembership", READS),
     ("Why", READS),
-    ("WhyNot", READS),
+    ("GetEvaluation", READS),
     // It creates a session of the web page, whose actions are the RPCs above.
     ("MakeWebLink", READS),
 ];

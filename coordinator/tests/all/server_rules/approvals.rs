@@ -113,13 +113,13 @@ async fn one_person_cannot_name_a_writer_while_another_region_is_not_proven_fenc
         force,
         approvals: signers
             .iter()
-            .map(|(id, key)| sign(key, id, "name-writer shop us-east-1", now.plus(HOUR)))
+            .map(|(id, key)| sign(key, id, "accept-writer shop us-east-1", now.plus(HOUR)))
             .collect(),
     };
     let mut operator = harness.operator(1, AccessRole::Operator, "ops");
     for refused in [request(false, &[]), request(true, &[]), request(true, &keys[..1])] {
         let status = operator.set_enabled(refused).await.expect_err("no agent has checked us-west-2");
-        assert!(status.message().contains("name-writer shop us-east-1"), "{status}");
+        assert!(status.message().contains("accept-writer shop us-east-1"), "{status}");
     }
     operator.set_enabled(request(true, &keys)).await.expect("two people accept the risk");
 }

@@ -102,9 +102,9 @@ async fn observers(harness: &Harness) -> Vec<(&'static str, &'static str, FakeAg
     all
 }
 
-pub async fn why_not(harness: &Harness, node: usize) -> v1::FailoverEvaluation {
-    let request = v1::WhyNotRequest { service: "web".to_owned(), to: String::new() };
-    let response = harness.operator(node, AccessRole::Viewer, "vic").why_not(request).await.expect("an answer");
+pub async fn get_evaluation(harness: &Harness, node: usize) -> v1::FailoverEvaluation {
+    let request = v1::GetEvaluationRequest { service: "web".to_owned(), to: String::new() };
+    let response = harness.operator(node, AccessRole::Viewer, "vic").get_evaluation(request).await.expect("an answer");
     response.into_inner().evaluation.expect("an evaluation")
 }
 
@@ -120,7 +120,7 @@ async fn wait_until(
         for (region_name, name, agent) in observers {
             report_signals(agent, (region_name, name), fails_for(region_name)).await;
         }
-        let evaluation = why_not(harness, 1).await;
+        let evaluation = get_evaluation(harness, 1).await;
         if condition(&evaluation) {
             return evaluation;
         }
@@ -151,7 +151,7 @@ async fn a_sustained_failure_with_a_quorum_starts_a_run_that_records_its_cause()
         for (region_name, name, agent) in &observers {
             report_signals(agent, (region_name, name), Some(2 * SUSTAINED)).await;
         }
-        assert!(tokio::time::Instant::now() < deadline, "{:?}", why_not(&harness, 1).await);
+        assert!(tokio::time::Instant::now() < deadline, "{:?}", get_evaluation(&harness, 1).await);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let causes = web_runs(&harness);
@@ -170,7 +170,7 @@ async fn a_failure_observed_from_one_region_starts_nothing_and_every_node_explai
     let observers = observers(&harness).await;
     let witness = |region_name: &str| (region_name == WITNESS).then_some(2 * SUSTAINED);
     wait_until(&harness, &observers, witness, |evaluation| health(evaluation, EAST) == v1::HealthStatus::Suspect).await;
-    let forwarded = why_not(&harness, 2).await;
+    let forwarded = get_evaluation(&harness, 2).await;
     assert_eq!(health(&forwarded, EAST), v1::HealthStatus::Suspect);
     let blocking = |rule: &&v1::RuleResult| rule.state() == v1::RuleState::Blocking;
     let blocking: Vec<&str> = forwarded.rules.iter().filter(blocking).map(|rule| rule.rule.as_str()).collect();
@@ -206,11 +206,11 @@ async fn a_freeze_needs_an_operator_an_end_and_a_reason() {
 }
 
 #[tokio::test]
-async fn why_not_names_what_does_not_exist() {
+async fn get_evaluation_names_what_does_not_exist() {
     let harness = Harness::start(1).await;
     let mut viewer = harness.operator(1, AccessRole::Viewer, "vic");
     for (service, to, code) in [("unheard", "", Code::NotFound), ("shop", "mars-1", Code::InvalidArgument)] {
-        let request = v1::WhyNotRequest { service: service.to_owned(), to: to.to_owned() };
-        assert_eq!(viewer.why_not(request).await.expect_err("refused").code(), code, "{service} {to}");
+        let request = v1::GetEvaluationRequest { service: service.to_owned(), to: to.to_owned() };
+        assert_eq!(viewer.get_evaluation(request).await.expect_err("refused").code(), code, "{service} {to}");
     }
 }

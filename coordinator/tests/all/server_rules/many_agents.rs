@@ -10,7 +10,7 @@ use mesh_proto::v1;
 use v1::from_agent::Message as AgentMessage;
 use v1::to_agent::Message as CoordinatorMessage;
 
-use super::evaluation::{SUSTAINED, WITNESS, add_service, report_signals, why_not};
+use super::evaluation::{SUSTAINED, WITNESS, add_service, get_evaluation, report_signals};
 use super::harness::{FakeAgent, Harness, WAIT_TIMEOUT};
 use crate::fixture::{EAST, WEST, shop};
 
@@ -99,7 +99,7 @@ async fn hundreds_of_agents_all_count_toward_the_health_of_a_region() {
             report_signals(&member.agent, (member.region, &member.name), Some(SUSTAINED + Duration::from_secs(1)))
                 .await;
         }
-        let evaluation = why_not(&harness, 1).await;
+        let evaluation = get_evaluation(&harness, 1).await;
         let east = evaluation.regions.get(EAST).expect("the east is judged");
         let fresh = east.quorum.as_ref().map_or(0, |quorum| quorum.fresh);
         if east.health() == v1::HealthStatus::Down && fresh == OUTSIDE {

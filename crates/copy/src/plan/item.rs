@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn similar_values_are_distinguished() {
-        let alike = [
+        let similar = [
             item!({"a": {"S": "1"}}),
             item!({"a": {"N": "1"}}),
             item!({"a": {"SS": ["1"]}}),
@@ -127,8 +127,8 @@ mod tests {
             item!({"a": {"S": "1"}, "b": {"NULL": true}}),
             item!({"ab": {"S": "1"}}),
         ];
-        for (at, left) in alike.iter().enumerate() {
-            for right in alike.iter().skip(at + 1) {
+        for (at, left) in similar.iter().enumerate() {
+            for right in similar.iter().skip(at + 1) {
                 assert_ne!(left, right);
                 assert_ne!(left.digest(), right.digest());
             }

@@ -64,7 +64,7 @@ pub enum RdsStep {
 }
 
 /// The suffix of the identifier under which an old instance is kept. A generation follows it.
-pub const RETAINED_SUFFIX: &str = "-left-at-g";
+pub const RETAINED_SUFFIX: &str = "-retained-g";
 
 /// A DB instance of a formerly active region, and the replica that replaces it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -177,7 +177,7 @@ mod tests {
     fn an_identifier_is_never_longer_than_rds_allows() {
         for length in [1, 40, 50, 63] {
             let name = super::retained_identifier(&"x".repeat(length), Generation(1_234));
-            assert!(name.len() <= 63 && name.ends_with("-left-at-g1234"), "{name}");
+            assert!(name.len() <= 63 && name.ends_with("-retained-g1234"), "{name}");
         }
         assert!(!super::retained_identifier(&format!("{}-y", "x".repeat(50)), Generation(1)).contains("--"));
     }

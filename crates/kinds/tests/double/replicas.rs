@@ -18,7 +18,7 @@ const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";
 const SOURCE: &str = "shop-prod-postgres";
 const INSTANCE: &str = "shop-prod-postgres-replica";
-const RETAINED: &str = "shop-prod-postgres-replica-left-at-g1";
+const RETAINED: &str = "shop-prod-postgres-replica-retained-g1";
 /// Nothing has this name yet.
 const NEW: &str = "shop-prod-new";
 const FENCE_GROUP: &str = "sg-closed-us-west-2";
@@ -189,7 +189,7 @@ async fn in_a_new_region_the_replica_has_its_sources_settings_and_the_manifests_
     };
     let harness = Harness::start(world).await;
     let without_placement =
-        FormerInstance { instance: NEW.to_owned(), retained_name: format!("{NEW}-left-at-g1"), ..former() };
+        FormerInstance { instance: NEW.to_owned(), retained_name: format!("{NEW}-retained-g1"), ..former() };
     let preflight = |former| {
         job("rds-check-former-database", "7.1", Action::Resource(ResourceStep::Rds(RdsStep::CheckFormer { former })))
     };

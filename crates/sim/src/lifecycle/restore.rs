@@ -43,13 +43,13 @@ impl World {
         });
         self.at(lost, Event::Lifecycle(LifecycleEvent::LoseCoordinators));
         self.at(restored, Event::Lifecycle(LifecycleEvent::Restore));
-        self.at(restored + INVESTIGATION_TIME, Event::Lifecycle(LifecycleEvent::NameWriter));
+        self.at(restored + INVESTIGATION_TIME, Event::Lifecycle(LifecycleEvent::DeclareWriter));
         // It was the wrong host, or the wrong configuration: all of it again, from the same backup.
         let (lost, restored) = (restored + 200 * SECOND, restored + 220 * SECOND);
         if restored + RECOVERY_WINDOW <= faults_end && rng.per_mille(400) {
             self.at(lost, Event::Lifecycle(LifecycleEvent::LoseCoordinators));
             self.at(restored, Event::Lifecycle(LifecycleEvent::Restore));
-            self.at(restored + INVESTIGATION_TIME, Event::Lifecycle(LifecycleEvent::NameWriter));
+            self.at(restored + INVESTIGATION_TIME, Event::Lifecycle(LifecycleEvent::DeclareWriter));
         }
     }
 
@@ -103,7 +103,7 @@ impl World {
     }
 
     /// An operator finds the database that accepts writes, fences any other, and designates its region as the writer.
-    pub fn name_writer(&mut self) {
+    pub fn declare_writer(&mut self) {
         let waits = |id: &&ServiceId| {
             let service = &self.checker.cluster.services[*id];
             service.unconfirmed || !service.enabled
@@ -112,7 +112,7 @@ impl World {
         if waiting.is_empty() {
             return;
         }
-        self.after(RETRY_INTERVAL, Event::Lifecycle(LifecycleEvent::NameWriter));
+        self.after(RETRY_INTERVAL, Event::Lifecycle(LifecycleEvent::DeclareWriter));
         let servers = &self.cloud.servers;
         let newest = (0..servers.len()).filter(|at| servers[*at].primary).max_by_key(|at| servers[*at].timeline);
         let (Some(leader), Some(writer)) = (self.leader(), newest) else { return };

@@ -14,7 +14,7 @@ fn a_seed_gives_the_same_bytes_each_time() {
     for seed in 1..=4 {
         for lifecycle in [false, true] {
             let trace = || Swarm { lifecycle, ..Swarm::default() }.simulate(seed, MINUTES, None);
-            assert_eq!(trace(), trace(), "mesh-sim run {seed} --minutes {MINUTES}, --life {lifecycle}");
+            assert_eq!(trace(), trace(), "mesh-sim run {seed} --minutes {MINUTES}, --lifecycle {lifecycle}");
         }
     }
 }

@@ -47,7 +47,7 @@ const SPECIAL: &[(&str, RunMode)] = &[
     ("meshctl doctor", RunMode::AllowExitCodes(&[1], "something is missing in a new mesh, and is named")),
     ("meshctl drill shop --preflight", RunMode::AllowExitCodes(&[], "it changes nothing")),
     ("meshctl drill shop", RunMode::ParseOnly("drills.rs moves a service out and home")),
-    ("meshctl validate", RunMode::AllowExitCodes(&[1], "a draft has blanks that only a person can fill")),
+    ("meshctl validate", RunMode::AllowExitCodes(&[1], "a draft has placeholders that only a person can fill")),
     ("meshctl tools lint-runbook", RunMode::AllowExitCodes(&[1], "the example has mistakes")),
     ("meshctl simulate record", RunMode::UntilInterrupted),
     (
@@ -69,7 +69,7 @@ const SPECIAL: &[(&str, RunMode)] = &[
     ("meshctl admin pki revoke", RunMode::ParseOnly("a revocation is permanent")),
     ("meshctl admin key revoke ann-2026", RunMode::ParseOnly("the key is a placeholder")),
     ("meshctl service enable shop --writer", RunMode::ParseOnly("the demo was not restored")),
-    ("meshctl admin key sign --subject \"name-writer", RunMode::ParseOnly("two people have the keys")),
+    ("meshctl admin key sign --subject \"accept-writer", RunMode::ParseOnly("two people have the keys")),
     ("meshctl emergency", RunMode::ParseOnly("no agent carries an order out while a leader answers")),
     (
         "meshctl admin cluster retire-agent",
@@ -202,7 +202,7 @@ impl Sandbox {
                 self.expect_code(&format!("timeout -s INT {INTERRUPTED_AFTER} {command}"), &[124, 130]).await;
             }
         }
-        // A person fills the blanks at which `validate` points.
+        // A person fills the placeholders at which `validate` points.
         if let Some(file) = command.strip_prefix("meshctl validate ") {
             let file = file.trim_start_matches("-f ");
             self.write_manifest(file, file.trim_end_matches(".yaml"));

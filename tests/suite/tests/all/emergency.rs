@@ -92,7 +92,7 @@ async fn execute_order(harness: &Harness, agent: &str, file: &str) -> Value {
 async fn confirm_writer(harness: &Harness) {
     let alone = ["service", "enable", "shop", "--writer", TARGET, "--force", "--yes"].map(str::to_owned).to_vec();
     ctl(harness, "operator", alone.clone()).await.expect(REFUSED);
-    let approvals = harness.approvals(&format!("name-writer shop {TARGET}")).await;
+    let approvals = harness.approvals(&format!("accept-writer shop {TARGET}")).await;
     ctl(harness, "operator", [alone, approvals].concat()).await.expect(0);
 }
 

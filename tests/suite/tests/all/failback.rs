@@ -58,7 +58,7 @@ async fn a_region_that_was_left_replicates_again_and_the_service_switches_back_w
         .as_array()
         .expect("instances")
         .iter()
-        .filter(|item| item["id"].as_str().is_some_and(|id| id.starts_with(&format!("{PRIMARY}-left-at-g"))))
+        .filter(|item| item["id"].as_str().is_some_and(|id| id.starts_with(&format!("{PRIMARY}-retained-g"))))
         .collect();
     assert_eq!(kept.len(), 1, "the old instance is kept: {state}");
     assert_eq!((&kept[0]["writes"], &kept[0]["security_groups"][0]["id"]), (&left, &json!("sg-closed-us-east-1")));

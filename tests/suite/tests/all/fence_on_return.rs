@@ -58,9 +58,10 @@ async fn a_lost_region_left_with_loss_approval_is_fenced_when_it_is_back() {
         .await
         .expect(0)
         .assert_contains("Lost writes")
-        .assert_contains("snapshot shop-prod-postgres-left-at-g");
+        .assert_contains("snapshot shop-prod-postgres-retained-g");
     let left = harness.ctl(&["run", "resolve"]).await.expect(0);
-    left.assert_contains("us-east-1 may have accepted writes").assert_contains("snapshot shop-prod-postgres-left-at-g");
+    left.assert_contains("us-east-1 may have accepted writes")
+        .assert_contains("snapshot shop-prod-postgres-retained-g");
     harness.ctl(&["run", "resolve", "shop"]).await.expect(3);
     harness.ctl(&["run", "resolve", run.as_str(), "--note", " "]).await.expect(2);
     harness.ctl(&["run", "resolve", run.as_str(), "--note", "two orders entered again"]).await.expect(0);

@@ -179,9 +179,9 @@ async fn from_import_to_a_failover_that_nothing_would_stop() {
     let open = harness.ctl(&["--json", "validate", "-f", &file]).await.expect(1).json();
     let diagnostics = open["diagnostics"].as_array().expect("diagnostics");
     let lines: Vec<u64> = diagnostics.iter().filter_map(|item| item["line"].as_u64()).collect();
-    let blanks: Vec<u64> =
+    let placeholders: Vec<u64> =
         draft.lines().zip(1..).filter(|(line, _)| line.contains("\"<")).map(|(_, number)| number).collect();
-    assert_eq!(lines, blanks, "{draft}");
+    assert_eq!(lines, placeholders, "{draft}");
     harness.ctl(&["apply", "-f", &file, "--yes"]).await.expect(3);
 
     let filled = draft

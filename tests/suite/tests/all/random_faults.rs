@@ -28,7 +28,7 @@ use mesh_suite::writing::{WRITES, until_written};
 use serde_json::Value;
 
 const SEED: &str = "MESH_SOAK_SEED";
-const ROUNDS: &str = "MESH_SOAK_STORMS";
+const ROUNDS: &str = "MESH_SOAK_CHAOS_ROUNDS";
 const FAULTS: &str = "MESH_SOAK_STRIKES";
 const FAULTS_DEFAULT: u64 = 10;
 const SEED_DEFAULT: u64 = 20_261_121;
@@ -62,7 +62,7 @@ impl Tally {
     }
 }
 
-/// Reports how to repeat the storm, if that panics.
+/// Reports how to repeat the round, if that panics.
 struct ReplayHint(String);
 
 impl Drop for ReplayHint {
@@ -77,7 +77,7 @@ impl Drop for ReplayHint {
 async fn after_random_faults_one_region_writes_and_nothing_happened_twice() {
     let (first, rounds, faults) = (number(SEED, SEED_DEFAULT), number(ROUNDS, 0), number(FAULTS, FAULTS_DEFAULT));
     if rounds == 0 {
-        println!("not part of `make test`: {ROUNDS}=n makes n storms");
+        println!("not part of `make test`: {ROUNDS}=n runs n rounds");
     }
     let mut tally = Tally::default();
     for seed in first..first + rounds {

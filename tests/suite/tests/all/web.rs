@@ -117,7 +117,7 @@ async fn assert_same_as_meshctl(harness: &Harness, session: &BrowserSession) {
     for (path, command) in [
         ("/api/status", vec!["status"]),
         ("/api/services/shop", vec!["status", "shop"]),
-        ("/api/services/shop/why-not", vec!["why", "shop"]),
+        ("/api/services/shop/evaluation", vec!["why", "shop"]),
     ] {
         let members = |value: &Value| value.as_object().expect("an object").keys().cloned().collect::<Vec<_>>();
         let output = harness.ctl(&[&["--json"], command.as_slice()].concat()).await.expect(0).json();

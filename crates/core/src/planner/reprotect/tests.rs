@@ -48,7 +48,7 @@ fn the_old_instance_is_checked_renamed_and_replaced_by_a_replica() {
         _ => None,
     });
     assert_eq!(replica, Some(("shop-prod-postgres", "shop-prod-postgres-replica")));
-    assert!(plan.warnings.iter().any(|text| text.contains("shop-prod-postgres-left-at-g1")), "{:?}", plan.warnings);
+    assert!(plan.warnings.iter().any(|text| text.contains("shop-prod-postgres-retained-g1")), "{:?}", plan.warnings);
     assert!(plan.steps.iter().all(|step| !step.action.enables_writes()), "it changes no authority");
     assert_eq!(is_reproducible(&failed_over(), &plan), Ok(true));
 }

@@ -253,7 +253,7 @@ fn lost_writes_are_on_record_until_a_person_resolves_them() {
     let [lost] = shop(&cluster).lost_writes.as_slice() else { panic!("one entry") };
     let LostWrites { run, region, copies, resolution, .. } = lost;
     assert_eq!((run, region.as_str(), resolution), (&run_id(), EAST, &None));
-    assert_eq!(copies, &["snapshot shop-prod-postgres-left-at-g1 in us-east-1"]);
+    assert_eq!(copies, &["snapshot shop-prod-postgres-retained-g1 in us-east-1"]);
     let done =
         Command::ResolveLostWrites { run: run_id(), note: "two orders entered again".to_owned(), by: "ann".to_owned() };
     assert_accepted(&mut cluster, at(now + 1), &done);

@@ -67,7 +67,7 @@ fn mode_notify_assigns_an_agent_of_the_target_region_once_and_records_the_outcom
     assert_refused(&mut harness.cluster, at(NOW + 4), &finish_command);
     assert!(notification::jobs(&harness.cluster, at(NOW + 4)).is_empty() && harness.due().is_empty(), "once an alert");
     let concluded = format!("{:?}", harness.evaluate().conclusion);
-    assert!(concluded.contains("west-a has published it"), "why-not tells: {concluded}");
+    assert!(concluded.contains("west-a has published it"), "the evaluation reports: {concluded}");
 }
 
 #[test]

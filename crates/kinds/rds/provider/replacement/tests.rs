@@ -14,7 +14,7 @@ use crate::rds::provider::client::{Instance, InstanceSettings};
 fn former() -> FormerInstance {
     FormerInstance {
         instance: "shop".to_owned(),
-        retained_name: "shop-left-at-g1".to_owned(),
+        retained_name: "shop-retained-g1".to_owned(),
         fence_security_group: "sg-closed".to_owned(),
         security_groups: BTreeSet::from(["sg-open".to_owned()]),
         source_instance: "shop-west".to_owned(),
@@ -61,10 +61,10 @@ fn each_step_resumes_from_the_current_state() {
     let fenced = || Some(instance("shop", "sg-closed", None));
     let unfenced = || Some(instance("shop", "sg-open", None));
     let replicating = || Some(instance("shop", "sg-open", Some("shop-west")));
-    let stale = || Some(instance("shop", "sg-open", Some("shop-west-left-at-g3")));
+    let stale = || Some(instance("shop", "sg-open", Some("shop-west-retained-g3")));
     let foreign =
         |source: &str| Some(Instance { source: Some(source.to_owned()), ..instance("shop", "sg-closed", None) });
-    let renamed = || Some(instance("shop-left-at-g1", "sg-closed", None));
+    let renamed = || Some(instance("shop-retained-g1", "sg-closed", None));
     for (case, current, retained, expected) in [
         ("a closed primary", fenced(), None, ["satisfied", "ready", "blocked"]),
         ("an open primary", unfenced(), None, ["blocked", "blocked", "blocked"]),
