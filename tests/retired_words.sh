@@ -7,7 +7,7 @@ words+='|rehears(e|es|al|als)|outlets?|judgements?|notices|maip|way.home|look.wh
 words+='|run.is.held|held.runs?|proven.closed|for.good|by.itself|takes.writes'
 words+='|name[-_]writer|why[-_]?not|left-at|--life|"blanks"|mod.alike|(?-i:STORMS)'
 # These map old words to new ones, or read other people's documents.
-exempt=(CHANGELOG.md 'LICENSE*' '*/glossary.md' cli/src/args/suggest.rs crates/runbook/tests/runbooks
+exempt=(CHANGELOG.md 'LICENSE*' '*/glossary.md' {cli/src/args,crates/manifest/src}/suggest.rs crates/runbook/tests/runbooks
   crates/runbook/src/{document/outline,situation}.rs findings tests/fuzz/regressions tests/retired_words.sh)
 status=0
 git grep -InP "((?<![A-Za-z])|(?<=[a-z])(?=[A-Z]))(?!FoundEr)(?i:$words)(?![a-z])" -- "${exempt[@]/#/:!}" || status=$?

@@ -13,7 +13,7 @@ use crate::diagnostic::Diagnostics;
 use crate::location::SourceLocation;
 use crate::node::{MapKey, Node, NodeData};
 use crate::schema::{Kind, Schema};
-use crate::suggest::nearest;
+use crate::suggest::{nearest, replacement};
 
 mod leaf;
 
@@ -161,7 +161,7 @@ impl Reader<'_> {
         if self.diagnostics.is_full() {
             return;
         }
-        let hint = match nearest(&key.text, record.keys()) {
+        let hint = match replacement(&key.text, record.keys()).or_else(|| nearest(&key.text, record.keys())) {
             Some(word) => format!("did you mean `{word}`?"),
             None => format!("known here: {}", record.keys().join(", ")),
         };

@@ -2,7 +2,7 @@
 
 use crate::read::{describe, example};
 use crate::schema::{Field, Kind, Schema};
-use crate::suggest::nearest;
+use crate::suggest::{nearest, replacement};
 
 /// A key with its place. Lists, and maps by region or by name, add nothing to the path: `resources.rds.instances.instance`.
 #[derive(Clone, Debug)]
@@ -60,13 +60,17 @@ pub fn find(query: &str) -> KeyLookup {
     }
 }
 
-/// By the whole path, else by its last part.
+/// The replacement of a retired key, else the nearest by the whole path, else by its last part.
 fn suggestions(query: &str, all: &[Key]) -> Vec<String> {
-    if let Some(path) = nearest(query, all.iter().map(|key| key.path.as_str())) {
+    let last = query.rsplit('.').next().unwrap_or(query);
+    let names = || all.iter().map(|key| key.field.key);
+    let renamed = replacement(last, names());
+    if renamed.is_none()
+        && let Some(path) = nearest(query, all.iter().map(|key| key.path.as_str()))
+    {
         return vec![path.to_owned()];
     }
-    let last = query.rsplit('.').next().unwrap_or(query);
-    let Some(word) = nearest(last, all.iter().map(|key| key.field.key)) else { return Vec::new() };
+    let Some(word) = renamed.or_else(|| nearest(last, names())) else { return Vec::new() };
     all.iter().filter(|key| key.field.key == word).map(|key| key.path.clone()).collect()
 }
 

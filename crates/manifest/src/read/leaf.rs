@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::scalar::{YamlType, type_of};
 use crate::schema::{Kind, Scalar, Schema};
-use crate::suggest::nearest;
+use crate::suggest::{nearest, replacement};
 
 /// What is wrong, and what to do.
 type Refusal = (String, String);
@@ -110,7 +110,7 @@ fn invalid_variant(schema: Schema, text: &str) -> Refusal {
     if let Some(reason) = schema.refusal_reason(text) {
         return (format!("`{text}` is not supported yet"), reason.to_owned());
     }
-    let hint = match nearest(text, variants.iter().copied()) {
+    let hint = match replacement(text, variants.iter().copied()).or_else(|| nearest(text, variants.iter().copied())) {
         Some(suggestion) if variants.len() > 1 => format!("did you mean `{suggestion}`?"),
         _ => format!("write {}", quoted(&variants)),
     };
