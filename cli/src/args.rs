@@ -187,10 +187,10 @@ pub enum Command {
     /// Test a failover policy on simulated or recorded outages.
     #[command(subcommand)]
     Simulate(SimulateCommand),
-    /// Manage the cluster, approval keys, certificates and audit log.
+    /// Manage coordinators, approvers' signing keys, TLS and audit log.
     #[command(subcommand)]
     Admin(admin::AdminCommand),
-    /// Copy tables and buckets, run Terraform, lint a runbook.
+    /// Copy DynamoDB or S3 across regions, run Terraform, lint a runbook.
     #[command(subcommand)]
     Tools(ToolsCommand),
 }
@@ -281,7 +281,7 @@ pub enum SimulateCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum ToolsCommand {
-    /// Copy tables, buckets and secrets to another region while they are in use.
+    /// Copy DynamoDB tables, S3 buckets and secrets to another region while they are in use.
     ///
     /// Uses your own AWS credentials, and needs no mesh. Can be killed at any moment: the same command resumes.
     #[command(subcommand)]

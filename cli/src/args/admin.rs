@@ -8,10 +8,10 @@ use mesh_core::model::ids::{AgentId, Hash32, KeyId, PrincipalName, RegionId, Ser
 
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
-    /// Bootstrap and back up the cluster, and change its coordinators and agents.
+    /// Bootstrap and back up the coordinators' Raft cluster, and change coordinators and agents.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Manage approval keys, and sign approvals.
+    /// Manage the personal keys that sign approvals, such as of data loss, or sign with one.
     #[command(subcommand)]
     Key(KeyCommand),
     /// Create the certificate authority (CA), and issue or revoke certificates.

@@ -21,7 +21,8 @@ pub fn with_command_groups(root: Command) -> Command {
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
         text.push_str(&format!("  {name:<12}{about}\n"));
     }
-    text.push_str("\n`meshctl COMMAND --help` shows subcommands, options and exit codes.\n");
+    text.push_str("\nA mesh is one installation: coordinators, which decide, and agents, which act.\n");
+    text.push_str("`meshctl COMMAND --help` shows subcommands, options and exit codes.\n");
     root.help_template(text).mut_subcommands(|command| command.after_long_help(exit::table()))
 }
 

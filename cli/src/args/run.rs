@@ -58,7 +58,8 @@ pub enum RunCommand {
     Approve(ApproveArgs),
     /// List the lost writes of failovers, or with --note mark those of one run as resolved.
     ///
-    /// Lost writes are writes that only a former primary has.
+    /// Lost writes are writes that only a former primary has. This command changes no database: recover or discard them
+    /// yourself, then record that with --note.
     Resolve {
         /// The failover that lost them. Default: list all that are unresolved.
         run: Option<RunId>,

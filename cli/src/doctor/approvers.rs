@@ -12,9 +12,10 @@ pub fn keys(keys: &[(KeyId, EnrolledKey)]) -> Diagnostic {
     let remediation = "meshctl admin key generate --name NAME --owner PERSON --file FILE, then as an admin: meshctl admin \
                 key enroll FILE.pub";
     match owners.len() {
-        n if n >= APPROVALS_NEEDED => {
-            Diagnostic::ok("approval keys", format!("of {}", owners.into_iter().collect::<Vec<_>>().join(", ")))
-        }
+        n if n >= APPROVALS_NEEDED => Diagnostic::ok(
+            "approval keys",
+            format!("enrolled for {}", owners.into_iter().collect::<Vec<_>>().join(", ")),
+        ),
         0 => Diagnostic::problem(
             "approval keys",
             "none is enrolled: a failover from a dead region would be blocked, and nobody could approve it",

@@ -210,7 +210,11 @@ impl std::fmt::Display for FenceProof {
             Self::Fenced { agents } => write!(f, "{} released its lease and its fence was confirmed", names(agents)),
             Self::LeaseExpired { waited, promises } => {
                 write!(f, "its lease ended {:.1} s after the last renewal", waited.as_secs_f64())?;
-                if promises.is_empty() { Ok(()) } else { write!(f, ", and {} no longer extend it", names(promises)) }
+                if promises.is_empty() {
+                    Ok(())
+                } else {
+                    write!(f, ", and its extension by {} has ended", names(promises))
+                }
             }
             Self::Accepted => f.write_str("not confirmed: the manifest sets `unfenced: accepted`"),
         }

@@ -170,14 +170,14 @@ fn after_ready(job: &Job, progress: &IntentProgress, before: &str, permitted: bo
         if is_program {
             return program_failed(progress, reason);
         }
-        return not_done(job, progress, &format!("the provider refused: {reason}"), false);
+        return not_done(job, progress, &format!("the call was refused: {reason}"), false);
     }
     if progress.calls >= job.retry.attempts_max {
         let last = match &progress.last_call {
             Some(CallResult::NotApplied { reason } | CallResult::Unknown { reason }) => format!(": {reason}"),
             Some(CallResult::Accepted { .. } | CallResult::Rejected { .. }) | None => String::new(),
         };
-        let reason = format!("{} calls without success{last}", progress.calls);
+        let reason = format!("gave up after {} calls{last}", progress.calls);
         // A program that has failed on every attempt will fail again.
         if is_program && matches!(progress.last_call, Some(CallResult::NotApplied { .. })) {
             return program_failed(progress, &reason);

@@ -159,7 +159,7 @@ fn wave(cluster: &ClusterState, service: &Service) -> RuleResult {
         Some(text) => result("wave", RuleState::Blocking, text),
         None => {
             let text = format!(
-                "{} of {} slots in the wave are in use",
+                "{} of at most {} concurrent moves are in progress",
                 order::moving_runs(cluster).len(),
                 crate::state::WAVE_SIZE
             );
