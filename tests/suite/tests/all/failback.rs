@@ -50,6 +50,12 @@ async fn a_region_that_was_left_replicates_again_and_the_service_switches_back_w
     harness.ctl(&["status"]).await.expect(0).assert_contains("`meshctl failback shop` moves it back");
     let left = instance(&harness, EAST, PRIMARY).await["writes"].clone();
 
+    let path = harness.path("failback.plan");
+    let file = path.display().to_string();
+    let save_failback = ["failback", "shop", "--save-plan", &file];
+    harness.ctl(&save_failback).await.expect(3);
+    assert!(!path.exists(), "no plan is saved before the primary region is a standby");
+
     run_to_completion(&harness, &["service", "reprotect", "shop", "--yes"]).await;
     let replica = instance(&harness, EAST, PRIMARY).await;
     assert_eq!(replica["source"], format!("{WEST}/{REPLICA}"), "{replica}");
@@ -72,7 +78,9 @@ async fn a_region_that_was_left_replicates_again_and_the_service_switches_back_w
     run_to_completion(&harness, &["service", "reprotect", "shop", "--yes"]).await;
     assert_eq!(harness.applied_mutations().await, applied);
 
-    run_to_completion(&harness, &["switchover", "shop", "--to", EAST, "--yes"]).await;
+    harness.ctl(&save_failback).await.expect(0);
+    assert_one_writer(&harness, WEST, EAST).await;
+    run_to_completion(&harness, &["switchover", "shop", "--to", EAST, "--plan", &file, "--yes"]).await;
     assert_one_writer(&harness, EAST, WEST).await;
     let primary = instance(&harness, EAST, PRIMARY).await;
     assert_eq!(primary["lost_writes"]["count"], json!(0), "{primary}");
@@ -91,6 +99,10 @@ async fn dry_runs_of_switchover_and_failback_start_no_run() {
         .await
         .expect(0)
         .assert_contains("would block this switchover");
+    let file = rig.path("switchover.plan").display().to_string();
+    rig.ctl(&["switchover", "shop", "--to", WEST, "--save-plan", &file]).await.expect(0);
+    let refused = rig.ctl(&["failover", "shop", "--to", WEST, "--plan", &file, "--yes"]).await.expect(2);
+    assert!(refused.stderr.contains("contains the plan of a switchover"), "{}", refused.stderr);
     assert_one_writer(&rig, EAST, WEST).await;
     fail_over(&rig).await;
     let result = rig.ctl(&["--json", "failback", "shop", "--dry-run"]).await.expect(0).json();
