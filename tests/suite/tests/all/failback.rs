@@ -50,6 +50,12 @@ async fn a_region_that_was_left_replicates_again_and_the_service_switches_back_w
     harness.ctl(&["status"]).await.expect(0).assert_contains("`meshctl failback shop` moves it back");
     let left = instance(&harness, EAST, PRIMARY).await["writes"].clone();
 
+    let path = harness.path("failback.plan");
+    let file = path.display().to_string();
+    let save_failback = ["failback", "shop", "--save-plan", &file];
+    harness.ctl(&save_failback).await.expect(3);
+    assert!(!path.exists(), "no plan is saved before the primary region is a standby");
+
     run_to_completion(&harness, &["service", "reprotect", "shop", "--yes"]).await;
     let replica = instance(&harness, EAST, PRIMARY).await;
     assert_eq!(replica["source"], format!("{WEST}/{REPLICA}"), "{replica}");
@@ -58,7 +64,7 @@ async fn a_region_that_was_left_replicates_again_and_the_service_switches_back_w
         .as_array()
         .expect("instances")
         .iter()
-        .filter(|item| item["id"].as_str().is_some_and(|id| id.starts_with(&format!("{PRIMARY}-left-at-g"))))
+        .filter(|item| item["id"].as_str().is_some_and(|id| id.starts_with(&format!("{PRIMARY}-retained-g"))))
         .collect();
     assert_eq!(kept.len(), 1, "the old instance is kept: {state}");
     assert_eq!((&kept[0]["writes"], &kept[0]["security_groups"][0]["id"]), (&left, &json!("sg-closed-us-east-1")));
@@ -72,7 +78,9 @@ async fn a_region_that_was_left_replicates_again_and_the_service_switches_back_w
     run_to_completion(&harness, &["service", "reprotect", "shop", "--yes"]).await;
     assert_eq!(harness.applied_mutations().await, applied);
 
-    run_to_completion(&harness, &["switchover", "shop", "--to", EAST, "--yes"]).await;
+    harness.ctl(&save_failback).await.expect(0);
+    assert_one_writer(&harness, WEST, EAST).await;
+    run_to_completion(&harness, &["switchover", "shop", "--to", EAST, "--plan", &file, "--yes"]).await;
     assert_one_writer(&harness, EAST, WEST).await;
     let primary = instance(&harness, EAST, PRIMARY).await;
     assert_eq!(primary["lost_writes"]["count"], json!(0), "{primary}");
@@ -91,6 +99,10 @@ async fn dry_runs_of_switchover_and_failback_start_no_run() {
         .await
         .expect(0)
         .assert_contains("would block this switchover");
+    let file = rig.path("switchover.plan").display().to_string();
+    rig.ctl(&["switchover", "shop", "--to", WEST, "--save-plan", &file]).await.expect(0);
+    let refused = rig.ctl(&["failover", "shop", "--to", WEST, "--plan", &file, "--yes"]).await.expect(2);
+    assert!(refused.stderr.contains("contains the plan of a switchover"), "{}", refused.stderr);
     assert_one_writer(&rig, EAST, WEST).await;
     fail_over(&rig).await;
     let result = rig.ctl(&["--json", "failback", "shop", "--dry-run"]).await.expect(0).json();
@@ -160,7 +172,7 @@ async fn a_planned_move_that_hangs_is_turned_into_a_forced_one() {
     let output = harness.ctl(&["failover", "shop", "--to", WEST, "--yes", "--no-wait"]).await.expect(0);
     let words = output.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
     let ends = format!("run {planned} moves the service to {WEST} now: this ends it");
-    assert!(words.contains(&ends), "the plan says so: {}", output.stderr);
+    assert!(words.contains(&ends), "the plan names the run that it ends: {}", output.stderr);
     harness.release(&fault).await;
     let run = harness.until_settled(&current_run(&harness).await).await;
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
