@@ -380,6 +380,7 @@ impl EventConsumer {
                 | ResourceObservation::Denied { .. }
                 | ResourceObservation::Standalone { .. }
                 | ResourceObservation::Superseded { .. }
+                | ResourceObservation::OtherHost { .. }
                 | ResourceObservation::Ambiguous { .. }
                 | ResourceObservation::Unreadable { .. }) => CallResult::NotApplied { reason: format!("{other:?}") },
             };

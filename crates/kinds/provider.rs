@@ -235,7 +235,7 @@ macro_rules! kinds {
 // The first entry whose pattern matches a step gets it.
 kinds! { |step, resource|
     rds::RdsProvider { steps: Action::Resource(ResourceStep::Rds(step)), resources: ResourceSpec::Rds(Rds { instances: resource, .. }) }
-    postgres::PostgresProvider { steps: Action::Resource(ResourceStep::Postgresql(step)), resources: ResourceSpec::Postgresql(Postgresql { instances: resource }) }
+    postgres::PostgresProvider { steps: Action::Resource(ResourceStep::Postgresql(step)), resources: ResourceSpec::Postgresql(Postgresql { instances: resource, .. }) }
     dynamodb::DynamodbProvider {
         steps: Action::Resource(ResourceStep::DynamodbGlobalTable(step)),
         resources: ResourceSpec::DynamodbGlobalTable(resource)

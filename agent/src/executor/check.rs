@@ -44,8 +44,8 @@ fn check_result(observation: ResourceObservation) -> (CheckResult, String) {
         ResourceObservation::Superseded { current } => {
             (CheckResult::Blocked, format!("a newer change was found: {current}"))
         }
-        ResourceObservation::Ambiguous { reason } | ResourceObservation::Unreadable { reason } => {
-            (CheckResult::Unknown, reason)
-        }
+        ResourceObservation::Ambiguous { reason }
+        | ResourceObservation::OtherHost { reason }
+        | ResourceObservation::Unreadable { reason } => (CheckResult::Unknown, reason),
     }
 }

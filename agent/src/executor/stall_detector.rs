@@ -53,6 +53,7 @@ impl StallDetector {
             | ResourceObservation::Denied { .. }
             | ResourceObservation::Standalone { .. }
             | ResourceObservation::Superseded { .. }
+            | ResourceObservation::OtherHost { .. }
             | ResourceObservation::Ambiguous { .. } => (self.unresponsive, self.pending) = (None, None),
         }
     }

@@ -223,10 +223,14 @@ async fn a_replica_of_postgresql_has_its_lag_measured_in_its_own_region() {
         password_file: None,
         ca_file: None,
         data_directory: None,
+        fence: None,
+        patroni: None,
     };
     let instances = ["us-east-1", "us-west-2"].map(|name| (region(name), instance(name))).into();
-    service.manifest.resources =
-        vec![Resource { name: "database".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }];
+    service.manifest.resources = vec![Resource {
+        name: "database".to_owned(),
+        kind: ResourceSpec::Postgresql(Postgresql { instances, ..Default::default() }),
+    }];
     let lags = Mutex::new(vec![(Duration::from_millis(80), Timestamp::default())]);
     let harness = scripted(ScriptedProbes { lags, ..ScriptedProbes::default() }, vec![service]);
     harness.wait_for("a measurement", |harness| !harness.readings("database").is_empty()).await;

@@ -79,9 +79,17 @@ fn denied_as_blocked(mut check: v1::StepCheck) -> v1::StepCheck {
 
 /// One agent's check of one step. `position` spreads the steps of a region over its agents.
 pub async fn check_step(node: &Node, plan: &Plan, step: &Step, position: usize) -> v1::StepCheck {
-    let Some(session) = pick(node.sessions.in_region(&step.region), position) else {
-        return step_check(step, CheckResult::Unknown, no_agents(&step.region), String::new());
-    };
+    let mut sessions = node.sessions.in_region(&step.region);
+    // Only the agents know which of them runs on the resource's host.
+    if !step.action.properties().needs_host {
+        sessions = pick(sessions, position).into_iter().collect();
+    }
+    let checks = join_all(sessions.into_iter().map(|session| check_by(node, session, plan, step))).await;
+    let known = checks.into_iter().min_by_key(|check| check.result() == CheckResult::Unknown);
+    known.unwrap_or_else(|| step_check(step, CheckResult::Unknown, no_agents(&step.region), String::new()))
+}
+
+async fn check_by(node: &Node, session: Arc<Session>, plan: &Plan, step: &Step) -> v1::StepCheck {
     let agent = session.agent.to_string();
     let timeout = if plan.kind == PlanKind::Procedure { PROGRAM_CHECK_TIMEOUT } else { CHECK_TIMEOUT };
     let job = match job(plan, step, timeout) {

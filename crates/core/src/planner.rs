@@ -23,6 +23,7 @@ pub(crate) mod fence;
 mod hooks;
 mod kinds;
 mod migration;
+mod pools;
 mod reprotect;
 mod shift;
 mod switchover;
@@ -235,7 +236,8 @@ struct Builder<'a> {
 impl Builder<'_> {
     fn fail_over(mut self) -> Result<Vec<Step>, PlanError> {
         let preflight = self.preflight()?;
-        let PromotionSteps { writable, followups } = self.move_writer(&preflight)?;
+        let PromotionSteps { writable, mut followups } = self.move_writer(&preflight, BTreeSet::new())?;
+        followups.extend(self.fail_pools_over(&writable)?);
         self.move_writer_names(if writable.is_empty() { &preflight } else { &writable })?;
         let mut ready = self.prepare_target(&preflight)?;
         ready.extend(writable);
@@ -264,8 +266,12 @@ impl Builder<'_> {
         manifest.writer == WriterMode::Single && (manifest.fence.is_leased() || manifest.promoted().next().is_some())
     }
 
-    /// Fence the old region, grant, promote, admit.
-    fn move_writer(&mut self, preflight: &BTreeSet<StepId>) -> Result<PromotionSteps, PlanError> {
+    /// Fence the old region, grant, promote, admit. The grant also waits for `before_grant`.
+    fn move_writer(
+        &mut self,
+        preflight: &BTreeSet<StepId>,
+        before_grant: BTreeSet<StepId>,
+    ) -> Result<PromotionSteps, PlanError> {
         if !self.has_grant() {
             return Ok(PromotionSteps::default());
         }
@@ -285,6 +291,7 @@ impl Builder<'_> {
             fenced.clone_from(preflight);
         }
         fenced.extend(stopped);
+        fenced.extend(before_grant);
         let grant = self.push(
             StepId::new("grant").map_err(invalid)?,
             format!("give {} write authority", self.to),

@@ -12,20 +12,23 @@ use futures::future::join_all;
 use mesh_core::controller::drift::READ_TIMEOUT;
 use mesh_core::diagnostics::{DiagnoseParams, Diagnostic};
 use mesh_core::health::signal::FenceState;
-use mesh_core::kinds::StepSpec;
 use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep, Postgresql};
 use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::time::duration_millis;
 use mesh_core::plan::Direction;
 use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
+use mesh_provider_api::config::PostgresConfig;
 use mesh_provider_api::probe::ResourceProbe;
 use mesh_provider_api::{Lag, Replica};
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::diagnostics::DiagnosticContext;
 use mesh_providers::dns::Resolver;
-use mesh_providers::kind::{ProviderContext, ResourceProvider, not_in_manifest};
+use mesh_providers::kind::{
+    ProviderContext, ResourceProvider, blocked, no_call, not_in_manifest, pending, ready, satisfied,
+};
 use mesh_providers::probe_error::ProbeError;
 use serde::Deserialize;
+use serde_json::json;
 
 mod auth_guard;
 mod call;
@@ -34,21 +37,28 @@ mod check_replica;
 mod clients;
 mod connect;
 mod count;
+mod demote;
 mod diagnose;
 mod fence;
 mod fence_record;
 mod fence_state;
 mod health;
+mod host;
 mod lag;
 mod logins;
+mod patroni;
+mod patroni_api;
+mod pgbouncer;
 mod positions;
 mod primary_info;
 pub mod probe;
 mod promote;
 mod promotion_info;
 mod rejoin;
+mod slots;
 pub(crate) mod state;
 mod synchronous;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -56,9 +66,12 @@ mod unanswered;
 mod unfence;
 mod unfenced_writers;
 
-use connect::{ConnectError, SessionPool};
+use connect::{ConnectError, OBSERVER_SESSION_NAME, SessionPool};
+use demote::not_applied;
+use patroni::{ClusterRole, PatroniCluster};
 use promotion_info::PromotionInfo;
 use state::ServerState;
+use tasks::TaskProgress;
 
 /// A healthy replica in the agent's own region answers within this time.
 const OBSERVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -67,7 +80,8 @@ pub(crate) struct PostgresProvider {
     sessions: SessionPool,
     positions: positions::WalTracker,
     unanswered: unanswered::UnansweredQueries,
-    rejoins: rejoin::RejoinManager,
+    config: PostgresConfig,
+    tasks: tasks::Tasks,
     resolver: Resolver,
 }
 
@@ -83,7 +97,8 @@ impl ResourceProvider for PostgresProvider {
             sessions: SessionPool::new(config.credentials_dir.clone(), resolver.clone()),
             positions: positions::WalTracker::default(),
             unanswered: unanswered::UnansweredQueries::default(),
-            rejoins: rejoin::RejoinManager::new(&config.postgresql),
+            config: config.postgresql.clone(),
+            tasks: tasks::Tasks::default(),
             resolver: resolver.clone(),
         }
     }
@@ -97,26 +112,10 @@ impl ResourceProvider for PostgresProvider {
         self.observe_step(job, step, accepted).await.map_err(|error| ReadError::Unreadable(error.text()))
     }
 
-    async fn call(&self, job: &Job, step: &Self::Step, _: &str) -> CallResult {
-        match step {
-            PostgresStep::Fence { instance, .. } => fence::call(&self.sessions, instance, job).await,
-            PostgresStep::Unfence { instance } => unfence::call(&self.sessions, instance, job).await,
-            PostgresStep::Promote { instance } => {
-                let Some(preflight_output) = step_output(job, PostgresStep::CHECK_REPLICA) else {
-                    return CallResult::Rejected { reason: "the replica check recorded no result".to_owned() };
-                };
-                promote::call(&self.sessions, instance, job, &preflight_output).await
-            }
-            PostgresStep::Rejoin { instance, source } => {
-                self.rejoins.call(&self.sessions, instance, source, job.token).await
-            }
-            PostgresStep::CheckReplica { .. }
-            | PostgresStep::AwaitCaughtUp { .. }
-            | PostgresStep::AwaitLag { .. }
-            | PostgresStep::Clients { .. } => {
-                CallResult::Rejected { reason: format!("{} changes nothing, so it has no call", step.name()) }
-            }
-        }
+    async fn call(&self, job: &Job, step: &Self::Step, before: &str) -> CallResult {
+        self.call_step(job, step, before)
+            .await
+            .map_or_else(|failure| failure, |reference| CallResult::Accepted { reference })
     }
 
     async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
@@ -124,7 +123,7 @@ impl ResourceProvider for PostgresProvider {
             request
                 .manifest
                 .resources_of(Postgresql::of)
-                .map(|(_, Postgresql { instances })| diagnose::check_server(context, request, instances)),
+                .map(|(_, Postgresql { instances, .. })| diagnose::check_server(context, request, instances)),
         )
         .await
         .concat()
@@ -178,38 +177,44 @@ impl PostgresProvider {
         step: &PostgresStep,
         accepted: Option<&str>,
     ) -> Result<ResourceObservation, ConnectError> {
+        // This also finds the current leader, to which the sessions below connect.
+        let cluster = self.cluster_of(step).await?;
+        let cluster_role = cluster.as_ref().map(PatroniCluster::role);
         match step {
             PostgresStep::CheckReplica { instance, .. } if job.direction == Direction::Undo => {
+                if cluster_role == Some(ClusterRole::Primary) {
+                    return Ok(ResourceObservation::standalone("it is configured as a primary cluster"));
+                }
                 Ok(check_replica::check_still_replica(&self.state(instance).await?))
             }
-            PostgresStep::CheckReplica { instance, source, promoted_ok } => {
-                let (session, primary) =
-                    tokio::join!(self.sessions.open(instance), self.primary_info(instance, source));
-                let session = session?;
-                let promotion = PromotionInfo::read_for_preflight(&session).await?;
-                let is_proven = primary.is_some() || self.is_upstream(promotion.upstream.as_ref(), source).await;
-                let observed = check_replica::TargetState {
-                    state: ServerState::read(&session).await?,
-                    promotion,
-                    primary,
-                    is_source: instance == source,
-                    is_upstream_verified: is_proven || instance == source || job.retried_by_person,
-                };
-                Ok(check_replica::observe(&observed, *promoted_ok))
+            _ if let Some(refusal) = cluster.as_ref().and_then(|cluster| cluster.refusal(job)) => Ok(refusal),
+            PostgresStep::CheckReplica { .. } | PostgresStep::CheckHost { .. }
+                if let Some(cluster) = &cluster
+                    && let Err(problem) = cluster.check().await =>
+            {
+                Ok(blocked(problem))
             }
-            PostgresStep::Fence { instance, replica_ok } => {
-                let session = self.sessions.open(instance).await?;
-                Ok(clients::with_terminated(
-                    fence::observe(&fence::read_status(&session).await?, *replica_ok, job.token),
-                    accepted,
-                ))
+            PostgresStep::CheckReplica { instance, source, promoted_ok, peers } => {
+                Ok(check_replica::observe(&self.target_state(job, instance, source, peers).await?, *promoted_ok))
             }
-            PostgresStep::Unfence { instance } => {
-                let session = self.sessions.open(instance).await?;
-                let state = ServerState::read(&session).await?;
-                let record = fence_record::read(&session, &state).await?;
-                Ok(unfence::observe(&state, &record, job.token))
-            }
+            PostgresStep::CheckHost { instance } => match cluster {
+                Some(cluster) => Ok(satisfied(&json!({ "members": cluster.final_states().await?.len() }))),
+                None => self.check_host(instance).await,
+            },
+            PostgresStep::Checkpoint { .. } => Ok(match self.tasks.progress(job) {
+                Some(TaskProgress::Running) => pending("the checkpoint is in progress"),
+                Some(TaskProgress::Finished(read_back)) => satisfied(&read_back),
+                Some(TaskProgress::Failed(_)) | None => ready(&json!({}), false),
+            }),
+            PostgresStep::Pool { pool, action } => self.observe_pool(job, pool, action, accepted.is_some()).await,
+            PostgresStep::Fence { instance, replica_ok } => match cluster {
+                Some(cluster) => cluster.observe_fence(*replica_ok, accepted.is_some()).await,
+                None => Ok(clients::with_terminated(self.observe_fence(job, instance, *replica_ok).await?, accepted)),
+            },
+            PostgresStep::Unfence { instance } => match cluster {
+                Some(cluster) => cluster.observe_unfence(accepted.is_some()).await,
+                None => self.observe_unfence(job, instance).await,
+            },
             PostgresStep::AwaitCaughtUp { instance } => {
                 let session = self.sessions.open(instance).await?;
                 let state = ServerState::read(&session).await?;
@@ -219,11 +224,11 @@ impl PostgresProvider {
             PostgresStep::AwaitLag { instance, source, lag_max } => {
                 let lag = self.replica_lag(instance, Some(source), OBSERVE_TIMEOUT).await;
                 // Only a switchover has this step, and it promises that nothing is lost.
-                let refusal =
-                    self.positions.primary_info(instance).and_then(|primary| primary.unfenced.subscription_problem());
+                let primary = self.positions.primary_info(instance).filter(|_| !source.demotes());
+                let refusal = primary.and_then(|primary| primary.unfenced.warnings().into_iter().next());
                 Ok(refusal.map_or_else(|| observe_lag(lag, *lag_max), ResourceObservation::blocked))
             }
-            PostgresStep::Promote { instance } => {
+            PostgresStep::Promote { instance, .. } => {
                 let session = self.sessions.open(instance).await?;
                 let state = ServerState::read(&session).await?;
                 let promotion = if state.in_recovery { None } else { Some(PromotionInfo::read(&session).await?) };
@@ -231,6 +236,7 @@ impl PostgresProvider {
                     commits_hang: promotion
                         .and_then(|promotion| promotion.commits_would_hang())
                         .map(|problem| problem.to_string()),
+                    cluster_role,
                     record: fence_record::read(&session, &state).await?,
                     switch_point: state::timeline_switch_point(&session, &state).await?,
                     preflight: step_output(job, PostgresStep::CHECK_REPLICA),
@@ -255,14 +261,136 @@ impl PostgresProvider {
                 };
                 Ok(clients::observe(&observed, &source.address(), &instance.address(), *percent))
             }
-            PostgresStep::Rejoin { instance, source } => {
-                let (local, source_state) = (self.state(instance).await.ok(), self.state(source).await?);
-                Ok(self
-                    .rejoins
-                    .observe(&self.sessions, (instance, local), (source, source_state), accepted.is_some())
-                    .await)
-            }
+            PostgresStep::Rejoin { instance, source } => self.observe_rejoin(job, instance, source).await,
         }
+    }
+
+    /// Returns the reference of an accepted call.
+    async fn call_step(&self, job: &Job, step: &PostgresStep, before: &str) -> Result<String, CallResult> {
+        let cluster = self.cluster_of(step).await.map_err(not_applied)?;
+        let configured = |()| "Patroni's configuration is changed".to_owned();
+        match (step, cluster) {
+            (PostgresStep::Fence { .. }, Some(cluster)) => cluster.fence(job).await.map(configured),
+            (PostgresStep::Fence { instance, replica_ok }, None) if before == demote::RESTART => {
+                self.demote(job, instance, *replica_ok).await
+            }
+            (PostgresStep::Fence { instance, .. }, None) => fence::call(&self.sessions, instance, job).await,
+            (PostgresStep::Unfence { .. } | PostgresStep::Promote { .. }, Some(cluster))
+                if cluster.role() != ClusterRole::Primary =>
+            {
+                cluster.promote(job).await.map(configured)
+            }
+            (PostgresStep::Unfence { instance }, None) if before == demote::RESTART => {
+                self.undemote(job, instance).await
+            }
+            (PostgresStep::Unfence { instance }, _) | (PostgresStep::Promote { instance, .. }, Some(_)) => {
+                call::Call::begin(&self.sessions, instance, job).await?.unfence().await.map(|()| "unfenced".to_owned())
+            }
+            (PostgresStep::Promote { instance, standbys }, None) => {
+                let missing = || CallResult::Rejected { reason: "the replica check recorded no result".to_owned() };
+                let preflight = step_output(job, PostgresStep::CHECK_REPLICA).ok_or_else(missing)?;
+                promote::call(&self.sessions, instance, job, &preflight, standbys).await
+            }
+            (PostgresStep::Checkpoint { instance }, _) => self.checkpoint(job, instance).await,
+            (PostgresStep::Pool { pool, action }, _) => self.call_pool(job, pool, action).await,
+            (PostgresStep::Rejoin { instance, source }, _) => self.rejoin(job, instance, source).await,
+            (
+                PostgresStep::CheckReplica { .. }
+                | PostgresStep::CheckHost { .. }
+                | PostgresStep::AwaitCaughtUp { .. }
+                | PostgresStep::AwaitLag { .. }
+                | PostgresStep::Clients { .. },
+                _,
+            ) => Err(no_call(job)),
+        }
+    }
+
+    async fn cluster_of(&self, step: &PostgresStep) -> Result<Option<PatroniCluster>, ConnectError> {
+        let Some(instance) = step.instance().filter(|instance| instance.patroni.is_some()) else { return Ok(None) };
+        PatroniCluster::read(&self.sessions, instance).await.map(Some)
+    }
+
+    async fn target_state(
+        &self,
+        job: &Job,
+        instance: &PostgresInstance,
+        source: &PostgresInstance,
+        peers: &[PostgresInstance],
+    ) -> Result<check_replica::TargetState, ConnectError> {
+        let (session, primary, peer_ahead) = tokio::join!(
+            self.sessions.open(instance),
+            self.primary_info(instance, source),
+            self.peer_ahead(instance, source, peers)
+        );
+        let session = session?;
+        let promotion = PromotionInfo::read_for_preflight(&session).await?;
+        let is_proven = primary.is_some() || self.is_upstream(promotion.upstream.as_ref(), source).await;
+        Ok(check_replica::TargetState {
+            state: ServerState::read(&session).await?,
+            promotion,
+            primary,
+            is_source: instance == source,
+            is_upstream_verified: is_proven || instance == source || job.retried_by_person,
+            topology: check_replica::Topology {
+                source_demotes: source.demotes(),
+                has_patroni: instance.patroni.is_some(),
+                known_standbys: source.members().len() + peers.len(),
+                peer_ahead,
+                is_retried: job.retried_by_person,
+            },
+        })
+    }
+
+    async fn check_host(&self, instance: &PostgresInstance) -> Result<ResourceObservation, ConnectError> {
+        let session = self.sessions.open(instance).await?;
+        if let Some(problem) = PromotionInfo::read(&session).await?.foreign_manager() {
+            return Ok(blocked(problem));
+        }
+        Ok(match self.own_host(instance, true).await {
+            Ok(host) => host.check(&session).await.map_or_else(blocked, |read_back| satisfied(&read_back)),
+            Err(reason) => ResourceObservation::OtherHost { reason },
+        })
+    }
+
+    async fn checkpoint(&self, job: &Job, instance: &PostgresInstance) -> Result<String, CallResult> {
+        let session = self.sessions.connect(instance, OBSERVER_SESSION_NAME).await.map_err(not_applied)?;
+        let timeout = format!("SET statement_timeout = {}", duration_millis(job.time_left));
+        self.tasks.spawn(job, async move {
+            session.value(&timeout).await?;
+            session.value("CHECKPOINT").await?;
+            Ok(json!({ "redo_lsn": session.value("SELECT redo_lsn FROM pg_control_checkpoint()").await? }))
+        });
+        Ok("begun".to_owned())
+    }
+
+    async fn observe_fence(
+        &self,
+        job: &Job,
+        instance: &PostgresInstance,
+        replica_ok: bool,
+    ) -> Result<ResourceObservation, ConnectError> {
+        if instance.demotes()
+            && let Some(observed) = self.observe_demotion(job, instance).await?
+        {
+            return Ok(observed);
+        }
+        let status = fence::read_status(&*self.sessions.open(instance).await?).await?;
+        Ok(fence::observe(&status, replica_ok, job.token))
+    }
+
+    async fn observe_unfence(
+        &self,
+        job: &Job,
+        instance: &PostgresInstance,
+    ) -> Result<ResourceObservation, ConnectError> {
+        if instance.demotes()
+            && let Some(observed) = self.observe_undemotion(job, instance).await?
+        {
+            return Ok(observed);
+        }
+        let session = self.sessions.open(instance).await?;
+        let state = ServerState::read(&session).await?;
+        Ok(unfence::observe(&state, &fence_record::read(&session, &state).await?, job.token))
     }
 
     async fn clients(&self, instance: &PostgresInstance) -> Result<Vec<clients::ClientGroup>, ConnectError> {

@@ -12,20 +12,27 @@ use crate::problems::{Problems, check_regions, check_text};
 use crate::writer::{DatabaseProperties, WriterResult};
 use crate::{Permissions, ResourceKind, ServiceContext};
 
+mod patroni;
+mod pgbouncer;
 mod step;
 mod writer;
 
+pub use patroni::Patroni;
+pub use pgbouncer::{PgBouncer, PoolAction};
 pub use step::PostgresStep;
 
 /// PostgreSQL cuts longer names.
 const NAME_MAX: usize = 63;
 const PATH_MAX: usize = 255;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub struct Postgresql {
     /// The server in every region of the service.
     pub instances: BTreeMap<RegionId, PostgresInstance>,
+    /// The PgBouncer processes that follow the writer. A switchover pauses them, so that no transaction fails.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pgbouncers: Vec<PgBouncer>,
 }
 
 /// How an agent of its region reaches the server of one region.
@@ -48,8 +55,23 @@ pub struct PostgresInstance {
     #[serde(rename = "tls", default, serialize_with = "Tls::wrap", deserialize_with = "Tls::ca_file")]
     #[schemars(with = "Option<Tls>")]
     pub ca_file: Option<String>,
-    /// Its data directory on its host. Only needed for `meshctl service reprotect`.
+    /// Its data directory on its host. The `demote` fence and `meshctl service reprotect` need it.
     pub data_directory: Option<String>,
+    /// How its writes are stopped. Default: `demote` with `data-directory` or `patroni`, otherwise `connection-limit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fence: Option<FenceMethod>,
+    /// The region is a Patroni cluster, and `host` is one of its members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub patroni: Option<Box<Patroni>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum FenceMethod {
+    /// Restart it as a standby. This stops every writer, and does not affect replicas.
+    Demote,
+    /// Refuse new sessions, by SQL alone. This does not stop superusers or subscriptions, and also locks replicas.
+    ConnectionLimit,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -73,6 +95,19 @@ impl PostgresInstance {
     /// Its name in logs, reasons and the list of outstanding calls.
     pub fn address(&self) -> String {
         format!("{}:{}", self.host, self.port)
+    }
+
+    /// Whether its fence is [`FenceMethod::Demote`].
+    pub fn demotes(&self) -> bool {
+        let is_possible = self.data_directory.is_some() || self.patroni.is_some();
+        self.fence.map_or(is_possible, |fence| fence == FenceMethod::Demote)
+    }
+
+    /// Each server of the region on its own: the members of a Patroni cluster, or this server.
+    pub fn members(&self) -> Vec<Self> {
+        let others = self.patroni.iter().flat_map(|patroni| &patroni.other_members);
+        let member = |host: &String| Self { host: host.clone(), patroni: None, ..self.clone() };
+        [&self.host].into_iter().chain(others).map(member).collect()
     }
 }
 
@@ -99,10 +134,13 @@ impl ResourceKind for Postgresql {
     /// A server is fenced as a whole, whichever database the manifest connects to.
     fn identities(&self) -> Vec<(&RegionId, String)> {
         let host = |instance: &PostgresInstance| instance.host.trim_end_matches('.').to_ascii_lowercase();
-        self.instances
+        let servers = self
+            .instances
             .iter()
-            .map(|(region, instance)| (region, format!("{}:{}", host(instance), instance.port)))
-            .collect()
+            .flat_map(|(region, instance)| instance.members().into_iter().map(move |member| (region, member)));
+        // A pause affects all databases of a PgBouncer.
+        let pools = self.pgbouncers.iter().map(|pool| (&pool.region, pool.console()));
+        servers.chain(pools).map(|(region, server)| (region, format!("{}:{}", host(&server), server.port))).collect()
     }
 
     fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<WriterResult<'m>> {
@@ -111,6 +149,7 @@ impl ResourceKind for Postgresql {
 
     fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
         check_instances(context, &self.instances, &format!("{path}.instances"), problems);
+        pgbouncer::check(self, context, &format!("{path}.pgbouncers"), problems);
     }
 
     fn permissions(&self, _: &RegionId) -> Permissions {
@@ -135,11 +174,13 @@ fn check_instances(
     for (region, instance) in instances {
         check_instance(instance, &format!("{path}.{region}"), problems);
     }
-    let mut addresses: Vec<String> = instances.values().map(PostgresInstance::address).collect();
+    let mut addresses: Vec<String> =
+        instances.values().flat_map(PostgresInstance::members).map(|member| member.address()).collect();
+    let count = addresses.len();
     addresses.sort_unstable();
     addresses.dedup();
     problems.require(
-        addresses.len() == instances.len(),
+        addresses.len() == count,
         path,
         "two regions name the same server",
         "a primary and its replica are two servers",
@@ -162,7 +203,9 @@ fn check_instance(instance: &PostgresInstance, path: &str, problems: &mut Proble
         );
     }
     problems.require(
-        instance.password_file.is_none() || instance.ca_file.is_some() || is_loopback(&instance.host),
+        instance.password_file.is_none()
+            || instance.ca_file.is_some()
+            || instance.members().iter().all(|member| is_loopback(&member.host)),
         &format!("{path}.tls"),
         "a password would be sent over an unverified connection",
         "specify the CA certificates under `tls: {ca-file: …}`",
@@ -173,6 +216,15 @@ fn check_instance(instance: &PostgresInstance, path: &str, problems: &mut Proble
         "is not a plain absolute path",
         "like /var/lib/postgresql/15/main, without `..`",
     );
+    problems.require(
+        !instance.demotes() || instance.data_directory.is_some() || instance.patroni.is_some(),
+        &format!("{path}.fence"),
+        "`demote` restarts the server, which needs its data directory",
+        "add `data-directory`, and run an agent on the server's host",
+    );
+    if let Some(patroni) = &instance.patroni {
+        patroni.check(instance, path, problems);
+    }
 }
 
 pub fn is_file_name(name: &str) -> bool {

@@ -77,6 +77,8 @@ pub struct StepProperties {
     pub provider_checked: bool,
     /// An agent of any region may carry it out.
     pub any_region: bool,
+    /// It may need files or programs on the resource's host. Other agents decline it then.
+    pub needs_host: bool,
     /// Every region's copy of the data accepts writes.
     pub multi_writer: bool,
     /// The provider exchanges the roles of writer and replica itself. So a promotion makes no second writer, and the fence
@@ -109,6 +111,7 @@ impl StepProperties {
         harmless_when_late: false,
         provider_checked: false,
         any_region: false,
+        needs_host: false,
         multi_writer: false,
         managed_switchover: false,
         // AWS limits the calls of an account.

@@ -134,6 +134,8 @@ where
             | StepRole::Rebuild
             | StepRole::Traffic
             | StepRole::Verify
+            | StepRole::Quiesce
+            | StepRole::Reconfigure
             | StepRole::Drain
             | StepRole::Notify
             | StepRole::Custom

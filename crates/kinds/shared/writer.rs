@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mesh_model::ids::Generation;
+use mesh_model::ids::{Generation, RegionId};
 
 use crate::{ResourceStep, ServiceContext, StepDraft};
 
@@ -33,6 +33,21 @@ pub trait Writer {
     /// Checks whether the target can take over. With `promoted_ok`, a manually promoted target is accepted.
     fn preflight(&self, promoted_ok: bool) -> StepDraft;
 
+    /// Checks in the source's region that the source can be fenced without loss, and rebuilt afterwards.
+    fn check_source(&self) -> Option<StepDraft> {
+        None
+    }
+
+    /// Work in the source's region that shortens the fence of a switchover.
+    fn prepare_source(&self) -> Option<StepDraft> {
+        None
+    }
+
+    /// The connection pools in front of the database, in all regions.
+    fn pools(&self) -> Vec<PoolSteps> {
+        Vec::new()
+    }
+
     /// Waits until the target is at most `lag_max` behind. Returns the target's name, and the action.
     fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep);
 
@@ -55,6 +70,24 @@ pub trait Writer {
 
     /// The same on the target's own host, for `meshctl service reprotect --postgresql-only`. None: the mesh has no access to that host.
     fn rejoin(&self, context: &ServiceContext<'_>) -> Option<RebuildStep>;
+}
+
+/// The steps on one connection pool.
+pub struct PoolSteps {
+    /// Unique in the service.
+    pub name: String,
+    pub region: RegionId,
+    /// The time limit of each step. Clients wait meanwhile.
+    pub timeout: Duration,
+    pub check: StepDraft,
+    pub pause: StepDraft,
+    /// Points the paused pool at the target.
+    pub repoint: StepDraft,
+    /// Closes its connections, which may hang on a lost server, and points it at the target.
+    pub force_repoint: StepDraft,
+    /// The same towards the source, for a pool that has missed a failover.
+    pub repair: StepDraft,
+    pub resume: StepDraft,
 }
 
 /// The history of the region that becomes a standby.

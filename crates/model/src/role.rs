@@ -7,6 +7,10 @@ pub enum StepRole {
     TargetPreflight,
     /// Checks another precondition of the plan.
     Preflight,
+    /// Makes a connection pool queue its clients before a planned fence. It proves nothing.
+    Quiesce,
+    /// Changes a server or a connection pool without fencing or unfencing it.
+    Reconfigure,
     /// Fences a region, and proves it.
     Fence,
     /// Keeps requests out of a region as well as its system can; it proves nothing.
@@ -55,6 +59,8 @@ impl StepRole {
             | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
+            | Self::Quiesce
+            | Self::Reconfigure
             | Self::Traffic
             | Self::Notify
             | Self::Custom => true,
@@ -74,6 +80,8 @@ impl StepRole {
             | Self::Grant
             | Self::Capacity
             | Self::Rebuild
+            | Self::Quiesce
+            | Self::Reconfigure
             | Self::Traffic
             | Self::Verify
             | Self::Drain
@@ -97,6 +105,8 @@ impl StepRole {
             | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
+            | Self::Quiesce
+            | Self::Reconfigure
             | Self::Traffic
             | Self::Verify
             | Self::Drain
@@ -120,6 +130,8 @@ impl StepRole {
             | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
+            | Self::Quiesce
+            | Self::Reconfigure
             | Self::Verify
             | Self::Drain
             | Self::Notify
@@ -142,6 +154,8 @@ impl StepRole {
             | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
+            | Self::Quiesce
+            | Self::Reconfigure
             | Self::Traffic
             | Self::Verify
             | Self::Drain
@@ -166,6 +180,8 @@ impl StepRole {
             | Self::Unfence
             | Self::Capacity
             | Self::Rebuild
+            | Self::Quiesce
+            | Self::Reconfigure
             | Self::Traffic
             | Self::Verify
             | Self::Drain
@@ -179,14 +195,20 @@ impl StepRole {
     pub const fn kind(self) -> Option<&'static str> {
         match self {
             Self::TargetPreflight | Self::Preflight => Some("preflight"),
-            Self::Fence | Self::StopRequests => Some("fence"),
+            Self::Quiesce | Self::Fence | Self::StopRequests => Some("fence"),
             Self::CatchUp | Self::AwaitLag => Some("data"),
             Self::Promote | Self::Unfence => Some("promotion"),
             Self::Capacity => Some("capacity"),
             Self::Traffic => Some("traffic"),
             Self::Verify => Some("verify"),
             Self::Notify => Some("notification"),
-            Self::Grant | Self::Rebuild | Self::Drain | Self::Custom | Self::CustomCheck | Self::Pause => None,
+            Self::Grant
+            | Self::Reconfigure
+            | Self::Rebuild
+            | Self::Drain
+            | Self::Custom
+            | Self::CustomCheck
+            | Self::Pause => None,
         }
     }
 }

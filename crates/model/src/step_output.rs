@@ -14,6 +14,8 @@ use crate::time::{Timestamp, duration_millis};
 
 /// The read-back of a step that was stopped because its database accepts writes of its own.
 pub const ONLY_STANDALONE: &str = r#"{"standalone":true}"#;
+/// The read-back of a step that an agent declined because it runs on another host than the resource.
+pub const OTHER_HOST: &str = r#"{"other_host":true}"#;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct StepOutput {
@@ -24,9 +26,12 @@ pub struct StepOutput {
     /// From a check: why the replica does not replicate although it has a source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication_broken: Option<String>,
-    /// From a check: the old primary has writers that its fence does not stop, so a catch-up proves nothing about them.
+    /// From a check or a fence: the old primary has writers that its fence does not stop, so a catch-up proves nothing about them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unfenced_writers: bool,
+    /// From a fence: the database is in recovery, so no session can write, whichever way it connects.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub demoted: bool,
     /// From a PostgreSQL rejoin: the copies of the data directory that it kept, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retained_directories: Vec<String>,
@@ -78,6 +83,7 @@ impl StepOutput {
             standalone: member(&object, "standalone").unwrap_or_default(),
             replication_broken: text("replication_broken"),
             unfenced_writers: member(&object, "unfenced_writers").unwrap_or_default(),
+            demoted: member(&object, "demoted").unwrap_or_default(),
             retained_directories: texts("retained_directories"),
             snapshot: text("snapshot"),
             timeline: member(&object, "timeline"),

@@ -186,10 +186,14 @@ pub struct AwsEventsConfig {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PostgresConfig {
-    /// The directory of pg_ctl, pg_rewind and PostgreSQL's other programs. Setting it and `data_directories` enables rejoining.
+    /// The directory of pg_ctl, pg_rewind and PostgreSQL's other programs.
     pub bin_dir: Option<PathBuf>,
-    /// The directories that may be rebuilt. A manifest's `data-directory` that is not listed here is refused.
+    /// The data directories on this host whose servers may be restarted and rebuilt.
     pub data_directories: Vec<PathBuf>,
+    /// The systemd unit of each data directory. Without one, pg_ctl starts the server, which an agent under systemd refuses.
+    pub units: BTreeMap<PathBuf, String>,
+    /// The PgBouncer configuration files on this host that may be rewritten.
+    pub pgbouncer_files: Vec<PathBuf>,
 }
 
 /// One `[hooks.NAME]` table of the agent's configuration. Each command is a program, by its whole path, and its arguments.

@@ -44,6 +44,7 @@ pub fn kind(observation: &ResourceObservation) -> &'static str {
         | ResourceObservation::Standalone { .. } => "blocked",
         ResourceObservation::Superseded { .. } => "superseded",
         ResourceObservation::Ambiguous { .. } => "ambiguous",
+        ResourceObservation::OtherHost { .. } => "other host",
         ResourceObservation::Unreadable { .. } => "unreadable",
     }
 }

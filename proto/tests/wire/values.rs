@@ -511,7 +511,10 @@ fn resources() -> Vec<Resource> {
         ),
         resource(
             "ledger",
-            ResourceSpec::Postgresql(Postgresql { instances: by_region(server("east", true), server("west", false)) }),
+            ResourceSpec::Postgresql(Postgresql {
+                instances: by_region(server("east", true), server("west", false)),
+                ..Default::default()
+            }),
         ),
     ]
 }
@@ -664,6 +667,8 @@ fn server(name: &str, with_files: bool) -> PostgresInstance {
         password_file: with_files.then(|| "password".to_owned()),
         ca_file: with_files.then(|| "ca.pem".to_owned()),
         data_directory: with_files.then(|| "/var/lib/postgresql/15/main".to_owned()),
+        fence: None,
+        patroni: None,
     }
 }
 
@@ -678,10 +683,14 @@ fn postgres_actions() -> Vec<Action> {
             instance: instance.clone(),
             source: instance.clone(),
             promoted_ok: true,
+            peers: Vec::new(),
         })),
         Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { instance: instance.clone() })),
         Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitCaughtUp { instance: instance.clone() })),
-        Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance: instance.clone() })),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote {
+            instance: instance.clone(),
+            standbys: Vec::new(),
+        })),
         Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { instance, source })),
     ]
 }

@@ -215,8 +215,11 @@ policy:
         let mut resources = if service == ORDERS { self.resources_of_orders() } else { Vec::new() };
         match engine {
             Some(Engine::Postgres) => {
-                let servers =
-                    each(&|region| format!("{{ host: pg.{region}.example.com, user: mesh, data-directory: /pg }}"));
+                let servers = each(&|region| {
+                    format!(
+                        "{{ host: pg.{region}.example.com, user: mesh, data-directory: /pg, fence: connection-limit }}"
+                    )
+                });
                 resources.push(format!("{{ name: database, postgresql: {{ instances: {servers} }} }}"));
             }
             Some(Engine::Rds) => {

@@ -47,8 +47,8 @@ resources:
   - name: database
     postgresql:
       instances:
-        us-east-1: { host: pg.us-east-1.example.com, user: mesh, data-directory: /pg, tls: { ca-file: ca.pem } }
-        us-west-2: { host: pg.us-west-2.example.com, user: mesh, data-directory: /pg, tls: { ca-file: ca.pem } }
+        us-east-1: { host: pg.us-east-1.example.com, user: mesh, data-directory: /pg, fence: connection-limit, tls: { ca-file: ca.pem } }
+        us-west-2: { host: pg.us-west-2.example.com, user: mesh, data-directory: /pg, fence: connection-limit, tls: { ca-file: ca.pem } }
 traffic:
   - name: www
     zone-id: ZWHOLE

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 pub mod repeat;
 
-use crate::model::step_output::ONLY_STANDALONE;
+use crate::model::step_output::{ONLY_STANDALONE, OTHER_HOST};
 use crate::plan::job::{CallResult, Job, ResourceObservation};
 use crate::plan::{RetryPolicy, StepRole, TargetSystem};
 use crate::state::run::{Outcome, OutcomeResult};
@@ -118,6 +118,13 @@ pub fn next(job: &Job, progress: &IntentProgress, observation: &ResourceObservat
         ResourceObservation::Standalone { reason } => NextAction::Finish(Outcome {
             read_back: ONLY_STANDALONE.to_owned(),
             ..outcome_not_done(job, progress, &reason.to_string(), false)
+        }),
+        ResourceObservation::OtherHost { reason } if job.is_declined_by_all() => {
+            not_done(job, progress, &format!("no agent of {} can carry it out: {reason}", job.region), false)
+        }
+        ResourceObservation::OtherHost { reason } => NextAction::Finish(Outcome {
+            read_back: OTHER_HOST.to_owned(),
+            ..outcome_not_done(job, progress, reason, true)
         }),
         // If a call consists of several requests, some may have been applied before the newer change arrived.
         ResourceObservation::Superseded { current }

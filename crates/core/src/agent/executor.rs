@@ -166,6 +166,7 @@ impl IntentExecutor {
             | ResourceObservation::Denied { .. }
             | ResourceObservation::Standalone { .. }
             | ResourceObservation::Superseded { .. }
+            | ResourceObservation::OtherHost { .. }
             | ResourceObservation::Ambiguous { .. } => self.read_failures = 0,
         }
     }

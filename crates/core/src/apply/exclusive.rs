@@ -69,9 +69,12 @@ mod tests {
             password_file: None,
             ca_file: None,
             data_directory: None,
+            fence: None,
+            patroni: None,
         };
         ResourceSpec::Postgresql(Postgresql {
             instances: [(region(EAST), instance("e.example.com")), (region(WEST), instance("w.example.com"))].into(),
+            ..Default::default()
         })
     }
 

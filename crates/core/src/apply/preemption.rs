@@ -93,6 +93,9 @@ impl ClusterState {
 /// The resource and undo action of a step that affects clients. Another plan may run the same undo from another region.
 fn client_facing_undo(step: &Step) -> Option<(String, &Action)> {
     let undo = step.undo.as_ref()?;
-    let affects_clients = matches!(step.action.role(), StepRole::Fence | StepRole::StopRequests | StepRole::Traffic);
+    let affects_clients = matches!(
+        step.action.role(),
+        StepRole::Fence | StepRole::StopRequests | StepRole::Traffic | StepRole::Quiesce | StepRole::Reconfigure
+    );
     affects_clients.then(|| (undo.resource(&step.region), undo))
 }

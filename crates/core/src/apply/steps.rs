@@ -479,6 +479,7 @@ fn state_after(work: &StepExecution, step: &Step, outcome: &StepOutcome, now: Ti
         OutcomeResult::Refused { retry: true } | OutcomeResult::Unknown if work.intents.len() >= INTENTS_MAX => {
             ExecutionState::Failed { reason: format!("{INTENTS_MAX} attempts failed: {}", outcome.detail) }
         }
+        OutcomeResult::Refused { retry: true } if outcome.is_declined() => ExecutionState::Waiting,
         OutcomeResult::Refused { retry: true } | OutcomeResult::Unknown => backoff(&outcome.detail),
     }
 }

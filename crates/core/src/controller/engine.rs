@@ -151,6 +151,11 @@ pub fn job(cluster: &ClusterState, run: &RunId, step: &StepId, direction: Direct
     // A step that is retried without limit gets its full timeout for each attempt.
     let started = work.started_at.filter(|_| !run.retries_forever(direction)).unwrap_or(intent.opened_at);
     let elapsed = now.since(started.max(freeze_end).max(late_calls_end));
+    let mut evidence = evidence(run, step);
+    // An agent gets a step that it has declined only when no other agent is left.
+    if work.is_declined_by(&intent.agent) {
+        evidence.insert(step.id.clone(), crate::model::step_output::OTHER_HOST.to_owned());
+    }
     Some(Job {
         service: run.plan.service.clone(),
         run: run.id.clone(),
@@ -169,7 +174,7 @@ pub fn job(cluster: &ClusterState, run: &RunId, step: &StepId, direction: Direct
         },
         mesh_time: Some(now),
         retried_by_person: work.retried_by_person(),
-        evidence: evidence(run, step),
+        evidence,
     })
 }
 
@@ -391,7 +396,7 @@ fn due_step(
     let ready = ready_at(run, step, direction, work).max(cluster.freeze_end(run).unwrap_or_default());
     if late_calls_end.is_some_and(|until| until > view.now) {
         // If no agent could carry out the step after the wait, fail it now so that people can decide.
-        let has_no_agent = is_unreachable(ready) && choose_agent(step, work, view, may_act).is_none();
+        let has_no_agent = is_unreachable(ready) && choose_agent(run, step, work, view, may_act).is_none();
         return if has_no_agent { fail(no_agents_reason(&step.region)) } else { None };
     }
     let ready = ready.max(late_calls_end.unwrap_or_default());
@@ -446,7 +451,7 @@ fn due_step(
             && has_next_standby(service, run);
         return (!is_delayed).then(|| Command::Grant { run: run.id.clone(), step: step.id.clone() });
     }
-    match choose_agent(step, work, view, may_act) {
+    match choose_agent(run, step, work, view, may_act) {
         Some(_) if decision != GuardDecision::Allow => {
             Some(Command::Recheck { run: run.id.clone(), step: step.id.clone(), direction })
         }
@@ -461,7 +466,7 @@ fn retry_fence(run: &Run, step: &Step, work: &StepExecution, view: &LeaderView) 
     if matches!(&work.state, ExecutionState::Backoff { until, .. } if *until > view.now) {
         return None;
     }
-    let agent = choose_agent(step, work, view, |_| true)?;
+    let agent = choose_agent(run, step, work, view, |_| true)?;
     Some(Command::OpenIntent { run: run.id.clone(), step: step.id.clone(), direction: Direction::Forward, agent })
 }
 
@@ -497,7 +502,9 @@ fn region_may_be_lost(run: &Run, step: &Step, direction: Direction) -> bool {
 }
 
 /// The least loaded agent of the region that was seen recently. After an unknown outcome, prefers a different agent.
+/// A step that needs the resource's host goes to the agent that has checked that host, or else to each agent in turn.
 fn choose_agent(
+    run: &Run,
     step: &Step,
     work: &StepExecution,
     view: &LeaderView,
@@ -508,12 +515,22 @@ fn choose_agent(
         .last()
         .filter(|intent| intent.outcome.as_ref().is_some_and(|outcome| outcome.result == OutcomeResult::Unknown))
         .map(|intent| &intent.agent);
+    let host = host_agent(run, step);
     view.agents
         .iter()
         .filter(|(id, agent)| agent.region == step.region && may_act(id))
         .filter(|(_, agent)| view.now.since(agent.last_seen) < view.agent_timeout)
-        .min_by_key(|(id, agent)| (Some(*id) == avoid, agent.load, *id))
+        .min_by_key(|(id, agent)| (work.is_declined_by(id), Some(*id) == avoid, Some(*id) != host, agent.load, *id))
         .map(|(id, _)| id.clone())
+}
+
+/// The agent whose preflight check has shown that it runs on the host that this step needs.
+fn host_agent<'r>(run: &'r Run, step: &Step) -> Option<&'r AgentId> {
+    let host_of = |step: &Step| step.action.properties().needs_host.then(|| step.action.resource(&step.region));
+    let host = host_of(step)?;
+    let is_check = |other: &&Step| other.action.role() == StepRole::Preflight && host_of(other).as_ref() == Some(&host);
+    let check = run.work(&run.plan.steps.iter().find(is_check)?.id, Direction::Forward)?;
+    check.intents.last().filter(|_| check.state == ExecutionState::Done).map(|intent| &intent.agent)
 }
 
 /// Until when calls of an older generation block the step in this direction.

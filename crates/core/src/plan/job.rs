@@ -51,6 +51,11 @@ impl Job {
         self.token.intent == Self::DRY_RUN_INTENT
     }
 
+    /// Whether every available agent of the region has answered [`ResourceObservation::OtherHost`], including this one.
+    pub fn is_declined_by_all(&self) -> bool {
+        self.evidence.get(&self.step).is_some_and(|read_back| read_back == crate::model::step_output::OTHER_HOST)
+    }
+
     /// The job as passed to a provider: with the current mesh time, and with this intent's own call of unknown outcome,
     /// which only this agent knows about. That call was dated by the wall clock, so the time of the offer is used if it
     /// is earlier.
@@ -87,6 +92,8 @@ pub enum ResourceObservation {
     Superseded { current: String },
     /// An earlier call may or may not have been applied, the provider cannot determine, and repeating is not safe.
     Ambiguous { reason: String },
+    /// Only an agent on the resource's host can carry the step out, and this agent cannot.
+    OtherHost { reason: String },
     /// The provider did not answer.
     Unreadable { reason: String },
 }

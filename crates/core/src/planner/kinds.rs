@@ -138,6 +138,8 @@ fn timeout(policy: &Policy, info: &StepInfo) -> Duration {
             StepRole::Preflight
             | StepRole::Grant
             | StepRole::Verify
+            | StepRole::Quiesce
+            | StepRole::Reconfigure
             | StepRole::Drain
             | StepRole::Notify
             | StepRole::Custom

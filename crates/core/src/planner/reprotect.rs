@@ -35,6 +35,7 @@ pub fn plan_reprotect(service: &Service, region: Option<&RegionId>) -> Result<Pl
         builder.rebuild(&*writer, reprotect.steps)?;
         warnings.extend(reprotect.warning);
     }
+    builder.repair_pools()?;
     builder.await_managed_replicas()?;
     if builder.steps.is_empty() {
         let reason = format!("{} has no database in {region}: name a region that has one", manifest.service);
@@ -58,6 +59,7 @@ pub fn plan_rejoin(service: &Service, region: &RegionId) -> Result<Plan, PlanErr
         let reason = format!("{} has no postgresql in {region}: there is nothing to rejoin", manifest.service);
         return Err(PlanError::Invalid { reason });
     }
+    builder.repair_pools()?;
     finish(service, PlanKind::Rejoin, region, builder.steps, warnings, PredictedLoss::Nothing)
 }
 

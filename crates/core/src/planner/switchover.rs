@@ -22,9 +22,12 @@ const TTL_MAX: Duration = Duration::from_secs(60);
 pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanError> {
     let service = &*service.with_effective_ttls();
     let mut builder = move_builder(service, to)?;
-    let preflight = builder.preflight()?;
+    let mut preflight = builder.preflight()?;
+    preflight.extend(builder.check_sources()?);
+    preflight.extend(builder.check_pools()?);
     let mut ready = builder.prepare_target(&preflight)?;
-    let caught_up = builder.await_low_lag(&ready, "")?;
+    let prepared = builder.prepare_sources(&ready)?;
+    let caught_up = builder.await_low_lag(&prepared, "")?;
     let dns_steps = builder.move_traffic_early(&caught_up)?;
     // The lag is checked again: minutes have passed, and the new region is under load.
     let caught_up = match &dns_steps {
@@ -32,10 +35,13 @@ pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanErr
         None => caught_up,
     };
     let caught_up = builder.copy_data(&caught_up)?;
-    let (writer_names, caught_up) = builder.move_writer_names_early(&caught_up)?;
+    let paused = builder.pause_pools(&caught_up)?;
+    let repointed = builder.repoint_pools(&paused)?;
+    let (writer_names, caught_up) = builder.move_writer_names_early(&paused)?;
     ready.extend(writer_names);
-    let PromotionSteps { writable, followups } = builder.move_writer(&caught_up)?;
+    let PromotionSteps { writable, followups } = builder.move_writer(&caught_up, repointed)?;
     builder.add_final_copy()?;
+    ready.extend(builder.resume_pools(&writable)?);
     ready.extend(writable);
     ready.extend(builder.move_single_region_resources(&ready)?);
     match dns_steps {

@@ -20,6 +20,19 @@ impl<'m> Builder<'m> {
         Ok(preflight)
     }
 
+    pub(super) fn check_sources(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
+        let writers = self.writers()?;
+        let checks = writers.iter().filter_map(|writer| Some((writer.name(), writer.check_source()?)));
+        self.add_steps(checks, self.from, &BTreeSet::new(), self.manifest.policy.fence_timeout)
+    }
+
+    /// Returns the new steps together with `after`.
+    pub(super) fn prepare_sources(&mut self, after: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
+        let writers = self.writers()?;
+        let drafts = writers.iter().filter_map(|writer| Some((writer.name(), writer.prepare_source()?)));
+        Ok(after | &self.add_steps(drafts, self.from, after, self.manifest.policy.catch_up_timeout)?)
+    }
+
     /// Returns the steps after which the old region writes no more and the new one has all of its writes.
     pub(super) fn fence_writers(&mut self, preflight: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
         let policy = &self.manifest.policy;

@@ -367,6 +367,12 @@ impl StepExecution {
             .map(|intent| intent.opened_at)
     }
 
+    /// Whether the agent has declined the step because of its host, since the last attempt that was not declined.
+    pub fn is_declined_by(&self, agent: &AgentId) -> bool {
+        let finished = self.intents.iter().rev().filter_map(|intent| Some((&intent.agent, intent.outcome.as_ref()?)));
+        finished.take_while(|(_, outcome)| outcome.is_declined()).any(|(other, _)| other == agent)
+    }
+
     /// For a program: when the last attempt with an unknown outcome ended. Attempts that ended before a person's retry
     /// do not count, since that person has checked them.
     pub fn outcome_unknown_since(&self) -> Option<Timestamp> {
@@ -383,6 +389,13 @@ impl StepExecution {
     pub fn retried_by_person(&self) -> bool {
         let refused = |outcome: &Outcome| outcome.result == OutcomeResult::Refused { retry: false };
         self.intents.iter().any(|intent| intent.outcome.as_ref().is_some_and(refused))
+    }
+}
+
+impl Outcome {
+    /// Whether the agent left the step to an agent on the resource's host.
+    pub fn is_declined(&self) -> bool {
+        self.read_back == crate::model::step_output::OTHER_HOST
     }
 }
 

@@ -130,6 +130,8 @@ mod tests {
                     password_file: Some("password".to_owned()),
                     ca_file: None,
                     data_directory: None,
+                    fence: None,
+                    patroni: None,
                 };
                 let auth_request = auth_request.clone();
                 let server = tokio::spawn(async move {

@@ -10,6 +10,8 @@ use mesh_provider_api::permit;
 
 use super::connect::{CALL_SESSION_PREFIX, ConnectError, Session, SessionPool, StatementError};
 use super::fence_record::{self, FenceRecord, SQLSTATE_EXPIRED, SQLSTATE_SUPERSEDED};
+use super::promotion_info::PromotionInfo;
+use super::slots;
 use super::state::ServerState;
 
 /// A statement that reaches the server later than this after its session began does nothing.
@@ -115,6 +117,10 @@ impl Call {
         ServerState::read(&self.session).await.map_err(|error| self.interrupted(error.text()))
     }
 
+    pub(super) async fn promotion_info(&self) -> Result<PromotionInfo, CallResult> {
+        PromotionInfo::read(&self.session).await.map_err(|error| self.interrupted(error.text()))
+    }
+
     pub(super) async fn fence_record(&self) -> Result<Option<FenceRecord>, CallResult> {
         let state = self.state().await?;
         fence_record::read(&self.session, &state).await.map_err(|error| self.interrupted(error.text()))
@@ -130,6 +136,7 @@ impl Call {
         }
         // Reload even if the setting was already restored: the earlier attempt may have stopped before the reload.
         self.execute("SELECT pg_reload_conf()").await?;
+        self.execute(&slots::drop_idle_sql(&format!("slot_name = '{}'", slots::REWIND))).await?;
         let unfence = fence_record::unfence_sql(self.token, self.deadline_ms);
         self.execute(&unfence).await?;
         Ok(())

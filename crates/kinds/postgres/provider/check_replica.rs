@@ -12,7 +12,7 @@ use serde_json::json;
 use super::caught_up::system_identifier_mismatch;
 use super::format_lsn;
 use super::primary_info::PrimaryInfo;
-use super::promotion_info::PromotionInfo;
+use super::promotion_info::{PromotionInfo, format_first};
 use super::state::ServerState;
 
 /// The startup process can sleep for up to this long before it detects a promotion.
@@ -28,10 +28,71 @@ pub(super) struct TargetState {
     /// The target could be compared with the source, or its configuration names the source, or a person accepted that
     /// neither is the case.
     pub is_upstream_verified: bool,
+    pub topology: Topology,
+}
+
+/// The servers around the target.
+#[derive(Default)]
+pub(super) struct Topology {
+    /// The source's fence is `demote`.
+    pub source_demotes: bool,
+    pub has_patroni: bool,
+    /// How many standbys of the source the manifest accounts for.
+    pub known_standbys: usize,
+    /// Another standby that has more WAL of the lost source.
+    pub peer_ahead: Option<String>,
+    /// A person has retried the check after its refusal.
+    pub is_retried: bool,
+}
+
+impl Topology {
+    /// Names the standbys that the mesh does not move.
+    fn warnings(&self, target: &PromotionInfo, primary: Option<&PrimaryInfo>) -> Vec<Problem> {
+        let (effect, hint) = match self.source_demotes {
+            true => (
+                "stay readable, and get no new rows until the old primary is reprotected",
+                "run `meshctl service reprotect` after a move. After a rewind, rebuild them",
+            ),
+            false => (
+                "refuse all sessions after its fence, and must be rebuilt",
+                "use `fence: demote`, which does not affect them",
+            ),
+        };
+        let of_source = primary.filter(|primary| primary.standbys.len() > self.known_standbys).map(|primary| {
+            let names = format_first(primary.standbys.iter());
+            Problem::new(
+                format!("the primary has the standbys {names}. Those that the manifest does not name {effect}"),
+                hint,
+            )
+        });
+        let cascades = (primary.is_some() && !self.has_patroni && !target.standbys.is_empty()).then(|| {
+            let message = format!(
+                "the standbys {} replicate from this server, and follow its promotion",
+                format_first(target.standbys.iter())
+            );
+            Problem::new(message, "they need recovery_target_timeline = latest")
+        });
+        of_source.into_iter().chain(cascades).chain(self.peer_problem()).collect()
+    }
+
+    fn peer_problem(&self) -> Option<Problem> {
+        let message =
+            format!("the standby {} has WAL of the lost primary that this server lacks", self.peer_ahead.as_ref()?);
+        Some(Problem::new(message, "fail over to that standby's region. `meshctl run retry` accepts the loss"))
+    }
 }
 
 pub(super) fn observe(observed: &TargetState, promoted_ok: bool) -> ResourceObservation {
-    let TargetState { state, promotion, primary, is_source, is_upstream_verified } = observed;
+    let TargetState { state, promotion, primary, is_source, is_upstream_verified, topology } = observed;
+    if let Some(reason) = promotion.foreign_manager().filter(|_| !topology.has_patroni) {
+        return ResourceObservation::blocked(reason);
+    }
+    if state.is_demoted() {
+        return ResourceObservation::blocked(Problem::new(
+            "the server is a fenced former primary, and replicates nothing",
+            "make it a replica with `meshctl service reprotect`",
+        ));
+    }
     if let Some(reason) = primary.as_ref().and_then(|primary| wrong_upstream(state, primary)) {
         return ResourceObservation::blocked(reason);
     }
@@ -69,7 +130,9 @@ pub(super) fn observe(observed: &TargetState, promoted_ok: bool) -> ResourceObse
             state.apply_delay_ms
         ));
     }
-    if let Some(reason) = promotion.commits_would_hang() {
+    // With synchronous replication, the missing WAL may have commits that were promised to survive.
+    let may_be_synchronous = primary.as_ref().is_none_or(|primary| !primary.synchronous_standby_names.is_empty());
+    if let Some(reason) = topology.peer_problem().filter(|_| may_be_synchronous && !topology.is_retried) {
         return ResourceObservation::blocked(reason);
     }
     if state.in_recovery && !state.streaming && state.received_timeline < state.timeline {
@@ -80,10 +143,19 @@ pub(super) fn observe(observed: &TargetState, promoted_ok: bool) -> ResourceObse
         ));
     }
     let slow = state.in_recovery && state.retry_interval_ms > RETRY_INTERVAL_MS_MAX;
-    let unfenced = primary.as_ref().map(|primary| primary.unfenced.warnings()).unwrap_or_default();
+    let unfenced = primary
+        .as_ref()
+        .filter(|_| !topology.source_demotes)
+        .map(|primary| primary.unfenced.warnings())
+        .unwrap_or_default();
     let output =
         StepOutput { standalone: !state.in_recovery, unfenced_writers: !unfenced.is_empty(), ..StepOutput::default() };
-    let warnings = [unfenced, promotion.warnings(state.in_recovery, primary.as_ref())].concat();
+    let warnings = [
+        unfenced,
+        promotion.warnings(state.in_recovery, primary.as_ref()),
+        topology.warnings(promotion, primary.as_ref()),
+    ]
+    .concat();
     let read_back = json!({
         "in_recovery": state.in_recovery,
         "timeline": state.timeline,

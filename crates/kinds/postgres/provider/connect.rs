@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use mesh_core::kinds::postgres::PostgresInstance;
+use mesh_core::kinds::postgres::{PgBouncer, PostgresInstance};
 use mesh_core::model::ids::Token;
 use mesh_core::model::problem::Problem;
 use mesh_providers::dns::Resolver;
@@ -18,10 +18,13 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 use super::auth_guard::{AuthGuard, InsecureAuthError};
+use super::patroni_api::PatroniApi;
 use super::tls::Connector;
 
 /// A healthy server accepts a session within a few round trips.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the leader of a Patroni cluster is used before it is looked up again.
+const LEADER_MAX_AGE: Duration = Duration::from_secs(2);
 /// A password is one line.
 const FILE_BYTES_MAX: u64 = 256 * 1024;
 /// Maximum number of servers with an open session; more than any manifest has.
@@ -46,8 +49,14 @@ impl ConnectError {
         self.0.into()
     }
 
-    fn target(reason: impl Into<String>) -> Self {
+    pub(super) fn target(reason: impl Into<String>) -> Self {
         Self(ProbeError::Target(reason.into()))
+    }
+}
+
+impl From<ConnectError> for String {
+    fn from(error: ConnectError) -> Self {
+        error.text()
     }
 }
 
@@ -99,6 +108,26 @@ impl Session {
         Ok(rows)
     }
 
+    /// Runs a statement and returns its first value, which is empty if there is none.
+    pub(super) async fn value(&self, statement: &str) -> Result<String, ConnectError> {
+        Ok(self.run(statement).await?.into_iter().flatten().next().unwrap_or_default())
+    }
+
+    /// Runs a statement and returns each row by column names.
+    pub(super) async fn table(&self, statement: &str) -> Result<Vec<BTreeMap<String, String>>, ConnectError> {
+        let messages = self.client.simple_query(statement).await.map_err(classify_error)?;
+        let named = |message| {
+            let SimpleQueryMessage::Row(row) = message else { return None };
+            let cells = row.columns().iter().enumerate();
+            Some(
+                cells
+                    .filter_map(|(i, column)| Some((column.name().to_owned(), row.try_get(i).ok()??.to_owned())))
+                    .collect(),
+            )
+        };
+        Ok(messages.into_iter().filter_map(named).collect())
+    }
+
     /// Runs a statement and parses its single value as JSON.
     pub(super) async fn json<T: DeserializeOwned>(&self, statement: &str) -> Result<T, ConnectError> {
         let rows = self.run(statement).await?;
@@ -106,6 +135,11 @@ impl Session {
         let malformed = |error| ConnectError::target(format!("cannot parse the response: {error}"));
         serde_json::from_str(&text).map_err(malformed)
     }
+}
+
+/// An SQL string constant.
+pub(super) fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }
 
 fn classify_error(error: tokio_postgres::Error) -> StatementError {
@@ -126,15 +160,18 @@ pub(super) struct SessionPool {
     credentials_dir: Option<PathBuf>,
     resolver: Resolver,
     open: Arc<Mutex<BTreeMap<PostgresInstance, Arc<Session>>>>,
+    /// The last known leader of each Patroni cluster with several members, and when it was looked up.
+    leaders: Arc<Mutex<BTreeMap<PostgresInstance, (PostgresInstance, Instant)>>>,
 }
 
 impl SessionPool {
     pub(super) fn new(credentials_dir: Option<PathBuf>, resolver: Resolver) -> Self {
-        Self { credentials_dir, resolver, open: Arc::default() }
+        Self { credentials_dir, resolver, open: Arc::default(), leaders: Arc::default() }
     }
 
     /// Returns the session for observations, and opens it if necessary.
     pub(super) async fn open(&self, instance: &PostgresInstance) -> Result<Arc<Session>, ConnectError> {
+        let instance = &self.server(instance).await?;
         if let Some(session) = self.cached(instance) {
             return Ok(session);
         }
@@ -155,12 +192,12 @@ impl SessionPool {
     }
 
     pub(super) fn cached(&self, instance: &PostgresInstance) -> Option<Arc<Session>> {
-        self.pool().get(instance).filter(|session| !session.client.is_closed()).cloned()
+        self.pool().get(&self.known_server(instance)).filter(|session| !session.client.is_closed()).cloned()
     }
 
     /// Drops the session after a missing answer, so that the next observation uses a new connection.
     pub(super) fn evict(&self, instance: &PostgresInstance) {
-        self.pool().remove(instance);
+        self.pool().remove(&self.known_server(instance));
     }
 
     /// A session of its own, for one call.
@@ -169,6 +206,7 @@ impl SessionPool {
     }
 
     pub(super) async fn connect(&self, instance: &PostgresInstance, name: &str) -> Result<Session, ConnectError> {
+        let instance = &self.server(instance).await?;
         let location = instance.address();
         tokio::time::timeout(CONNECT_TIMEOUT, self.dial(instance, name))
             .await
@@ -178,9 +216,57 @@ impl SessionPool {
             .map_err(|error| ConnectError(with_address(&location, error)))
     }
 
+    /// The server that sessions connect to. An outdated leader is replaced in the background, so that no probe waits.
+    pub(super) async fn server(&self, instance: &PostgresInstance) -> Result<PostgresInstance, ConnectError> {
+        if let Some((leader, looked_up_at)) = self.leaders().get_mut(instance) {
+            if looked_up_at.elapsed() > LEADER_MAX_AGE {
+                *looked_up_at = Instant::now();
+                let (sessions, instance) = (self.clone(), instance.clone());
+                tokio::spawn(async move { sessions.find_leader(&instance).await });
+            }
+            return Ok(leader.clone());
+        }
+        self.find_leader(instance).await
+    }
+
+    /// Asks Patroni now. An instance with one server is its own leader.
+    pub(super) async fn find_leader(&self, instance: &PostgresInstance) -> Result<PostgresInstance, ConnectError> {
+        if instance.patroni.as_ref().is_none_or(|patroni| patroni.other_members.is_empty()) {
+            return Ok(instance.clone());
+        }
+        let leader = self.patroni(instance).await?.leader().await.map_err(ConnectError::target)?;
+        let mut leaders = self.leaders();
+        if leaders.len() >= SESSIONS_MAX {
+            leaders.clear();
+        }
+        leaders.insert(instance.clone(), (leader.clone(), Instant::now()));
+        Ok(leader)
+    }
+
+    pub(super) async fn patroni(&self, instance: &PostgresInstance) -> Result<PatroniApi, ConnectError> {
+        let build = async {
+            let settings = instance.patroni.as_ref().ok_or("the manifest names no Patroni for this server")?;
+            let auth = self.optional_credential(settings.auth_file.as_deref()).await?;
+            let ca_certificates = self.optional_credential(settings.ca_file.as_deref()).await?;
+            PatroniApi::new(instance.members(), settings.port, auth, ca_certificates, self.resolver.clone())
+        };
+        build.await.map_err(|reason: String| ConnectError(ProbeError::prober(reason)))
+    }
+
+    fn known_server(&self, instance: &PostgresInstance) -> PostgresInstance {
+        self.leaders().get(instance).map_or(instance, |(leader, _)| leader).clone()
+    }
+
+    fn leaders(&self) -> std::sync::MutexGuard<'_, BTreeMap<PostgresInstance, (PostgresInstance, Instant)>> {
+        self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     async fn dial(&self, instance: &PostgresInstance, name: &str) -> Result<Session, ProbeError> {
         let mut config = Config::new();
-        config.user(&instance.user).dbname(&instance.database).application_name(name).options(OPTIONS);
+        config.user(&instance.user).dbname(&instance.database).application_name(name);
+        if instance.database != PgBouncer::CONSOLE {
+            config.options(OPTIONS);
+        }
         if let Some(file) = &instance.password_file {
             let password = self.credential(file).await.map_err(ProbeError::prober)?;
             config.password(password.trim_ascii_end());
@@ -234,8 +320,9 @@ impl SessionPool {
         read_bounded(&directory.join(validate_file_name(name)?)).await
     }
 
-    pub(super) fn path_of(&self, name: &str) -> Option<PathBuf> {
-        Some(self.credentials_dir.as_deref()?.join(validate_file_name(name).ok()?))
+    pub(super) async fn optional_credential(&self, name: Option<&str>) -> Result<Option<Vec<u8>>, String> {
+        let Some(name) = name else { return Ok(None) };
+        self.credential(name).await.map(Some)
     }
 
     fn pool(&self) -> std::sync::MutexGuard<'_, BTreeMap<PostgresInstance, Arc<Session>>> {
@@ -252,6 +339,11 @@ fn login_error(error: &tokio_postgres::Error) -> ProbeError {
         Some(code) if *code == SqlState::INVALID_PASSWORD || *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION => {
             ProbeError::prober(chain(error))
         }
+        // PgBouncer reports every refusal with this code, and refuses the session's options.
+        Some(code) if *code == SqlState::PROTOCOL_VIOLATION => ProbeError::Prober(Problem::new(
+            chain(error),
+            "this seems to be a connection pool: `instances` must name the servers, and `pgbouncers` an admin user",
+        )),
         Some(_) | None => ProbeError::Target(chain(error)),
     }
 }

@@ -23,7 +23,7 @@ pub(super) async fn check_server(
     // The active region's server need not be a replica.
     let promoted_ok = request.active == *context.region;
     let source = instances.get(&request.active).unwrap_or(instance).clone();
-    let check = PostgresStep::CheckReplica { instance: instance.clone(), source, promoted_ok };
+    let check = PostgresStep::CheckReplica { instance: instance.clone(), source, promoted_ok, peers: Vec::new() };
     let (mut diagnostics, _) =
         preflight::run(context, request, &subject, Action::Resource(ResourceStep::Postgresql(check))).await;
     for diagnostic in diagnostics.iter_mut().filter(|diagnostic| diagnostic.level == DiagnosticLevel::Unknown) {

@@ -1,4 +1,4 @@
-//! Fence: no database accepts a new session, new transactions are read-only, open sessions are terminated.
+//! The `connection-limit` fence: no database accepts a new session, new transactions are read-only, open sessions are terminated.
 //!
 //! It stops every role except superusers. It does not stop a superuser who starts a read-write transaction, a
 //! background worker (a logical subscription, pg_cron), or a role with REPLICATION in a replication connection.
@@ -19,7 +19,7 @@ use super::call::{Call, TERMINATE_POLL_INTERVAL, TERMINATE_POLLS_MAX};
 use super::connect::{ConnectError, Session, SessionPool, StatementError};
 use super::fence_record::{self, FenceRecord, RecordedState};
 use super::state::ServerState;
-use super::{clients, format_lsn};
+use super::{clients, format_lsn, slots};
 
 /// Sessions that are being admitted at this moment.
 const CONNECTING_SESSIONS_SQL: &str = "SELECT count(*) FROM pg_locks WHERE locktype = 'virtualxid' AND pid <> pg_backend_pid() \
@@ -112,7 +112,12 @@ pub(super) fn observe(status: &FenceStatus, replica_ok: bool, token: Token) -> R
     let Some(last_lsn) = last_lsn else {
         return ResourceObservation::Ready { before: record.describe() };
     };
-    let output = StepOutput { timeline: Some(state.timeline), last_lsn: Some(last_lsn), ..StepOutput::default() };
+    let output = StepOutput {
+        timeline: Some(state.timeline),
+        last_lsn: Some(last_lsn),
+        unfenced_writers: sessions.subscriptions + sessions.superuser_new > 0,
+        ..StepOutput::default()
+    };
     let read_back = json!({
         "system_identifier": state.system_identifier,
         "last_lsn_text": format_lsn(last_lsn),
@@ -125,17 +130,14 @@ pub(super) fn observe(status: &FenceStatus, replica_ok: bool, token: Token) -> R
     ResourceObservation::Satisfied { read_back: mesh_providers::read_back::encode(&output, read_back) }
 }
 
-pub(super) async fn call(sessions: &SessionPool, instance: &PostgresInstance, job: &Job) -> CallResult {
-    match apply_fence(sessions, instance, job).await {
-        Ok(reference) => CallResult::Accepted { reference },
-        Err(result) => result,
-    }
-}
-
-async fn apply_fence(sessions: &SessionPool, instance: &PostgresInstance, job: &Job) -> Result<String, CallResult> {
+pub(super) async fn call(sessions: &SessionPool, instance: &PostgresInstance, job: &Job) -> Result<String, CallResult> {
     let mut call = Call::begin(sessions, instance, job).await?;
     let statement = fence_record::fence_sql(call.token, &call.run, call.deadline_ms);
     call.execute(&statement).await?;
+    if instance.data_directory.is_some() {
+        // Without the slot, the rejoin may need a base backup.
+        drop(call.query(&slots::create_sql(slots::REWIND)).await);
+    }
     call.execute(fence_record::SET_READ_ONLY_SQL).await?;
     call.execute("SELECT pg_reload_conf()").await?;
     let mesh_sessions = fence_record::mesh_sessions_sql();

@@ -18,11 +18,20 @@ struct WriteAccess {
 }
 
 impl PostgresProvider {
+    /// A region is fenced only if each of its servers is.
     pub(crate) async fn read_fence(
         &self,
         instance: &PostgresInstance,
         timeout: Duration,
     ) -> Result<FenceState, String> {
+        let members = if instance.patroni.is_some() { instance.members() } else { vec![instance.clone()] };
+        let states =
+            futures::future::join_all(members.iter().map(|member| self.read_server_fence(member, timeout / 2))).await;
+        let open = [FenceState::Unfenced, FenceState::Partial].into_iter().find(|state| states.contains(&Ok(*state)));
+        open.map(Ok).or_else(|| states.into_iter().find(Result::is_err)).unwrap_or(Ok(FenceState::Fenced))
+    }
+
+    async fn read_server_fence(&self, instance: &PostgresInstance, timeout: Duration) -> Result<FenceState, String> {
         let statement = format!(
             "SELECT json_build_object('in_recovery', pg_is_in_recovery(), \
              'read_only', current_setting('default_transaction_read_only')::bool, \

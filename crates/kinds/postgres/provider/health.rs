@@ -72,6 +72,8 @@ mod tests {
             password_file: None,
             ca_file: None,
             data_directory: None,
+            fence: None,
+            patroni: None,
         };
         PostgresqlProbe { instance, is_primary, lag_max: lag_max.map(Duration::from_millis), lag_bytes_max }
     }

@@ -27,6 +27,9 @@ const FLUSH_POSITION_SQL: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'nul
   'logical_slots', $SLOTS$,
   'logins', $LOGINS$,
   'unfenced', $UNFENCED$,
+  'synchronous_standby_names', current_setting('synchronous_standby_names'),
+  'standbys', (SELECT coalesce(json_agg(concat(application_name, ' (', host(client_addr), ')')), '[]')
+    FROM pg_stat_activity WHERE backend_type = 'walsender' AND datid IS NULL),
   'flushed', pg_current_wal_flush_lsn() - '0/0'::pg_lsn)::text END";
 
 #[derive(Deserialize)]
@@ -68,6 +71,9 @@ impl PostgresProvider {
         let state = self.state_within(replica_state, timeout).await?;
         if !state.in_recovery {
             return Err("it is not in recovery".to_owned());
+        }
+        if state.is_demoted() {
+            return Err("it is a fenced former primary".to_owned());
         }
         Ok(state)
     }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use mesh_core::kinds::postgres::PostgresInstance;
 use serde::Deserialize;
 
@@ -15,6 +16,9 @@ use super::unfenced_writers::UnfencedWriters;
 /// The primary may be dead: after this time its last answer is used. A primary that never answered gets the full query
 /// timeout.
 const PRIMARY_INFO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Another standby may be lost, too. Connecting to a distant one takes seven round trips.
+const PEER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A standby whose values are lower than its primary's pauses its replay (PostgreSQL, "Hot Standby", "Administrator's
 /// Overview").
@@ -33,6 +37,9 @@ pub(super) struct PrimaryInfo {
     pub logical_slots: BTreeSet<String>,
     pub logins: BTreeSet<Login>,
     pub unfenced: UnfencedWriters,
+    pub synchronous_standby_names: String,
+    /// Its physical standbys, each as `name (address)`.
+    pub standbys: Vec<String>,
 }
 
 impl PostgresProvider {
@@ -55,13 +62,35 @@ impl PostgresProvider {
         self.positions.primary_info(replica)
     }
 
+    /// The address of another standby that has more WAL than `target`, by the positions now. While the primary answers,
+    /// its fence decides what the target must have.
+    pub(super) async fn peer_ahead(
+        &self,
+        target: &PostgresInstance,
+        source: &PostgresInstance,
+        peers: &[PostgresInstance],
+    ) -> Option<String> {
+        if peers.is_empty() || self.state_within(source, PRIMARY_INFO_TIMEOUT).await.is_ok() {
+            return None;
+        }
+        let states = join_all(peers.iter().map(|peer| self.state_within(peer, PEER_TIMEOUT))).await;
+        let target = self.state(target).await.ok().filter(|target| target.in_recovery)?;
+        let answered = peers.iter().zip(states).filter_map(|(peer, state)| Some((peer, state.ok()?)));
+        let ahead = answered.filter(|(_, state)| {
+            state.system_identifier == target.system_identifier
+                && state.received_timeline == target.received_timeline
+                && state.position() > target.position()
+        });
+        ahead.max_by_key(|(_, state)| state.position()).map(|(peer, _)| peer.address())
+    }
+
     /// Does the replica's own configuration name the address of `source`?
     pub(super) async fn is_upstream(&self, upstream: Option<&UpstreamAddress>, source: &PostgresInstance) -> bool {
         let Some(UpstreamAddress { host: Some(host), port }) = upstream else { return false };
         if *port != source.port {
             return false;
         }
-        if host.eq_ignore_ascii_case(&source.host) {
+        if host.split(',').any(|host| source.members().iter().any(|member| host.eq_ignore_ascii_case(&member.host))) {
             return true;
         }
         let (configured, expected) = tokio::join!(self.resolver.addresses(host), self.resolver.addresses(&source.host));

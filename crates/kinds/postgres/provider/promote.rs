@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use mesh_core::kinds::postgres::PostgresInstance;
-use mesh_core::model::ids::Token;
+use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep};
+use mesh_core::model::ids::{RegionId, Token};
 use mesh_core::model::step_output::{Lsn, StepOutput};
 use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use serde_json::json;
@@ -15,11 +15,12 @@ use serde_json::json;
 use super::call::Call;
 use super::caught_up::{describe_missing_writes, system_identifier_mismatch};
 use super::connect::SessionPool;
-use super::fence_record::FenceRecord;
+use super::fence_record::{FenceRecord, RecordedState};
+use super::patroni::ClusterRole;
 use super::positions::WalHistory;
 use super::state::{ServerState, TIMELINE_SQL};
 use super::unfence::is_unfenced;
-use super::{FenceOutput, PreflightOutput};
+use super::{FenceOutput, PreflightOutput, slots, step_output, synchronous};
 
 /// A promotion takes tens of milliseconds. After this many tries the call stops waiting, and the server is observed
 /// again.
@@ -30,6 +31,8 @@ pub(super) struct PromotionState {
     pub state: ServerState,
     /// Why an ordinary commit would hang once the server is out of recovery.
     pub commits_hang: Option<String>,
+    /// The role in Patroni's configuration, if Patroni manages the server.
+    pub cluster_role: Option<ClusterRole>,
     pub record: Option<FenceRecord>,
     /// The position at which the server left its previous timeline.
     pub switch_point: Option<u64>,
@@ -40,7 +43,8 @@ pub(super) struct PromotionState {
 }
 
 pub(super) fn observe(observed: &PromotionState, token: Token, accepted: bool) -> ResourceObservation {
-    let PromotionState { state, commits_hang, record, switch_point, preflight, fence, positions } = observed;
+    let PromotionState { state, commits_hang, cluster_role, record, switch_point, preflight, fence, positions } =
+        observed;
     let Some(preflight) = preflight else {
         return ResourceObservation::Pending { note: "waits for the check of the replica".to_owned() };
     };
@@ -50,13 +54,23 @@ pub(super) fn observe(observed: &PromotionState, token: Token, accepted: bool) -
     if let Some(newer) = record.as_ref().filter(|record| record.token() > token) {
         return ResourceObservation::Superseded { current: newer.token().to_string() };
     }
+    if state.in_recovery && *cluster_role == Some(ClusterRole::Primary) {
+        return ResourceObservation::Pending { note: "Patroni is promoting the leader".to_owned() };
+    }
     if state.in_recovery {
         return observe_in_recovery(state, preflight, accepted);
     }
     if let Some(reason) = unexpected_promotion(state, *switch_point, preflight, fence.as_ref()) {
         return ResourceObservation::blocked(reason);
     }
-    let is_writable = record.as_ref().is_some_and(|record| is_unfenced(state, record, token));
+    let is_writable = match cluster_role {
+        // A source without Patroni may have replicated its connection limits.
+        Some(role) => {
+            *role == ClusterRole::Primary
+                && record.as_ref().is_none_or(|record| record.state == RecordedState::Unfenced)
+        }
+        None => record.as_ref().is_some_and(|record| is_unfenced(state, record, token)),
+    };
     if !is_writable {
         let before = json!({ "timeline": state.timeline, "in_recovery": false, "promoted": true });
         return ResourceObservation::Ready { before: before.to_string() };
@@ -129,18 +143,7 @@ pub(super) async fn call(
     instance: &PostgresInstance,
     job: &Job,
     preflight: &PreflightOutput,
-) -> CallResult {
-    match promote(sessions, instance, job, preflight).await {
-        Ok(reference) => CallResult::Accepted { reference },
-        Err(result) => result,
-    }
-}
-
-async fn promote(
-    sessions: &SessionPool,
-    instance: &PostgresInstance,
-    job: &Job,
-    preflight: &PreflightOutput,
+    standbys: &[RegionId],
 ) -> Result<String, CallResult> {
     let mut call = Call::begin(sessions, instance, job).await?;
     let state = call.state().await?;
@@ -151,12 +154,32 @@ async fn promote(
                 reason: "the server's timeline, identity or token has changed since the check".to_owned(),
             });
         }
+        reserve_wal(&call, job, standbys).await;
         if !await_end_of_recovery(&call).await? {
             return Ok(format!("promotion from timeline {} began", preflight.timeline));
         }
     }
+    let info = call.promotion_info().await?;
+    if info.commits_would_hang().is_some() {
+        // Refuses an outdated intent.
+        call.execute(&super::fence_record::write_token_sql(call.token, &call.run, call.deadline_ms)).await?;
+        for statement in synchronous::suspend_sql(&info.synchronous_standby_names) {
+            call.execute(&statement).await?;
+        }
+    }
     call.unfence().await?;
     Ok(format!("promoted from timeline {}", preflight.timeline))
+}
+
+/// Keeps the WAL from the promotion on. A region that is lost may never return, so its slot needs a size limit.
+async fn reserve_wal(call: &Call, job: &Job, standbys: &[RegionId]) {
+    let is_only_standby_up = standbys.len() == 1 && step_output::<FenceOutput>(job, PostgresStep::FENCE).is_some();
+    if is_only_standby_up || call.query("SHOW max_slot_wal_keep_size").await.is_ok_and(|limit| limit != "-1") {
+        for region in standbys {
+            // Without the slot, the rejoin may need a base backup.
+            drop(call.query(&slots::create_sql(&slots::reserved_for(region))).await);
+        }
+    }
 }
 
 /// The statement that promotes. The server checks the preconditions in the same statement.

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::connect::{ConnectError, Session};
 use super::logins::{self, HbaRule};
 use super::primary_info::{LOGICAL_SLOTS_SQL, PrimaryInfo, SETTINGS_SQL};
-use super::synchronous::SyncStandbyConfig;
+use super::synchronous::{SUSPENDED, SyncStandbyConfig, suspension_warning};
 
 /// The primary's address in a replica's configuration. The rest of the setting may hold a password and does not leave
 /// the server.
@@ -43,6 +43,10 @@ const PROMOTION_INFO_SQL: &str = "SELECT json_build_object(
   'idle_slots', $IDLE_SLOTS$,
   'synchronous_standby_names', current_setting('synchronous_standby_names'),
   'standbys', (SELECT coalesce(json_agg(application_name), '[]') FROM pg_stat_replication WHERE state <> 'backup'),
+  'suspended_standby_names', nullif(current_setting('$SUSPENDED$', true), ''),
+  'missing_standby_slots', (SELECT coalesce(json_agg(trim(name)), '[]')
+    FROM unnest(string_to_array(current_setting('synchronized_standby_slots', true), ',')) AS name
+    WHERE trim(name) NOT IN (SELECT slot_name FROM pg_replication_slots WHERE active)),
   'upstream', $FOLLOWS$,
   'settings', $SETTINGS$,
   'logical_slots', $SLOTS$,
@@ -56,6 +60,9 @@ pub(super) struct PromotionInfo {
     /// The MiB of WAL that each inactive slot retains.
     pub idle_slots: BTreeMap<String, u64>,
     pub synchronous_standby_names: String,
+    pub suspended_standby_names: Option<String>,
+    /// The entries of `synchronized_standby_slots` that no standby uses.
+    pub missing_standby_slots: Vec<String>,
     /// The names of the standbys that replicate from this server.
     pub standbys: Vec<String>,
     pub upstream: Option<UpstreamAddress>,
@@ -91,6 +98,7 @@ impl PromotionInfo {
             ("$SETTINGS$", SETTINGS_SQL),
             ("$SLOTS$", LOGICAL_SLOTS_SQL),
             ("$FOLLOWS$", UPSTREAM_SQL),
+            ("$SUSPENDED$", SUSPENDED),
             ("$MANAGERS$", HA_MANAGERS_SQL),
         ];
         let query = parts.iter().fold(PROMOTION_INFO_SQL.to_owned(), |text, (name, part)| text.replace(name, part));
@@ -120,11 +128,11 @@ impl PromotionInfo {
             Problem::new(
                 format!(
                     "synchronous_standby_names is '{}' there, so a commit waits for {} of the standbys that it names, \
-                     and {connected} of them replicate from it: as the writer it would let every commit wait for ever",
+                     and {connected} of them replicate from it",
                     self.synchronous_standby_names.trim(),
                     synchronous.needed
                 ),
-                "ALTER SYSTEM SET synchronous_standby_names = '', then SELECT pg_reload_conf()",
+                "a promotion empties the setting, and `meshctl service reprotect` restores it",
             )
         })
     }
@@ -141,18 +149,35 @@ impl PromotionInfo {
     /// Problems that do not stop a promotion, but that a person should know about beforehand.
     pub(super) fn warnings(&self, is_replica: bool, primary: Option<&PrimaryInfo>) -> Vec<Problem> {
         let lost = if is_replica { self.losses(primary) } else { Vec::new() };
-        let managed = (!self.managers.is_empty()).then(|| {
+        let differences = if is_replica { self.differences_from_primary(primary) } else { Vec::new() };
+        let suspended = self
+            .suspended_standby_names
+            .as_deref()
+            .filter(|_| !is_replica && self.synchronous_standby_names.is_empty());
+        let stalled = (!self.missing_standby_slots.is_empty()).then(|| {
             Problem::new(
                 format!(
-                    "another program manages this server ({}), and may undo what the mesh does to it",
-                    self.managers.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+                    "as the primary, this server sends logical consumers nothing until standbys use the slots {}",
+                    self.missing_standby_slots.join(", ")
                 ),
-                "pause that before a failover (`patronictl pause`, `repmgr service pause`), or leave this \
-                 database to it",
+                "correct its synchronized_standby_slots, or reprotect right after a move",
             )
         });
-        let differences = if is_replica { self.differences_from_primary(primary) } else { Vec::new() };
-        lost.into_iter().chain(differences).chain(managed).chain(self.idle_slot_warning()).collect()
+        let others = [self.commits_would_hang(), suspended.map(suspension_warning), stalled, self.idle_slot_warning()];
+        lost.into_iter().chain(differences).chain(others.into_iter().flatten()).collect()
+    }
+
+    /// The refusal of a server whose role another program controls.
+    pub(super) fn foreign_manager(&self) -> Option<Problem> {
+        (!self.managers.is_empty()).then(|| {
+            Problem::new(
+                format!(
+                    "another program manages this server ({}), and would undo a promotion or a fence",
+                    format_first(self.managers.iter())
+                ),
+                "for Patroni, add `patroni` to the instance in the manifest. Other managers are not supported",
+            )
+        })
     }
 
     /// Differences from the primary that would affect applications on this server.
@@ -233,7 +258,7 @@ impl PromotionInfo {
 }
 
 /// The first few of a list.
-fn format_first<T: ToString>(names: impl ExactSizeIterator<Item = T>) -> String {
+pub(super) fn format_first<T: ToString>(names: impl ExactSizeIterator<Item = T>) -> String {
     const LISTED_MAX: usize = 5;
     let rest = names.len().saturating_sub(LISTED_MAX);
     let listed: Vec<String> = names.take(LISTED_MAX).map(|name| name.to_string()).collect();

@@ -1,151 +1,186 @@
-//! A former primary becomes a replica again: by pg_rewind, or by a base backup where that is refused.
+//! A former primary becomes a replica again, by the cheapest method that is safe: it follows the source as it is, it is
+//! rewound, or a base backup replaces it. Data with writes that the source lacks is copied first.
 //!
-//! It runs on the server's own host, in the background: a call only begins it. Programs are started by their path with
-//! their arguments, never by a shell. A directory with writes that the source lacks is copied first.
+//! The work runs in the background: a call only begins it. It is done when the replica has replayed a new commit of the
+//! source, since a WAL receiver also reports `streaming` for a moment before each refusal.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use mesh_core::kinds::postgres::PostgresInstance;
-use mesh_core::model::ids::Token;
+use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
 use mesh_core::model::step_output::StepOutput;
-use mesh_core::plan::job::{CallResult, ResourceObservation, WARNINGS};
-use mesh_provider_api::config::PostgresConfig;
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation, WARNINGS};
 use mesh_provider_api::permit;
-use serde_json::json;
+use mesh_providers::kind::{blocked, pending, satisfied};
+use serde_json::{Value, json};
 
-use super::connect::SessionPool;
-use super::format_lsn;
+use super::connect::{ConnectError, OBSERVER_SESSION_NAME, SessionPool, literal};
+use super::demote::not_applied;
+use super::host::Host;
 use super::state::ServerState;
+use super::tasks::TaskProgress;
+use super::{PostgresProvider, format_lsn, slots, synchronous};
 
+mod cluster;
 mod control;
 mod copies;
 mod divergence;
+mod host_files;
 mod rebuild;
+mod upstream;
 
 use copies::DirectoryCopies;
 use rebuild::Rebuild;
 
-pub(super) struct RejoinManager {
-    bin_dir: Option<PathBuf>,
-    allowed: Vec<PathBuf>,
-    /// The progress of the last rejoin of each data directory.
-    attempts: Arc<Mutex<BTreeMap<PathBuf, RejoinProgress>>>,
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The two ends of a rejoin.
+#[derive(Clone)]
+struct Replication {
+    sessions: SessionPool,
+    instance: PostgresInstance,
+    region: RegionId,
+    source: PostgresInstance,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum RejoinProgress {
-    Running,
-    Finished {
-        method: &'static str,
-    },
-    /// The intent with this token failed; another intent may try again.
-    Failed {
-        token: Token,
-        reason: String,
-    },
-}
-
-impl RejoinManager {
-    pub(super) fn new(config: &PostgresConfig) -> Self {
-        Self { bin_dir: config.bin_dir.clone(), allowed: config.data_directories.clone(), attempts: Arc::default() }
-    }
-
-    /// `is_called`: this intent has begun the rebuild, which repeats the checks itself.
-    pub(super) async fn observe(
+impl PostgresProvider {
+    pub(super) async fn observe_rejoin(
         &self,
-        sessions: &SessionPool,
-        (instance, local): (&PostgresInstance, Option<ServerState>),
-        (source, source_state): (&PostgresInstance, ServerState),
-        is_called: bool,
-    ) -> ResourceObservation {
-        let (bin_dir, directory) = match self.directory(instance) {
-            Ok(paths) => paths,
-            Err(reason) => return ResourceObservation::blocked(reason),
-        };
-        let progress = self.attempts().get(&directory).cloned();
-        let observed = observe(local.as_ref(), &source_state, progress.as_ref());
-        if let ResourceObservation::Satisfied { read_back } = &observed {
-            let copies = DirectoryCopies { directory, timeline: source_state.timeline };
-            return ResourceObservation::Satisfied { read_back: with_copies(read_back, &copies) };
-        }
-        if is_called || !matches!(observed, ResourceObservation::Ready { .. }) {
-            return observed;
-        }
-        let (sessions, source) = (sessions.clone(), source.clone());
-        let rebuild = Rebuild { bin_dir, directory, source, sessions, password: None, ca_file: None };
-        match rebuild.preflight(&source_state, local.and_then(|local| local.flush_lsn)).await {
-            Ok(()) => observed,
-            Err(reason) => ResourceObservation::blocked(reason),
-        }
-    }
-
-    pub(super) async fn call(
-        &self,
-        sessions: &SessionPool,
+        job: &Job,
         instance: &PostgresInstance,
         source: &PostgresInstance,
-        token: Token,
-    ) -> CallResult {
-        let (bin_dir, directory) = match self.directory(instance) {
-            Ok(paths) => paths,
-            Err(reason) => return CallResult::Rejected { reason },
-        };
-        let password = match &source.password_file {
-            Some(file) => match sessions.credential(file).await {
-                Ok(password) => Some(String::from_utf8_lossy(password.trim_ascii_end()).into_owned()),
-                Err(reason) => return CallResult::NotApplied { reason },
-            },
-            None => None,
-        };
-        let ca_file = source.ca_file.as_deref().and_then(|file| sessions.path_of(file));
-        if !permit::is_valid() {
-            return CallResult::NotApplied { reason: permit::PermitExpired.to_string() };
-        }
-        let mut attempts = self.attempts();
-        match attempts.get(&directory) {
-            Some(RejoinProgress::Running) => return CallResult::Accepted { reference: "started earlier".to_owned() },
-            Some(RejoinProgress::Failed { token: failed_token, reason }) if *failed_token == token => {
-                return CallResult::Rejected { reason: reason.clone() };
+    ) -> Result<ResourceObservation, ConnectError> {
+        let (source_state, host) = (self.state(source).await?, Host::new(&self.config, instance));
+        let is_locked = host.as_ref().is_ok_and(Host::is_locked);
+        match self.tasks.progress(job) {
+            _ if is_locked => return Ok(pending("the data directory is being changed or copied")),
+            Some(TaskProgress::Running) => return Ok(pending(NOT_REPLICATING)),
+            Some(TaskProgress::Finished(read_back)) if !read_back.is_null() => {
+                let Ok(host) = host else { return Ok(satisfied(&read_back)) };
+                let copies = DirectoryCopies { directory: host.directory, timeline: source_state.timeline };
+                return Ok(ResourceObservation::Satisfied { read_back: with_copies(&read_back, &copies) });
             }
-            Some(RejoinProgress::Failed { .. } | RejoinProgress::Finished { .. }) | None => {}
+            Some(TaskProgress::Finished(_) | TaskProgress::Failed(_)) | None => {}
         }
-        attempts.insert(directory.clone(), RejoinProgress::Running);
-        drop(attempts);
-        let (sessions, source) = (sessions.clone(), source.clone());
-        let rebuild = Rebuild { bin_dir, directory: directory.clone(), source, sessions, password, ca_file };
-        let attempts = Arc::clone(&self.attempts);
-        tokio::spawn(async move {
-            let progress = match rebuild.run().await {
-                Ok(method) => RejoinProgress::Finished { method },
-                Err(reason) => RejoinProgress::Failed { token, reason },
-            };
-            tracing::info!(directory = %directory.display(), ?progress, "rejoin ended");
-            attempts.lock().unwrap_or_else(PoisonError::into_inner).insert(directory, progress);
+        let local = self.state_if_up(instance).await?;
+        let observed = observe(local.as_ref(), &source_state);
+        if !matches!(observed, ResourceObservation::Ready { .. }) {
+            return Ok(observed);
+        }
+        let replication = self.replication(job, instance, source);
+        if instance.patroni.is_some() {
+            return cluster::observe(job, &replication, &source_state, host).await;
+        }
+        let host = match self.own_host(instance, local.is_some()).await {
+            Ok(host) => host,
+            Err(reason) => return Ok(ResourceObservation::OtherHost { reason }),
+        };
+        let end = local.and_then(|local| local.flush_lsn.or(local.position()));
+        Ok(Rebuild { host, replication }.preflight(&source_state, end).await.map_or_else(blocked, |()| observed))
+    }
+
+    pub(super) async fn rejoin(
+        &self,
+        job: &Job,
+        instance: &PostgresInstance,
+        source: &PostgresInstance,
+    ) -> Result<String, CallResult> {
+        if let Some(TaskProgress::Failed(reason)) = self.tasks.progress(job) {
+            return Err(CallResult::Rejected { reason });
+        }
+        let (replication, host) = (self.replication(job, instance, source), Host::new(&self.config, instance));
+        if instance.patroni.is_some() {
+            return cluster::call(job, replication, host, &self.tasks).await;
+        }
+        let (host, timeout) = (host.map_err(|reason| CallResult::Rejected { reason })?, job.time_left);
+        let lock = host.lock().map_err(not_applied)?;
+        if !permit::is_valid() {
+            return Err(not_applied(permit::PermitExpired.to_string()));
+        }
+        self.tasks.spawn(job, async move {
+            let method = Rebuild { host, replication: replication.clone() }.run().await?;
+            drop(lock);
+            replication.confirm(method, timeout).await
         });
-        CallResult::Accepted { reference: "begun".to_owned() }
+        Ok("begun".to_owned())
     }
 
-    fn directory(&self, instance: &PostgresInstance) -> Result<(PathBuf, PathBuf), String> {
-        let disabled = "rejoining is disabled: this agent's [postgresql] sets no bin_dir and data_directories";
-        let bin_dir = self.bin_dir.clone().ok_or(disabled)?;
-        let configured = instance.data_directory.as_deref().ok_or("the manifest names no data-directory to rebuild")?;
-        let directory = Path::new(configured);
-        if !self.allowed.iter().any(|allowed| allowed == directory) {
-            return Err(format!("{configured} is not among the data_directories of this agent's [postgresql]"));
+    /// The server's host, if this agent runs there.
+    pub(super) async fn own_host(&self, instance: &PostgresInstance, is_up: bool) -> Result<Host, String> {
+        let host = Host::new(&self.config, instance)?;
+        match is_up {
+            true => host.check_identity(&*self.sessions.open(instance).await?).await?,
+            // A directory with a database is identified by its control file.
+            false if host.directory.join("PG_VERSION").exists() => {}
+            false => self.check_local(&instance.host).await?,
         }
-        Ok((bin_dir, directory.to_owned()))
+        Ok(host)
     }
 
-    fn attempts(&self) -> MutexGuard<'_, BTreeMap<PathBuf, RejoinProgress>> {
-        self.attempts.lock().unwrap_or_else(PoisonError::into_inner)
+    fn replication(&self, job: &Job, instance: &PostgresInstance, source: &PostgresInstance) -> Replication {
+        Replication {
+            sessions: self.sessions.clone(),
+            instance: instance.clone(),
+            region: job.region.clone(),
+            source: source.clone(),
+        }
+    }
+}
+
+const NOT_REPLICATING: &str =
+    "the replica has not replayed a new commit of the source yet. If it does not connect, its log has the cause";
+
+impl Replication {
+    /// Waits until the server replicates, and returns the step's read-back.
+    async fn confirm(&self, method: &str, timeout: Duration) -> Result<Value, String> {
+        let replayed = async {
+            self.until(|local| local.streaming).await;
+            let source = self.sessions.connect(&self.source, OBSERVER_SESSION_NAME).await?;
+            let timeline = ServerState::read(&source).await?.timeline;
+            // A transaction with an id writes a commit record.
+            let before: u64 = source.json("SELECT pg_current_wal_insert_lsn() - '0/0'::pg_lsn, txid_current()").await?;
+            let local = self
+                .until(|local| {
+                    local.streaming && local.received_timeline == timeline && local.replay_lsn > Some(before)
+                })
+                .await;
+            Ok::<_, String>((source, local))
+        };
+        let (source, local) = tokio::time::timeout(timeout, replayed).await.map_err(|_| NOT_REPLICATING)??;
+        let reserved = literal(&slots::reserved_for(&self.region));
+        if self
+            .sessions
+            .open(&self.instance)
+            .await?
+            .value(&format!("SELECT current_setting('primary_slot_name') = {reserved}"))
+            .await?
+            == "f"
+        {
+            source.value(&slots::drop_idle_sql(&format!("slot_name = {reserved}"))).await?;
+        }
+        let warnings = Vec::from_iter(synchronous::restore(&source).await?);
+        Ok(json!({ "timeline": local.timeline, "source": local.source, "how": method, WARNINGS: warnings }))
+    }
+
+    /// The caller limits the time.
+    async fn until(&self, condition: impl Fn(&ServerState) -> bool) -> ServerState {
+        loop {
+            if let Some(state) = self.local_state().await.filter(&condition) {
+                return state;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn local_state(&self) -> Option<ServerState> {
+        let read = async { ServerState::read(&*self.sessions.open(&self.instance).await?).await };
+        tokio::time::timeout(super::OBSERVE_TIMEOUT, read).await.ok()?.ok()
     }
 }
 
 /// Adds the copies as the disk has them, so that they are reported also after a restart of the agent.
-fn with_copies(read_back: &str, copies: &DirectoryCopies) -> String {
+fn with_copies(read_back: &Value, copies: &DirectoryCopies) -> String {
     let to_strings = |paths: Vec<PathBuf>| paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
     let (retained, replaced) = (to_strings(copies.retained()), to_strings(copies.replaced()));
     let retained_warnings = retained.iter().map(|path| {
@@ -157,10 +192,11 @@ fn with_copies(read_back: &str, copies: &DirectoryCopies) -> String {
     let replaced_warnings = replaced
         .iter()
         .map(|path| Problem::new("a base backup replaced the data directory", format!("delete the old one, {path}")));
-    let mut read_back: serde_json::Map<_, _> = serde_json::from_str(read_back).unwrap_or_default();
+    let mut read_back = read_back.as_object().cloned().unwrap_or_default();
+    let earlier = read_back.get(WARNINGS).and_then(Value::as_array).cloned().unwrap_or_default();
     read_back.insert(
         WARNINGS.to_owned(),
-        retained_warnings.chain(replaced_warnings).map(|warning| serde_json::json!(warning)).collect(),
+        retained_warnings.chain(replaced_warnings).map(|warning| json!(warning)).chain(earlier).collect(),
     );
     mesh_providers::read_back::encode(
         &StepOutput { retained_directories: retained, ..StepOutput::default() },
@@ -168,67 +204,31 @@ fn with_copies(read_back: &str, copies: &DirectoryCopies) -> String {
     )
 }
 
-/// The local server's state is `None` while it does not answer.
-pub(super) fn observe(
-    local: Option<&ServerState>,
-    source: &ServerState,
-    progress: Option<&RejoinProgress>,
-) -> ResourceObservation {
+/// Whether the server may become a replica of the source. `local` is `None` while it does not answer.
+pub(super) fn observe(local: Option<&ServerState>, source: &ServerState) -> ResourceObservation {
     if source.in_recovery {
-        return ResourceObservation::blocked("the source is a replica itself, and not the writer");
-    }
-    if progress == Some(&RejoinProgress::Running) {
-        return ResourceObservation::Pending { note: "the data directory is being rebuilt".to_owned() };
+        return blocked("the source is a replica itself, and not the writer");
     }
     if let Some(local) = local {
         if local.system_identifier != source.system_identifier {
-            return ResourceObservation::blocked(format!(
+            return blocked(format!(
                 "the server's system identifier is {}, the source's {}: they were never one database",
                 local.system_identifier, source.system_identifier
             ));
         }
-        if local.in_recovery && local.received_timeline == source.timeline {
-            return observe_replication(local, source, progress);
-        }
-        if local.timeline >= source.timeline && !local.in_recovery {
-            return ResourceObservation::blocked(format!(
-                "the server is a primary on timeline {}, and the source's is {}: it may be the newer one",
+        if local.timeline >= source.timeline && (!local.in_recovery || local.is_demoted()) {
+            return blocked(format!(
+                "the server has written timeline {}, and the source's is {}: it may be the newer one. If it is not needed, \
+                 stop it, move its data directory away and retry",
                 local.timeline, source.timeline
             ));
         }
-    }
-    if let Some(RejoinProgress::Failed { reason, .. }) = progress {
-        return ResourceObservation::Ready { before: json!({ "last_attempt": reason }).to_string() };
     }
     let before = json!({
         "answers": local.is_some(),
         "in_recovery": local.map(|state| state.in_recovery),
         "timeline": local.map(|state| state.timeline),
-        "last_lsn": local.and_then(|state| state.flush_lsn).map(format_lsn),
+        "last_lsn": local.and_then(|state| state.flush_lsn.or(state.position())).map(format_lsn),
     });
     ResourceObservation::Ready { before: before.to_string() }
-}
-
-fn observe_replication(
-    local: &ServerState,
-    source: &ServerState,
-    progress: Option<&RejoinProgress>,
-) -> ResourceObservation {
-    if !local.streaming {
-        return ResourceObservation::Pending {
-            note: "it is on the source's timeline, but is not streaming yet".to_owned(),
-        };
-    }
-    let method = match progress {
-        Some(RejoinProgress::Finished { method }) => method,
-        Some(RejoinProgress::Running | RejoinProgress::Failed { .. }) | None => "nothing to do",
-    };
-    let read_back = json!({
-        "timeline": local.timeline,
-        "source": local.source,
-        "how": method,
-        "lag_ms": local.lag_ms(),
-        "provider_time_ms": source.now_ms,
-    });
-    ResourceObservation::Satisfied { read_back: read_back.to_string() }
 }

@@ -13,6 +13,9 @@ pub(super) const TIMELINE_SQL: &str = "CASE WHEN pg_is_in_recovery() THEN greate
     (SELECT max(('x' || left(name, 8))::bit(32)::int) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{8}[.]history$'))
   ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END";
 
+/// Marks the `standby.signal` of a demoted server, and the `restore_command` of a demoted Patroni cluster.
+pub(super) const FENCE_MARK: &str = "# fenced by the mesh";
+
 const STATE_SQL: &str = "SELECT json_build_object(
   'in_recovery', pg_is_in_recovery(),
   'system_identifier', (SELECT system_identifier::text FROM pg_control_system()),
@@ -33,6 +36,8 @@ const STATE_SQL: &str = "SELECT json_build_object(
     THEN (SELECT setting::bigint FROM pg_settings WHERE name = 'recovery_min_apply_delay') ELSE 0 END,
   'read_only', current_setting('default_transaction_read_only')::bool,
   'has_fence_table', to_regclass('mesh.fence') IS NOT NULL,
+  'has_fence_mark', strpos(concat(pg_read_file('standby.signal', 0, 256, true), current_setting('restore_command')), '$MARK$') > 0
+    AND (NOT pg_is_in_recovery() OR current_setting('primary_conninfo') = ''),
   'retry_interval_ms', (SELECT setting::int FROM pg_settings WHERE name = 'wal_retrieve_retry_interval'),
   'now_ms', round(extract(epoch FROM clock_timestamp()) * 1000))";
 
@@ -60,13 +65,25 @@ pub(super) struct ServerState {
     pub read_only: bool,
     /// The table `mesh.fence` exists in this database.
     pub has_fence_table: bool,
+    /// The `demote` fence is in effect, or will be after a restart.
+    pub has_fence_mark: bool,
     pub retry_interval_ms: u32,
     pub now_ms: u64,
 }
 
 impl ServerState {
     pub(super) async fn read(session: &Session) -> Result<Self, ConnectError> {
-        session.json(&STATE_SQL.replace("$TIMELINE$", TIMELINE_SQL)).await
+        session.json(&STATE_SQL.replace("$TIMELINE$", TIMELINE_SQL).replace("$MARK$", FENCE_MARK)).await
+    }
+
+    /// A fenced former primary: in recovery, but not a replica.
+    pub(super) const fn is_demoted(&self) -> bool {
+        self.in_recovery && self.has_fence_mark
+    }
+
+    /// The end of the WAL that a server in recovery has.
+    pub(super) fn position(&self) -> Option<u64> {
+        self.receive_lsn.max(self.replay_lsn)
     }
 
     /// The replica's lag in milliseconds; `None` while it cannot be measured.

@@ -3,6 +3,13 @@
 //! `FIRST 2 (a, b, c)` and `2 (a, b, c)` wait for two of them by priority, `ANY 2 (a, b, c)` for any two, `a, b` for one. `*` is
 //! any standby.
 
+use mesh_core::model::problem::Problem;
+
+use super::connect::{ConnectError, Session, literal};
+
+/// A setting of the mesh's own, with the value that a promotion has emptied. Unlike a row, it does not replicate.
+pub(super) const SUSPENDED: &str = "mesh.suspended_standby_names";
+
 /// Programs that confirm commits only while a backup runs. PostgreSQL's `*` matches them too, but the mesh counts one
 /// only if it is named explicitly.
 const BACKUP_PROGRAMS: [&str; 2] = ["pg_basebackup", "pg_receivewal"];
@@ -50,6 +57,43 @@ impl SyncStandbyConfig {
         let is_named = |standby: &&String| self.names.iter().any(|name| is_match(name, standby));
         standbys.iter().filter(is_named).map(String::as_str).collect()
     }
+}
+
+/// The statements that let a new primary commit without its standbys, until [`restore`].
+pub(super) fn suspend_sql(setting: &str) -> [String; 4] {
+    [
+        // Before PostgreSQL 17, ALTER SYSTEM accepts only names that the session knows.
+        format!("SET {SUSPENDED} = ''"),
+        format!("ALTER SYSTEM SET {SUSPENDED} = {}", literal(setting)),
+        "ALTER SYSTEM SET synchronous_standby_names = ''".to_owned(),
+        "SELECT pg_reload_conf()".to_owned(),
+    ]
+}
+
+/// Restores a suspended setting if enough of its standbys stream. Otherwise returns a warning.
+pub(super) async fn restore(primary: &Session) -> Result<Option<Problem>, ConnectError> {
+    let setting = primary.value(&format!("SELECT current_setting('{SUSPENDED}', true)")).await?;
+    let Some(config) = SyncStandbyConfig::parse(&setting) else { return Ok(None) };
+    // A value that somebody has set since then stays.
+    if primary.value("SHOW synchronous_standby_names").await?.is_empty() {
+        let standbys = primary
+            .run("SELECT application_name FROM pg_stat_replication WHERE state IN ('streaming', 'catchup')")
+            .await?;
+        if config.matching(&Vec::from_iter(standbys.into_iter().flatten())).len() < config.needed {
+            return Ok(Some(suspension_warning(&setting)));
+        }
+        primary.run(&format!("ALTER SYSTEM SET synchronous_standby_names = {}", literal(&setting))).await?;
+    }
+    primary.run(&format!("ALTER SYSTEM RESET {SUSPENDED}")).await?;
+    primary.run("SELECT pg_reload_conf()").await?;
+    Ok(None)
+}
+
+pub(super) fn suspension_warning(setting: &str) -> Problem {
+    Problem::new(
+        format!("replication is asynchronous: a promotion emptied synchronous_standby_names, which was '{setting}'"),
+        "`meshctl service reprotect` restores it once these standbys stream; otherwise set it yourself",
+    )
 }
 
 fn tokenize(setting: &str) -> Vec<Token> {

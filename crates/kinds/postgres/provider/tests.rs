@@ -7,7 +7,7 @@ use super::fence::{self, FenceStatus, SessionCounts};
 use super::fence_record::{FenceRecord, RecordedState};
 use super::primary_info::PrimaryInfo;
 use super::promotion_info::PromotionInfo;
-use super::rejoin::{self, RejoinProgress};
+use super::rejoin;
 use super::state::{ServerState, last_switch};
 use super::{FenceOutput, PreflightOutput, caught_up, check_replica, format_lsn, promote, unfence};
 use crate::tests::test_jobs::kind;
@@ -28,6 +28,7 @@ fn replica() -> ServerState {
         apply_delay_ms: 0,
         read_only: false,
         has_fence_table: true,
+        has_fence_mark: false,
         retry_interval_ms: 100,
         now_ms: 1_700_000_000_000,
     }
@@ -103,6 +104,7 @@ fn a_target_is_a_working_replica_or_was_promoted_before_the_run() {
         (ServerState { streaming: false, ..replica() }, false, "satisfied"),
         (ServerState { streaming: false, received_timeline: 2, ..replica() }, false, "blocked"),
         (ServerState { replay_paused: true, ..replica() }, false, "blocked"),
+        (ServerState { has_fence_mark: true, ..replica() }, true, "blocked"),
         (ServerState { apply_delay_ms: 1, ..replica() }, false, "blocked"),
         (primary(), false, "blocked"),
         (primary(), true, "satisfied"),
@@ -129,6 +131,7 @@ fn target_state(state: ServerState) -> check_replica::TargetState {
         primary: Some(primary_info()),
         is_source: false,
         is_upstream_verified: true,
+        topology: Default::default(),
     }
 }
 
@@ -141,6 +144,8 @@ fn primary_info() -> PrimaryInfo {
         logical_slots: ["cdc".to_owned()].into(),
         logins: Default::default(),
         unfenced: Default::default(),
+        synchronous_standby_names: String::new(),
+        standbys: Vec::new(),
     }
 }
 
@@ -202,15 +207,12 @@ fn a_target_whose_commits_would_wait_for_ever_is_found_before_the_fence() {
         let standbys = standbys.iter().map(|name| (*name).to_owned()).collect();
         let promotion =
             PromotionInfo { synchronous_standby_names: names.to_owned(), standbys, ..PromotionInfo::default() };
-        check_replica::observe(&check_replica::TargetState { promotion, ..target_state(replica()) }, false)
+        promotion.warnings(true, None).iter().map(ToString::to_string).collect::<String>()
     };
-    assert!(reason(&check_with("*", &[])).contains("every commit wait for ever"));
-    assert_eq!(kind(&check_with("*", &["reports"])), "satisfied");
-    assert!(
-        reason(&check_with("east", &["reports"])).contains("0 of them replicate"),
-        "it is none that the setting names"
-    );
-    assert!(reason(&check_with("FIRST 2 (*)", &["reports"])).contains("1 of them replicate"));
+    assert!(check_with("*", &[]).contains("a promotion empties the setting"));
+    assert_eq!(check_with("*", &["reports"]), "");
+    assert!(check_with("east", &["reports"]).contains("0 of them replicate"), "the setting does not name it");
+    assert!(check_with("FIRST 2 (*)", &["reports"]).contains("1 of them replicate"));
 }
 
 #[test]
@@ -251,13 +253,12 @@ fn collation_mismatches_and_idle_slots_are_reported_before_the_promotion() {
 }
 
 #[test]
-fn another_ha_manager_is_reported() {
+fn a_server_under_a_manager_that_the_manifest_does_not_name_is_refused() {
     let promotion = PromotionInfo { managers: ["Patroni heartbeat".to_owned()].into(), ..PromotionInfo::default() };
-    let observed = check_replica::TargetState { promotion, ..target_state(replica()) };
-    let ResourceObservation::Satisfied { read_back } = check_replica::observe(&observed, false) else {
-        panic!("it can take over")
-    };
-    assert!(read_back.contains("Patroni heartbeat") && read_back.contains("patronictl pause"), "{read_back}");
+    let mut observed = check_replica::TargetState { promotion, ..target_state(replica()) };
+    assert!(reason(&check_replica::observe(&observed, false)).contains("Patroni heartbeat"));
+    observed.topology.has_patroni = true;
+    assert_eq!(kind(&check_replica::observe(&observed, false)), "satisfied");
 }
 
 #[test]
@@ -372,6 +373,7 @@ fn only_the_timeline_of_the_preflight_check_is_promoted() {
     let observed = |state: ServerState, record: Option<FenceRecord>| promote::PromotionState {
         state,
         commits_hang: None,
+        cluster_role: None,
         record,
         switch_point: Some(500),
         preflight: Some(preflight_output()),
@@ -411,6 +413,7 @@ fn a_server_promoted_before_the_run_only_gets_the_token() {
     let observed = |state: ServerState, record| promote::PromotionState {
         state,
         commits_hang: None,
+        cluster_role: None,
         record,
         switch_point: None,
         preflight: Some(preflight_output.clone()),
@@ -430,6 +433,7 @@ fn a_promotion_reports_no_loss_only_if_it_has_compared_the_positions() {
         let observed = promote::PromotionState {
             state: ServerState { timeline: 4, ..primary() },
             commits_hang: None,
+            cluster_role: None,
             record: Some(fence_record(RecordedState::Unfenced, 7)),
             switch_point: Some(switch_point),
             preflight: Some(preflight_output),
@@ -452,20 +456,15 @@ fn a_promotion_reports_no_loss_only_if_it_has_compared_the_positions() {
 #[test]
 fn a_rejoin_rebuilds_what_is_behind_and_never_what_may_be_newer() {
     let source = ServerState { timeline: 4, ..primary() };
-    let outcome = |local: Option<&ServerState>, progress: Option<&RejoinProgress>| {
-        kind(&rejoin::observe(local, &source, progress))
-    };
+    let outcome = |local: Option<ServerState>| kind(&rejoin::observe(local.as_ref(), &source));
     let replicating = ServerState { timeline: 4, received_timeline: 4, ..replica() };
-    assert_eq!(outcome(None, None), "ready");
-    assert_eq!(outcome(None, Some(&RejoinProgress::Running)), "pending");
-    assert_eq!(outcome(Some(&primary()), None), "ready");
-    assert_eq!(outcome(Some(&replica()), None), "ready");
-    assert_eq!(outcome(Some(&replicating), Some(&RejoinProgress::Finished { method: "pg_rewind" })), "satisfied");
-    assert_eq!(outcome(Some(&ServerState { streaming: false, ..replicating.clone() }), None), "pending");
-    assert_eq!(outcome(Some(&ServerState { timeline: 4, ..primary() }), None), "blocked");
-    assert_eq!(outcome(Some(&ServerState { system_identifier: "8".to_owned(), ..replicating }), None), "blocked");
-    assert_eq!(outcome(None, Some(&RejoinProgress::Failed { token: token(7), reason: String::new() })), "ready");
-    assert_eq!(kind(&rejoin::observe(None, &replica(), None)), "blocked", "the source has to be the writer");
+    for local in [None, Some(primary()), Some(replica()), Some(replicating.clone())] {
+        assert_eq!(outcome(local), "ready");
+    }
+    assert_eq!(outcome(Some(ServerState { timeline: 4, ..primary() })), "blocked");
+    assert_eq!(outcome(Some(ServerState { has_fence_mark: true, ..replicating.clone() })), "blocked");
+    assert_eq!(outcome(Some(ServerState { system_identifier: "8".to_owned(), ..replicating })), "blocked");
+    assert_eq!(kind(&rejoin::observe(None, &replica())), "blocked", "the source has to be the writer");
 }
 
 #[test]

@@ -66,6 +66,8 @@ mod tests {
             password_file: None,
             ca_file: None,
             data_directory: None,
+            fence: None,
+            patroni: None,
         }
     }
 

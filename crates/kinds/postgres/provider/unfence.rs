@@ -1,12 +1,9 @@
 //! Unfence: restores exactly the limits and the setting that the fence recorded.
 
-use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
-use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
+use mesh_core::plan::job::ResourceObservation;
 use serde_json::json;
 
-use super::call::Call;
-use super::connect::SessionPool;
 use super::fence_record::{FenceRecord, RecordedState};
 use super::state::ServerState;
 
@@ -41,15 +38,4 @@ pub(super) fn is_unfenced(state: &ServerState, record: &FenceRecord, token: Toke
         && record.generation == token.generation.0
         && record.is_setting_restored()
         && (!state.read_only || super::fence_record::is_on(record.read_only.as_deref()))
-}
-
-pub(super) async fn call(sessions: &SessionPool, instance: &PostgresInstance, job: &Job) -> CallResult {
-    let mut call = match Call::begin(sessions, instance, job).await {
-        Ok(call) => call,
-        Err(result) => return result,
-    };
-    match call.unfence().await {
-        Ok(()) => CallResult::Accepted { reference: "unfenced".to_owned() },
-        Err(result) => result,
-    }
 }

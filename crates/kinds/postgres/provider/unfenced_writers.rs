@@ -1,4 +1,4 @@
-//! Writers on a primary that its fence does not stop. What they write after the fence never reaches the new primary.
+//! Writers on a primary that the `connection-limit` fence does not stop. What they write after the fence never reaches the new primary.
 
 use std::collections::BTreeSet;
 
@@ -29,14 +29,13 @@ impl UnfencedWriters {
                     "superusers are connected to the primary ({names}), and the fence does not stop their writes, so \
                      the loss of a move is unknown"
                 ),
-                "let applications log in with an ordinary role",
+                "use `fence: demote`, or let applications log in with an ordinary role",
             )
         });
-        superusers.into_iter().chain(self.subscription_problem()).collect()
+        self.subscription_problem().into_iter().chain(superusers).collect()
     }
 
-    /// Why a planned move is refused.
-    pub(super) fn subscription_problem(&self) -> Option<Problem> {
+    fn subscription_problem(&self) -> Option<Problem> {
         join_names(&self.subscriptions).map(|names| {
             Problem::new(
                 format!(

@@ -7,12 +7,14 @@ use mesh_model::role::StepRole;
 use mesh_model::step_output::StepOutput;
 use serde::{Deserialize, Serialize};
 
-use crate::postgres::PostgresInstance;
+use crate::postgres::{PgBouncer, PoolAction, PostgresInstance};
 use crate::{FencePurpose, ResourceStep, StepProperties, StepSpec};
 
 /// A statement sent to PostgreSQL carries a deadline on the server's own clock, two seconds after its session began,
 /// and does nothing after it. The remainder allows for a clock that is being slewed.
 const CALL_LIFETIME: Duration = Duration::from_secs(5);
+/// Patroni's API has no deadline. The mesh assumes that a request within one region arrives in this time, or never.
+const PATRONI_CALL_LIFETIME: Duration = Duration::from_secs(30);
 /// The wait before a repeat for PostgreSQL. Its reads never lag writes, but a sent statement may need a moment to run.
 const SETTLE_TIME: Duration = Duration::from_millis(250);
 /// The server answers from its catalog, and has no quota of calls.
@@ -25,9 +27,24 @@ pub enum PostgresStep {
     /// Checks that the target can take over: it is in recovery and a replica of `source` (or, with `promoted_ok`,
     /// promoted already). Also records its position.
     #[serde(rename = "postgres-check-replica")]
-    CheckReplica { instance: PostgresInstance, source: PostgresInstance, promoted_ok: bool },
-    /// Databases accept only superuser sessions, new transactions are read-only, open sessions are terminated. With
-    /// `replica_ok`, a server that has become a replica counts as fenced.
+    CheckReplica {
+        instance: PostgresInstance,
+        source: PostgresInstance,
+        promoted_ok: bool,
+        /// The other standbys, which may have received more.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        peers: Vec<PostgresInstance>,
+    },
+    /// Checks that an agent or Patroni can restart the server as a standby.
+    #[serde(rename = "postgres-check-host")]
+    CheckHost { instance: PostgresInstance },
+    /// Writes the dirty buffers, so that the shutdown is short.
+    #[serde(rename = "postgres-checkpoint")]
+    Checkpoint { instance: PostgresInstance },
+    #[serde(rename = "pgbouncer")]
+    Pool { pool: PgBouncer, action: PoolAction },
+    /// Stops its writes by the instance's fence method. With `replica_ok`, a server that has become a replica counts as
+    /// fenced.
     #[serde(rename = "postgres-fence")]
     Fence { instance: PostgresInstance, replica_ok: bool },
     /// Restores exactly the settings that the fence recorded before it changed them.
@@ -41,7 +58,12 @@ pub enum PostgresStep {
     AwaitLag { instance: PostgresInstance, source: PostgresInstance, lag_max: Duration },
     /// Calls pg_promote on the timeline that the check saw, and waits until the server is writable on a newer one.
     #[serde(rename = "postgres-promote")]
-    Promote { instance: PostgresInstance },
+    Promote {
+        instance: PostgresInstance,
+        /// The regions whose servers will rejoin. A replication slot keeps the WAL for each.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        standbys: Vec<RegionId>,
+    },
     /// Makes a former primary a replica of `source`, by pg_rewind or a base backup, on its own host. If it has writes that
     /// `source` lacks, a copy of its data directory is kept.
     #[serde(rename = "postgres-rejoin")]
@@ -55,21 +77,25 @@ pub enum PostgresStep {
 impl PostgresStep {
     // Names of the steps whose read-backs later steps need.
     pub const CHECK_REPLICA: &str = "postgres-check-replica";
+    pub const CHECK_HOST: &str = "postgres-check-host";
     pub const FENCE: &str = "postgres-fence";
     /// A rejoin keeps a diverged data directory under its path, this suffix and the source's timeline.
     pub const RETAINED_SUFFIX: &str = ".before-rejoin-t";
 
-    /// The server that it acts on.
-    pub const fn instance(&self) -> &PostgresInstance {
+    /// The server that it acts on. `None` for a step on a pool.
+    pub const fn instance(&self) -> Option<&PostgresInstance> {
         match self {
+            Self::Pool { .. } => None,
             Self::CheckReplica { instance, .. }
             | Self::Fence { instance, .. }
             | Self::Unfence { instance }
             | Self::AwaitCaughtUp { instance }
             | Self::AwaitLag { instance, .. }
-            | Self::Promote { instance }
+            | Self::Promote { instance, .. }
             | Self::Rejoin { instance, .. }
-            | Self::Clients { instance, .. } => instance,
+            | Self::CheckHost { instance }
+            | Self::Checkpoint { instance }
+            | Self::Clients { instance, .. } => Some(instance),
         }
     }
 }
@@ -78,6 +104,9 @@ impl StepSpec for PostgresStep {
     fn name(&self) -> &'static str {
         match self {
             Self::CheckReplica { .. } => Self::CHECK_REPLICA,
+            Self::CheckHost { .. } => Self::CHECK_HOST,
+            Self::Checkpoint { .. } => "postgres-checkpoint",
+            Self::Pool { action, .. } => action.name(),
             Self::Fence { .. } => Self::FENCE,
             Self::Unfence { .. } => "postgres-unfence",
             Self::AwaitCaughtUp { .. } => "postgres-await-caught-up",
@@ -91,6 +120,9 @@ impl StepSpec for PostgresStep {
     fn role(&self) -> StepRole {
         match self {
             Self::CheckReplica { .. } => StepRole::TargetPreflight,
+            Self::CheckHost { .. } => StepRole::Preflight,
+            Self::Checkpoint { .. } => StepRole::Reconfigure,
+            Self::Pool { action, .. } => action.role(),
             Self::Fence { .. } => StepRole::Fence,
             Self::Unfence { .. } => StepRole::Unfence,
             Self::AwaitCaughtUp { .. } => StepRole::CatchUp,
@@ -108,6 +140,17 @@ impl StepSpec for PostgresStep {
                 instance.address(),
                 source.address()
             ),
+            Self::CheckHost { instance } => {
+                format!("check that {} can be restarted and rebuilt; changes nothing", instance.address())
+            }
+            Self::Checkpoint { instance } => format!("{}: CHECKPOINT", instance.address()),
+            Self::Pool { pool, action } => action.title(pool),
+            Self::Fence { instance, .. } if instance.demotes() => {
+                format!("{}: restart as a standby without a primary; open sessions end", instance.address())
+            }
+            Self::Unfence { instance } if instance.demotes() => {
+                format!("{}: make it the primary again", instance.address())
+            }
             Self::Fence { instance, .. } => format!(
                 "{}: connection limit 0 on every database, new transactions read-only, open sessions ended",
                 instance.address()
@@ -129,7 +172,7 @@ impl StepSpec for PostgresStep {
                 source.address(),
                 instance.address()
             ),
-            Self::Promote { instance } => {
+            Self::Promote { instance, .. } => {
                 format!("promote {} to a newer timeline and admit sessions there", instance.address())
             }
             Self::Rejoin { instance, source } => format!(
@@ -142,7 +185,8 @@ impl StepSpec for PostgresStep {
 
     fn precondition(&self) -> &'static str {
         match self {
-            Self::CheckReplica { .. } => "none",
+            Self::CheckReplica { .. } | Self::CheckHost { .. } | Self::Checkpoint { .. } => "none",
+            Self::Pool { .. } => "the admin console answers",
             Self::Fence { .. } | Self::Unfence { .. } => {
                 "the server is a primary, and no newer fence or unfence was applied"
             }
@@ -163,6 +207,10 @@ impl StepSpec for PostgresStep {
     fn read_back(&self) -> &'static str {
         match self {
             Self::CheckReplica { .. } => "in recovery, with its timeline, its lag and whether it streams",
+            Self::CheckHost { .. } => "the data directory, programs and service unit, or Patroni's members",
+            Self::Checkpoint { .. } => "the checkpoint has ended",
+            Self::Pool { .. } => "SHOW DATABASES and SHOW SERVERS",
+            Self::Fence { instance, .. } if instance.demotes() => "in recovery; the last WAL position is recorded",
             Self::Fence { .. } => {
                 "no database accepts sessions, none is open, a write is refused; the last WAL position is \
                  recorded"
@@ -171,14 +219,29 @@ impl StepSpec for PostgresStep {
             Self::AwaitCaughtUp { .. } => "the replayed WAL reaches the fenced primary's last",
             Self::AwaitLag { .. } => "in recovery, with a lag that is small enough",
             Self::Promote { .. } => "out of recovery, on a newer timeline, sessions admitted, writable",
-            Self::Rejoin { .. } => "in recovery, streaming from the source on its timeline",
+            Self::Rejoin { .. } => "streaming, and a new commit of the source is replayed",
             Self::Clients { .. } => "pg_stat_activity of both servers",
         }
     }
 
     fn properties(&self) -> StepProperties {
+        let has_patroni = self.instance().is_some_and(|instance| instance.patroni.is_some());
+        let needs_host = match self {
+            Self::Fence { instance, .. } | Self::Unfence { instance } | Self::CheckHost { instance } => {
+                instance.demotes() && !has_patroni
+            }
+            Self::Pool { action, .. } => matches!(action, PoolAction::Check { .. } | PoolAction::Repoint { .. }),
+            Self::Rejoin { .. } => true,
+            Self::CheckReplica { .. }
+            | Self::Checkpoint { .. }
+            | Self::AwaitCaughtUp { .. }
+            | Self::AwaitLag { .. }
+            | Self::Promote { .. }
+            | Self::Clients { .. } => false,
+        };
         StepProperties {
-            call_lifetime: CALL_LIFETIME,
+            call_lifetime: if has_patroni { PATRONI_CALL_LIFETIME } else { CALL_LIFETIME },
+            needs_host,
             settle_time: SETTLE_TIME,
             fence_read_interval: FENCE_READ_INTERVAL,
             partial_fence_stops_clients: true,
@@ -190,7 +253,10 @@ impl StepSpec for PostgresStep {
     }
 
     fn resource(&self, region: &RegionId) -> String {
-        format!("postgres/{region}/{}", self.instance().address())
+        if let Self::Pool { pool, .. } = self {
+            return format!("pgbouncer/{region}/{}:{}", pool.host, pool.port);
+        }
+        format!("postgres/{region}/{}", self.instance().map(PostgresInstance::address).unwrap_or_default())
     }
 
     fn fence_for(&self, _: FencePurpose) -> Option<ResourceStep> {

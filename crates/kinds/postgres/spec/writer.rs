@@ -7,14 +7,15 @@ use mesh_model::ids::RegionId;
 use super::Postgresql;
 use super::step::PostgresStep;
 use crate::postgres::PostgresInstance;
-use crate::writer::{RebuildStep, RegionHistory, ReprotectSteps, Writer, WriterResult};
+use crate::writer::{PoolSteps, RebuildStep, RegionHistory, ReprotectSteps, Writer, WriterResult};
 use crate::{ResourceStep, ServiceContext, StepDraft};
 
-/// A data directory is rebuilt at most twice before a person has to check it.
-const REJOINS_MAX: u32 = 2;
+/// The calls of one attempt: a copy, the rebuild, and one that reports its failure.
+const REJOINS_MAX: u32 = 3;
 
 struct PostgresWriter<'m> {
     name: &'m str,
+    resource: &'m Postgresql,
     old: &'m PostgresInstance,
     new: &'m PostgresInstance,
 }
@@ -27,7 +28,7 @@ pub(super) fn build<'m>(
 ) -> WriterResult<'m> {
     let instances = &resource.instances;
     let server = |region: &RegionId| instances.get(region).ok_or_else(|| format!("{name} has no server in {region}"));
-    Ok(Box::new(PostgresWriter { name, old: server(from)?, new: server(to)? }))
+    Ok(Box::new(PostgresWriter { name, resource, old: server(from)?, new: server(to)? }))
 }
 
 impl Writer for PostgresWriter<'_> {
@@ -36,8 +37,26 @@ impl Writer for PostgresWriter<'_> {
     }
 
     fn preflight(&self, promoted_ok: bool) -> StepDraft {
-        let step = PostgresStep::CheckReplica { instance: self.new.clone(), source: self.old.clone(), promoted_ok };
+        let peers =
+            self.resource.instances.values().filter(|other| ![self.old, self.new].contains(other)).cloned().collect();
+        let step =
+            PostgresStep::CheckReplica { instance: self.new.clone(), source: self.old.clone(), promoted_ok, peers };
         draft(format!("check that {} can be promoted", self.new.address()), step)
+    }
+
+    fn check_source(&self) -> Option<StepDraft> {
+        let title = format!("check that {} can be restarted as a standby", self.old.address());
+        self.old.demotes().then(|| draft(title, PostgresStep::CheckHost { instance: self.old.clone() }))
+    }
+
+    fn prepare_source(&self) -> Option<StepDraft> {
+        let title = format!("run a checkpoint on {}", self.old.address());
+        self.old.demotes().then(|| draft(title, PostgresStep::Checkpoint { instance: self.old.clone() }))
+    }
+
+    fn pools(&self) -> Vec<PoolSteps> {
+        let pools = self.resource.pgbouncers.iter().zip(1..);
+        pools.map(|(pool, nth)| pool.steps(format!("{}-{nth}", self.name), self.old, self.new)).collect()
     }
 
     fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep) {
@@ -46,8 +65,9 @@ impl Writer for PostgresWriter<'_> {
     }
 
     fn fence(&self) -> Vec<StepDraft> {
+        let method = if self.old.demotes() { "restart it as a standby" } else { "no sessions, no writes" };
         vec![StepDraft {
-            title: format!("fence {}: no sessions, no writes", self.old.address()),
+            title: format!("fence {}: {method}", self.old.address()),
             action: ResourceStep::Postgresql(PostgresStep::Fence { instance: self.old.clone(), replica_ok: false }),
             undo: Some(ResourceStep::Postgresql(PostgresStep::Unfence { instance: self.old.clone() })),
         }]
@@ -59,7 +79,13 @@ impl Writer for PostgresWriter<'_> {
     }
 
     fn promote(&self) -> StepDraft {
-        draft(format!("promote {}", self.new.address()), PostgresStep::Promote { instance: self.new.clone() })
+        let rejoining = self
+            .resource
+            .instances
+            .iter()
+            .filter(|(_, other)| *other != self.new && other.data_directory.is_some() && other.patroni.is_none());
+        let standbys = rejoining.map(|(region, _)| region.clone()).collect();
+        draft(format!("promote {}", self.new.address()), PostgresStep::Promote { instance: self.new.clone(), standbys })
     }
 
     fn after_promotion(&self) -> Option<StepDraft> {

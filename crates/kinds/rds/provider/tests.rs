@@ -56,6 +56,7 @@ fn kind(observation: &ResourceObservation) -> &'static str {
         | ResourceObservation::Standalone { .. } => "blocked",
         ResourceObservation::Superseded { .. } => "superseded",
         ResourceObservation::Ambiguous { .. } => "ambiguous",
+        ResourceObservation::OtherHost { .. } => "other host",
         ResourceObservation::Unreadable { .. } => "unreadable",
     }
 }

@@ -49,7 +49,7 @@ impl Harness {
     pub fn replica(&self) -> Replica {
         let [active, region] = [EAST, "us-west-2"].map(|name| RegionId::new(name).expect("a region"));
         let instances = [(active.clone(), self.east.clone()), (region.clone(), self.west.clone())].into();
-        Replica { resource: ResourceSpec::Postgresql(Postgresql { instances }), region, active }
+        Replica { resource: ResourceSpec::Postgresql(Postgresql { instances, ..Default::default() }), region, active }
     }
 
     pub fn run(&self, generation: u64) -> Run {
@@ -101,6 +101,8 @@ pub fn instance(server: &Server) -> PostgresInstance {
         password_file: Some("password".to_owned()),
         ca_file: None,
         data_directory: Some(server.data.display().to_string()),
+        fence: None,
+        patroni: None,
     }
 }
 
@@ -121,6 +123,7 @@ impl Run {
             instance,
             source,
             promoted_ok: false,
+            peers: Vec::new(),
         }));
         self.complete(action).await
     }
@@ -146,8 +149,11 @@ impl Run {
     }
 
     pub async fn promote(&mut self) -> Value {
-        self.complete(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance: self.to.clone() })))
-            .await
+        self.complete(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote {
+            instance: self.to.clone(),
+            standbys: Vec::new(),
+        })))
+        .await
     }
 
     pub async fn rejoin(&mut self) -> Value {

@@ -14,8 +14,10 @@ async fn a_promotion_of_an_aborted_run_that_wakes_late_does_nothing() {
     old.preflight().await;
     old.fence().await;
     old.await_caught_up().await;
-    let late =
-        old.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance: harness.west.clone() })));
+    let late = old.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote {
+        instance: harness.west.clone(),
+        standbys: Vec::new(),
+    })));
     // The run is aborted: its old primary is unfenced, and the replica receives that change.
     harness.run(2).unfence().await;
     let received = "SELECT generation FROM mesh.fence";
@@ -95,8 +97,10 @@ async fn an_external_promotion_is_detected() {
     let outcome = execute(&harness.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false }, "{}", outcome.detail);
     assert!(outcome.detail.contains("somebody promoted"), "{}", outcome.detail);
-    let job =
-        run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance: harness.west.clone() })));
+    let job = run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote {
+        instance: harness.west.clone(),
+        standbys: Vec::new(),
+    })));
     let outcome = execute(&harness.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false }, "{}", outcome.detail);
 }
@@ -123,6 +127,7 @@ async fn a_former_writer_with_old_data_is_no_target() {
         instance: harness.east.clone(),
         source: harness.west.clone(),
         promoted_ok: false,
+        peers: Vec::new(),
     })));
     let outcome = execute(&harness.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false });

@@ -21,6 +21,7 @@ async fn refusal(harness: &Harness) -> Option<String> {
         instance: harness.west.clone(),
         source: harness.east.clone(),
         promoted_ok: false,
+        peers: Vec::new(),
     }));
     match observe(&harness.providers, &harness.run(1).job(action)).await {
         ResourceObservation::Blocked { reason } => Some(reason.to_string()),
@@ -63,6 +64,7 @@ async fn idle_slots_and_users_that_the_replica_would_reject_are_reported() {
             instance,
             source,
             promoted_ok: true,
+            peers: Vec::new(),
         }));
         match observe(&harness.providers, &harness.run(1).job(action)).await {
             ResourceObservation::Satisfied { read_back } => read_back,

@@ -25,6 +25,7 @@ fn state_of(observation: ResourceObservation) -> Result<FenceState, String> {
         ResourceObservation::Pending { note: reason }
         | ResourceObservation::Superseded { current: reason }
         | ResourceObservation::Ambiguous { reason }
+        | ResourceObservation::OtherHost { reason }
         | ResourceObservation::Unreadable { reason } => Err(reason),
         ResourceObservation::Blocked { reason }
         | ResourceObservation::Denied { reason }

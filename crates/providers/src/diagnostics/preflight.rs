@@ -118,7 +118,9 @@ pub fn evaluate(subject: String, observation: ResourceObservation) -> (Diagnosti
         ResourceObservation::Superseded { current: change } => {
             Diagnostic::problem(subject, format!("a newer change was found: {change}"), "find out who made it")
         }
-        ResourceObservation::Ambiguous { reason } | ResourceObservation::Unreadable { reason } => {
+        ResourceObservation::Ambiguous { reason }
+        | ResourceObservation::OtherHost { reason }
+        | ResourceObservation::Unreadable { reason } => {
             Diagnostic::unknown(subject, reason, "check whether AWS is healthy in this region, then try again")
         }
     };

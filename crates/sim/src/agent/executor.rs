@@ -417,7 +417,7 @@ impl World {
 }
 
 fn retarget_to_wrong_server(action: &mut Action) {
-    if let Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance }))
+    if let Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance, .. }))
     | Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { instance, .. })) = action
     {
         instance.host = "pg9.example.com".to_owned();

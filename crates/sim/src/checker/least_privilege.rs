@@ -94,7 +94,7 @@ impl World {
         let declared = match &job.action {
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { instance, .. }))
             | Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { instance }))
-            | Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance }))
+            | Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance, .. }))
             | Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { instance, .. })) => host(&instance.host),
             Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { zone_id, record, .. })) => {
                 zone_id == ZONE && *record == record_of(job.service.as_str())

@@ -10,7 +10,7 @@ use crate::setup::{region_in, region_of};
 use crate::world::{Database, World};
 
 pub fn observe(world: &World, job: &Job, step: &PostgresStep) -> ResourceObservation {
-    let region = server(step.instance());
+    let region = server(step.instance().expect("the model has no pools"));
     let local = &world.regions[region].database;
     if let PostgresStep::Rejoin { source, .. } = step {
         return observe_rejoin(world, region, server(source));
@@ -67,7 +67,7 @@ pub fn observe(world: &World, job: &Job, step: &PostgresStep) -> ResourceObserva
 }
 
 pub fn call(world: &mut World, job: &Job, step: &PostgresStep) {
-    let region = server(step.instance());
+    let region = server(step.instance().expect("the model has no pools"));
     if let PostgresStep::Rejoin { source, .. } = step {
         let source = server(source);
         let replica = Database::replica_of(source, &world.regions[source].database, world.now);

@@ -116,6 +116,8 @@ fn target_failure(
         | StepRole::Rebuild
         | StepRole::Traffic
         | StepRole::Verify
+        | StepRole::Quiesce
+        | StepRole::Reconfigure
         | StepRole::Drain
         | StepRole::Notify
         | StepRole::Custom

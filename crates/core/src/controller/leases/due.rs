@@ -9,14 +9,14 @@ use crate::controller::leases::LeaseTable;
 use crate::controller::leases::fence_proof::{FenceStepStatus, ProofInput, ProofStatus, prove_fenced};
 use crate::controller::leases::writer_designation::{DesignationStatus, designation_status};
 use crate::lease::{FenceProof, LEASE_MAX, LEASE_PEERS_MAX, LeaseAck, LeaseTerms, MonotonicTime, WITNESS_PEERS_MAX};
-use crate::manifest::Fencing;
+use crate::manifest::{Fence, Fencing};
 use crate::model::ids::{AgentId, Generation, RegionId, ServiceId};
 use crate::model::time::Timestamp;
 use crate::plan::{Direction, Plan, Step};
 use crate::planner::plan_fence;
 use crate::policy::progress::fence::{
-    are_declared_fences_confirmed, is_fence_confirmed, is_preflight_done, needs_lease_expiry_proof, source_fence_steps,
-    unanswered_fence, unfences_target_hook,
+    are_declared_fences_confirmed, is_fence_confirmed, is_preflight_done, is_source_demoted, needs_lease_expiry_proof,
+    source_fence_steps, unanswered_fence, unfences_target_hook,
 };
 use crate::policy::progress::write_pause;
 use crate::state::run::{ExecutionState, RequiredAction, Run, RunCause, RunState};
@@ -273,7 +273,12 @@ pub fn proof_input<'a>(
         Some(_) => FenceStepStatus::Unfenced,
     };
     let never_unfenced = !forward && has_promotion(run);
-    let dead_man = if never_unfenced { Some(Duration::ZERO) } else { fencing.dead_man_reaction() };
+    // A proxy that is still open leads to a database in recovery. A watchdog may stop another writer.
+    let is_proxy_harmless = forward
+        && fencing.fences.iter().all(|fence| matches!(fence, Fence::LeaseEndpoint { .. }))
+        && !service.manifest.copies_data()
+        && is_source_demoted(run);
+    let dead_man = if never_unfenced || is_proxy_harmless { Some(Duration::ZERO) } else { fencing.dead_man_reaction() };
     ProofInput {
         service: id,
         region,

@@ -125,8 +125,10 @@ pub(super) fn is_handled(
 /// A failover leaves a region that fails. A move of the only writer interrupts both regions, from its first change on.
 fn explains(service: &Service, run: &Run, region: &RegionId) -> bool {
     let interrupts = |step: &Step| {
-        matches!(step.action.role(), StepRole::Fence | StepRole::StopRequests | StepRole::Traffic | StepRole::Promote)
-            && run.work(&step.id, Direction::Forward).is_some_and(|work| !work.intents.is_empty())
+        matches!(
+            step.action.role(),
+            StepRole::Quiesce | StepRole::Fence | StepRole::StopRequests | StepRole::Traffic | StepRole::Promote
+        ) && run.work(&step.id, Direction::Forward).is_some_and(|work| !work.intents.is_empty())
     };
     let moves_writer = service.manifest.writer == WriterMode::Single
         && (service.revoking_region().is_some() || run.plan.steps.iter().any(interrupts));

@@ -92,7 +92,8 @@ fn set(ids: &[&str]) -> BTreeSet<String> {
 fn every_kind_is_read_back_from_what_it_writes_and_its_steps_from_their_names() {
     let (from, to) = (region(EAST), region(WEST));
     let mut names = BTreeSet::new();
-    let postgresql = ResourceSpec::Postgresql(postgres::Postgresql { instances: BTreeMap::new() });
+    let postgresql =
+        ResourceSpec::Postgresql(postgres::Postgresql { instances: BTreeMap::new(), ..Default::default() });
     let all = [all(), vec![shop().resources.remove(0).kind, postgresql]].concat();
     assert_eq!(all.len(), KEYS.len(), "each kind is in this test");
     for spec in all {

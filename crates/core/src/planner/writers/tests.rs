@@ -19,12 +19,17 @@ fn server(host: &str) -> PostgresInstance {
         password_file: Some("password".to_owned()),
         ca_file: Some("ca.pem".to_owned()),
         data_directory: None,
+        fence: None,
+        patroni: None,
     }
 }
 
 fn ledger() -> Resource {
     let instances = BTreeMap::from([(region(EAST), server("pg.east")), (region(WEST), server("pg.west"))]);
-    Resource { name: "ledger".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }
+    Resource {
+        name: "ledger".to_owned(),
+        kind: ResourceSpec::Postgresql(Postgresql { instances, ..Default::default() }),
+    }
 }
 
 fn plan(resources: Vec<Resource>) -> Plan {
@@ -88,7 +93,7 @@ fn a_region_that_may_write_is_not_rebuilt() {
 fn a_manifest_may_not_send_a_password_where_nobody_was_verified_or_name_paths() {
     let problems = |change: &dyn Fn(&mut PostgresInstance)| {
         let mut resource = ledger();
-        if let ResourceSpec::Postgresql(Postgresql { instances }) = &mut resource.kind {
+        if let ResourceSpec::Postgresql(Postgresql { instances, .. }) = &mut resource.kind {
             instances.values_mut().for_each(change);
         }
         let manifest = Manifest { resources: vec![resource], ..shop() };

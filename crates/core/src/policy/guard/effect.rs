@@ -83,6 +83,8 @@ pub fn effects(service: &Service, run: &Run, step: &Step, direction: Direction) 
         | StepRole::Grant
         | StepRole::Capacity
         | StepRole::Verify
+        | StepRole::Quiesce
+        | StepRole::Reconfigure
         | StepRole::Drain
         | StepRole::Notify
         | StepRole::CustomCheck

@@ -83,6 +83,15 @@ pub(crate) fn is_fence_confirmed(run: &Run) -> bool {
         .all(|(id, _)| run.work(&id, Direction::Forward).is_some_and(|work| work.state == ExecutionState::Done))
 }
 
+/// Whether the old region has only databases to fence, and all of them were read back in recovery.
+pub(crate) fn is_source_demoted(run: &Run) -> bool {
+    let is_demoted = |step: &Step| super::measured_loss::step_output(run, step).is_some_and(|output| output.demoted);
+    let mut fences = source_fence_steps(&run.plan).peekable();
+    fences.peek().is_some()
+        && is_fence_confirmed(run)
+        && fences.all(|(id, _)| run.plan.step(&id).is_some_and(is_demoted))
+}
+
 /// Whether every fence in the manifest's list that needs an agent is confirmed. Database steps that the list does not
 /// name are ignored, because the dead-man fence is in front of the database.
 pub(crate) fn are_declared_fences_confirmed(run: &Run, fencing: &Fencing) -> bool {

@@ -50,7 +50,8 @@ pub(crate) fn measure(run: &mut Run, service: Option<&Service>, now: Timestamp) 
 }
 
 fn has_unfenced_writers(run: &Run) -> bool {
-    let checks = run.plan.steps.iter().filter(|step| step.action.role() == StepRole::TargetPreflight);
+    let checks =
+        run.plan.steps.iter().filter(|step| matches!(step.action.role(), StepRole::TargetPreflight | StepRole::Fence));
     checks.filter_map(|step| step_output(run, step)).any(|output| output.unfenced_writers)
 }
 
@@ -186,7 +187,7 @@ pub(crate) fn retained_directories(run: &Run) -> Vec<String> {
         .collect()
 }
 
-fn step_output(run: &Run, step: &Step) -> Option<StepOutput> {
+pub(super) fn step_output(run: &Run, step: &Step) -> Option<StepOutput> {
     let intents = &run.steps.get(&step.id)?.forward.intents;
     intents.iter().rev().find_map(|intent| {
         let outcome = intent.outcome.as_ref().filter(|outcome| outcome.result == OutcomeResult::Done);

@@ -36,7 +36,10 @@ pub(crate) fn resources(run: &Run) -> impl Iterator<Item = String> {
 
 /// A name that moves before the promotion sends writers to a replica.
 fn may_stop_writes(step: &Step) -> bool {
-    matches!(step.action.role(), StepRole::Fence | StepRole::StopRequests | StepRole::Traffic | StepRole::Grant)
+    matches!(
+        step.action.role(),
+        StepRole::Quiesce | StepRole::Fence | StepRole::StopRequests | StepRole::Traffic | StepRole::Grant
+    )
 }
 
 fn has_begun(service: &Service, run: &Run) -> bool {

@@ -273,11 +273,15 @@ fn with_postgres(fence: &str) -> ClusterState {
         password_file: None,
         ca_file: None,
         data_directory: None,
+        fence: None,
+        patroni: None,
     };
     let instances = BTreeMap::from([(region(EAST), server("pg.east")), (region(WEST), server("pg.west"))]);
     let service = cluster.services.get_mut(&service("shop")).expect("it is there");
-    service.manifest.resources =
-        vec![Resource { name: "ledger".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }];
+    service.manifest.resources = vec![Resource {
+        name: "ledger".to_owned(),
+        kind: ResourceSpec::Postgresql(Postgresql { instances, ..Default::default() }),
+    }];
     enroll(&mut cluster);
     let start_command = start(&cluster, WEST);
     assert_accepted(&mut cluster, at(1), &start_command);

@@ -33,10 +33,14 @@ fn with_postgres() -> ClusterState {
         password_file: None,
         ca_file: None,
         data_directory: Some("/data/main".to_owned()),
+        fence: None,
+        patroni: None,
     };
     let instances = [(region(EAST), server("pg.east")), (region(WEST), server("pg.west"))].into();
-    cluster.services.get_mut(&service("shop")).expect("it is there").manifest.resources =
-        vec![Resource { name: "ledger".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }];
+    cluster.services.get_mut(&service("shop")).expect("it is there").manifest.resources = vec![Resource {
+        name: "ledger".to_owned(),
+        kind: ResourceSpec::Postgresql(Postgresql { instances, ..Default::default() }),
+    }];
     cluster
 }
 

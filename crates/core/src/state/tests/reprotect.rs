@@ -106,10 +106,14 @@ fn a_postgresql_server_with_writes_of_its_own_is_rebuilt_only_by_a_person() {
         password_file: None,
         ca_file: None,
         data_directory: Some("/var/lib/postgresql".to_owned()),
+        fence: None,
+        patroni: None,
     };
     let instances = [(region(EAST), server("east")), (region(WEST), server("west"))].into();
-    shop(&mut cluster).manifest.resources =
-        vec![Resource { name: "ledger".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }];
+    shop(&mut cluster).manifest.resources = vec![Resource {
+        name: "ledger".to_owned(),
+        kind: ResourceSpec::Postgresql(Postgresql { instances, ..Default::default() }),
+    }];
     let run = RunId::new("shop-g1").expect("a name");
     let set_loss = |cluster: &mut ClusterState, measured| {
         cluster.runs.get_mut(&run).expect("the move").measured_loss = Some(measured)

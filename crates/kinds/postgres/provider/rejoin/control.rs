@@ -10,6 +10,8 @@ pub(super) struct ControlData {
     pub is_standby: bool,
     /// For a primary that was shut down cleanly: the position of its last WAL record.
     pub shutdown_at: Option<u64>,
+    /// For a standby: it has replayed at least this far.
+    pub min_recovery_point: u64,
 }
 
 impl ControlData {
@@ -33,6 +35,7 @@ impl ControlData {
             // Until the first checkpoint after a promotion, only the second value has the new timeline.
             timeline: timeline("Latest checkpoint's TimeLineID")?.max(timeline("Min recovery ending loc's timeline")?),
             is_standby,
+            min_recovery_point: parse_lsn(value("Minimum recovery ending location")?)?,
             shutdown_at: Some(parse_lsn(value("Latest checkpoint location")?)?).filter(|_| is_clean),
         })
     }
@@ -67,6 +70,7 @@ mod tests {
 Database cluster state:               in production
 Latest checkpoint location:           0/2000060
 Latest checkpoint's TimeLineID:       1
+Minimum recovery ending location:     0/3000000
 Min recovery ending loc's timeline:   2
 ";
 

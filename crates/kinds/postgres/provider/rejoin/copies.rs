@@ -105,7 +105,12 @@ impl DirectoryCopies {
             self.clear_partial()?;
             return Err(format!("{} could not be copied, so it was not rewound: {error}", self.directory.display()));
         }
-        self.rename(&partial, PostgresStep::RETAINED_SUFFIX)
+        self.retain_partial()
+    }
+
+    /// Gives the directory at [`Self::clear_partial`], which is complete now, the name of a copy.
+    pub(super) fn retain_partial(&self) -> Result<PathBuf, String> {
+        self.rename(&self.partial(), PostgresStep::RETAINED_SUFFIX)
     }
 
     /// Puts the finished base backup at the directory's path. The directory is removed only if `is_copied`.

@@ -9,9 +9,10 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 use super::control::ControlData;
-use super::rebuild::{COMMAND_TIMEOUT, Rebuild};
-use crate::postgres::provider::connect::{OBSERVER_SESSION_NAME, Session};
+use super::rebuild::Rebuild;
+use crate::postgres::provider::connect::Session;
 use crate::postgres::provider::format_lsn;
+use crate::postgres::provider::host::COMMAND_TIMEOUT;
 use crate::postgres::provider::state::{ServerState, parse_lsn};
 
 /// pg_statistic, pg_statistic_ext_data and their TOAST tables, unless somebody has rewritten them.
@@ -63,16 +64,16 @@ impl Rebuild {
     }
 
     async fn prove_no_writes(&self, control: &ControlData, source: &ServerState, end: Option<u64>) -> Option<()> {
-        let session = self.sessions.connect(&self.source, OBSERVER_SESSION_NAME).await.ok()?;
+        let (session, _) = self.primary(Some(source)).await.ok()?;
         // Two servers that were promoted separately use the same number for different timelines.
         if control.timeline > 1 {
-            let own = tokio::fs::read_to_string(self.directory.join(history_file(control.timeline))).await.ok()?;
+            let own = tokio::fs::read_to_string(self.host.directory.join(history_file(control.timeline))).await.ok()?;
             (own == history(&session, control.timeline).await?).then_some(())?;
         }
         if control.is_standby && control.timeline == source.timeline {
             return Some(());
         }
-        let (fork, end) = (fork_point(&history(&session, source.timeline).await?, control.timeline)?, end?);
+        let (fork, end) = (fork(&session, source, control.timeline).await?, end?);
         if end <= fork {
             return Some(());
         }
@@ -83,8 +84,8 @@ impl Rebuild {
 
     /// The transactions that were committed between two positions. `None` at the first write.
     async fn commits(&self, timeline: u32, (from, to): (u64, u64), fence_file: Option<&str>) -> Option<Vec<u32>> {
-        let mut command = self.command("pg_waldump");
-        command.arg("-p").arg(self.directory.join("pg_wal"));
+        let mut command = self.host.command("pg_waldump");
+        command.arg("-p").arg(self.host.directory.join("pg_wal"));
         command.args(["-t", &timeline.to_string(), "-s", &format_lsn(from), "-e", &format_lsn(to)]);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;
         let mut lines = BufReader::new(child.stdout.take()?).lines();
@@ -98,6 +99,30 @@ impl Rebuild {
         }
         child.wait().await.ok()?.success().then_some(commits)
     }
+}
+
+/// Whether all WAL of a server in recovery is part of the source's history.
+pub(super) async fn is_ancestor(
+    (local, state): (&Session, &ServerState),
+    (upstream, source): (&Session, &ServerState),
+) -> bool {
+    let timeline = state.received_timeline;
+    let proof = async {
+        // Two servers that were promoted separately use the same number for different timelines.
+        if timeline > 1 && history(local, timeline).await? != history(upstream, timeline).await? {
+            return None;
+        }
+        match timeline == source.timeline {
+            true => Some(state.in_recovery && !state.is_demoted()),
+            false => Some(state.position()? <= fork(upstream, source, timeline).await?),
+        }
+    };
+    proof.await == Some(true)
+}
+
+/// Where the source's history left `timeline`.
+pub(super) async fn fork(session: &Session, source: &ServerState, timeline: u32) -> Option<u64> {
+    fork_point(&history(session, source.timeline).await?, timeline)
 }
 
 /// Counts the transactions that the source reports as aborted: its promotion aborted those that were open at the fork.

@@ -1,44 +1,34 @@
-//! The programs that rebuild a data directory, one after the other.
+//! Makes the server on this host a replica.
 //!
 //! Invariant NothingDestroyed: each attempt starts from what is on disk. It stops the server, reads the directory's
 //! identity, and copies the directory unless it is proven to have no writes of its own. Only then is anything rewound.
 
-use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
+use std::path::Path;
 use std::time::Duration;
-
-use mesh_core::kinds::postgres::PostgresInstance;
-use tokio::process::Command;
 
 use super::control::ControlData;
 use super::copies::DirectoryCopies;
-use crate::postgres::provider::connect::{OBSERVER_SESSION_NAME, SessionPool};
-use crate::postgres::provider::state::ServerState;
+use super::upstream::{self, Upstream};
+use super::{Replication, divergence, host_files};
+use crate::postgres::provider::connect::{OBSERVER_SESSION_NAME, Session, literal};
+use crate::postgres::provider::host::config::{STANDBY_SIGNAL, ServerConfig, StartOptions};
+use crate::postgres::provider::host::{Host, files, run};
+use crate::postgres::provider::state::{FENCE_MARK, ServerState};
+use crate::postgres::provider::{demote, slots};
 
-/// A base backup of a large database takes hours.
-pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
-/// Maximum length of a program's output that is reported.
-const OUTPUT_CHARS_MAX: usize = 600;
-/// The server's own configuration files, which pg_rewind overwrites with the source's.
-const CONFIG_FILES: [&str; 3] = ["postgresql.conf", "pg_hba.conf", "pg_ident.conf"];
-/// The directory of replication slots within a data directory.
-const SLOTS_DIR: &str = "pg_replslot";
-
-/// Names and contents.
-type ConfigFiles = Vec<(&'static str, Vec<u8>)>;
+/// Nobody waits for this server, and a clean shutdown can spare a copy.
+const STOP_PATIENCE: Duration = Duration::from_secs(120);
+const RESTARTED: &str = "somebody started the server during the rejoin: stop it, then retry";
 
 pub(super) struct Rebuild {
-    pub bin_dir: PathBuf,
-    pub directory: PathBuf,
-    pub source: PostgresInstance,
-    pub sessions: SessionPool,
-    pub password: Option<String>,
-    pub ca_file: Option<PathBuf>,
+    pub host: Host,
+    pub replication: Replication,
 }
 
 impl Rebuild {
-    /// Finds a refusal before the server is stopped. `end`: where the WAL of a running primary ends now.
+    /// Finds a refusal before the server is stopped. `end`: where the WAL of a running server ends now.
     pub(super) async fn preflight(&self, source: &ServerState, end: Option<u64>) -> Result<(), String> {
+        self.host.check_supervision()?;
         let Some(control) = self.control(source).await? else { return Ok(()) };
         let copies = self.copies(source);
         let disk_space = blocking(move || copies.current().map_or_else(|| copies.check_disk_space(), |_| Ok(()))).await;
@@ -48,33 +38,84 @@ impl Rebuild {
         }
     }
 
-    /// Rebuilds the data directory, and returns which method was used.
+    /// Returns the method that was used.
     pub(super) async fn run(&self) -> Result<&'static str, String> {
-        let directory = self.directory.display().to_string();
-        let source = self.check_primary(None).await?;
-        if self.is_running().await {
-            self.run_program("pg_ctl", &["-D", &directory, "-m", "fast", "-w", "-t", "120", "stop"]).await?;
+        let (session, source) = self.primary(None).await?;
+        let local = self.replication.local_state().await;
+        if local.as_ref().is_some_and(|local| {
+            local.streaming && local.received_timeline == source.timeline && local.position() >= source.flush_lsn
+        }) {
+            // Somebody may have rebuilt it after a failed attempt.
+            files::remove(&self.host.rewind_marker())?;
+            return host_files::discard(&self.host).map(|()| "nothing to do");
         }
-        let control = self.control(&source).await?;
-        let copies = self.copies(&source);
+        host_files::recover(&self.host)?;
+        let (upstream, mut end) = (self.upstream(&session).await?, None);
+        if let Some(state) = local {
+            let local = self.replication.sessions.open(&self.replication.instance).await?;
+            let last = demote::final_state(&local).await?;
+            if state.is_demoted() && last.is_none() {
+                return Err("the server is still replaying its last WAL".to_owned());
+            }
+            let state = last.unwrap_or(state);
+            let can_follow = !self.host.rewind_marker().exists()
+                && divergence::is_ancestor((&local, &state), (&session, &source)).await
+                && slots::has_wal_from(&session, state.position().unwrap_or_default()).await?;
+            if can_follow {
+                return self.follow(&local, &session, &upstream).await.map(|()| "follow");
+            }
+            end = state.position().filter(|_| state.is_demoted());
+            // Without the slot, the result is a base backup.
+            drop(local.value(&slots::create_sql(slots::REWIND)).await);
+        }
+        self.host.stop(STOP_PATIENCE).await?;
+        self.retain_and_rebuild(&source, &upstream, end).await
+    }
+
+    /// The server keeps the names that it had as a standby, since the source's settings may refer to them.
+    async fn upstream(&self, source: &Session) -> Result<Upstream, String> {
+        let (config, Replication { sessions, region, .. }) =
+            (ServerConfig::read(&self.host.directory), &self.replication);
+        let former_default = config.value("primary_conninfo").map(|_| "walreceiver");
+        let application_name = config.application_name().or(config.value("cluster_name")).or(former_default);
+        Ok(Upstream {
+            conninfo: upstream::conninfo(sessions, &self.host, &self.replication.source).await?,
+            application_name: application_name.unwrap_or(region.as_str()).to_owned(),
+            slot: slots::provide(source, region, config.value("primary_slot_name")).await?,
+        })
+    }
+
+    /// Needs no restart, so the server's readers and its own replicas stay connected.
+    async fn follow(&self, local: &Session, source: &Session, upstream: &Upstream) -> Result<(), String> {
+        // These slots have no consumer any more, and would retain WAL. PostgreSQL synchronizes a failover slot only if no
+        // slot has its name.
+        let of_source = literal(&source.value("SHOW primary_slot_name").await?);
+        let obsolete = format!(
+            "starts_with(slot_name, 'mesh_') OR slot_name = {of_source} OR to_jsonb(slot) @> '{{\"failover\": true, \"synced\": false}}'"
+        );
+        local.value(&slots::drop_idle_sql(&obsolete)).await?;
+        upstream.configure(&self.host.directory)?;
+        Ok(local.value("SELECT pg_reload_conf()").await.map(drop)?)
+    }
+
+    async fn retain_and_rebuild(
+        &self,
+        source: &ServerState,
+        upstream: &Upstream,
+        end: Option<u64>,
+    ) -> Result<&'static str, String> {
+        let (control, copies) = (self.control(source).await?, self.copies(source));
         let mut copy = copies.current();
         if let Some(control) = control.as_ref().filter(|_| copy.is_none())
-            && self.may_have_own_writes(control, &source, control.shutdown_at).await
+            && self.may_have_own_writes(control, source, control.shutdown_at.or(end)).await
         {
-            let copies = copies.clone();
             copy = Some(blocking(move || copies.create()).await?);
         }
-        let copy_note =
+        let note =
             copy.as_ref().map(|copy| format!(" (the old data is kept in {})", copy.display())).unwrap_or_default();
-        let rebuilt = self.rebuild(&source, control.as_ref(), copy.as_deref()).await;
-        let method = rebuilt.map_err(|reason| format!("{reason}{copy_note}"))?;
-        let log = self.directory.join("mesh-rejoin.log").display().to_string();
-        match self.run_program("pg_ctl", &["-D", &directory, "-l", &log, "-w", "-t", "120", "start"]).await {
-            Ok(()) => Ok(method),
-            Err(reason) => {
-                Err(format!("{reason}: {}{copy_note}", tail(&tokio::fs::read(&log).await.unwrap_or_default())))
-            }
-        }
+        self.rebuild(source, control.as_ref(), upstream, copy.is_some())
+            .await
+            .map_err(|reason| format!("{reason}{note}"))
     }
 
     /// `control` is `None` if the directory contains no database.
@@ -82,204 +123,122 @@ impl Rebuild {
         &self,
         source: &ServerState,
         control: Option<&ControlData>,
-        copy: Option<&Path>,
+        upstream: &Upstream,
+        is_copied: bool,
     ) -> Result<&'static str, String> {
-        let (directory, copies) = (self.directory.display().to_string(), self.copies(source));
-        // An interrupted attempt may have overwritten the server's own files, or moved its directory away.
-        let moved = copies.replaced().pop().filter(|_| !self.directory.exists());
-        let config_files = read_config_files(copy.or(moved.as_deref()).unwrap_or(&self.directory)).await?;
-        let mut refused = String::new();
-        if control.is_some() {
-            self.checkpoint().await?;
-            self.check_primary(Some(source)).await?;
-            self.check_stopped().await?;
-            if self.control(source).await?.as_ref() != control {
-                return Err("somebody started the server during the rejoin: keep it stopped, then retry".to_owned());
+        let can_rewind = self.prepare_rewind(source, control).await?;
+        host_files::save(&self.host)?;
+        let rewound = if can_rewind { self.rewind(upstream).await } else { Err("a rewind is not possible".to_owned()) };
+        if let Err(refusal) = &rewound {
+            tracing::warn!(refusal, "the data directory is rebuilt from a base backup");
+            if let Err(reason) = self.base_backup(source, upstream, is_copied).await {
+                host_files::recover(&self.host)?;
+                return Err(format!("{refusal}; then {reason}"));
             }
-            let from = format!("--source-server={}", self.conninfo());
-            let Err(reason) = self.run_program("pg_rewind", &["-D", &directory, &from, "-R"]).await else {
-                restore(&self.directory, config_files).await?;
-                self.drop_slots().await?;
-                return Ok("pg_rewind");
-            };
-            tracing::warn!(reason, "pg_rewind refused, so the data directory is rebuilt from a base backup");
-            refused = format!("{reason}; then ");
         }
-        self.base_backup(source, config_files, copy.is_some()).await.map_err(|reason| format!("{refused}{reason}"))?;
-        Ok("base backup")
+        host_files::discard(&self.host)?;
+        files::remove(&self.host.rewind_marker())?;
+        self.host.start().await?;
+        Ok(if rewound.is_ok() { "pg_rewind" } else { "base backup" })
+    }
+
+    /// Returns whether a rewind can work. A directory whose rewind has failed once may be inconsistent.
+    async fn prepare_rewind(&self, source: &ServerState, control: Option<&ControlData>) -> Result<bool, String> {
+        let Some(control) = control.filter(|_| !self.host.rewind_marker().exists()) else { return Ok(false) };
+        let (session, _) = self.primary(Some(source)).await?;
+        // Until its first checkpoint after a promotion, the source's control file names the old timeline, and pg_rewind
+        // would find nothing to do.
+        session.value("SET statement_timeout = 0").await?;
+        session.value("CHECKPOINT").await?;
+        self.primary(Some(source)).await?;
+        if self.host.is_running().await || self.control(source).await?.as_ref() != Some(control) {
+            return Err(RESTARTED.to_owned());
+        }
+        let fork = divergence::fork(&session, source, control.timeline).await;
+        let needed = [fork, control.is_standby.then_some(control.min_recovery_point)].into_iter().flatten().min();
+        slots::has_wal_from(&session, needed.unwrap_or_default()).await
+    }
+
+    async fn rewind(&self, upstream: &Upstream) -> Result<(), String> {
+        let (directory, mut command) = (&self.host.directory, upstream::client(&self.host, "pg_rewind"));
+        command.args(["--write-recovery-conf", "--source-server", &upstream.conninfo, "-D"]).arg(directory);
+        let config_file = StartOptions::read(directory).config_file();
+        if config_file != directory.join("postgresql.conf") {
+            command.arg("--config-file").arg(config_file);
+        }
+        files::replace(&self.host.rewind_marker(), "")?;
+        run(&mut command).await?;
+        host_files::restore(&self.host, directory)?;
+        upstream.configure(directory)?;
+        // pg_rewind leaves the slots if it has nothing to rewind. They would retain WAL for ever.
+        let slots =
+            std::fs::read_dir(directory.join("pg_replslot")).map_err(|error| files::describe(directory, &error))?;
+        slots.flatten().try_for_each(|slot| files::remove(&slot.path()))
     }
 
     /// The directory is replaced only by a complete backup.
-    async fn base_backup(
-        &self,
-        source: &ServerState,
-        config_files: ConfigFiles,
-        is_copied: bool,
-    ) -> Result<(), String> {
+    async fn base_backup(&self, source: &ServerState, upstream: &Upstream, is_copied: bool) -> Result<(), String> {
         let (copies, clearing) = (self.copies(source), self.copies(source));
         let partial = blocking(move || clearing.clear_partial()).await?;
         let control = copies.control_file();
-        let (into, conninfo) = (partial.display().to_string(), self.conninfo());
-        self.run_program("pg_basebackup", &["-D", &into, "-d", &conninfo, "-R", "-X", "stream", "-c", "fast"]).await?;
-        restore(&partial, config_files).await?;
-        self.check_primary(Some(source)).await?;
-        self.check_stopped().await?;
+        upstream::base_backup(&self.host, &upstream.conninfo, &partial).await?;
+        host_files::restore(&self.host, &partial)?;
+        upstream.configure(&partial)?;
+        self.primary(Some(source)).await?;
+        // A backup takes long enough for a service manager to start the server again.
+        if self.host.is_running().await {
+            return Err(RESTARTED.to_owned());
+        }
         blocking(move || copies.replace(is_copied && copies.control_file() == control)).await
     }
 
-    /// Reads the source again. It must be a primary, and the same one as `before`.
-    async fn check_primary(&self, before: Option<&ServerState>) -> Result<ServerState, String> {
-        let session = self.sessions.connect(&self.source, OBSERVER_SESSION_NAME).await.map_err(|error| error.text())?;
-        let current = ServerState::read(&session).await.map_err(|error| error.text())?;
+    /// Connects to the source. It must be a primary, and the same one as `before`.
+    pub(super) async fn primary(&self, before: Option<&ServerState>) -> Result<(Session, ServerState), String> {
+        let Replication { sessions, source, .. } = &self.replication;
+        let session = sessions.connect(source, OBSERVER_SESSION_NAME).await?;
+        let current = ServerState::read(&session).await?;
         let is_same = |before: &ServerState| {
             before.timeline == current.timeline && before.system_identifier == current.system_identifier
         };
         if current.in_recovery || !before.is_none_or(is_same) {
-            let source = self.source.address();
+            let source = source.address();
             return Err(format!("the source {source} is no longer the primary that was checked: see `meshctl status`"));
         }
-        Ok(current)
+        Ok((session, current))
     }
 
     /// Refuses a directory that cannot be identified, or that must not replicate from `source`. `None` if it contains
     /// no database.
     async fn control(&self, source: &ServerState) -> Result<Option<ControlData>, String> {
-        let is_absent = |name: &&str| matches!(self.directory.join(name).try_exists(), Ok(false));
-        if ["global", "base"].iter().all(is_absent) {
+        let directory = &self.host.directory;
+        if ["global", "base"].iter().all(|name| matches!(directory.join(name).try_exists(), Ok(false))) {
             return Ok(None);
         }
-        let directory = self.directory.display().to_string();
-        let unknown = |reason: String| {
+        let mut control = read_control(&self.host, directory).await.map_err(|reason| {
             format!(
-                "the timeline of {directory} is unknown, so it may be the newer one: {reason}. If it is damaged, move it away \
-                 and retry"
+                "the timeline of {} is unknown, so it may be the newer one: {reason}. If it is damaged, move it away and retry",
+                directory.display()
             )
-        };
-        let output = self.output("pg_controldata", &["-D", &directory]).await.map_err(unknown)?;
-        let control = ControlData::parse(&String::from_utf8_lossy(&output.stdout)).filter(|_| output.stderr.is_empty());
-        let control = control.ok_or_else(|| unknown("pg_controldata reports no valid control file".to_owned()))?;
+        })?;
+        // A demoted server has written its timeline itself.
+        control.is_standby &=
+            !std::fs::read_to_string(directory.join(STANDBY_SIGNAL)).is_ok_and(|signal| signal.starts_with(FENCE_MARK));
         control.refusal(source).map_or(Ok(Some(control)), Err)
     }
 
-    /// The pid file of a server that was killed stays behind, so its presence proves nothing.
-    async fn is_running(&self) -> bool {
-        self.run_program("pg_ctl", &["-D", &self.directory.display().to_string(), "status"]).await.is_ok()
-    }
-
-    /// A copy or a backup takes long enough for a service manager to start the server again.
-    async fn check_stopped(&self) -> Result<(), String> {
-        match self.is_running().await {
-            true => Err("somebody started the server during the rejoin: stop it, then retry".to_owned()),
-            false => Ok(()),
-        }
-    }
-
     fn copies(&self, source: &ServerState) -> DirectoryCopies {
-        DirectoryCopies { directory: self.directory.clone(), timeline: source.timeline }
-    }
-
-    /// Until its first checkpoint after a promotion the source's control file names the old timeline, and pg_rewind would
-    /// find nothing to do.
-    async fn checkpoint(&self) -> Result<(), String> {
-        let session = self.sessions.connect(&self.source, OBSERVER_SESSION_NAME).await.map_err(|error| error.text())?;
-        session.run("SET statement_timeout = 0").await.map_err(|error| error.text())?;
-        session.run("CHECKPOINT").await.map_err(|error| error.text())?;
-        Ok(())
-    }
-
-    /// The connection string, without the password. That is passed in the environment, where other users' `ps` does not
-    /// show it.
-    fn conninfo(&self) -> String {
-        let quoted = |value: &str| format!("'{}'", value.replace('\\', "\\\\").replace('\'', "\\'"));
-        let PostgresInstance { host, port, user, database, .. } = &self.source;
-        let tls = match &self.ca_file {
-            Some(path) => format!("sslmode=verify-full sslrootcert={}", quoted(&path.display().to_string())),
-            None => "sslmode=disable".to_owned(),
-        };
-        format!("host={} port={port} user={} dbname={} {tls}", quoted(host), quoted(user), quoted(database))
-    }
-
-    pub(super) fn command(&self, name: &str) -> Command {
-        let mut command = Command::new(self.bin_dir.join(name));
-        command.stdin(Stdio::null()).kill_on_drop(true).current_dir("/");
-        // The output of these two is parsed. A server that pg_ctl starts must keep its locale.
-        if ["pg_controldata", "pg_waldump"].contains(&name) {
-            command.env("LC_ALL", "C");
-        }
-        command
-    }
-
-    async fn run_program(&self, name: &str, arguments: &[&str]) -> Result<(), String> {
-        self.output(name, arguments).await.map(drop)
-    }
-
-    async fn output(&self, name: &str, arguments: &[&str]) -> Result<Output, String> {
-        let mut command = self.command(name);
-        command.args(arguments);
-        if let Some(password) = &self.password {
-            command.env("PGPASSWORD", password);
-            // From PostgreSQL 16 on, this allows only SCRAM or no authentication.
-            command.env("PGREQUIREAUTH", "scram-sha-256,none");
-        }
-        // A server that pg_ctl starts keeps inherited descriptors open, so a pipe would never close.
-        let quiet = arguments.last() == Some(&"start");
-        if quiet {
-            command.stdout(Stdio::null()).stderr(Stdio::null());
-        }
-        let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output())
-            .await
-            .map_err(|_| format!("{name} did not end within {COMMAND_TIMEOUT:?}"))?
-            .map_err(|error| format!("{name} could not be started: {error}"))?;
-        if output.status.success() {
-            return Ok(output);
-        }
-        Err(format!("{name} ended with {}: {}", output.status, tail(&output.stderr)))
-    }
-
-    /// Removes the slots from the server's time as a primary, which have no consumer and would retain WAL for ever.
-    /// pg_rewind leaves them if it has nothing to rewind.
-    async fn drop_slots(&self) -> Result<(), String> {
-        let directory = self.directory.join(SLOTS_DIR);
-        let failed = |error: std::io::Error| format!("{}: {error}", directory.display());
-        let mut slots = tokio::fs::read_dir(&directory).await.map_err(failed)?;
-        while let Some(slot) = slots.next_entry().await.map_err(failed)? {
-            tracing::info!(slot = %slot.path().display(), "a replication slot of the former primary is removed");
-            tokio::fs::remove_dir_all(slot.path()).await.map_err(failed)?;
-        }
-        Ok(())
+        DirectoryCopies { directory: self.host.directory.clone(), timeline: source.timeline }
     }
 }
 
-async fn read_config_files(directory: &Path) -> Result<ConfigFiles, String> {
-    let mut config_files = Vec::new();
-    for name in CONFIG_FILES {
-        let path = directory.join(name);
-        match tokio::fs::read(&path).await {
-            Ok(content) => config_files.push((name, content)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            Err(error) => return Err(format!("{}: {error}", path.display())),
-        }
-    }
-    Ok(config_files)
+pub(super) async fn read_control(host: &Host, directory: &Path) -> Result<ControlData, String> {
+    let output = run(host.command("pg_controldata").arg("-D").arg(directory)).await?;
+    let control = ControlData::parse(&String::from_utf8_lossy(&output.stdout)).filter(|_| output.stderr.is_empty());
+    control.ok_or_else(|| "pg_controldata reports no valid control file".to_owned())
 }
 
-/// Restores the server's own files by writing them in place, so that they keep their owner.
-async fn restore(directory: &Path, config_files: ConfigFiles) -> Result<(), String> {
-    for (name, content) in config_files {
-        let path = directory.join(name);
-        tokio::fs::write(&path, content).await.map_err(|error| format!("{}: {error}", path.display()))?;
-    }
-    Ok(())
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, String> {
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
     tokio::task::spawn_blocking(work).await.map_err(|error| format!("the file operation was interrupted: {error}"))?
-}
-
-/// The end of a program's output.
-fn tail(output: &[u8]) -> String {
-    let output = String::from_utf8_lossy(output);
-    let output = output.trim();
-    let begin = output.char_indices().rev().nth(OUTPUT_CHARS_MAX).map_or(0, |(at, _)| at);
-    output.get(begin..).unwrap_or_default().to_owned()
 }
