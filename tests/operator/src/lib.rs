@@ -28,3 +28,7 @@ pub mod setup;
 mod simulation;
 pub mod swarm;
 mod world;
+
+// In the library, so that the tests use it too.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -8,9 +8,6 @@ use mesh_operator::plant::Bug;
 use mesh_operator::script::Script;
 use mesh_operator::swarm::Swarm;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 const USAGE: &str = "usage: mesh-operator COMMAND [--planted BUG]
   swarm COUNT [FIRST]   play COUNT seeds; print each violation shrunk, and how often each pair of features met
   seed SEED             print everything that happens in one seed

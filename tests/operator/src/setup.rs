@@ -130,20 +130,24 @@ impl Setup {
         if self.has("three-regions") && !self.follows_health_checks(ORDERS) { 3 } else { 2 }
     }
 
-    /// The parsed manifest. Parsing takes as long as many rounds, so each thread keeps its results.
+    /// The parsed manifest. Parsing takes as long as many rounds, so each thread keeps its results. Many setups have the
+    /// same text, which omits the automatic mode for that reason.
     pub fn manifest(self, service: usize) -> Manifest {
         thread_local! {
-            static PARSED: RefCell<BTreeMap<(Setup, usize), Manifest>> = const { RefCell::new(BTreeMap::new()) };
+            static PARSED: RefCell<BTreeMap<String, Manifest>> = const { RefCell::new(BTreeMap::new()) };
         }
-        let parse = || {
-            let yaml = self.yaml(service);
-            mesh_manifest::parse(&yaml, "manifest.yaml").unwrap_or_else(|problems| panic!("{problems:?} in\n{yaml}"))
+        let parse = |yaml: &str| {
+            mesh_manifest::parse(yaml, "manifest.yaml").unwrap_or_else(|problems| panic!("{problems:?} in\n{yaml}"))
         };
-        // These setups rarely repeat, and would only fill the memory.
-        if self.has_resources() {
-            return parse();
-        }
-        PARSED.with_borrow_mut(|parsed| parsed.entry((self, service)).or_insert_with(parse).clone())
+        let yaml = self.yaml(service);
+        // These texts rarely repeat, and would only fill the memory.
+        let mut manifest = if service == ORDERS && self.has_resources() {
+            parse(&yaml)
+        } else {
+            PARSED.with_borrow_mut(|parsed| parsed.entry(yaml).or_insert_with_key(|yaml| parse(yaml)).clone())
+        };
+        manifest.policy.automatic = serde_json::from_value(MODES[self.mode].into()).expect("an automatic mode");
+        manifest
     }
 
     fn yaml(self, service: usize) -> String {
@@ -181,14 +185,12 @@ procedures:
       - {{ name: ask, approve: Continue }}
       - {{ name: rest, wait: 30s }}
 policy:
-  automatic: \"{mode}\"
   sustained: 5s
   cooldown: 5m
   fence-timeout: 30s
   catch-up-timeout: 30s
   promote-timeout: 1m
-",
-            mode = MODES[self.mode]
+"
         );
         let mut line = |text: &str| writeln!(yaml, "{text}").expect("a string has room");
         if self.has("short-ttl") {

@@ -55,7 +55,7 @@ impl Simulation {
             emergency: None,
             people: People::new(setup),
             notifications: Vec::new(),
-            fences: drift::watched_fences(&setup.manifest(ORDERS), &region_id(0)).iter().map(drift::subject).collect(),
+            fences: Vec::new(),
             call_fault: None,
             bug,
             checkers: Checkers::default(),
@@ -72,17 +72,18 @@ impl Simulation {
                 simulation.register(simulation.agents.len() - 1);
             }
         }
-        for line in [
-            "admin key enroll ann",
-            "admin key enroll bob",
-            "apply orders",
-            "service enable orders",
-            "traffic init orders",
-        ] {
-            simulation.command(line).unwrap_or_else(|refusal| panic!("{line}: {refusal}"));
-        }
+        simulation.prepare(&["admin key enroll ann", "admin key enroll bob", "apply orders"]);
+        let fences = drift::watched_fences(&simulation.orders().manifest, &region_id(0));
+        simulation.fences = fences.iter().map(drift::subject).collect();
+        simulation.prepare(&["service enable orders", "traffic init orders"]);
         simulation.wait(10 * SECOND);
         simulation
+    }
+
+    fn prepare(&mut self, commands: &[&str]) {
+        for line in commands {
+            self.command(line).unwrap_or_else(|refusal| panic!("{line}: {refusal}"));
+        }
     }
 
     pub fn register(&mut self, agent: usize) {
