@@ -9,6 +9,7 @@ mod no_silent_outage;
 mod nothing_destroyed;
 mod one_writer;
 mod ready_to_serve;
+mod standby_disabled;
 mod truthful;
 
 use std::collections::BTreeSet;
@@ -77,6 +78,7 @@ pub(crate) struct Checkers {
     fence_stays: fence_stays::FenceStays,
     truthful: truthful::Truthful,
     ready_to_serve: ready_to_serve::Checker,
+    standby_disabled: standby_disabled::StandbyDisabled,
     no_silent_outage: no_silent_outage::NoSilentOutage,
 }
 
@@ -87,6 +89,7 @@ impl Checkers {
 
     pub fn record_call(&mut self, call: &Call<'_>) {
         self.guard_at_effect.record_call(call, &mut self.violations);
+        self.ready_to_serve.record_call(call, &mut self.violations);
         nothing_destroyed::record_call(call, &mut self.violations);
     }
 
@@ -106,6 +109,7 @@ impl Checkers {
         self.guard_at_effect.record_round(round);
         self.fence_stays.record_round(round, &mut self.violations);
         self.ready_to_serve.record_round(round, &mut self.violations);
+        self.standby_disabled.record_round(round, &mut self.violations);
         self.truthful.record_round(round, &mut self.violations);
         self.no_silent_outage.record_round(round, &mut self.violations);
     }

@@ -12,10 +12,10 @@ use mesh_core::state::run::RunCause;
 use mesh_core::state::{ClusterState, Command};
 
 use crate::people::verb;
-use crate::setup::RESOURCE_OPTIONS;
+use crate::setup::{EXTENDED_OPTIONS, RESOURCE_OPTIONS};
 use crate::world::{Link, World};
 
-pub const FEATURES: [&str; 25] = [
+pub const FEATURES: [&str; 29] = [
     "failover",
     "switchover",
     "automatic",
@@ -41,6 +41,10 @@ pub const FEATURES: [&str; 25] = [
     "capacity",
     "events",
     "throttle",
+    "msk",
+    "global-table",
+    "slow",
+    "resource-check",
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -84,7 +88,7 @@ impl Coverage {
         *self.verbs.entry(verb.to_owned()).or_default() += 1;
         self.record_pairs(match verb {
             "run approve" | "migrate cutover" | "migrate finish" => bit("approval"),
-            "turn-on" | "turn-off" => bit("outsider"),
+            "turn-on" | "turn-off" | "open-part" => bit("outsider"),
             "apply" => bit("manifest"),
             "restore" => bit("restore"),
             "kill-leader" | "kill-agent" | "kill-before-next-call" | "kill-after-next-call" => bit("kill"),
@@ -117,7 +121,7 @@ impl Coverage {
             add("freeze", cluster.active_freeze(id, cluster.now).is_some());
             add("restore", service.unconfirmed);
         }
-        for option in RESOURCE_OPTIONS {
+        for option in RESOURCE_OPTIONS.into_iter().chain(EXTENDED_OPTIONS) {
             add(option, world.setup.declares(option));
         }
         add("emergency", has_emergency);
@@ -142,11 +146,11 @@ impl Coverage {
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (row, (name, counts)) in FEATURES.iter().zip(&self.pairs).enumerate() {
-            write!(f, "{name:<11}")?;
+            write!(f, "{name:<15}")?;
             counts[..=row].iter().try_for_each(|count| write!(f, "{count:>7}"))?;
             writeln!(f)?;
         }
-        write!(f, "{:11}", "")?;
+        write!(f, "{:15}", "")?;
         FEATURES.iter().try_for_each(|name| write!(f, "{name:>7.6}"))
     }
 }

@@ -43,8 +43,8 @@ impl Simulation {
                 let shares = [0, 1, 2].map(|other| if other == region { 100 } else { 0 });
                 application.name = DnsName { shares, changed_at: self.world.now, edited: true, ..application.name };
             }
-            (verb @ ("turn-on" | "turn-off"), Some(region)) => {
-                self.resize_by_hand(words[1], region, verb == "turn-on")?
+            (verb @ ("turn-on" | "turn-off" | "open-part" | "reject-part" | "stall" | "unstall"), Some(region)) => {
+                self.resource_fault(verb, words[1], region)?;
             }
             (verb, Some(region)) => self.fault_in(verb, region)?,
             (verb, None) => self.report_problem(verb)?,
@@ -107,15 +107,24 @@ impl Simulation {
     }
 
     /// Capacity that is turned on gets larger than the manifest asks.
-    fn resize_by_hand(&mut self, name: &str, region: usize, is_on: bool) -> Result<(), String> {
+    fn resource_fault(&mut self, verb: &str, name: &str, region: usize) -> Result<(), String> {
         let (resource, _) = Resource::ALL.into_iter().find(|(_, existing)| *existing == name).expect("a resource");
         let world = &mut self.world;
-        let size = if is_on { 1 + u32::from(resource.is_capacity()) } else { 0 };
         let exists = world.setup.declares(resource.option()) && !world.applications[ORDERS].destroyed[region];
-        if !exists || world.regions[region].link == Link::Lost || world.resource(resource, region).size == size {
+        if !exists || world.regions[region].link == Link::Lost {
             return Err("nothing to change".to_owned());
         }
-        world.resize(resource, region, size, true);
+        let (now, size) = (world.now, 1 + u32::from(resource.is_capacity()));
+        let state = &mut world.regions[region].resources[resource as usize];
+        match verb {
+            "turn-on" if state.size != size => world.resize(resource, region, size, true),
+            "turn-off" if state.size > 0 || state.is_partial => world.resize(resource, region, 0, true),
+            "open-part" if !state.is_partial => world.open_in_part(resource, region, true),
+            "reject-part" if !state.rejects_part => state.rejects_part = true,
+            "stall" if state.stalled_since.is_none() => state.stalled_since = Some(now),
+            "unstall" if state.stalled_since.is_some() => state.stalled_since = None,
+            _ => return Err("nothing to change".to_owned()),
+        }
         Ok(())
     }
 

@@ -7,9 +7,12 @@ use crate::checker::Violations;
 use crate::coverage::Coverage;
 use crate::plant::Bug;
 use crate::script::{LAST_LINE, Script};
-use crate::setup::{KINDS, MODES, OPTIONS, ORDERS, REGIONS, RESOURCE_OPTIONS, ROUTINGS, SERVICES, Setup, region_of};
+use crate::setup::{
+    BASIC_OPTIONS, EXTENDED_OPTIONS, KINDS, MODES, ORDERS, REGIONS, RESOURCE_OPTIONS, ROUTINGS, SERVICES, Setup,
+    region_of,
+};
 use crate::simulation::Simulation;
-use crate::world::{Gate, Link};
+use crate::world::{Gate, Link, Resource};
 
 /// Seconds after a line. Short waits put the next line between two steps of a run.
 const WAITS: [u64; 16] = [0, 0, 1, 1, 2, 3, 4, 6, 9, 15, 30, 30, 45, 150, 150, 1000];
@@ -106,6 +109,26 @@ const RESOURCE_THEMES: [&[(u64, &str)]; RESOURCE_OPTIONS.len()] = [
     &[(2, "turn-on stage {r}"), (1, "turn-off stage {a}")],
 ];
 
+/// From this seed on, every eighth has resources and [`EXTENDED_OPTIONS`]. None of them is a multiple of four.
+pub const FIRST_EXTENDED_SEED: u64 = 2_006;
+
+/// The further lines of those seeds, after the options that they need.
+const EXTENDED_LINES: [(&[&str], u64, &str); 13] = [
+    (&["msk"], 2, "turn-off msk {o}"),
+    (&["msk"], 1, "turn-off msk {a}"),
+    (&["global-table"], 1, "turn-off global-table {r}"),
+    (&["global-table"], 2, "stall global-table {o}"),
+    (&["events"], 1, "open-part event-source {r}"),
+    (&["events"], 1, "reject-part event-source {r}"),
+    (&["throttle"], 1, "open-part stage {r}"),
+    (&["slow", "cache"], 1, "stall cache {r}"),
+    (&["slow", "events"], 1, "stall event-source {r}"),
+    (&["slow", "capacity"], 1, "stall tasks {o}"),
+    (&["slow", "capacity"], 1, "stall nodes {o}"),
+    (&["slow", "capacity"], 1, "stall pods {o}"),
+    (&["slow", "capacity"], 1, "stall instances {o}"),
+];
+
 /// SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", OOPSLA 2014).
 struct Rng(u64);
 
@@ -134,7 +157,7 @@ pub struct SequenceResult {
 
 pub fn play(seed: u64, bug: Option<Bug>) -> SequenceResult {
     let mut rng = Rng(seed.wrapping_mul(0xd134_2543_de82_ef95));
-    let options = u32::try_from(rng.below(1 << (OPTIONS.len() - RESOURCE_OPTIONS.len()))).expect("few options");
+    let options = u32::try_from(rng.below(1 << BASIC_OPTIONS)).expect("few options");
     // Half of the sequences have the default.
     let routing = rng.below(2) * (1 + rng.below(ROUTINGS.len() - 1));
     let mut setup = Setup { kind: rng.below(KINDS.len()), mode: rng.below(MODES.len()), routing, options };
@@ -144,13 +167,21 @@ pub fn play(seed: u64, bug: Option<Bug>) -> SequenceResult {
     if setup.has_table() || lines.iter().any(|(_, line)| line.contains("migrate")) {
         setup = setup.with("migration").expect("an option");
     }
-    if seed >= FIRST_SEED_WITH_RESOURCES && seed.is_multiple_of(4) {
+    let is_extended = seed.checked_sub(FIRST_EXTENDED_SEED).is_some_and(|nth| nth.is_multiple_of(8));
+    if is_extended || (seed >= FIRST_SEED_WITH_RESOURCES && seed.is_multiple_of(4)) {
         for (option, theme) in RESOURCE_OPTIONS.into_iter().zip(RESOURCE_THEMES) {
             if rng.below(2) == 0 {
                 setup = setup.with(option).expect("an option");
                 lines.extend_from_slice(theme);
             }
         }
+    }
+    if is_extended {
+        for option in EXTENDED_OPTIONS.into_iter().filter(|_| rng.below(2) == 0) {
+            setup = setup.with(option).expect("an option");
+        }
+        let usable = EXTENDED_LINES.into_iter().filter(|(needs, ..)| needs.iter().all(|option| setup.declares(option)));
+        lines.extend(usable.map(|(_, weight, line)| (weight, line)));
     }
     let mut simulation = Simulation::new(setup, bug, false);
     let mut script = Script { setup, lines: Vec::new() };
@@ -280,6 +311,14 @@ fn repairs(simulation: &Simulation) -> Vec<String> {
             (has_killed, "meshctl admin cluster replace-agent"),
         ];
         lines.extend(repairs.iter().filter(|(is_needed, _)| *is_needed).map(|(_, verb)| format!("{verb} {name}")));
+        for (state, (resource, noun)) in region.resources.iter().zip(Resource::ALL) {
+            if state.stalled_since.is_some() {
+                lines.push(format!("unstall {noun} {name}"));
+            }
+            if resource.is_only_checked() && state.edited && state.size == 0 {
+                lines.push(format!("turn-on {noun} {name}"));
+            }
+        }
         let stopped = world.applications.iter().zip(SERVICES).filter(|(application, _)| application.stopped[index]);
         lines.extend(stopped.map(|(_, service)| format!("start-application {service} {name}")));
     }

@@ -38,11 +38,13 @@ pub enum Bug {
     PagesAreDropped,
     /// The steps that add capacity or admit requests end at once, and no fence is read that would show it.
     ResourcesAreAssumed,
+    /// The steps for MSK and the global table pass at once.
+    ChecksAreAssumed,
 }
 
 impl Bug {
     /// Each bug, with the invariant that must find it.
-    pub const ALL: [(Self, &str); 14] = [
+    pub const ALL: [(Self, &str); 16] = [
         (Self::FenceLeavesSessions, "OneWriter"),
         (Self::HealthIsAssumed, "GuardAtEffect"),
         (Self::ReplicaIsAssumed, "GuardAtEffect"),
@@ -57,6 +59,8 @@ impl Bug {
         (Self::OutagesAreNotRaised, "NoSilentOutage"),
         (Self::PagesAreDropped, "NoSilentOutage"),
         (Self::ResourcesAreAssumed, "ReadyToServe"),
+        (Self::ChecksAreAssumed, "ReadyToServe"),
+        (Self::FencesAreNotRead, "StandbyDisabled"),
     ];
 }
 
@@ -94,6 +98,9 @@ impl Simulation {
             Some(Bug::ReplicaIsAssumed) => job.action.role() == StepRole::TargetPreflight,
             Some(Bug::CatchUpIsAssumed) => job.action.role() == StepRole::CatchUp,
             Some(Bug::ResourcesAreAssumed) => matches!(job.action.role(), StepRole::Capacity | StepRole::Unfence),
+            Some(Bug::ChecksAreAssumed) => {
+                matches!(job.action.name(), "msk-check" | "dynamodb-check" | "dynamodb-await-lag")
+            }
             _ => false,
         };
         if is_assumed { ResourceObservation::Satisfied { read_back: "{}".to_owned() } } else { observation }

@@ -3,6 +3,7 @@
 //! These are models of `crates/kinds`: each has the checks of the real provider, and no others.
 
 mod aurora;
+mod checked;
 mod postgres;
 mod rds;
 mod resources;
@@ -16,7 +17,7 @@ use mesh_core::plan::{Action, Program};
 use mesh_core::policy::migration::REVERSE_COPY_PREFIX;
 
 use crate::setup::{region_in, region_of, service_of};
-use crate::world::{DnsName, World};
+use crate::world::{DnsName, Resource, World};
 
 /// `accepted`: a call of this intent was accepted.
 pub fn observe(world: &World, job: &Job, accepted: bool) -> ResourceObservation {
@@ -29,6 +30,8 @@ pub fn observe(world: &World, job: &Job, accepted: bool) -> ResourceObservation 
         Action::Resource(ResourceStep::Dns(step)) => {
             observe_name(&world.applications[service_of(&job.service)].name, job, step)
         }
+        Action::Resource(ResourceStep::Msk(step)) => checked::observe_status(world, Resource::Msk, &step.to),
+        Action::Resource(ResourceStep::DynamodbGlobalTable(step)) => checked::observe_global_table(world, step),
         Action::Resource(step) => resources::observe(world, job, step),
         Action::HookFence { .. } => done_if(world.regions[region].hook_fenced),
         Action::HookUnfence { .. } => done_if(!world.regions[region].hook_fenced),
@@ -57,7 +60,7 @@ pub fn call(world: &mut World, job: &Job) -> CallResult {
             let changed_at = if shares == name.shares { name.changed_at } else { world.now };
             *name = DnsName { shares, ttl, token: job.token, changed_at, edited: false };
         }
-        Action::Resource(step) => resources::call(world, job, step),
+        Action::Resource(step) => return resources::call(world, job, step),
         Action::HookFence { .. } => world.regions[region].hook_fenced = true,
         Action::HookUnfence { .. } => world.regions[region].hook_fenced = false,
         // It only notes where the copy back begins.

@@ -25,7 +25,7 @@ pub const KINDS: [&str; 8] =
 /// How the name of `orders` is moved. The other services use the first.
 pub const ROUTINGS: [&str; 4] = ["route53-records", "route53-health", "rfc2136", "mesh-dns"];
 pub const MODES: [&str; 4] = ["off", "notify", "fence", "full"];
-pub const OPTIONS: [&str; 12] = [
+pub const OPTIONS: [&str; 16] = [
     "passive-standby",
     "three-regions",
     "two-agents",
@@ -38,9 +38,17 @@ pub const OPTIONS: [&str; 12] = [
     "capacity",
     "events",
     "throttle",
+    "msk",
+    "global-table",
+    "slow",
+    "resource-check",
 ];
-/// The last of [`OPTIONS`]: resources of `orders` beside its data.
+/// The number of [`OPTIONS`] that come before those about resources.
+pub const BASIC_OPTIONS: usize = 8;
+/// Resources of `orders` beside its data.
 pub const RESOURCE_OPTIONS: [&str; 4] = ["cache", "capacity", "events", "throttle"];
+/// Two resources that the mesh only checks, changes that take time, and a health check that depends on the resources.
+pub const EXTENDED_OPTIONS: [&str; 4] = ["msk", "global-table", "slow", "resource-check"];
 
 /// Written as words: a kind, an automatic mode, a routing, and any options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,10 +90,10 @@ impl Setup {
     }
 
     pub const fn has_resources(self) -> bool {
-        self.options >> (OPTIONS.len() - RESOURCE_OPTIONS.len()) != 0
+        self.options >> BASIC_OPTIONS != 0
     }
 
-    /// Whether the manifest has this one of [`RESOURCE_OPTIONS`]. A `multi` service cannot have a throttle.
+    /// Whether this option about resources applies. A `multi` service cannot have a throttle.
     pub fn declares(self, option: &str) -> bool {
         self.has_resources() && self.has(option) && (option != "throttle" || self.has_data())
     }
@@ -262,10 +270,18 @@ policy:
             ("capacity", "tasks, ecs: { services", "{ cluster: c#, service: app, tasks: 1 }"),
             ("capacity", "pods, eks: { clusters", cluster),
             ("capacity", "instances, auto-scaling: { min-capacity: 1, groups", "group-#"),
-            ("events", "events, lambda-event-source: { mappings", "[mapping-#]"),
+            ("events", "events, lambda-event-source: { mappings", "[first-#, second-#]"),
+            ("msk", "kafka, msk: { clusters", "kafka-#"),
         ];
         let declared = resources.into_iter().filter(|(option, ..)| self.declares(option));
-        declared.map(|(_, start, entry)| format!("{{ name: {start}: {} }} }}", self.by_region(entry))).collect()
+        let table = self.declares("global-table").then(|| {
+            let regions = REGIONS[..self.regions()].join(", ");
+            format!("{{ name: items, dynamodb-global-table: {{ table: items, regions: [{regions}] }} }}")
+        });
+        declared
+            .map(|(_, start, entry)| format!("{{ name: {start}: {} }} }}", self.by_region(entry)))
+            .chain(table)
+            .collect()
     }
 
     fn fences_of_orders(self) -> Vec<String> {

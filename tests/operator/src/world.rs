@@ -122,11 +122,11 @@ impl World {
                 },
                 table: setup.has_table().then(Writes::default),
                 hook_fenced: region > 0,
-                resources: [ResourceState {
-                    size: u32::from(region == 0),
+                resources: Resource::ALL.map(|(resource, _)| ResourceState {
+                    size: u32::from(region == 0 || resource.is_only_checked()),
                     changed_at: START,
                     ..ResourceState::default()
-                }; Resource::ALL.len()],
+                }),
                 ..Region::default()
             }
         };
@@ -170,7 +170,11 @@ impl World {
         let application = &self.applications[service];
         let lacks_database =
             service != FRONT && self.setup.engine().is_some() && !self.regions[region].database.is_running();
-        !self.is_up(region) || application.stopped[region] || application.destroyed[region] || lacks_database
+        !self.is_up(region)
+            || application.stopped[region]
+            || application.destroyed[region]
+            || lacks_database
+            || self.lacks_prerequisite(service, region)
     }
 
     /// The writes that the region stores.
@@ -195,6 +199,7 @@ impl World {
     /// One round: replicas receive the writes of the previous round, and then clients write.
     pub fn advance(&mut self) {
         self.rebuild_deposed_clusters();
+        self.advance_transitions();
         for region in 0..3 {
             let replica = self.regions[region].database;
             if let Some(source) = replica.source.filter(|_| self.is_streaming(region) && !replica.replication_paused) {
@@ -215,7 +220,8 @@ impl World {
             && !(0..3).any(|region| self.is_up(region) && self.is_writer(region));
         for (service, region) in (0..3).flat_map(|service| (0..3).map(move |region| (service, region))) {
             let has_clients = service == ORDERS && self.applications[service].name.shares[region] > 0;
-            let fails = self.is_broken(service, region) || cannot_write && has_clients;
+            let fails =
+                self.is_broken(service, region) || self.is_degraded(service, region) || cannot_write && has_clients;
             let since = &mut self.applications[service].failing_since[region];
             *since = fails.then(|| since.unwrap_or(self.now));
         }
@@ -243,7 +249,10 @@ impl World {
 
     /// What `terraform apply` does: creates whatever `orders` lacks in the region.
     pub fn deploy(&mut self, region: usize) {
-        self.applications[ORDERS].destroyed[region] = false;
+        if std::mem::take(&mut self.applications[ORDERS].destroyed[region]) {
+            self.resize(Resource::Msk, region, 1, false);
+            self.resize(Resource::GlobalTable, region, 1, false);
+        }
         if self.setup.has_table() {
             self.regions[region].table.get_or_insert_default();
         }

@@ -1,33 +1,32 @@
-//! Sequences with a cache, capacity, an event source and a throttle.
+//! Sequences with a cache, capacity, an event source, a throttle, MSK and a global table.
 
 use mesh_operator::coverage::FEATURES;
-use mesh_operator::generate::FIRST_SEED_WITH_RESOURCES;
+use mesh_operator::generate::{FIRST_EXTENDED_SEED, FIRST_SEED_WITH_RESOURCES};
 use mesh_operator::plant::Bug;
 use mesh_operator::script::Script;
-use mesh_operator::setup::RESOURCE_OPTIONS;
+use mesh_operator::setup::{EXTENDED_OPTIONS, RESOURCE_OPTIONS};
 use mesh_operator::swarm::Swarm;
 
 #[test]
 fn resources_meet_migrations_rollouts_and_outsiders_without_a_violation() {
     let swarm = Swarm::play((FIRST_SEED_WITH_RESOURCES..).step_by(4).take(400), None);
-    let reports = swarm.reports(None);
-    assert!(reports.is_empty(), "{}", reports.join("\n"));
+    assert_covers(&swarm, RESOURCE_OPTIONS);
+}
 
-    let index = |feature: &str| FEATURES.iter().position(|existing| *existing == feature).unwrap();
-    for resource in RESOURCE_OPTIONS {
-        for other in ["migration", "rollout", "outsider"] {
-            assert!(swarm.coverage.pairs[index(resource)][index(other)] > 0, "{resource} never met {other}");
-        }
+#[test]
+fn slow_partial_and_checked_resources_meet_them_without_a_violation() {
+    let swarm = Swarm::play((FIRST_EXTENDED_SEED..).step_by(8).take(400), None);
+    assert_covers(&swarm, EXTENDED_OPTIONS);
+    for verb in ["open-part", "reject-part", "stall", "unstall"] {
+        assert!(swarm.coverage.verbs.contains_key(verb), "{verb} never had an effect");
     }
 }
 
 #[test]
 fn a_target_that_is_left_without_a_resource_is_found() {
     for resource in RESOURCE_OPTIONS {
-        let script: Script = format!("rds off {resource}; meshctl switchover orders --to us-west-2").parse().unwrap();
-        assert!(script.play(None, false).is_empty(), "{script}");
-        let violations = script.play(Some(Bug::ResourcesAreAssumed), false);
-        assert!(violations.iter().any(|service| service.invariant == "ReadyToServe"), "{script}: {violations:?}");
+        let script = format!("rds off {resource}; meshctl switchover orders --to us-west-2");
+        assert_finds(&script, Bug::ResourcesAreAssumed, "ReadyToServe");
     }
 }
 
@@ -35,4 +34,49 @@ fn a_target_that_is_left_without_a_resource_is_found() {
 fn a_shift_sends_no_clients_to_a_closed_stage() {
     let script: Script = "rds off throttle; meshctl traffic shift orders us-west-2=100".parse().unwrap();
     assert!(script.play(None, false).is_empty(), "{script}");
+}
+
+#[test]
+fn a_standby_that_stays_enabled_in_whole_or_in_part_is_found() {
+    let moved = "rds off passive-standby events throttle slow; meshctl switchover orders --to us-west-2; wait 3000s";
+    for fault in ["turn-on event-source", "open-part event-source", "turn-on stage", "open-part stage"] {
+        assert_finds(&format!("{moved}; {fault} us-east-1"), Bug::FencesAreNotRead, "StandbyDisabled");
+    }
+}
+
+#[test]
+fn a_shift_to_a_failed_cluster_or_an_unusable_replica_is_found() {
+    let shift = "wait 45s; wait 5s; meshctl traffic shift orders us-east-1=50 us-west-2=50";
+    for fault in ["turn-off msk", "turn-off global-table", "stall global-table"] {
+        let script = format!("web off msk global-table; {fault} us-west-2; {shift}");
+        assert_finds(&script, Bug::ChecksAreAssumed, "ReadyToServe");
+    }
+}
+
+#[test]
+fn a_resource_that_fails_the_health_check_pages() {
+    let setup = "rds off capacity events throttle msk global-table slow resource-check";
+    for resource in ["tasks", "event-source", "stage", "msk", "global-table"] {
+        assert_finds(&format!("{setup}; turn-off {resource} us-east-1"), Bug::PagesAreDropped, "NoSilentOutage");
+    }
+}
+
+fn assert_covers(swarm: &Swarm, options: [&str; 4]) {
+    let reports = swarm.reports(None);
+    assert!(reports.is_empty(), "{}", reports.join("\n"));
+
+    let index = |feature: &str| FEATURES.iter().position(|existing| *existing == feature).expect("a feature");
+    for option in options {
+        for other in ["migration", "rollout", "outsider"] {
+            let count = swarm.coverage.pairs.get(index(option)).and_then(|row| row.get(index(other)));
+            assert!(count.is_some_and(|count| *count > 0), "{option} never met {other}");
+        }
+    }
+}
+
+fn assert_finds(script: &str, bug: Bug, invariant: &str) {
+    let script: Script = script.parse().expect("a script");
+    assert!(script.play(None, false).is_empty(), "{script}");
+    let violations = script.play(Some(bug), false);
+    assert!(violations.iter().any(|violation| violation.invariant == invariant), "{script}: {violations:?}");
 }

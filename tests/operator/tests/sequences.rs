@@ -113,8 +113,12 @@ fn each_planted_bug_is_found_by_its_invariant() {
                 violation.invariant == invariant && !generate::play(*seed, None).violations.contains(violation)
             })
         };
-        let first = if bug == Bug::ResourcesAreAssumed { generate::FIRST_SEED_WITH_RESOURCES } else { 1 };
-        assert!((first..first + PLANTED_SEEDS).any(|seed| finds(&seed)), "{invariant} does not find {bug:?}");
+        let (first, step) = match (bug, invariant) {
+            (Bug::ResourcesAreAssumed, _) => (generate::FIRST_SEED_WITH_RESOURCES, 1),
+            (Bug::ChecksAreAssumed, _) | (_, "StandbyDisabled") => (generate::FIRST_EXTENDED_SEED, 8),
+            _ => (1, 1),
+        };
+        assert!((0..PLANTED_SEEDS).any(|nth| finds(&(first + nth * step))), "{invariant} does not find {bug:?}");
     }
 }
 

@@ -69,7 +69,7 @@ impl GuardAtEffect {
         let works = |region: usize| {
             let state = &before.regions[region];
             let writes = before.is_writer(region) && !state.loss_approved && !state.manually_unfenced;
-            !before.is_broken(service, region) && (writes || !follows_writer)
+            !before.is_broken(service, region) && !before.is_degraded(service, region) && (writes || !follows_writer)
         };
         let fails = |region: usize| {
             before.is_broken(service, region) && self.broken[service][region].has_lasted(HEALTH_AGE_MAX, after.now)

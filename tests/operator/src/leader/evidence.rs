@@ -94,6 +94,11 @@ impl Simulation {
             };
             report(fence, reading, world.now);
         }
+        let has_global_table = index == ORDERS && world.setup.declares("global-table");
+        if has_global_table && agent.region != region && agent.region == region_of(&service.active) {
+            let lag = Duration::from_millis(world.global_table_lag(region));
+            report("items", Reading::ReplicaLag { lag }, world.now);
+        }
         let database = &world.regions[region].database;
         if index != FRONT && agent.region == region && database.source.is_some() && database.is_running() {
             let measured_at = if world.is_streaming(region) { world.now } else { database.caught_up_at };
@@ -124,11 +129,14 @@ impl Simulation {
     }
 
     fn read_resource(&self, resource: Resource, region: usize) -> Reading {
-        let violations = self.world.resource(resource, region);
-        let (state, open_for) = match violations.size {
+        let current = self.world.resource(resource, region);
+        let age = self.world.now - current.changed_at;
+        let (state, open_for) = match current.size {
             _ if self.world.applications[ORDERS].destroyed[region] => (FenceState::Unknown, 0),
-            0 => (FenceState::Fenced, 0),
-            _ => (FenceState::Unfenced, self.world.now - violations.changed_at),
+            _ if resource == Resource::EventSource && current.transition.is_some() => (FenceState::Unknown, 0),
+            0 if !current.is_partial => (FenceState::Fenced, 0),
+            0 if resource == Resource::Stage => (FenceState::Partial, age),
+            _ => (FenceState::Unfenced, age),
         };
         Reading::Fence { state, unfenced_for: Duration::from_millis(open_for) }
     }

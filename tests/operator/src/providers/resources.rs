@@ -1,13 +1,13 @@
-//! ElastiCache, ECS, EKS, Auto Scaling, Lambda and API Gateway. A call takes effect at once.
+//! ElastiCache, ECS, EKS, Auto Scaling, Lambda and API Gateway.
 
 use mesh_core::kinds::api_gateway::StageStep;
 use mesh_core::kinds::{ResourceStep, elasticache};
 use mesh_core::model::ids::{Generation, StepId};
-use mesh_core::plan::job::{Job, ResourceObservation};
+use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Direction, StepRole};
 use serde_json::{Value, json};
 
-use super::{blocked, done_if};
+use super::{blocked, done_if, pending};
 use crate::setup::{ORDERS, region_of};
 use crate::world::{Resource, World};
 
@@ -24,9 +24,18 @@ pub fn observe(world: &World, job: &Job, step: &ResourceStep) -> ResourceObserva
         && resource == Resource::Stage
         && state.generation.is_some()
         && state.generation != token(job, step);
+    let is_changing = job.action.mutates() && state.transition.is_some();
+    if is_changing && matches!(resource, Resource::Cache | Resource::Nodes | Resource::EventSource) {
+        return pending("it is being modified");
+    }
+    let is_partial = job.action.mutates() && state.is_partial;
     match desired_size(world, job, step) {
         None => blocked("someone has changed its size, or the former size is not known"),
-        Some(size) if size != state.size || has_old_note => done_if(false),
+        Some(size) if size != state.size || has_old_note || is_partial => done_if(false),
+        // A stage reads back its new limits before they apply.
+        Some(_) if is_changing && resource.is_capacity() && job.direction == Direction::Forward => {
+            pending("not all of it runs yet")
+        }
         Some(size) => {
             let needed = match step {
                 ResourceStep::AutoScaling(params) if world.reaches(region, region_of(&params.from)) => {
@@ -39,11 +48,16 @@ pub fn observe(world: &World, job: &Job, step: &ResourceStep) -> ResourceObserva
     }
 }
 
-pub fn call(world: &mut World, job: &Job, step: &ResourceStep) {
+pub fn call(world: &mut World, job: &Job, step: &ResourceStep) -> CallResult {
     let (resource, region, _) = target(job, step);
+    if std::mem::take(&mut world.regions[region].resources[resource as usize].rejects_part) {
+        world.open_in_part(resource, region, false);
+        return CallResult::Unknown { reason: "not every mapping was changed".to_owned() };
+    }
     let size = desired_size(world, job, step).expect("it was observed as ready");
     world.resize(resource, region, size, false);
     world.regions[region].resources[resource as usize].generation = token(job, step);
+    CallResult::Accepted { reference: String::new() }
 }
 
 /// The resource, its region, and the check that recorded its former size.
