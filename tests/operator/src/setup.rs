@@ -25,7 +25,7 @@ pub const KINDS: [&str; 8] =
 /// How the name of `orders` is moved. The other services use the first.
 pub const ROUTINGS: [&str; 4] = ["route53-records", "route53-health", "rfc2136", "mesh-dns"];
 pub const MODES: [&str; 4] = ["off", "notify", "fence", "full"];
-pub const OPTIONS: [&str; 12] = [
+pub const OPTIONS: [&str; 16] = [
     "passive-standby",
     "three-regions",
     "two-agents",
@@ -38,9 +38,17 @@ pub const OPTIONS: [&str; 12] = [
     "capacity",
     "events",
     "throttle",
+    "msk",
+    "global-table",
+    "slow",
+    "resource-check",
 ];
-/// The last of [`OPTIONS`]: resources of `orders` beside its data.
+/// The number of [`OPTIONS`] that come before those about resources.
+pub const BASIC_OPTIONS: usize = 8;
+/// Resources of `orders` beside its data.
 pub const RESOURCE_OPTIONS: [&str; 4] = ["cache", "capacity", "events", "throttle"];
+/// Two resources that the mesh only checks, changes that take time, and a health check that depends on the resources.
+pub const EXTENDED_OPTIONS: [&str; 4] = ["msk", "global-table", "slow", "resource-check"];
 
 /// Written as words: a kind, an automatic mode, a routing, and any options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,10 +90,10 @@ impl Setup {
     }
 
     pub const fn has_resources(self) -> bool {
-        self.options >> (OPTIONS.len() - RESOURCE_OPTIONS.len()) != 0
+        self.options >> BASIC_OPTIONS != 0
     }
 
-    /// Whether the manifest has this one of [`RESOURCE_OPTIONS`]. A `multi` service cannot have a throttle.
+    /// Whether this option about resources applies. A `multi` service cannot have a throttle.
     pub fn declares(self, option: &str) -> bool {
         self.has_resources() && self.has(option) && (option != "throttle" || self.has_data())
     }
@@ -130,20 +138,24 @@ impl Setup {
         if self.has("three-regions") && !self.follows_health_checks(ORDERS) { 3 } else { 2 }
     }
 
-    /// The parsed manifest. Parsing takes as long as many rounds, so each thread keeps its results.
+    /// The parsed manifest. Parsing takes as long as many rounds, so each thread keeps its results. Many setups have the
+    /// same text, which omits the automatic mode for that reason.
     pub fn manifest(self, service: usize) -> Manifest {
         thread_local! {
-            static PARSED: RefCell<BTreeMap<(Setup, usize), Manifest>> = const { RefCell::new(BTreeMap::new()) };
+            static PARSED: RefCell<BTreeMap<String, Manifest>> = const { RefCell::new(BTreeMap::new()) };
         }
-        let parse = || {
-            let yaml = self.yaml(service);
-            mesh_manifest::parse(&yaml, "manifest.yaml").unwrap_or_else(|problems| panic!("{problems:?} in\n{yaml}"))
+        let parse = |yaml: &str| {
+            mesh_manifest::parse(yaml, "manifest.yaml").unwrap_or_else(|problems| panic!("{problems:?} in\n{yaml}"))
         };
-        // These setups rarely repeat, and would only fill the memory.
-        if self.has_resources() {
-            return parse();
-        }
-        PARSED.with_borrow_mut(|parsed| parsed.entry((self, service)).or_insert_with(parse).clone())
+        let yaml = self.yaml(service);
+        // These texts rarely repeat, and would only fill the memory.
+        let mut manifest = if service == ORDERS && self.has_resources() {
+            parse(&yaml)
+        } else {
+            PARSED.with_borrow_mut(|parsed| parsed.entry(yaml).or_insert_with_key(|yaml| parse(yaml)).clone())
+        };
+        manifest.policy.automatic = serde_json::from_value(MODES[self.mode].into()).expect("an automatic mode");
+        manifest
     }
 
     fn yaml(self, service: usize) -> String {
@@ -181,14 +193,12 @@ procedures:
       - {{ name: ask, approve: Continue }}
       - {{ name: rest, wait: 30s }}
 policy:
-  automatic: \"{mode}\"
   sustained: 5s
   cooldown: 5m
   fence-timeout: 30s
   catch-up-timeout: 30s
   promote-timeout: 1m
-",
-            mode = MODES[self.mode]
+"
         );
         let mut line = |text: &str| writeln!(yaml, "{text}").expect("a string has room");
         if self.has("short-ttl") {
@@ -263,10 +273,18 @@ policy:
             ("capacity", "tasks, ecs: { services", "{ cluster: c#, service: app, tasks: 1 }"),
             ("capacity", "pods, eks: { clusters", cluster),
             ("capacity", "instances, auto-scaling: { min-capacity: 1, groups", "group-#"),
-            ("events", "events, lambda-event-source: { mappings", "[mapping-#]"),
+            ("events", "events, lambda-event-source: { mappings", "[first-#, second-#]"),
+            ("msk", "kafka, msk: { clusters", "kafka-#"),
         ];
         let declared = resources.into_iter().filter(|(option, ..)| self.declares(option));
-        declared.map(|(_, start, entry)| format!("{{ name: {start}: {} }} }}", self.by_region(entry))).collect()
+        let table = self.declares("global-table").then(|| {
+            let regions = REGIONS[..self.regions()].join(", ");
+            format!("{{ name: items, dynamodb-global-table: {{ table: items, regions: [{regions}] }} }}")
+        });
+        declared
+            .map(|(_, start, entry)| format!("{{ name: {start}: {} }} }}", self.by_region(entry)))
+            .chain(table)
+            .collect()
     }
 
     fn fences_of_orders(self) -> Vec<String> {
