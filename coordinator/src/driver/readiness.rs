@@ -38,8 +38,8 @@ mod check_result;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The first check of a term, and the first after a change, come after the usual interval divided by this.
 const SOON_DIVISOR: u32 = 5;
-/// After a run, or if the ready standby fails, the last result is known to be obsolete. The next two checks then come
-/// after the usual interval divided by this.
+/// After a run, or if a standby fails or accepts writes, the last result is known to be obsolete. The next two checks
+/// then come after the usual interval divided by this.
 const URGENT_DIVISOR: u32 = 100;
 /// The pause after checking a name. A check uses up to four of the five requests per second that Route 53 allows an
 /// account.
@@ -53,6 +53,7 @@ struct Schedule {
     revision: (u64, Generation, RegionId),
     /// The numbers of formerly active regions with a fence run, and without a confirmed fence.
     fencing: (usize, usize),
+    second_writer: Option<RegionId>,
     /// A run of the service is in progress, and no check is due until it ends.
     is_suspended: bool,
     /// Divides the usual interval for the check that confirms a bad result.
@@ -138,8 +139,11 @@ fn update_schedules(
             service.fence_runs.values().filter(|fencing| !fencing.is_refence).count(),
             service.unfenced_regions().count(),
         );
+        let second_writer = standby::second_writer(service).cloned();
         let divisor = match schedules.get(id) {
             Some(schedule) if schedule.fencing != fencing => URGENT_DIVISOR,
+            // A bad result stays: a fence that keeps being opened would otherwise prevent its confirmation.
+            Some(schedule) if schedule.second_writer != second_writer && !schedule.is_not_ready => URGENT_DIVISOR,
             Some(schedule) if (&schedule.revision, schedule.is_suspended) == (&revision, is_suspended) => continue,
             Some(schedule) if schedule.is_suspended || schedule.revision.1 != service.generation => URGENT_DIVISOR,
             Some(_) | None => SOON_DIVISOR,
@@ -151,6 +155,7 @@ fn update_schedules(
                 is_not_ready: false,
                 revision,
                 fencing,
+                second_writer,
                 is_suspended,
                 divisor,
                 healthy_standby: None,
@@ -266,5 +271,27 @@ async fn reprotect(node: &Node, id: &ServiceId, region: &RegionId) {
     match plans::start_due(node, id, PlanKind::Reprotect, region, BY_MESH).await {
         Ok(()) => info!(service = %id, %region, "reprotecting the service's former region"),
         Err(status) => warn!(service = %id, %region, reason = status.message(), "reprotection cannot start yet"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mesh_core::fixtures::{WEST, cluster, region, service};
+    use mesh_core::state::alert::{AlertKind, DriftPhase};
+
+    use super::*;
+
+    #[test]
+    fn the_start_and_the_end_of_a_second_writer_each_discard_the_last_result_once() {
+        let (mut cluster, mut schedules, mut soon) = (cluster(), BTreeMap::new(), |_: u32| Instant::now());
+        update_schedules(&cluster, &mut schedules, &mut soon);
+        for phase in [DriftPhase::Blocked, DriftPhase::Corrected] {
+            let (kind, text) = (AlertKind::SecondWriter, "it was promoted by hand".to_owned());
+            let drift = Command::RecordDrift { service: service("shop"), kind, region: region(WEST), phase, text };
+            cluster.apply(cluster.now, &drift);
+            assert_eq!(update_schedules(&cluster, &mut schedules, &mut soon), [service("shop")], "{phase:?}");
+            assert_eq!(schedules[&service("shop")].divisor, URGENT_DIVISOR, "{phase:?}");
+            assert!(update_schedules(&cluster, &mut schedules, &mut soon).is_empty(), "{phase:?}");
+        }
     }
 }

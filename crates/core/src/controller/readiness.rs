@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::controller::drift::open_alert;
 use crate::controller::engine::first_change::is_change;
 use crate::health::loss::LagSample;
 use crate::manifest::WriterMode;
@@ -20,6 +21,7 @@ use crate::model::time::Timestamp;
 use crate::plan::{Plan, Step};
 use crate::planner::PlanError;
 use crate::state::Service;
+use crate::state::alert::{AlertKind, DriftPhase};
 
 mod reprotect;
 #[cfg(test)]
@@ -100,11 +102,20 @@ pub fn standby_readiness(
     let (lagging, unmeasured) = check_lag(service, to, lags, now);
     blockers.extend(lagging);
     unknown.extend(unmeasured);
+    // It has an alert of its own, and the checks may have passed just before it began.
+    unknown.extend(second_writer(service).map(|region| format!("a database in {region} accepts writes")));
     match blockers.into_iter().min_by_key(|blocker| blocker.cause) {
         Some(blocker) => StandbyReadiness::NotReady(blocker),
         None if unknown.is_empty() => StandbyReadiness::Ready,
         None => StandbyReadiness::Unknown(unknown.join("; ")),
     }
+}
+
+/// The standby in which agents observe a database that accepts writes. It is no replica, and the guard opens no other
+/// region beside it.
+pub fn second_writer(service: &Service) -> Option<&RegionId> {
+    let alert = open_alert(service, AlertKind::SecondWriter)?;
+    (!alert.is_in_phase(DriftPhase::Corrected) && alert.to != service.active).then_some(&alert.to)
 }
 
 /// The copies that are too far behind, and those whose lag is unknown.

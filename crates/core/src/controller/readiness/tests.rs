@@ -74,6 +74,16 @@ fn a_region_is_ready_if_every_check_passes_and_its_lag_is_known() {
 }
 
 #[test]
+fn no_standby_is_ready_while_agents_observe_a_second_writer() {
+    let (mut shop, kind) = (shop(), AlertKind::SecondWriter);
+    for (phase, is_ready) in [(DriftPhase::Blocked, false), (DriftPhase::Corrected, true)] {
+        let alert = notification::Alert::new(kind, at(NOW), phase.name(), &region(WEST), "", &shop.manifest);
+        shop.alerts.insert(kind, alert);
+        assert_eq!(west_readiness(&shop, &[], &[lag(2, NOW)]) == StandbyReadiness::Ready, is_ready, "{phase:?}");
+    }
+}
+
+#[test]
 fn a_check_that_could_not_run_is_unknown_and_never_ready() {
     let denied = PreflightResult::Unknown("AccessDenied".to_owned());
     for action in ["rds", "route53"] {
