@@ -304,6 +304,12 @@ impl AlertEntry<'_> {
 /// The kinds that follow from the state keep their commands in the text: those that were accepted when it was written.
 fn message(kind: AlertKind, service: &Service, alert: &Alert) -> String {
     let remediations = alerts::recorded_remediations(kind, service, alert);
+    // These must reach every receiver, however late (invariant NoSilentOutage).
+    if matches!(kind, AlertKind::Started | AlertKind::RolledBack) && is_followed_by(service, alert, AlertKind::Moved) {
+        let (id, active) = (&service.manifest.service, &service.active);
+        let text = format!("{} This notification was delayed: {id} has since moved to {active}.", alert.text);
+        return alerts::full_text(&text, &remediations);
+    }
     alerts::full_text(&alert.text, &remediations)
 }
 
@@ -446,6 +452,8 @@ fn due_with(cluster: &ClusterState, view: &LeaderView, in_flight: &mut InFlight)
         let AlertEntry { service, alert, .. } = entry;
         for (step, delivery) in &alert.deliveries {
             match delivery {
+                DeliveryState::Due | DeliveryState::Refused { .. }
+                    if !is_resolve_step(step) && is_obsolete(cluster, entry) => {}
                 DeliveryState::Due | DeliveryState::Refused { .. } => {
                     commands.extend(assign(entry, step, view, in_flight))
                 }
@@ -464,6 +472,22 @@ fn due_with(cluster: &ClusterState, view: &LeaderView, in_flight: &mut InFlight)
         commands.extend(more.filter_map(|step| assign(entry, &step, view, in_flight)));
     }
     commands
+}
+
+/// Whether an all-clear has become untrue while it waited for [`RECOVERED_AFTER`] or for its receiver.
+fn is_obsolete(cluster: &ClusterState, entry: AlertEntry<'_>) -> bool {
+    let AlertEntry { service, kind, alert, .. } = entry;
+    if kind == AlertKind::Recovered {
+        let mut contradicting = AlertKind::REGION_DOWN.into_iter().chain([AlertKind::Outage, AlertKind::Moved]);
+        return alert.to != service.active
+            || cluster.moving_run(service).is_some()
+            || contradicting.any(|other| is_followed_by(service, alert, other));
+    }
+    kind == AlertKind::ReadinessRestored && is_followed_by(service, alert, AlertKind::NotReady)
+}
+
+fn is_followed_by(service: &Service, alert: &Alert, kind: AlertKind) -> bool {
+    service.alerts.get(&kind).is_some_and(|other| other.at > alert.at)
 }
 
 /// Whether to stop waiting for the agent. If the receiver detects duplicates by key, that is as soon as the agent is

@@ -404,3 +404,59 @@ fn a_service_that_only_people_move_is_reported_as_down_and_as_healthy_again() {
         "{healthy:?}"
     );
 }
+
+/// Sends the due notifications, and returns their messages.
+fn deliver(cluster: &mut ClusterState, second: u64) -> String {
+    let mut messages = Vec::new();
+    for (agent, seq, alert) in assign_due(cluster, second, &[]) {
+        finish(cluster, second, seq, sent_by(&agent));
+        messages.push(alert.message);
+    }
+    messages.join("\n")
+}
+
+#[test]
+fn a_recovery_is_not_announced_during_or_after_a_later_move() {
+    let mut cluster = with_channels(&[webhook("chat", Payload::Slack, Severity::Info)]);
+    raise_outage(&mut cluster, OUTAGE_START);
+    deliver(&mut cluster, OUTAGE_START);
+    resolve_outage(&mut cluster, OUTAGE_START + 10);
+    assert!(deliver(&mut cluster.clone(), OUTAGE_START + 100).contains("was not moved"));
+    let start = crate::fixtures::start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(OUTAGE_START + 20), &start);
+    assert!(!deliver(&mut cluster.clone(), OUTAGE_START + 100).contains("was not moved"));
+    let ended = super::run_until_idle(&mut cluster, OUTAGE_START + 21, &[], &mut super::all_done);
+    let messages = deliver(&mut cluster, ended + 100);
+    assert!(messages.contains("was moved") && !messages.contains("was not moved"), "{messages}");
+}
+
+#[test]
+fn a_refused_all_clear_is_not_repeated_after_the_next_outage_has_begun() {
+    let mut cluster = with_channels(&[webhook("chat", Payload::Slack, Severity::Info)]);
+    raise_outage(&mut cluster, OUTAGE_START);
+    deliver(&mut cluster, OUTAGE_START);
+    resolve_outage(&mut cluster, OUTAGE_START + 10);
+    let (_, seq, _) = assign_due(&mut cluster, OUTAGE_START + 100, &[]).remove(0);
+    finish(&mut cluster, OUTAGE_START + 100, seq, DeliveryState::Refused { reason: "it answered 500".to_owned() });
+    raise_outage(&mut cluster, OUTAGE_START + 101);
+    let messages = deliver(&mut cluster, OUTAGE_START + 101);
+    assert!(messages.contains("is down") && !messages.contains("healthy again"), "{messages}");
+}
+
+#[test]
+fn a_rollback_that_is_sent_after_a_later_move_names_that_move() {
+    let mut cluster = with_channels(&[webhook("chat", Payload::Slack, Severity::Info)]);
+    let shop = cluster.services.get_mut(&service("shop")).expect("the fixture has it");
+    let kind = AlertKind::RolledBack;
+    let rollback = notification::Alert::event(kind, at(1), "", &region(WEST), "Undone.", &shop.manifest);
+    notification::raise(shop, kind, rollback);
+    assert!(!deliver(&mut cluster.clone(), 2).contains("delayed"));
+    let start = crate::fixtures::start(&cluster, WEST);
+    assert_accepted(&mut cluster, at(2), &start);
+    let ended = super::run_until_idle(&mut cluster, 3, &[], &mut super::all_done);
+    let messages = deliver(&mut cluster, ended);
+    assert!(
+        messages.contains("Undone. This notification was delayed: shop has since moved to us-west-2."),
+        "{messages}"
+    );
+}
