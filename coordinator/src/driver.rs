@@ -165,7 +165,9 @@ fn round(
     for command in stalled {
         proposals.propose(&node.replica, command);
     }
-    let lease_work = leases::due_commands(node, &view.all);
+    let mut lease_work = leases::due_commands(node, &view.all);
+    node.replica
+        .with_cluster(|cluster| lease_work.commands.retain(|command| !calls.blocks(cluster, command, Instant::now())));
     for command in lease_work.commands {
         if matches!(command, Command::ProveFenced { .. }) {
             // The grant that follows this command, and what the grant makes due, are proposed with it.

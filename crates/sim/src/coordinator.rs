@@ -627,6 +627,7 @@ impl World {
         if !loss_recheck::services(&state.cluster, &due).is_empty() && !self.bug(Bug::PlanFileKnowsTheLoss) {
             loss_recheck::check(&state.cluster, &self.evidence(node, view.now, view.leader_since), &mut due);
         }
+        due.commands.retain(|command| !state.leader_state.late_calls.blocks(&state.cluster, command, now));
         for command in due.commands {
             self.propose_once(node, command);
         }

@@ -10,6 +10,7 @@ use crate::lease::MonotonicTime;
 use crate::model::ids::{Generation, ServiceId};
 use crate::model::time::Timestamp;
 use crate::plan::Direction;
+use crate::policy::progress::write_pause;
 use crate::state::{ClusterState, Command, OpenCall};
 
 /// Bounded by the state's open calls, plus those that the state has dropped and that have not ended here yet.
@@ -46,6 +47,10 @@ impl LateCalls {
 
     /// Must this command wait for a call that can still arrive, regardless of the state?
     pub fn blocks(&self, cluster: &ClusterState, command: &Command, now: MonotonicTime) -> bool {
+        self.blocks_intent(cluster, command, now) || self.blocks_write_pause(cluster, command, now)
+    }
+
+    fn blocks_intent(&self, cluster: &ClusterState, command: &Command, now: MonotonicTime) -> bool {
         let Command::OpenIntent { run, step, direction, .. } = command else { return false };
         let Some(run) = cluster.runs.get(run).filter(|run| !run.retries_forever(*direction)) else { return false };
         let Some(step) = run.plan.step(step) else { return false };
@@ -58,10 +63,30 @@ impl LateCalls {
             Direction::Forward => run.plan.generation,
             Direction::Undo => run.generation(),
         };
-        let resource = action.resource(&step.region);
+        self.blocks_resource(&run.plan.service, &action.resource(&step.region), generation, now)
+    }
+
+    /// Whether the command begins the write pause of a switchover, which a call would then prolong.
+    fn blocks_write_pause(&self, cluster: &ClusterState, command: &Command, now: MonotonicTime) -> bool {
+        let (run, step) = if let Command::OpenIntent { run, step, .. } | Command::Grant { run, step } = command {
+            (run, Some(step))
+        } else if let Command::Revoke { run } = command {
+            (run, None)
+        } else {
+            return false;
+        };
+        let Some(run) = cluster.runs.get(run) else { return false };
+        let plan = &run.plan;
+        step.is_none_or(|step| plan.step(step).is_some_and(write_pause::must_wait))
+            && cluster.services.get(&plan.service).is_some_and(|service| !write_pause::has_begun(service, run))
+            && write_pause::resources(run)
+                .any(|resource| self.blocks_resource(&plan.service, &resource, plan.generation, now))
+    }
+
+    fn blocks_resource(&self, id: &ServiceId, resource: &str, generation: Generation, now: MonotonicTime) -> bool {
         self.expiries.iter().any(|((service, call_resource, at), (end, _))| {
             let call = OpenCall { resource: call_resource.clone(), generation: *at, until: Timestamp::default() };
-            *service == run.plan.service && *end > now && call.blocks(&resource, generation)
+            service == id && *end > now && call.blocks(resource, generation)
         })
     }
 }

@@ -16,9 +16,14 @@ pub(crate) fn awaited_call<'s>(service: &'s Service, run: &Run, now: Timestamp) 
         .max_by_key(|call| call.until)
 }
 
-/// The same, if this step has to wait for it. The check of the lag waits too, so that its result is recent at the fence.
+/// The same, if this step has to wait for it.
 pub(crate) fn awaited_by<'s>(service: &'s Service, run: &Run, step: &Step, now: Timestamp) -> Option<&'s OpenCall> {
-    awaited_call(service, run, now).filter(|_| may_stop_writes(step) || step.action.role() == StepRole::AwaitLag)
+    awaited_call(service, run, now).filter(|_| must_wait(step))
+}
+
+/// The check of the lag waits too, so that its result is recent at the fence.
+pub(crate) fn must_wait(step: &Step) -> bool {
+    may_stop_writes(step) || step.action.role() == StepRole::AwaitLag
 }
 
 /// The resources that a switchover of the only writer changes until clients can write again. Empty for other runs.
@@ -39,7 +44,7 @@ fn may_stop_writes(step: &Step) -> bool {
     matches!(step.action.role(), StepRole::Fence | StepRole::StopRequests | StepRole::Traffic | StepRole::Grant)
 }
 
-fn has_begun(service: &Service, run: &Run) -> bool {
+pub(crate) fn has_begun(service: &Service, run: &Run) -> bool {
     let was_tried = |step: &Step| run.work(&step.id, Direction::Forward).is_some_and(|work| !work.intents.is_empty());
     service.authority.get(&run.plan.from).is_some_and(|old| old.state != AuthorityState::Granted)
         || run.plan.steps.iter().any(|step| may_stop_writes(step) && was_tried(step))

@@ -1,9 +1,12 @@
 //! A switchover moves the service without loss, or the old region remains the writer; neither needs an approval.
 
+use std::time::Duration;
+
 use super::{all_done, assert_accepted, assert_refused, at, outcome, run, run_id, run_until_idle};
 use crate::apply::writers;
 use crate::auth;
-use crate::fixtures::{EAST, HASH, WEST, cluster, region, service};
+use crate::controller::late_calls::LateCalls;
+use crate::fixtures::{EAST, HASH, WEST, agent, cluster, region, service};
 use crate::kinds::rds::RdsStep;
 use crate::model::ids::Generation;
 use crate::plan::job::Job;
@@ -121,4 +124,36 @@ fn only_a_failover_stops_writes_while_an_older_call_bars_a_later_step() {
             assert_eq!(run(&cluster).state, RunState::Done, "no step times out during the wait");
         }
     }
+}
+
+#[test]
+fn writes_are_not_stopped_before_a_call_has_expired_by_the_monotonic_clock() {
+    let mut cluster = started();
+    let plan = run(&cluster).plan.clone();
+    let step = |role: StepRole| plan.steps.iter().find(|step| step.action.role() == role).expect("a step");
+    let resource = step(StepRole::Promote).action.resource(&region(WEST));
+    let call = OpenCall { resource, generation: Generation(0), until: at(600) };
+    // Only the coordinator still knows the call.
+    let (mut earlier, mut calls) = (cluster.clone(), LateCalls::default());
+    earlier.services.get_mut(&service("shop")).expect("the service").open_calls.push(call);
+    calls.update(&earlier, Duration::ZERO);
+    let open = |role: StepRole| Command::OpenIntent {
+        run: run_id(),
+        step: step(role).id.clone(),
+        direction: Direction::Forward,
+        agent: agent("east-a"),
+    };
+    let grant = Command::Grant { run: run_id(), step: step(StepRole::Grant).id.clone() };
+    let commands = [open(StepRole::AwaitLag), open(StepRole::Fence), Command::Revoke { run: run_id() }, grant];
+    for command in &commands {
+        assert!(calls.blocks(&cluster, command, Duration::ZERO), "{command:?}");
+        assert!(!calls.blocks(&cluster, command, Duration::from_secs(600)), "{command:?}");
+    }
+    run_until_idle(&mut cluster, 2, &[], &mut |cluster, _, job| {
+        if job.action.role() == StepRole::Fence {
+            let is_blocked = commands.iter().any(|command| calls.blocks(cluster, command, Duration::ZERO));
+            assert!(!is_blocked, "once writes have stopped, waiting would prolong the pause");
+        }
+        Some(super::done(job))
+    });
 }
