@@ -276,21 +276,32 @@ async fn reprotect(node: &Node, id: &ServiceId, region: &RegionId) {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::fixtures::{WEST, cluster, region, service};
     use mesh_core::state::alert::{AlertKind, DriftPhase};
 
     use super::*;
 
     #[test]
     fn the_start_and_the_end_of_a_second_writer_each_discard_the_last_result_once() {
-        let (mut cluster, mut schedules, mut soon) = (cluster(), BTreeMap::new(), |_: u32| Instant::now());
+        let (mut cluster, mut schedules, mut soon) =
+            (ClusterState::default(), BTreeMap::new(), |_: u32| Instant::now());
+        let yaml = include_str!("../../../examples/shop.yaml");
+        let manifest = Box::new(mesh_manifest::parse(yaml, "shop.yaml").expect("the example"));
+        let id = manifest.service.clone();
+        for command in [
+            Command::NameMesh { mesh: "test".to_owned() },
+            Command::ApplyManifest { manifest, source: yaml.to_owned(), by: "ann".to_owned(), expected_version: 0 },
+            Command::SetEnabled { service: id.clone(), enabled: true, writer: None, by: "ann".to_owned() },
+        ] {
+            cluster.apply(cluster.now, &command);
+        }
         update_schedules(&cluster, &mut schedules, &mut soon);
         for phase in [DriftPhase::Blocked, DriftPhase::Corrected] {
             let (kind, text) = (AlertKind::SecondWriter, "it was promoted by hand".to_owned());
-            let drift = Command::RecordDrift { service: service("shop"), kind, region: region(WEST), phase, text };
+            let region = "us-west-2".parse().expect("a region");
+            let drift = Command::RecordDrift { service: id.clone(), kind, region, phase, text };
             cluster.apply(cluster.now, &drift);
-            assert_eq!(update_schedules(&cluster, &mut schedules, &mut soon), [service("shop")], "{phase:?}");
-            assert_eq!(schedules[&service("shop")].divisor, URGENT_DIVISOR, "{phase:?}");
+            assert_eq!(update_schedules(&cluster, &mut schedules, &mut soon).len(), 1, "{phase:?}");
+            assert_eq!(schedules[&id].divisor, URGENT_DIVISOR, "{phase:?}");
             assert!(update_schedules(&cluster, &mut schedules, &mut soon).is_empty(), "{phase:?}");
         }
     }

@@ -105,7 +105,8 @@ fn trigger(cluster: &mut ClusterState, kind: AlertKind) {
             assert_accepted(cluster, at(NOW), &report);
         }
         _ => {
-            let alert = Alert::new(kind, at(1), "shop-g1", &region(WEST), "", &shop(cluster).manifest);
+            let to = region(if kind == AlertKind::Recovered { EAST } else { WEST });
+            let alert = Alert::new(kind, at(1), "shop-g1", &to, "", &shop(cluster).manifest);
             notification::raise(shop(cluster), kind, alert);
         }
     }
