@@ -135,3 +135,24 @@ fn people_are_notified_of_a_standby_that_takes_longer_than_the_manifest_allows()
     assert_eq!(shop(&mut cluster).alerts[&AlertKind::StandbyOverdue].resolved_at, None);
     assert_eq!(readiness::overdue(&cluster, at(second + 3800)), [], "once");
 }
+
+#[test]
+fn a_finished_reprotect_ends_the_advice_to_reprotect() {
+    let (mut cluster, second) = moved();
+    let not_ready = Command::RecordNotReady {
+        service: service("shop"),
+        to: region(EAST),
+        since: at(second),
+        cause: NotReadyCause::Replica,
+        text: "it was the writer before".to_owned(),
+    };
+    assert_accepted(&mut cluster, at(second), &not_ready);
+    let is_reported = |cluster: &ClusterState| {
+        crate::alerts::conditions(cluster, cluster.now).iter().any(|condition| condition.kind == AlertKind::NotReady)
+    };
+    assert!(is_reported(&cluster));
+    reprotect(&mut cluster, second);
+    run_until_idle(&mut cluster, second + 1, &[], &mut all_done);
+    assert!(!is_reported(&cluster));
+    assert_eq!(shop(&mut cluster).alerts[&AlertKind::NotReady].resolved_at, None, "only a check proves readiness");
+}
