@@ -3,6 +3,8 @@
 
 mod binaries;
 mod pair;
+mod patroni;
+mod pgbouncer;
 mod proxy;
 mod relay;
 mod server;
@@ -10,6 +12,8 @@ mod writer;
 
 pub use binaries::{bin_dir, wrappers, wrappers_in};
 pub use pair::{Pair, Settings};
+pub use patroni::PatroniRegion;
+pub use pgbouncer::Bouncer;
 pub use proxy::{LeasePolling, Proxy};
 pub use relay::Relay;
 pub use server::{APP, MESH, PASSWORD, Server, ServerLocation};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use mesh_core::agent::execute::{self, IntentProgress, NextAction};
 use mesh_core::kinds::ResourceSpec;
-use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep, Postgresql};
+use mesh_core::kinds::postgres::{FenceMethod, PostgresInstance, PostgresStep, Postgresql};
 use mesh_core::model::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_core::plan::{Action, Direction, ResourceStep, RetryPolicy};
@@ -74,9 +74,13 @@ impl Harness {
 }
 
 pub async fn providers(credentials: &Path, postgresql: PostgresConfig) -> Arc<Providers> {
+    providers_in(&RegionId::new(EAST).expect("a region"), credentials, postgresql).await
+}
+
+pub async fn providers_in(region: &RegionId, credentials: &Path, postgresql: PostgresConfig) -> Arc<Providers> {
     let aws = AwsConfig { call_timeout: Duration::from_secs(2), ..AwsConfig::default() };
     let config = ProvidersConfig {
-        region: RegionId::new(EAST).expect("a region"),
+        region: region.clone(),
         aws,
         nameservers: Vec::new(),
         route53_nameservers: Vec::new(),
@@ -101,7 +105,7 @@ pub fn instance(server: &Server) -> PostgresInstance {
         password_file: Some("password".to_owned()),
         ca_file: None,
         data_directory: Some(server.data.display().to_string()),
-        fence: None,
+        fence: Some(FenceMethod::ConnectionLimit),
         patroni: None,
     }
 }
@@ -218,6 +222,12 @@ pub async fn execute(providers: &Providers, job: &Job) -> Outcome {
             _ => 0,
         };
         match execute::next(job, &progress, &observation, true) {
+            // The region has no other agent.
+            NextAction::Finish(outcome) if outcome.is_declined() => {
+                let mut job = job.clone();
+                job.evidence.insert(job.step.clone(), outcome.read_back);
+                return Box::pin(execute(providers, &job)).await;
+            }
             NextAction::Finish(outcome) => return outcome,
             NextAction::Wait(pause) => tokio::time::sleep(pause).await,
             NextAction::Call { before } => {

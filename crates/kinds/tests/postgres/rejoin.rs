@@ -14,6 +14,7 @@ pub async fn rejoin_config(harness: &Harness) -> PostgresConfig {
     PostgresConfig {
         bin_dir: Some(wrappers(&installed, harness.pair.directory.path()).expect("scripts")),
         data_directories: vec![harness.pair.primary.data.clone()],
+        ..PostgresConfig::default()
     }
 }
 
@@ -96,7 +97,7 @@ async fn a_rejoin_is_refused_where_the_agents_own_configuration_does_not_allow_i
     };
     let off = execute(&harness.providers, &run.job(action())).await;
     assert_eq!(off.result, OutcomeResult::Refused { retry: false });
-    assert!(off.detail.contains("rejoining is disabled"), "{}", off.detail);
+    assert!(off.detail.contains("needs bin_dir"), "{}", off.detail);
     let other_directory = PostgresConfig { data_directories: vec!["/nowhere".into()], ..rejoin_config(&harness).await };
     let refused = execute(&*providers(&harness.credentials, other_directory).await, &run.job(action())).await;
     assert!(refused.detail.contains("data_directories"), "{}", refused.detail);

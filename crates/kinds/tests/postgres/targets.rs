@@ -105,14 +105,13 @@ async fn a_backup_is_no_standby() {
         let preflight_output = tokio::task::block_in_place(|| {
             tokio::runtime::Handle::current().block_on(async {
                 until(replica, "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'", "1").await;
-                let refusal = refusal(&harness).await;
+                let warnings = harness.run(1).preflight().await["warnings"].to_string();
                 harness.pair.primary.sql("INSERT INTO ledger VALUES (1)").await.expect("written");
-                refusal
+                warnings
             })
         });
         backup.join().expect("no panic").expect("it has what it was to receive");
-        let refusal = preflight_output.expect("refused");
-        assert!(refusal.contains("0 of them replicate from it"), "{refusal}");
+        assert!(preflight_output.contains("0 of them replicate from it"), "{preflight_output}");
     });
 }
 

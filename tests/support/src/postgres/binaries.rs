@@ -10,8 +10,11 @@ const DEBIAN: &str = "/usr/lib/postgresql";
 /// PostgreSQL refuses root; Debian's package brings this user.
 const USERS: [&str; 2] = ["postgres", "nobody"];
 
-/// The newest installed version's programs.
+/// The programs in `MESH_POSTGRES_BIN`, or else those of the newest installed version.
 pub fn bin_dir() -> Option<PathBuf> {
+    if let Some(directory) = std::env::var_os("MESH_POSTGRES_BIN") {
+        return Some(directory.into());
+    }
     let mut versions: Vec<(u32, PathBuf)> = std::fs::read_dir(DEBIAN)
         .ok()?
         .flatten()

@@ -119,6 +119,17 @@ fn create_replica(source: &Server, replica: &mut Server) -> io::Result<()> {
 }
 
 impl Pair {
+    /// Starts one more replica, which replicates under this name.
+    pub async fn add_replica(&self, source: &Server, name: &str) -> io::Result<Server> {
+        let mut replica = Server::new(&source.bin_dir, self.directory.path().join(name), &ServerLocation::local()?);
+        create_replica(source, &mut replica)?;
+        replica.configure_address()?;
+        replica.configure(&format!("cluster_name = '{name}'"))?;
+        replica.start().await?;
+        replica.until("SELECT status FROM pg_stat_wal_receiver", "streaming").await;
+        Ok(replica)
+    }
+
     pub async fn until_streaming(&self) -> io::Result<()> {
         for _ in 0..3000 {
             let streaming = "SELECT count(*) FROM pg_stat_wal_receiver WHERE status = 'streaming'";

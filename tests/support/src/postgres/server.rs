@@ -48,6 +48,8 @@ pub struct Server {
     pub data: PathBuf,
     pub host: Ipv4Addr,
     pub port: u16,
+    /// More arguments for the next start.
+    pub options: Vec<String>,
     namespace: Option<PathBuf>,
     child: Option<Child>,
 }
@@ -62,7 +64,7 @@ fn unique_address() -> Ipv4Addr {
 impl Server {
     pub(super) fn new(bin_dir: &Path, data: PathBuf, location: &ServerLocation) -> Self {
         let ServerLocation { host, port, namespace } = location.clone();
-        Self { bin_dir: bin_dir.to_owned(), data, host, port, namespace, child: None }
+        Self { bin_dir: bin_dir.to_owned(), data, host, port, options: Vec::new(), namespace, child: None }
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -100,6 +102,7 @@ impl Server {
         let child = binaries::program(&self.bin_dir, "postgres", true, self.namespace.as_deref())
             .arg("-D")
             .arg(&self.data)
+            .args(&self.options)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -157,6 +160,26 @@ impl Server {
         Ok(rows.into_iter().flatten().flatten().next().unwrap_or_default())
     }
 
+    /// Waits until the query returns this value, and fails the test after a minute.
+    pub async fn until(&self, query: &str, expected: &str) {
+        let started = Instant::now();
+        loop {
+            let actual = self.value(query).await;
+            if actual.as_deref().is_ok_and(|actual| actual == expected) {
+                return;
+            }
+            assert!(started.elapsed() < READY_TIMEOUT, "{query}: {actual:?}, not {expected}");
+            tokio::time::sleep(POLL_INTERVAL * 5).await;
+        }
+    }
+
+    /// ALTER SYSTEM, and waits until the value is in effect.
+    pub async fn set(&self, name: &str, value: &str) {
+        self.sql(&format!("ALTER SYSTEM SET {name} = $${value}$$")).await.expect("it is set");
+        self.sql("SELECT pg_reload_conf()").await.expect("it reloads");
+        self.until(&format!("SHOW {name}"), value).await;
+    }
+
     /// SIGKILL: as if the machine was lost. Waits until the process is gone.
     pub fn kill(&mut self) {
         self.terminate(Signal::KILL);
@@ -177,48 +200,73 @@ impl Server {
     }
 
     fn signal(&self, signal: Signal) {
-        let pid = self.child.as_ref().and_then(|child| Pid::from_raw(i32::try_from(child.id()).ok()?));
-        if let Some(pid) = pid {
+        if let Some(pid) = self.postmaster() {
             let _ = rustix::process::kill_process(pid, signal);
         }
     }
 
     fn terminate(&mut self, signal: Signal) {
         self.signal(signal);
-        let Some(mut child) = self.child.take() else { return };
         let started = Instant::now();
-        while started.elapsed() < END_TIMEOUT {
-            if matches!(child.try_wait(), Ok(Some(_)) | Err(_)) {
-                return;
-            }
+        while self.has_processes() && started.elapsed() < END_TIMEOUT {
             std::thread::sleep(POLL_INTERVAL);
         }
-        let _ = child.kill();
-        let _ = child.wait();
+        self.signal(Signal::KILL);
+        if let Some(mut child) = self.child.take() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+        // Until init has reaped a server that an agent started, its pid file would prevent the next start.
+        if !self.has_processes() {
+            let _ = std::fs::remove_file(self.data.join("postmaster.pid"));
+        }
     }
 
-    /// Ends a server that something else has started over the same data. The pid file may be stale, and its number
-    /// somebody else's by now: the process has to name the directory.
-    fn stop_external(&self) {
-        let pid_file = std::fs::read_to_string(self.data.join("postmaster.pid")).unwrap_or_default();
-        let Some(number) = pid_file.lines().next().and_then(|line| line.trim().parse::<i32>().ok()) else { return };
-        let command = std::fs::read(format!("/proc/{number}/cmdline")).unwrap_or_default();
-        let ours = String::from_utf8_lossy(&command).contains(&self.data.display().to_string());
-        if let Some(pid) = Pid::from_raw(number).filter(|_| ours) {
-            let _ = rustix::process::kill_process(pid, Signal::QUIT);
+    /// An agent may have restarted the server. The pid file may be stale, so the process must run in the directory.
+    fn postmaster(&self) -> Option<Pid> {
+        let pid_file = std::fs::read_to_string(self.data.join("postmaster.pid")).ok()?;
+        let number = pid_file.lines().next()?.trim();
+        Pid::from_raw(number.parse().ok()?).filter(|_| self.is_own_process(&Path::new("/proc").join(number)))
+    }
+
+    fn has_processes(&self) -> bool {
+        std::fs::read_dir("/proc").into_iter().flatten().flatten().any(|entry| self.is_own_process(&entry.path()))
+    }
+
+    fn is_own_process(&self, process: &Path) -> bool {
+        let names_directory = |command: Vec<u8>| {
+            command.split(|byte| *byte == 0).any(|word| word == self.data.as_os_str().as_encoded_bytes())
+        };
+        match std::fs::read_link(process.join("cwd")) {
+            Ok(directory) => directory == self.data,
+            // Containers often lack the capability to read the links of another user.
+            Err(_) => std::fs::read(process.join("cmdline")).is_ok_and(names_directory),
         }
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        if self.child.is_some() {
-            self.thaw();
-            // SIGQUIT: at once, without a checkpoint; its children end too.
-            self.terminate(Signal::QUIT);
-        }
-        // A rejoin has started another one meanwhile.
-        self.stop_external();
+        self.thaw();
+        // SIGQUIT: at once, without a checkpoint; its children end too.
+        self.terminate(Signal::QUIT);
+    }
+}
+
+/// A child process that is killed when it is dropped.
+pub(super) struct Daemon(Child);
+
+impl Daemon {
+    pub(super) fn start(command: &mut std::process::Command, log: &Path) -> io::Result<Self> {
+        let log = File::options().create(true).append(true).open(log)?;
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn().map(Self)
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 
