@@ -76,6 +76,8 @@ async fn a_late_change_of_records_is_refused_by_route_53() {
     let (records, token) = (harness.records(RECORD).await, harness.token(RECORD).await);
     assert_eq!(records[0]["values"][0], OLD_ALB.1);
 
+    // The agents may have used up this second's requests, and a throttled packet never reaches the check of its token.
+    harness.post("settings", &serde_json::json!({ "route53_requests_per_second": 0 })).await;
     harness.release(&late).await;
     let packet = late_call_outcome(&harness, &late).await;
     assert_eq!(packet["operation"], "ChangeResourceRecordSets", "{packet}");
