@@ -4,6 +4,7 @@
 //! The work runs in the background: a call only begins it. It is done when the replica has replayed a new commit of the
 //! source, since a WAL receiver also reports `streaming` for a moment before each refusal.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use mesh_core::kinds::postgres::PostgresInstance;

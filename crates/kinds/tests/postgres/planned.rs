@@ -167,8 +167,7 @@ impl Deployment {
 
     /// The fence of a region that has returned after a failover.
     pub async fn fence_returned(&mut self, from: usize, to: usize) {
-        let mut action = Action::from(self.steps(from, to).fence().remove(0).action);
-        action.adapt_fence(FencePurpose::ReturnedRegion);
+        let action = self.steps(from, to).fence()[0].action.fence_for(FencePurpose::ReturnedRegion).expect("a fence");
         self.complete(from, action).await;
     }
 
