@@ -92,7 +92,7 @@ impl Host {
             .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
-    /// This file exists while the directory may be half rewound. Such a server must not be started.
+    /// This file exists while the directory may be half rewound, or must not be rewound. Only a base backup repairs it.
     pub(super) fn rewind_marker(&self) -> PathBuf {
         self.state_path("rewinding")
     }

@@ -46,6 +46,9 @@ impl PostgresProvider {
         let console = self.sessions.open(&pool.console()).await?;
         let entries = entries(&console, pool).await?;
         Ok(match action {
+            PoolAction::Check { .. } if is_globally_paused(&console).await => {
+                blocked(Problem::new("somebody has paused PgBouncer", "RESUME"))
+            }
             PoolAction::Check { host, port } => {
                 match check(&console.table("SHOW CONFIG").await?, &entries, pool, host, *port) {
                     Ok(()) => {
@@ -171,6 +174,12 @@ async fn command(console: &Session, command: &str, no_op: &str) -> Result<(), Co
         Err(StatementError::Refused { message, .. }) if message.contains(no_op) => Ok(()),
         result => Ok(result.map(drop)?),
     }
+}
+
+/// Releases before 1.19 do not show it.
+async fn is_globally_paused(console: &Session) -> bool {
+    let state = console.table("SHOW STATE").await.unwrap_or_default();
+    state.iter().any(|row| (cell(row, "key"), cell(row, "value")) == ("paused", "yes"))
 }
 
 async fn entries(console: &Session, pool: &PgBouncer) -> Result<Vec<Row>, ConnectError> {

@@ -52,6 +52,7 @@ impl PostgresProvider {
         instance: &PostgresInstance,
         source: &PostgresInstance,
     ) -> Result<ResourceObservation, ConnectError> {
+        self.sessions.find_leader(source).await?;
         let (source_state, host) = (self.state(source).await?, Host::new(&self.config, instance));
         let is_locked = host.as_ref().is_ok_and(Host::is_locked);
         match self.tasks.progress(job) {
@@ -217,7 +218,7 @@ pub(super) fn observe(local: Option<&ServerState>, source: &ServerState) -> Reso
                 local.system_identifier, source.system_identifier
             ));
         }
-        if local.timeline >= source.timeline && (!local.in_recovery || local.is_demoted()) {
+        if local.timeline >= source.timeline && !local.in_recovery {
             return blocked(format!(
                 "the server has written timeline {}, and the source's is {}: it may be the newer one. If it is not needed, \
                  stop it, move its data directory away and retry",

@@ -6,9 +6,9 @@ use super::connect::{Session, literal};
 
 /// On a fenced primary: keeps the WAL since its last checkpoint, which pg_rewind reads.
 pub(super) const REWIND: &str = "mesh_rewind";
-/// The position at which the server's oldest WAL segment begins.
-const OLDEST_WAL_SQL: &str = "SELECT min(('x' || substr(name, 9, 8))::bit(32)::bigint::numeric * 4294967296
-  + ('x' || right(name, 8))::bit(32)::bigint * size) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'";
+/// The server's WAL files, each with its `name`, its `size` and the position of its `start`.
+pub(super) const SEGMENTS_SQL: &str = "(SELECT name, size, ('x' || substr(name, 9, 8))::bit(32)::bigint::numeric * 4294967296
+  + ('x' || right(name, 8))::bit(32)::bigint * size AS start FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$' OFFSET 0) AS segments";
 
 /// On a new primary: keeps the WAL since the promotion for the server of this region.
 pub(super) fn reserved_for(region: &RegionId) -> String {
@@ -48,5 +48,5 @@ pub(super) async fn provide(source: &Session, region: &RegionId, preferred: Opti
 
 /// Whether the source still has the WAL from this position on. pg_rewind succeeds without checking that.
 pub(super) async fn has_wal_from(source: &Session, position: u64) -> Result<bool, String> {
-    Ok(source.json::<u64>(OLDEST_WAL_SQL).await? <= position)
+    Ok(source.json::<u64>(&format!("SELECT min(start) FROM {SEGMENTS_SQL}")).await? <= position)
 }

@@ -23,7 +23,8 @@ const STATE_SQL: &str = "SELECT json_build_object(
   'received_timeline', greatest(
     (SELECT timeline_id FROM pg_control_checkpoint()),
     (SELECT min_recovery_end_timeline FROM pg_control_recovery()),
-    (SELECT received_tli FROM pg_stat_wal_receiver)),
+    (SELECT received_tli FROM pg_stat_wal_receiver),
+    (SELECT max(('x' || left(name, 8))::bit(32)::int) FROM pg_ls_waldir() WHERE pg_is_in_recovery() AND name ~ '^[0-9A-F]{24}$')),
   'replay_lsn', CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() - '0/0'::pg_lsn END,
   'receive_lsn', CASE WHEN pg_is_in_recovery() THEN pg_last_wal_receive_lsn() - '0/0'::pg_lsn END,
   'flush_lsn', CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() - '0/0'::pg_lsn END,
@@ -48,7 +49,8 @@ pub(super) struct ServerState {
     pub system_identifier: String,
     /// The newest timeline that the server knows of.
     pub timeline: u32,
-    /// The newest timeline from which the server has certainly received WAL.
+    /// The newest timeline from which the server has certainly received WAL. Without a WAL receiver, only the names of
+    /// its segments show that (`findings/postgres-standby-timeline.sh`).
     pub received_timeline: u32,
     pub replay_lsn: Option<u64>,
     pub receive_lsn: Option<u64>,

@@ -462,7 +462,7 @@ fn a_rejoin_rebuilds_what_is_behind_and_never_what_may_be_newer() {
         assert_eq!(outcome(local), "ready");
     }
     assert_eq!(outcome(Some(ServerState { timeline: 4, ..primary() })), "blocked");
-    assert_eq!(outcome(Some(ServerState { has_fence_mark: true, ..replicating.clone() })), "blocked");
+    assert_eq!(outcome(Some(ServerState { has_fence_mark: true, ..replicating.clone() })), "ready", "it is copied");
     assert_eq!(outcome(Some(ServerState { system_identifier: "8".to_owned(), ..replicating })), "blocked");
     assert_eq!(kind(&rejoin::observe(None, &replica())), "blocked", "the source has to be the writer");
 }

@@ -1,9 +1,10 @@
 //! The `demote` fence.
 
 use mesh_core::state::run::OutcomeResult;
-use mesh_support::postgres::{APP, Pair};
+use mesh_support::postgres::{APP, Pair, RowIds};
 
 use super::planned::{Deployment, EAST, WEST, assert_stored, default_settings, until_replayed};
+use super::round_trips::assert_retained;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_stops_a_superuser_and_no_reader_and_libpq_finds_the_new_writer() {
@@ -93,4 +94,29 @@ async fn a_server_that_would_not_start_again_is_refused_before_a_switchover() {
     let check = mesh.steps(EAST, WEST).check_source().expect("it demotes").action;
     let refusal = mesh.attempt(EAST, check).await.detail;
     assert!(refusal.contains("pg_file_settings"), "{refusal}");
+}
+
+/// `findings/postgres-timeline-collision.sh`
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_server_that_somebody_promoted_at_the_same_position_is_copied_and_replaced() {
+    for has_source_moved_on in [false, true] {
+        let Some(mut pair) = Pair::start_with(&default_settings("")).await else { return };
+        let mut mesh = Deployment::of(&pair).await;
+        mesh.switch_over(EAST, WEST).await;
+        pair.primary.sql("SELECT pg_promote()").await.expect("promoted by hand");
+        pair.primary.sql("INSERT INTO ledger VALUES (7)").await.expect("written");
+        pair.replica.sql("INSERT INTO ledger SELECT generate_series(100, 5000)").await.expect("written");
+        if has_source_moved_on {
+            pair.replica.stop();
+            std::fs::write(pair.replica.data.join("standby.signal"), "").expect("a file");
+            std::fs::write(pair.replica.data.join("postgresql.auto.conf"), "").expect("a file");
+            pair.replica.start().await.expect("it starts");
+            pair.replica.sql("SELECT pg_promote()").await.expect("promoted again");
+        }
+        mesh.fence_returned(EAST, WEST).await;
+        let rejoined = mesh.reprotect(EAST, WEST).await;
+        assert_eq!(rejoined["how"], "base backup");
+        assert_retained(&RowIds([7].into()), &rejoined, &pair.primary.bin_dir).await;
+        assert_eq!(Pair::stored_ids(&pair.primary).await, Pair::stored_ids(&pair.replica).await);
+    }
 }

@@ -49,7 +49,8 @@ async fn clusters_switch_over_fail_over_and_rejoin_with_every_row_accounted_for(
     mesh.begin();
     mesh.fence(EAST, WEST).await;
     mesh.unfence(EAST, WEST).await;
-    for _ in 0..std::env::var("MESH_SOAK_ROUND_TRIPS").map_or(1, |count| count.parse().expect("a number")) {
+    let round_trips = std::env::var("MESH_SOAK_ROUND_TRIPS").map_or(1, |count| count.parse().expect("a number"));
+    for _ in 0..round_trips {
         let writer = ledger.writer(clusters.iter().flat_map(|cluster| &cluster.members));
         writer.until_written_at(clusters[EAST].primary().await.address()).await;
         until_all_replayed(&clusters[EAST], &clusters).await;
@@ -58,14 +59,51 @@ async fn clusters_switch_over_fail_over_and_rejoin_with_every_row_accounted_for(
         ledger.record(writer, clusters[WEST].primary().await).await;
         until_all_replayed(&clusters[WEST], &clusters).await;
 
-        clusters[WEST].kill();
+        // The old cluster is only cut off, and goes on writing.
         mesh.preflight(WEST, EAST).await;
         mesh.promote(WEST, EAST).await;
-        clusters[WEST].resume().await.expect("it returns");
         let stray = ledger.writer(&clusters[WEST].members);
         stray.until_written_at(clusters[WEST].primary().await.address()).await;
         mesh.fence_returned(WEST, EAST).await;
         assert_retained(&stray.stop(), &mesh.reprotect(WEST, EAST).await, &clusters[WEST].members[0].bin_dir).await;
         ledger.assert_in(clusters[EAST].primary().await).await;
     }
+    if round_trips > 1 {
+        collide(&mut mesh, &mut clusters, &mut ledger).await;
+    }
+}
+
+/// The old cluster restarts after the failover, and Patroni promotes it to the new cluster's timeline number.
+async fn collide(mesh: &mut Deployment, clusters: &mut [PatroniRegion], ledger: &mut Ledger) {
+    until_all_replayed(&clusters[EAST], clusters).await;
+    mesh.preflight(EAST, WEST).await;
+    mesh.promote(EAST, WEST).await;
+    let stray = ledger.writer(&clusters[EAST].members);
+    stray.until_written_at(clusters[EAST].primary().await.address()).await;
+    let lost = stray.stop();
+    until_all_replayed(&clusters[EAST], &clusters[..WEST]).await;
+    clusters[EAST].kill();
+    clusters[EAST].resume().await.expect("it returns");
+    clusters[EAST].primary().await;
+    mesh.fence_returned(EAST, WEST).await;
+    let refusal = mesh.attempt(EAST, mesh.rejoin_step(EAST, WEST)).await.detail;
+    assert!(refusal.contains("patronictl switchover"), "{refusal}");
+
+    let leader = clusters[WEST].primary().await;
+    let request = reqwest::Client::builder()
+        .no_proxy()
+        .build()
+        .expect("a client")
+        .post(format!("http://{}:{}/switchover", leader.host, clusters[WEST].api_port));
+    let body = serde_json::json!({ "leader": leader.data.file_name().and_then(|name| name.to_str()) });
+    request
+        .basic_auth(MESH, Some(PASSWORD))
+        .json(&body)
+        .send()
+        .await
+        .expect("an answer")
+        .error_for_status()
+        .expect("it switches");
+    until_all_replayed(&clusters[WEST], &clusters[WEST..]).await;
+    assert_retained(&lost, &mesh.reprotect(EAST, WEST).await, &leader.bin_dir).await;
 }

@@ -171,9 +171,13 @@ impl Deployment {
         self.complete(from, action).await;
     }
 
+    pub fn rejoin_step(&self, region: usize, active: usize) -> ResourceStep {
+        let [instance, source] = [region, active].map(|nth| self.resource.instances[&self.regions[nth]].clone());
+        PostgresStep::Rejoin { instance, source }.into()
+    }
+
     pub async fn reprotect(&mut self, region: usize, active: usize) -> Value {
         self.begin();
-        let [instance, source] = [region, active].map(|nth| self.resource.instances[&self.regions[nth]].clone());
-        self.complete(region, ResourceStep::from(PostgresStep::Rejoin { instance, source })).await
+        self.complete(region, self.rejoin_step(region, active)).await
     }
 }

@@ -4,11 +4,13 @@
 //! a call of its own: the permission for the second call is checked when the copy is complete.
 
 use mesh_core::kinds::postgres::PostgresInstance;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
 use mesh_providers::kind::{blocked, pending, ready};
 use serde_json::{Value, json};
 
 use super::copies::DirectoryCopies;
+use super::divergence::Lineage;
 use super::rebuild::{blocking, read_control};
 use super::{Replication, divergence, upstream};
 use crate::postgres::provider::connect::ConnectError;
@@ -92,8 +94,10 @@ async fn next_call(
     };
     let (local, upstream) =
         (replication.sessions.open(&member).await?, replication.sessions.open(&replication.source).await?);
-    if divergence::is_ancestor((&local, &state), (&upstream, source)).await {
-        return Ok(Ok(NextCall::Follow));
+    match divergence::lineage((&local, &state), (&upstream, source)).await {
+        Lineage::Ancestor => return Ok(Ok(NextCall::Follow)),
+        Lineage::Collision => return Ok(Err(blocked(collision(state.received_timeline, source.timeline)))),
+        Lineage::Diverged => {}
     }
     let host = match host {
         Ok(host) => host,
@@ -108,6 +112,17 @@ async fn next_call(
     let is_copied =
         copies.iter().any(|copy| std::fs::read_to_string(copy.join(POSITION_FILE)).is_ok_and(|it| it == position));
     Ok(Ok(if is_copied { NextCall::Follow } else { NextCall::Copy { member: Box::new(member), host, position } }))
+}
+
+fn collision(timeline: u32, source_timeline: u32) -> Problem {
+    let rebuild = "stop its members, move their data directories away, run `patronictl remove`, and bootstrap it as a standby cluster";
+    let hint = match timeline == source_timeline {
+        true => format!(
+            "run `patronictl switchover` in the active cluster, which starts a new timeline, and retry. Or rebuild this one: {rebuild}"
+        ),
+        false => format!("rebuild this cluster, then retry: {rebuild}"),
+    };
+    Problem::new(format!("both clusters have written a timeline {timeline}, so Patroni cannot rewind this one"), hint)
 }
 
 async fn copy(

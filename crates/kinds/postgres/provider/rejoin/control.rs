@@ -8,6 +8,8 @@ pub(super) struct ControlData {
     /// The newest timeline that the server has written or replayed.
     pub timeline: u32,
     pub is_standby: bool,
+    /// The mesh has fenced it, so its timeline does not make it the newer one. The control file does not show this.
+    pub is_demoted: bool,
     /// For a primary that was shut down cleanly: the position of its last WAL record.
     pub shutdown_at: Option<u64>,
     /// For a standby: it has replayed at least this far.
@@ -35,6 +37,7 @@ impl ControlData {
             // Until the first checkpoint after a promotion, only the second value has the new timeline.
             timeline: timeline("Latest checkpoint's TimeLineID")?.max(timeline("Min recovery ending loc's timeline")?),
             is_standby,
+            is_demoted: false,
             min_recovery_point: parse_lsn(value("Minimum recovery ending location")?)?,
             shutdown_at: Some(parse_lsn(value("Latest checkpoint location")?)?).filter(|_| is_clean),
         })
@@ -52,7 +55,7 @@ impl ControlData {
             ));
         }
         let is_newer = self.timeline > source.timeline || (self.timeline == source.timeline && !self.is_standby);
-        is_newer.then(|| {
+        (is_newer && !self.is_demoted).then(|| {
             format!(
                 "the data directory is on timeline {}, and the source's is {}: it may be the newer one. If it is not \
                  needed, move it away and retry",

@@ -13,6 +13,7 @@ use super::rebuild::Rebuild;
 use crate::postgres::provider::connect::Session;
 use crate::postgres::provider::format_lsn;
 use crate::postgres::provider::host::COMMAND_TIMEOUT;
+use crate::postgres::provider::slots::SEGMENTS_SQL;
 use crate::postgres::provider::state::{ServerState, parse_lsn};
 
 /// pg_statistic, pg_statistic_ext_data and their TOAST tables, unless somebody has rewritten them.
@@ -101,23 +102,46 @@ impl Rebuild {
     }
 }
 
-/// Whether all WAL of a server in recovery is part of the source's history.
-pub(super) async fn is_ancestor(
+/// How the WAL of a server in recovery relates to the source's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lineage {
+    /// The source has all of it.
+    Ancestor,
+    /// It may have WAL of its own, which pg_rewind can detect.
+    Diverged,
+    /// Both servers have used one timeline number for different WAL, and pg_rewind would take them for the same
+    /// (`findings/postgres-timeline-collision.sh`).
+    Collision,
+}
+
+pub(super) async fn lineage(
     (local, state): (&Session, &ServerState),
     (upstream, source): (&Session, &ServerState),
-) -> bool {
-    let timeline = state.received_timeline;
-    let proof = async {
-        // Two servers that were promoted separately use the same number for different timelines.
-        if timeline > 1 && history(local, timeline).await? != history(upstream, timeline).await? {
-            return None;
-        }
-        match timeline == source.timeline {
-            true => Some(state.in_recovery && !state.is_demoted()),
-            false => Some(state.position()? <= fork(upstream, source, timeline).await?),
-        }
+) -> Lineage {
+    let (timeline, Some(replayed)) = (state.received_timeline, state.replay_lsn) else { return Lineage::Diverged };
+    let is_same_number = timeline == source.timeline;
+    let is_same_history = history(local, timeline).await == history(upstream, timeline).await;
+    let fork = match fork(upstream, source, timeline).await {
+        _ if is_same_number && (state.is_demoted() || !is_same_history) => return Lineage::Collision,
+        _ if is_same_number => u64::MAX,
+        Some(fork) if is_same_history => fork,
+        Some(_) | None => return Lineage::Diverged,
     };
-    proof.await == Some(true)
+    // Two promotions at the same position write equal history files, so only the WAL itself can differ.
+    let query = wal_digest_sql(replayed.min(fork));
+    match query_value(local, &query).await.zip(query_value(upstream, &query).await) {
+        Some((own, other)) if own != other => Lineage::Collision,
+        Some(_) if state.position() <= Some(fork) => Lineage::Ancestor,
+        Some(_) | None => Lineage::Diverged,
+    }
+}
+
+/// A digest of the last records before a position. There is no row if the server lacks that segment.
+fn wal_digest_sql(position: u64) -> String {
+    format!(
+        "SELECT sha256(pg_read_binary_file('pg_wal/' || name, greatest({position} - start - 256, 0)::bigint, least({position} - start, 256)::bigint)) \
+         FROM {SEGMENTS_SQL} WHERE {position} > start AND {position} <= start + size ORDER BY name DESC LIMIT 1"
+    )
 }
 
 /// Where the source's history left `timeline`.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::control::ControlData;
 use super::copies::DirectoryCopies;
+use super::divergence::Lineage;
 use super::upstream::{self, Upstream};
 use super::{Replication, divergence, host_files};
 use crate::postgres::provider::connect::{OBSERVER_SESSION_NAME, Session, literal};
@@ -58,13 +59,18 @@ impl Rebuild {
                 return Err("the server is still replaying its last WAL".to_owned());
             }
             let state = last.unwrap_or(state);
+            let lineage = divergence::lineage((&local, &state), (&session, &source)).await;
             let can_follow = !self.host.rewind_marker().exists()
-                && divergence::is_ancestor((&local, &state), (&session, &source)).await
+                && lineage == Lineage::Ancestor
                 && slots::has_wal_from(&session, state.position().unwrap_or_default()).await?;
             if can_follow {
                 return self.follow(&local, &session, &upstream).await.map(|()| "follow");
             }
-            end = state.position().filter(|_| state.is_demoted());
+            match lineage {
+                // Without a known end the directory is copied, and with the marker it is not rewound.
+                Lineage::Collision => files::replace(&self.host.rewind_marker(), "")?,
+                Lineage::Ancestor | Lineage::Diverged => end = state.position().filter(|_| state.is_demoted()),
+            }
             // Without the slot, the result is a base backup.
             drop(local.value(&slots::create_sql(slots::REWIND)).await);
         }
@@ -155,7 +161,8 @@ impl Rebuild {
             return Err(RESTARTED.to_owned());
         }
         let fork = divergence::fork(&session, source, control.timeline).await;
-        let needed = [fork, control.is_standby.then_some(control.min_recovery_point)].into_iter().flatten().min();
+        let needed =
+            if control.is_standby { Some(fork.unwrap_or(u64::MAX).min(control.min_recovery_point)) } else { fork };
         slots::has_wal_from(&session, needed.unwrap_or_default()).await
     }
 
@@ -221,8 +228,9 @@ impl Rebuild {
             )
         })?;
         // A demoted server has written its timeline itself.
-        control.is_standby &=
-            !std::fs::read_to_string(directory.join(STANDBY_SIGNAL)).is_ok_and(|signal| signal.starts_with(FENCE_MARK));
+        control.is_demoted =
+            std::fs::read_to_string(directory.join(STANDBY_SIGNAL)).is_ok_and(|signal| signal.starts_with(FENCE_MARK));
+        control.is_standby &= !control.is_demoted;
         control.refusal(source).map_or(Ok(Some(control)), Err)
     }
 

@@ -61,9 +61,11 @@ pub(super) async fn conninfo(sessions: &SessionPool, host: &Host, source: &Postg
 }
 
 pub(super) async fn base_backup(host: &Host, conninfo: &str, into: &Path) -> Result<(), String> {
-    run(client(host, "pg_basebackup").args(["-d", conninfo, "-X", "stream", "-c", "fast", "-D"]).arg(into))
-        .await
-        .map(drop)
+    run(client(host, "pg_basebackup")
+        .args(["--no-password", "-d", conninfo, "-X", "stream", "-c", "fast", "-D"])
+        .arg(into))
+    .await
+    .map(drop)
 }
 
 /// A program that logs in to the source.
