@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # One JSON line a figure, each beside a peer or a floor of the same run; docs/internals/benchmarks.md explains what they mean.
-#   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [reprotect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [fence_reopened] [outage_page] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
+#   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [reprotect_overhead] [false_failovers] [many_agents] [switchover_gap] [switchover_pooled] [region_loss] [region_loss_fastest] [fence_reopened] [outage_page] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
 # The peer is Debian's etcd: `apt-get install etcd-server`. fsyncs are counted with perf: `apt-get install linux-perf`.
 # Without them the figures come without the peer or the count, and the line reports that. The mesh runs as release builds, which
 # are built here first.
@@ -8,6 +8,7 @@
 # BUILT names a directory with all programs, built already, such as the static ones: then nothing is built for them.
 # incident: PROGRAMS names a directory with other builds of the three programs, as those of an earlier commit.
 # BASELINE names such a directory for switchover_gap, region_loss, fence_reopened and outage_page: they measure both builds in turns.
+# switchover_pooled also needs PgBouncer; RUNS and FENCE (demote,connection-limit) choose its moves.
 # fence_reopened and outage_page also need Knot DNS.
 # PRESET=fastest: region_loss and false_failovers with the times of that preset of the manifest.
 # names has BIND, Knot DNS and PowerDNS beside it: `apt-get install bind9 knot pdns-server pdns-backend-sqlite3 sqlite3`.
@@ -15,7 +16,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-$PWD/target}
-benches=${*:-commit leader_kill footprint run_overhead reprotect_overhead false_failovers many_agents switchover_gap region_loss region_loss_fastest fence_reopened outage_page incident names aws_events patroni copy cutover_pause page}
+benches=${*:-commit leader_kill footprint run_overhead reprotect_overhead false_failovers many_agents switchover_gap switchover_pooled region_loss region_loss_fastest fence_reopened outage_page incident names aws_events patroni copy cutover_pause page}
 build=${BUILD:-release}
 skipped=0
 
@@ -162,6 +163,7 @@ for bench in $benches; do
     region_loss) region_loss ;;
     region_loss_fastest) PRESET=fastest RTT=${RTT:-60} region_loss ;;
     switchover_gap) switchover_gap ;;
+    switchover_pooled) mesh_bench switchover-pooled --runs "${RUNS:-100}" --fence "${FENCE:-demote,connection-limit}" ;;
     fence_reopened) mesh_bench fence-reopened --runs "${RUNS:-5}" ;;
     outage_page) mesh_bench outage-page --runs "${RUNS:-5}" ;;
     patroni) /usr/bin/python3 tests/bench/patroni.py --runs "${RUNS_PATRONI:-5}" ;;

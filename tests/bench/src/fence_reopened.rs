@@ -13,6 +13,7 @@ use mesh_demo::shop::{NEW, OLD, SERVICE};
 use mesh_demo::writers::Writers;
 use mesh_runtime::clock::unix_now;
 use mesh_suite::ExternalClient;
+use mesh_suite::orders::FenceMethod;
 use mesh_suite::random_operator::Testbed;
 use meshctl::output::Output;
 
@@ -53,7 +54,9 @@ pub fn run(env: &BenchEnv, runs: u32) -> anyhow::Result<()> {
 }
 
 async fn postgresql(programs: &Programs, runs: u32) -> anyhow::Result<Times> {
-    let mut testbed = Testbed::start(programs, false, POSTGRESQL_REFENCE_TIMEOUT).await.map_err(anyhow::Error::msg)?;
+    let mut testbed = Testbed::start(programs, false, FenceMethod::Demote, POSTGRESQL_REFENCE_TIMEOUT)
+        .await
+        .map_err(anyhow::Error::msg)?;
     testbed.perform_all("meshctl failover orders --to STANDBY; wait").await.map_err(anyhow::Error::msg)?;
     let mut times = Vec::new();
     // A fence that stays open cannot be reopened.

@@ -23,6 +23,7 @@ mod reprotect;
 mod rtt;
 mod stats;
 mod switchover_gap;
+mod switchover_pooled;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -102,6 +103,8 @@ enum Bench {
     RegionLoss(region_loss::RegionLossOptions),
     /// The time without a write while a person moves the service.
     SwitchoverGap(switchover_gap::SwitchoverGapOptions),
+    /// Failed transactions and the longest wait of a client in switchovers through PgBouncer.
+    SwitchoverPooled(switchover_pooled::SwitchoverPooledOptions),
     /// An outsider reopens the fence of a former primary: until its last write.
     FenceReopened {
         #[arg(long, default_value_t = 5)]
@@ -121,6 +124,7 @@ fn main() -> anyhow::Result<()> {
     match &args.bench {
         Bench::RegionLoss(options) => return region_loss::run(&env, options),
         Bench::SwitchoverGap(options) => return switchover_gap::run(&env, options),
+        Bench::SwitchoverPooled(options) => return switchover_pooled::run(&env, options),
         Bench::FenceReopened { runs } => return fence_reopened::run(&env, *runs),
         Bench::OutagePage { runs } => return outage_page::run(&env, *runs),
         Bench::Commit { .. }
@@ -143,9 +147,11 @@ fn main() -> anyhow::Result<()> {
             }
             Bench::Names(options) => dns::run(&env, options).await,
             Bench::Footprint { seconds } => footprint::run(&env, Duration::from_secs(seconds)).await,
-            Bench::RegionLoss(_) | Bench::SwitchoverGap(_) | Bench::FenceReopened { .. } | Bench::OutagePage { .. } => {
-                Ok(())
-            }
+            Bench::RegionLoss(_)
+            | Bench::SwitchoverGap(_)
+            | Bench::SwitchoverPooled(_)
+            | Bench::FenceReopened { .. }
+            | Bench::OutagePage { .. } => Ok(()),
         }
     };
     let result = runtime.block_on(async { tokio::time::timeout(BENCH_MAX, bench).await });

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use mesh_demo::child::Programs;
+use mesh_suite::orders::FenceMethod;
 use mesh_suite::random_operator::Testbed;
 
 use crate::bench_env::BenchEnv;
@@ -31,7 +32,7 @@ pub fn run(env: &BenchEnv, runs: u32) -> anyhow::Result<()> {
 }
 
 async fn run_trial(programs: &Programs) -> Result<Option<f64>, String> {
-    let mut testbed = Testbed::start(programs, false, PAGE_TIMEOUT).await?;
+    let mut testbed = Testbed::start(programs, false, FenceMethod::Demote, PAGE_TIMEOUT).await?;
     testbed.perform_all("stop-database standby; stop-database active; wait").await?;
     let history = testbed.history();
     let last_write = history.application(0).iter().rfind(|attempt| attempt.row().is_some());

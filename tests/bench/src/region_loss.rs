@@ -212,8 +212,14 @@ fn run_trials(env: &BenchEnv, options: &RegionLossOptions) -> anyhow::Result<Vec
 fn run_trial(programs: &Programs, timing: Timing, trial: Trial) -> Result<Measurement, String> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
-    let setting =
-        OrdersConfig { round_trips: trial.rtt.round_trips(), automatic: "full", timing, fsync: true, proxied: true };
+    let setting = OrdersConfig {
+        round_trips: trial.rtt.round_trips(),
+        automatic: "full",
+        timing,
+        fsync: true,
+        proxied: true,
+        ..OrdersConfig::default()
+    };
     runtime.block_on(async {
         let mut last = String::new();
         for _ in 0..START_ATTEMPTS_MAX {

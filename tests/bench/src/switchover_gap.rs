@@ -3,7 +3,7 @@
 //!
 //! The gap is from the last write that the old region's application got acknowledged to the first of the new region's; both
 //! write a row every 5 ms, commits on disk. They connect to their region's server, as the peer's application does.
-//! `switchover_gap_proxied` puts a proxy between them that asks for the lease: the grant waits for its declared reaction time.
+//! `switchover_gap_proxied` puts a proxy between them that asks for the lease.
 
 use mesh_core::model::time::duration_millis;
 use mesh_core::plan::PlanKind;
@@ -23,7 +23,7 @@ use crate::stats::{median, percentile, rounded};
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// In the old region before, in the new one after.
 const WRITES: usize = 50;
-/// Each `reprotect` restarts a server. A region whose server restarts three times in a row counts as flapping.
+/// Each move restarts a server. A region whose server restarts three times in a row counts as flapping.
 const SWITCHOVERS_PER_MESH: usize = 4;
 /// The goal for the median, by the round trip between all regions. Other distances have no goal.
 const GOAL_MS: [(u64, f64); 2] = [(0, 250.0), (60, 600.0)];
@@ -52,8 +52,13 @@ pub fn run(env: &BenchEnv, options: &SwitchoverGapOptions) -> anyhow::Result<()>
         let goal = GOAL_MS.iter().find(|(ms, _)| rtt.round_trips() == [Duration::from_millis(*ms); 3]);
         for (name, proxied) in [("switchover_gap", false), ("switchover_gap_proxied", true)] {
             let timing = Timing::default();
-            let setting =
-                OrdersConfig { round_trips: rtt.round_trips(), automatic: "off", timing, fsync: true, proxied };
+            let setting = OrdersConfig {
+                round_trips: rtt.round_trips(),
+                timing,
+                fsync: true,
+                proxied,
+                ..OrdersConfig::default()
+            };
             let (mut gaps, mut failed) = (Vec::new(), Vec::new());
             let (mut baseline_gaps, mut baseline_failed) = (Vec::new(), Vec::new());
             for done in (0..options.runs).step_by(SWITCHOVERS_PER_MESH) {

@@ -3,11 +3,14 @@
 //! writes without pause, through its region's proxy.
 //!
 //! The proxy is the fence: it asks its region's agents whether the region may write. Nothing here is a cloud's.
+//!
+//! Only the second agent of a region has `[postgresql]`, so the mesh must find the agent on the server's host.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 use mesh_core::model::ids::{RunId, ServiceId};
@@ -20,16 +23,18 @@ use mesh_demo::region_loss::until_healthy;
 use mesh_demo::shop::{self, World};
 use mesh_proto::v1::change_membership_request::Change;
 use mesh_runtime::client::CallLimits;
-use mesh_support::postgres::{Pair, ServerLocation, Settings, bin_dir, wrappers_in};
+use mesh_support::postgres::{Bouncer, Pair, Server, ServerLocation, Settings, bin_dir, wrappers_in};
 use mesh_wan::{NamespaceGuard, Site, Wan};
 use meshctl::failure::Failure;
 use meshctl::mesh::Mesh;
 
 pub mod client;
 pub mod config;
+pub mod pools;
 
 pub use client::OrdersApplication;
 pub use config::{OrdersConfig, SERVICE, Timing};
+pub use mesh_core::kinds::postgres::FenceMethod;
 
 /// Serves first; it has the replica; it has a coordinator and agents alone.
 pub const REGIONS: [&str; 3] = shop::REGIONS;
@@ -48,6 +53,8 @@ const SEED: u64 = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const UP_TIMEOUT: Duration = Duration::from_secs(120);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
+const EXIT_REFUSED: i32 = 3;
+const REFUSAL_RETRY_DELAY: Duration = Duration::from_secs(1);
 const CALL_LIMITS: CallLimits = CallLimits { per_try: Duration::from_secs(2), total: Duration::from_secs(10) };
 /// Longest request of an application: a part of the fence's reaction.
 const STATEMENT_TIMEOUT: &str = "400ms";
@@ -57,6 +64,8 @@ pub struct OrdersHarness {
     // Dropped in this order.
     pub applications: [OrdersApplication; 2],
     pub processes: Processes,
+    /// Of the first and the second region, if the service is pooled.
+    pub pools: Vec<Bouncer>,
     pub pair: Pair,
     pub layout: Layout,
     pub programs: Programs,
@@ -102,18 +111,20 @@ impl OrdersHarness {
         let wan = create_wan(config.round_trips)?;
         let inside = wan.namespace(OPERATOR).enter().map_err(|error| error.to_string())?;
         let pair = start_pair(&wan, config).await?;
+        let pools = if config.pooled { pools::start(&wan, &pair).await? } else { Vec::new() };
         let directory = tempfile::Builder::new().prefix("mesh-orders-").tempdir().map_err(|error| error.to_string())?;
         let layout = Layout::create(directory.path()).map_err(failure_text)?;
         let mut processes = Processes::attached(programs);
-        start_mesh(&wan, programs, &layout, &pair, &mut processes).map_err(failure_text)?;
+        start_mesh(&wan, programs, &layout, &pair, &pools, &mut processes).map_err(failure_text)?;
         deployment::bootstrap(&layout, &mut processes).await.map_err(failure_text)?;
         let applications = [
             OrdersApplication::start(&wan, PRIMARY, ports(PRIMARY, config), 0).await?,
             OrdersApplication::start(&wan, STANDBY, ports(STANDBY, config), 1).await?,
         ];
-        let orders = Self {
+        let mut orders = Self {
             applications,
             processes,
+            pools,
             pair,
             layout,
             programs: programs.clone(),
@@ -122,6 +133,12 @@ impl OrdersHarness {
             wan,
         };
         orders.register_service(config).await?;
+        if config.pooled {
+            for application in &mut orders.applications {
+                application.writer.halt();
+                application.proxy.halt();
+            }
+        }
         Ok(orders)
     }
 
@@ -138,7 +155,7 @@ impl OrdersHarness {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         let path = self.layout.dir.join("orders.yaml");
-        std::fs::write(&path, config.manifest(address(PRIMARY), address(STANDBY), &self.pair))
+        std::fs::write(&path, config.manifest(address(PRIMARY), address(STANDBY), &self.pair, &self.pools))
             .map_err(|error| error.to_string())?;
         self.ctl(&["apply", "-f", &path.display().to_string(), "--yes"]).await?;
         mesh.set_enabled(&service(), true).await.map_err(failure_text)?;
@@ -159,19 +176,31 @@ impl OrdersHarness {
 
     /// As the admin; what it printed, if it ended well.
     pub async fn ctl(&self, args: &[&str]) -> Result<String, String> {
+        stdout_if_successful(args, &self.ctl_output(args).await?)
+    }
+
+    /// Repeats a refused command, which has changed nothing. A restart or a busy machine can fail a health check.
+    pub async fn ctl_when_allowed(&self, args: &[&str]) -> Result<String, String> {
+        let deadline = Instant::now() + UP_TIMEOUT;
+        loop {
+            let output = self.ctl_output(args).await?;
+            if output.status.code() != Some(EXIT_REFUSED) || Instant::now() > deadline {
+                return stdout_if_successful(args, &output);
+            }
+            tokio::time::sleep(REFUSAL_RETRY_DELAY).await;
+        }
+    }
+
+    async fn ctl_output(&self, args: &[&str]) -> Result<Output, String> {
         let mut command = self.programs.meshctl(&self.layout.profile());
         command.args(args).env("NO_COLOR", "1");
         let command_line = format!("meshctl {}", args.join(" "));
         let result = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
-        let result = result
-            .map_err(|_| format!("{command_line} did not end"))?
-            .map_err(|error| format!("{command_line}: {error}"))?;
-        let (out, stderr) = (String::from_utf8_lossy(&result.stdout), String::from_utf8_lossy(&result.stderr));
-        if result.status.success() {
-            Ok(out.into_owned())
-        } else {
-            Err(format!("{command_line}: {}: {out}{stderr}", result.status))
-        }
+        result.map_err(|_| format!("{command_line} did not end"))?.map_err(|error| format!("{command_line}: {error}"))
+    }
+
+    pub fn server(&self, region: &str) -> &Server {
+        if region == PRIMARY { &self.pair.primary } else { &self.pair.replica }
     }
 
     pub fn application(&self, region: &str) -> &OrdersApplication {
@@ -249,6 +278,15 @@ pub fn service() -> ServiceId {
     ServiceId::new(SERVICE).expect("a service's name")
 }
 
+fn stdout_if_successful(args: &[&str], output: &Output) -> Result<String, String> {
+    let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    if output.status.success() {
+        Ok(stdout.into_owned())
+    } else {
+        Err(format!("meshctl {}: {}: {stdout}{stderr}", args.join(" "), output.status))
+    }
+}
+
 fn failure_text(failure: Failure) -> String {
     failure.to_string()
 }
@@ -265,18 +303,21 @@ fn ports(region: &str, config: &OrdersConfig) -> client::Ports {
     }
 }
 
+fn location(wan: &Wan, region: &str, port: u16) -> ServerLocation {
+    ServerLocation { host: address(region), port, namespace: Some(wan.namespace(region).link().to_owned()) }
+}
+
 async fn start_pair(wan: &Wan, config: &OrdersConfig) -> Result<Pair, String> {
     let bin_dir = bin_dir().ok_or("PostgreSQL is not installed")?;
-    let location = |region: &str| ServerLocation {
-        host: address(region),
-        port: SERVER_PORT,
-        namespace: Some(wan.namespace(region).link().to_owned()),
-    };
+    let locations = [PRIMARY, STANDBY].map(|region| location(wan, region, SERVER_PORT));
     let settings = Settings { fsync: config.fsync, trust: true, ..Settings::default() };
-    let pair = Pair::start_at(&bin_dir, &settings, &[location(PRIMARY), location(STANDBY)]).await;
+    let pair = Pair::start_at(&bin_dir, &settings, &locations).await;
     let pair = pair.map_err(|error| error.to_string())?;
-    let limit = format!("ALTER ROLE {} SET statement_timeout = '{STATEMENT_TIMEOUT}'", mesh_support::postgres::APP);
-    pair.primary.sql(&limit).await.map_err(|error| error.to_string())?;
+    // On a busy machine the limit would fail transactions of the pools' clients.
+    if !config.pooled {
+        let limit = format!("ALTER ROLE {} SET statement_timeout = '{STATEMENT_TIMEOUT}'", mesh_support::postgres::APP);
+        pair.primary.sql(&limit).await.map_err(|error| error.to_string())?;
+    }
     Ok(pair)
 }
 
@@ -285,6 +326,7 @@ fn start_mesh(
     programs: &Programs,
     layout: &Layout,
     pair: &Pair,
+    pools: &[Bouncer],
     processes: &mut Processes,
 ) -> Result<(), Failure> {
     let world = World::read().map_err(Failure::failed)?;
@@ -314,7 +356,10 @@ fn start_mesh(
             SocketAddr::new(lease.ip(), lease.port() + PROMISE_PORT_OFFSET),
         );
         let server = [(PRIMARY, &pair.primary), (STANDBY, &pair.replica)].into_iter().find(|(at, _)| at == region);
-        if let Some((_, server)) = server {
+        let is_on_host = lease.port() == LEASE_PORT + 1;
+        if let Some((_, server)) = server
+            && is_on_host
+        {
             let failed = |error: std::io::Error| Failure::failed(error.to_string());
             let wrapper_dir = layout.dir.join(format!("rejoin-{agent}"));
             let bin = wrappers_in(&server.bin_dir, &wrapper_dir, Some(wan.namespace(region).link())).map_err(failed)?;
@@ -324,6 +369,9 @@ fn start_mesh(
                 "\n[postgresql]\nbin_dir = \"{}\"\ndata_directories = [\"{data}\"]\n",
                 bin.display()
             ));
+            if let Some(pool) = pools.iter().find(|pool| pool.address.ip() == lease.ip()) {
+                text.push_str(&format!("pgbouncer_files = [\"{}\"]\n", pool.config_file.display()));
+            }
             std::fs::write(config, text).map_err(failed)?;
         }
         start(region, &format!("agent-{agent}"), &programs.agent, config)?;

@@ -40,7 +40,7 @@ pub struct Outcome {
 pub fn run_sequence(programs: &Programs, sequence: &Sequence, bound: Duration) -> Result<Outcome, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| error.to_string())?.block_on(async {
-        let mut testbed = Testbed::start(programs, sequence.leased, bound).await?;
+        let mut testbed = Testbed::start(programs, sequence.leased, sequence.fence, bound).await?;
         for action in sequence.actions.iter().chain(&[Action::Wait, Action::Recover, Action::Wait]) {
             testbed.perform(action).await?;
         }

@@ -4,9 +4,9 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use mesh_core::diagnostics::preset::{FASTEST, Preset};
-use mesh_support::postgres::{MESH, Pair};
+use mesh_support::postgres::{Bouncer, MESH, Pair};
 
-use super::{PRIMARY, STANDBY};
+use super::{FenceMethod, PRIMARY, STANDBY, pools};
 
 pub const SERVICE: &str = "orders";
 
@@ -59,10 +59,27 @@ pub struct OrdersConfig {
     /// Applications write through proxies that ask for the lease. Otherwise they connect to the servers, and the server's
     /// fence is the only one.
     pub proxied: bool,
+    /// Each region has a PgBouncer. The applications and their proxies stop once the service is up.
+    pub pooled: bool,
+    pub fence: FenceMethod,
+}
+
+impl Default for OrdersConfig {
+    fn default() -> Self {
+        Self {
+            round_trips: [Duration::ZERO; 3],
+            automatic: "off",
+            timing: Timing::default(),
+            fsync: false,
+            proxied: false,
+            pooled: false,
+            fence: FenceMethod::Demote,
+        }
+    }
 }
 
 impl OrdersConfig {
-    pub(super) fn manifest(&self, primary: Ipv4Addr, standby: Ipv4Addr, pair: &Pair) -> String {
+    pub(super) fn manifest(&self, primary: Ipv4Addr, standby: Ipv4Addr, pair: &Pair, bouncers: &[Bouncer]) -> String {
         let Timing { preset, sustained, lease, margin, reaction } = self.timing;
         let ms = |time: Duration| format!("{}ms", time.as_millis());
         let [probe_timing, lease, sustained] = match preset {
@@ -77,6 +94,12 @@ impl OrdersConfig {
             true => format!("fence:\n  - lease-endpoint: {{ reaction: {} }}\n{lease}", ms(reaction)),
             false => String::new(),
         };
+        let method = match self.fence {
+            // The default for an instance with a data directory.
+            FenceMethod::Demote => "",
+            FenceMethod::ConnectionLimit => ", fence: connection-limit",
+        };
+        let pgbouncers = pools::manifest_lines(bouncers);
         format!(
             "apiVersion: mesh/v1
 service: {SERVICE}
@@ -93,9 +116,9 @@ resources:
   - name: database
     postgresql:
       instances:
-        {PRIMARY}: {{ host: {primary}, user: {MESH}, data-directory: {} }}
-        {STANDBY}: {{ host: {standby}, user: {MESH}, data-directory: {} }}
-{fence}policy:
+        {PRIMARY}: {{ host: {primary}, user: {MESH}, data-directory: {}{method} }}
+        {STANDBY}: {{ host: {standby}, user: {MESH}, data-directory: {}{method} }}
+{pgbouncers}{fence}policy:
   automatic: {}
 {sustained}  cooldown: 10m
   fence-timeout: 1m

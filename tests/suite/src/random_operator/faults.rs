@@ -12,7 +12,7 @@ use super::sequence::Fault;
 use super::testbed::Testbed;
 use crate::orders::REGIONS;
 
-/// The coordinator and the agents of each region.
+/// The coordinator and the agents of each region. The second agent is on the server's host.
 pub(super) const PROCESSES: [[&str; 3]; 3] = [
     ["coordinator-1", "agent-use1-a", "agent-use1-b"],
     ["coordinator-2", "agent-usw2-a", "agent-usw2-b"],
@@ -20,9 +20,12 @@ pub(super) const PROCESSES: [[&str; 3]; 3] = [
 ];
 /// For so long the mesh leaves a standby that was promoted by hand open, so that a failover can adopt it.
 const ADOPTABLE_FOR: Duration = Duration::from_secs(300);
-const IS_FENCE: &str =
+const IS_REPLICA: &str = "SELECT pg_is_in_recovery() AND current_setting('primary_conninfo') <> ''";
+const IS_DEMOTED: &str = "SELECT pg_is_in_recovery() AND current_setting('primary_conninfo') = ''";
+const PROMOTE: [&str; 1] = ["SELECT pg_promote(true, 20)"];
+const HAS_CONNECTION_LIMIT: &str =
     "SELECT NOT pg_is_in_recovery() AND datconnlimit = 0 FROM pg_database WHERE datname = 'postgres'";
-const REOPEN: [&str; 3] = [
+const LIFT_CONNECTION_LIMIT: [&str; 3] = [
     "ALTER SYSTEM RESET default_transaction_read_only",
     "SELECT pg_reload_conf()",
     "BEGIN READ WRITE; ALTER DATABASE postgres CONNECTION LIMIT -1; COMMIT",
@@ -43,19 +46,22 @@ impl Testbed {
             Fault::Cut => self.cut(region),
             Fault::Lose => {
                 let has_cut = self.cut(region);
+                // The agents end first, since a fence would start the stopped server again.
+                let has_killed = self.kill(&PROCESSES[region])?;
                 if region < 2 && self.stop_database(region, "immediate") {
                     self.faults.lost_databases.insert(region);
                 }
-                self.kill(&PROCESSES[region])? || has_cut
+                has_killed || has_cut
             }
             Fault::KillCoordinator => self.kill(&[coordinator])?,
             Fault::KillAgent => self.kill(&agents[..1])?,
+            Fault::KillHostAgent => self.kill(&agents[1..])?,
             Fault::KillAgents => self.kill(&agents)?,
             _ if region >= 2 => false,
             Fault::StopDatabase => self.stop_database(region, "fast"),
             Fault::StartDatabase => !self.is_rebuilding().await? && self.start_database(region).await,
             Fault::Promote => self.promote(region).await,
-            Fault::ReopenFence => self.open(region, IS_FENCE, &REOPEN).await,
+            Fault::ReopenFence => self.reopen_fence(region).await,
             Fault::MoveRecord => {
                 let moves = self.observers.log.with(|history| history.record_at(history.now)) != region;
                 if moves {
@@ -133,13 +139,19 @@ impl Testbed {
 
     async fn promote(&self, nth: usize) -> bool {
         let (log, from) = (&self.observers.log, self.observers.log.now());
-        let has_fired = self.open(nth, "SELECT pg_is_in_recovery()", &["SELECT pg_promote(true, 20)"]).await;
+        let has_fired = self.open(nth, IS_REPLICA, &PROMOTE).await;
         if has_fired {
             log.with(|history| {
                 history.grace_periods.insert(format!("promotion at {from:?}"), (from, history.now + ADOPTABLE_FOR))
             });
         }
         has_fired
+    }
+
+    /// A server can have either fence, or both: `demote` falls back to the limit while the host's agent is down.
+    async fn reopen_fence(&self, nth: usize) -> bool {
+        let has_promoted = self.open(nth, IS_DEMOTED, &PROMOTE).await;
+        self.open(nth, HAS_CONNECTION_LIMIT, &LIFT_CONNECTION_LIMIT).await || has_promoted
     }
 
     async fn open(&self, nth: usize, condition: &str, statements: &[&str]) -> bool {

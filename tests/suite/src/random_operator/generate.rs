@@ -6,6 +6,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::sequence::{Action, Fault, Role, Sequence};
+use crate::orders::FenceMethod;
 
 /// Weight and actions.
 type Choices = &'static [(u32, &'static str)];
@@ -99,7 +100,8 @@ struct PredictedState {
     stopped_databases: u8,
 }
 
-/// At least `length` actions.
+/// At least `length` actions. Every third seed has the `connection-limit` fence. Where a single agent is killed, odd
+/// seeds kill the one on the server's host.
 pub fn sequence(seed: u64, length: usize) -> Sequence {
     let mut random = StdRng::seed_from_u64(seed);
     let leased = random.random_bool(0.5);
@@ -112,11 +114,18 @@ pub fn sequence(seed: u64, length: usize) -> Sequence {
         let choices = state.choices();
         let (_, text) = choices.choose_weighted(&mut random, |(weight, _)| *weight).expect("the weights are positive");
         for action in text.parse::<Sequence>().expect("the choices are actions").actions {
+            let action = match action {
+                Action::Fault(Fault::KillAgent, role) if !seed.is_multiple_of(2) => {
+                    Action::Fault(Fault::KillHostAgent, role)
+                }
+                action => action,
+            };
             state.record(&action);
             actions.push(action);
         }
     }
-    Sequence { leased, actions }
+    let fence = if seed.is_multiple_of(3) { FenceMethod::ConnectionLimit } else { FenceMethod::Demote };
+    Sequence { leased, fence, actions }
 }
 
 impl PredictedState {
@@ -156,7 +165,9 @@ impl PredictedState {
                 self.fault = true;
                 self.active_lost |= *role == Role::Active && *fault != Fault::KillAgents;
             }
-            Action::Fault(Fault::KillAgent | Fault::KillCoordinator, _) | Action::KillLeader => self.fault = true,
+            Action::Fault(Fault::KillAgent | Fault::KillHostAgent | Fault::KillCoordinator, _) | Action::KillLeader => {
+                self.fault = true
+            }
             Action::Fault(Fault::StopDatabase, _) => self.stopped_databases += 1,
             Action::Fault(Fault::StartDatabase, _) => self.stopped_databases = self.stopped_databases.saturating_sub(1),
             Action::Fault(Fault::Promote, _) => self.promoted_manually = true,

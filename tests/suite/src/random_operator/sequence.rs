@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::orders::FenceMethod;
+
 /// A region by its role when the action is performed, so that a sequence keeps its meaning when it is shrunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -18,11 +20,15 @@ pub enum Fault {
     /// The same, and its processes and its database are killed.
     Lose,
     KillCoordinator,
+    /// The agent that cannot restart the server.
     KillAgent,
+    /// The agent on the server's host. The other one can still fence, with a connection limit.
+    KillHostAgent,
     KillAgents,
     StopDatabase,
     StartDatabase,
     Promote,
+    /// A demoted server is promoted, or a connection limit is lifted.
     ReopenFence,
     /// The DNS record is pointed at the region.
     MoveRecord,
@@ -49,16 +55,20 @@ pub enum Action {
 pub struct Sequence {
     /// The manifest has a `lease-endpoint` fence, and the application writes through proxies.
     pub leased: bool,
+    /// `demote`, unless the text has `connection-limit` before its first action and after any `leased`.
+    pub fence: FenceMethod,
     pub actions: Vec<Action>,
 }
 
 const LEASED: &str = "leased";
+const CONNECTION_LIMIT: &str = "connection-limit";
 const ROLES: [(Role, &str); 3] = [(Role::Active, "active"), (Role::Standby, "standby"), (Role::Witness, "witness")];
-const FAULTS: [(Fault, &str); 10] = [
+const FAULTS: [(Fault, &str); 11] = [
     (Fault::Cut, "cut"),
     (Fault::Lose, "lose"),
     (Fault::KillCoordinator, "kill-coordinator"),
     (Fault::KillAgent, "kill-agent"),
+    (Fault::KillHostAgent, "kill-host-agent"),
     (Fault::KillAgents, "kill-agents"),
     (Fault::StopDatabase, "stop-database"),
     (Fault::StartDatabase, "start-database"),
@@ -106,14 +116,17 @@ impl FromStr for Sequence {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut parts = text.split(';').map(str::trim).filter(|part| !part.is_empty()).peekable();
         let leased = parts.next_if_eq(&LEASED).is_some();
-        Ok(Self { leased, actions: parts.map(str::parse).collect::<Result<_, _>>()? })
+        let fence = parts.next_if_eq(&CONNECTION_LIMIT).map_or(FenceMethod::Demote, |_| FenceMethod::ConnectionLimit);
+        Ok(Self { leased, fence, actions: parts.map(str::parse).collect::<Result<_, _>>()? })
     }
 }
 
 impl fmt::Display for Sequence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let leased = self.leased.then(|| LEASED.to_owned());
-        let parts: Vec<String> = leased.into_iter().chain(self.actions.iter().map(Action::to_string)).collect();
+        let fence = (self.fence == FenceMethod::ConnectionLimit).then(|| CONNECTION_LIMIT.to_owned());
+        let parts: Vec<String> =
+            leased.into_iter().chain(fence).chain(self.actions.iter().map(Action::to_string)).collect();
         f.write_str(&parts.join("; "))
     }
 }

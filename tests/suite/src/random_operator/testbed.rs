@@ -14,7 +14,7 @@ use super::faults::{Faults, PROCESSES};
 use super::history::{History, spans};
 use super::observers::Observers;
 use super::sequence::{Action, Fault, Role, Sequence};
-use crate::orders::{OPERATOR_ADDRESS, OrdersConfig, OrdersHarness, REGIONS, SERVICE, Timing};
+use crate::orders::{FenceMethod, OPERATOR_ADDRESS, OrdersConfig, OrdersHarness, REGIONS, SERVICE};
 
 /// Makes a run long enough for the next action to meet it.
 const ROUND_TRIP: Duration = Duration::from_millis(60);
@@ -61,9 +61,8 @@ impl Testbed {
     }
 
     /// On a runtime of one thread, as [`OrdersHarness::start`].
-    pub async fn start(programs: &Programs, leased: bool, bound: Duration) -> Result<Self, String> {
-        let (round_trips, timing) = ([ROUND_TRIP; 3], Timing::default());
-        let config = OrdersConfig { round_trips, automatic: "off", timing, fsync: false, proxied: leased };
+    pub async fn start(programs: &Programs, leased: bool, fence: FenceMethod, bound: Duration) -> Result<Self, String> {
+        let config = OrdersConfig { round_trips: [ROUND_TRIP; 3], proxied: leased, fence, ..OrdersConfig::default() };
         let mut orders = OrdersHarness::start(programs, &config).await?;
         for application in &mut orders.applications {
             application.writer.halt();

@@ -5,6 +5,8 @@
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 
+mod pgbouncer;
+
 use std::time::{Duration, Instant};
 
 use mesh_core::model::ids::{RunId, StepId};
@@ -12,7 +14,7 @@ use mesh_core::state::run::{Run, RunCause, RunState};
 use mesh_demo::child::Programs;
 use mesh_suite::ctl::meshctl;
 use mesh_suite::harness::describe;
-use mesh_suite::orders::{OrdersConfig, OrdersHarness, PRIMARY, SERVICE, STANDBY, service};
+use mesh_suite::orders::{FenceMethod, OrdersConfig, OrdersHarness, PRIMARY, SERVICE, STANDBY, service};
 use mesh_support::postgres::{APP, Pair, RowIds, Server};
 
 const WAN_ROUND_TRIPS: [Duration; 3] =
@@ -21,20 +23,21 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Written after each move.
 const WRITES: usize = 50;
 
+fn proxied() -> OrdersConfig {
+    OrdersConfig { round_trips: WAN_ROUND_TRIPS, proxied: true, ..OrdersConfig::default() }
+}
+
 async fn start(automatic: &'static str) -> Option<OrdersHarness> {
+    start_with(&OrdersConfig { automatic, ..proxied() }).await
+}
+
+async fn start_with(config: &OrdersConfig) -> Option<OrdersHarness> {
     if let Some(reason) = OrdersHarness::skip_reason() {
         eprintln!("SKIPPED: {reason}");
         return None;
     }
     let programs = Programs::next_to(&mesh_suite::binaries().join("meshctl")).expect("the programs are built");
-    let config = OrdersConfig {
-        round_trips: WAN_ROUND_TRIPS,
-        automatic,
-        timing: Default::default(),
-        fsync: false,
-        proxied: true,
-    };
-    Some(OrdersHarness::start(&programs, &config).await.unwrap_or_else(|explanation| panic!("{explanation}")))
+    Some(OrdersHarness::start(&programs, config).await.unwrap_or_else(|explanation| panic!("{explanation}")))
 }
 
 async fn until_done(orders: &OrdersHarness, run: &RunId) -> Run {
@@ -47,7 +50,7 @@ async fn until_done(orders: &OrdersHarness, run: &RunId) -> Run {
 async fn move_to(orders: &OrdersHarness, command: &str, from: &str, to: &str) {
     let before = orders.application(to).writer.acknowledged().0.len();
     let started_at = Instant::now();
-    orders.ctl(&[command, "--to", to, "--yes"]).await.unwrap_or_else(|reason| panic!("{reason}"));
+    orders.ctl_when_allowed(&[command, "--to", to, "--yes"]).await.unwrap_or_else(|reason| panic!("{reason}"));
     orders.application(to).writer.until(|written| written.len() >= before + WRITES).await;
     let first = orders.application(to).first_after(started_at).expect("it was written there");
     let last = orders.application(from).last().expect("it was written there before");
@@ -61,7 +64,16 @@ async fn missing(acknowledged: &RowIds, server: &Server) -> Vec<u64> {
 
 #[tokio::test]
 async fn what_was_acknowledged_outlives_a_planned_move_and_the_failback() {
-    let Some(orders) = start("off").await else { return };
+    move_reopen_and_return(FenceMethod::Demote).await;
+}
+
+#[tokio::test]
+async fn the_connection_limit_fence_also_keeps_what_was_acknowledged() {
+    move_reopen_and_return(FenceMethod::ConnectionLimit).await;
+}
+
+async fn move_reopen_and_return(fence: FenceMethod) {
+    let Some(orders) = start_with(&OrdersConfig { fence, ..proxied() }).await else { return };
     move_to(&orders, "switchover", PRIMARY, STANDBY).await;
     let primary_writes = orders.application(PRIMARY).writer.acknowledged();
     assert_eq!(
@@ -69,7 +81,7 @@ async fn what_was_acknowledged_outlives_a_planned_move_and_the_failback() {
         [0u64; 0],
         "acknowledged in {PRIMARY}, not in {STANDBY}"
     );
-    reopen_and_see_it_fenced(&orders).await;
+    reopen_and_see_it_fenced(&orders, fence).await;
     orders.ctl(&["service", "reprotect", SERVICE, "--yes"]).await.unwrap_or_else(|reason| panic!("{reason}"));
     orders.until_healthy().await.unwrap_or_else(|reason| panic!("{reason}"));
     move_to(&orders, "failover", STANDBY, PRIMARY).await;
@@ -83,24 +95,33 @@ async fn what_was_acknowledged_outlives_a_planned_move_and_the_failback() {
     orders.ctl(&["admin", "audit", "verify"]).await.unwrap_or_else(|reason| panic!("{reason}"));
 }
 
-/// Waits until the old primary admits no application, and `status` reports that it had to be fenced.
-async fn until_fenced_again(orders: &OrdersHarness) {
+/// Waits until the old primary is fenced, and `status` reports that it had accepted writes.
+async fn until_fenced_again(orders: &OrdersHarness, fence: FenceMethod) {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {
         let status = orders.ctl(&["--json", "status"]).await.unwrap_or_default();
         if status.contains("two databases accepted writes") {
-            return assert!(orders.pair.primary.connect(APP).await.is_err(), "it admits the application: {status}");
+            let server = &orders.pair.primary;
+            return match fence {
+                FenceMethod::Demote => server.until("SELECT pg_is_in_recovery()", "t").await,
+                FenceMethod::ConnectionLimit => {
+                    assert!(server.connect(APP).await.is_err(), "it admits the application: {status}")
+                }
+            };
         }
         assert!(Instant::now() < deadline, "{PRIMARY} was not fenced again: {status}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
-/// Somebody lifts the fence's limits. The read-only default stays, but any session can override that.
-async fn reopen_and_see_it_fenced(orders: &OrdersHarness) {
-    let lift = "BEGIN READ WRITE; ALTER DATABASE postgres CONNECTION LIMIT -1; COMMIT";
-    orders.pair.primary.sql(lift).await.expect("a superuser can");
-    until_fenced_again(orders).await;
+async fn reopen_and_see_it_fenced(orders: &OrdersHarness, fence: FenceMethod) {
+    let reopen = match fence {
+        FenceMethod::Demote => "SELECT pg_promote(false)",
+        // The read-only default stays, but any session can override that.
+        FenceMethod::ConnectionLimit => "BEGIN READ WRITE; ALTER DATABASE postgres CONNECTION LIMIT -1; COMMIT",
+    };
+    orders.pair.primary.sql(reopen).await.expect("a superuser can");
+    until_fenced_again(orders, fence).await;
     let service = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");
     let left = service.unresolved_lost_writes().next().expect("it may have accepted writes");
     orders
@@ -193,7 +214,7 @@ async fn fail_back(orders: &OrdersHarness, kept: RowIds) {
     orders.until_healthy().await.unwrap_or_else(|reason| panic!("{reason}"));
     assert_eq!(primary_writer.acknowledged(), left, "{PRIMARY} is back, and must stay closed");
     // The lease fenced only the proxy.
-    until_fenced_again(orders).await;
+    until_fenced_again(orders, FenceMethod::Demote).await;
 
     let entries = async || {
         let stored_service = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");
@@ -201,7 +222,7 @@ async fn fail_back(orders: &OrdersHarness, kept: RowIds) {
     };
     assert_eq!(entries().await.len(), 1, "an automatic failover by lease records its lost writes");
 
-    orders.ctl(&["failback", SERVICE, "--yes"]).await.unwrap_or_else(|reason| panic!("{reason}"));
+    orders.ctl_when_allowed(&["failback", SERVICE, "--yes"]).await.unwrap_or_else(|reason| panic!("{reason}"));
     let copies: Vec<String> = entries().await.into_iter().flat_map(|left| left.data_directories).collect();
     assert_eq!(copies, [format!("{}.before-rejoin-t2", orders.pair.primary.data.display())]);
     primary_writer.until(|written| written.len() >= left.0.len() + WRITES).await;
