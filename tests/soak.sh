@@ -35,8 +35,8 @@ fi
 echo "soak: the alert rules in promtool, and the web page in Chromium"
 target=$(realpath "${CARGO_TARGET_DIR:-target}")
 venv=${MESH_VENV:-$target/venv}
-[ -x "$venv/bin/python" ] || python3 -m venv "$venv"
-"$venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/deploy/requirements.txt -r tests/moto/requirements.txt
+tests/install.sh "$venv"
+source tests/servers.sh
 MESH_BINARIES="$target/debug" "$venv/bin/python" -m pytest -q -rs -p no:cacheprovider tests/deploy/test_{monitoring,page}.py
 
 echo "soak: deploy/ in checkov, and the units under a real systemd"
@@ -52,6 +52,14 @@ only() {
   cargo test --locked "$@" -- --nocapture "$filter"
 }
 suite() { only "$1" -p mesh-suite --test all; }
+
+echo "soak: PostgreSQL, PgBouncer and Patroni, on the installed version and on 18: MESH_SOAK_ROUND_TRIPS=2"
+MESH_SOAK_ROUND_TRIPS=2 only tests::postgres:: --workspace --lib
+if [ -x "$postgres_18_bin/initdb" ]; then
+  MESH_SOAK_ROUND_TRIPS=2 MESH_POSTGRES_BIN=$postgres_18_bin only tests::postgres:: --workspace --lib
+else
+  echo "SKIPPED: PostgreSQL 18 is not in $postgres_18_bin; it is installed only if micromamba is on the PATH"
+fi
 
 echo "soak: $((waves * services)) runs with random kills: MESH_SOAK_SEED=$seed MESH_SOAK_WAVES=$waves MESH_SOAK_SERVICES=$services"
 MESH_SOAK_SEED=$seed MESH_SOAK_WAVES=$waves MESH_SOAK_SERVICES=$services suite random_kills::
