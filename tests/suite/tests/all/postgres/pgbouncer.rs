@@ -27,6 +27,7 @@ async fn no_transaction_fails_in_a_switchover_or_failback_even_if_the_agent_that
     run(&orders, &["service", "reprotect", SERVICE, "--yes"]).await;
     run(&orders, &["failback", SERVICE, "--yes"]).await;
     assert_served_by(PRIMARY, &orders, &clients).await;
+    run(&orders, &["service", "reprotect", SERVICE, "--yes"]).await;
 
     let holder = orders.pools[0].connect().await.expect("a session");
     holder.batch_execute("BEGIN; INSERT INTO ledger VALUES (0)").await.expect("it is written");
