@@ -107,7 +107,7 @@ impl Builder<'_> {
         &mut self,
         ready: &BTreeSet<StepId>,
     ) -> Result<Option<BTreeSet<StepId>>, PlanError> {
-        if !may_move_traffic_early(self.manifest) {
+        if !may_move_traffic_early(self.manifest, self.to) {
             return Ok(None);
         }
         let mut moved = self.move_traffic(ready)?;
@@ -144,11 +144,13 @@ fn balancers(record: &TrafficRecord, builder: &Builder<'_>) -> BTreeSet<String> 
     hosts.filter(|name| elb::region_of(name) == Some(builder.from.as_str())).collect()
 }
 
-/// Names may move before the fence only if the application in the new region reaches the old writer.
-fn may_move_traffic_early(manifest: &Manifest) -> bool {
+/// Names may move before the fence only if the application in the new region reaches the old writer. A throttle
+/// admits requests there only after the promotion.
+fn may_move_traffic_early(manifest: &Manifest, to: &RegionId) -> bool {
     manifest.writer == WriterMode::Single
         && manifest.standby_serves == StandbyServes::Everything
         && manifest.shared_names().next().is_some()
+        && manifest.throttles().all(|throttle| throttle.admit_requests(to).is_none())
         && manifest.traffic.iter().all(|name| name.routing.provider().may_move_first())
         && has_no_order_constraints(manifest)
 }

@@ -176,3 +176,13 @@ fn a_region_that_is_back_is_fenced_by_the_end_of_its_leases_and_not_by_a_throttl
     let state = mesh.state(EAST);
     assert!(matches!(state, AuthorityState::Proven { .. }) && !state.is_unproven(), "{state:?}");
 }
+
+#[test]
+fn a_switchover_moves_no_name_to_a_stage_that_is_still_closed() {
+    let mut shop = crate::fixtures::cluster().services[&service("shop")].clone();
+    shop.manifest.standby_serves = crate::manifest::StandbyServes::Everything;
+    shop.manifest.fence.fences.push(throttle());
+    let plan = crate::planner::plan_switchover(&shop, &region(WEST)).expect("a plan");
+    let traffic = plan.step(&StepId::new("route53-replace-api").expect("a name")).expect("a step");
+    assert!(traffic.after.iter().any(|id| id.as_str() == "api-gateway-unfence-web"), "{:?}", traffic.after);
+}
