@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::{Builder, PlanError};
 use crate::kinds::{FencePurpose, StepDraft};
 use crate::manifest::Manifest;
 use crate::model::ids::{RegionId, StepId};
@@ -38,12 +39,20 @@ pub(crate) fn deferred_fence_plan(failover: &Plan) -> Plan {
 /// every region.
 pub fn fence_steps(manifest: &Manifest, region: &RegionId) -> Vec<Step> {
     let mut others = manifest.regions.keys().filter(|other| *other != region && manifest.regions.contains_key(region));
-    let mut steps = others.find_map(|other| super::built_in_steps(manifest, region, other).ok()).unwrap_or_default();
+    let mut steps = others.find_map(|other| writer_steps(manifest, region, other).ok()).unwrap_or_default();
     steps.retain(|step| {
         step.region == *region && matches!(step.action.role(), StepRole::Fence | StepRole::StopRequests)
     });
     steps.iter_mut().for_each(|step| step.action.adapt_fence(FencePurpose::Standby));
     detached(steps)
+}
+
+/// The part of a failover that contains its fences. The leader needs them in every round, so it omits checks and traffic.
+fn writer_steps(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Result<Vec<Step>, PlanError> {
+    let mut builder = Builder { manifest, from, to, target_is_new: true, steps: Vec::new() };
+    let writable = builder.move_writer(&BTreeSet::new(), BTreeSet::new())?.writable;
+    builder.move_single_region_resources(&writable)?;
+    Ok(builder.steps)
 }
 
 /// Makes steps of a failover independent of its other steps.

@@ -117,6 +117,9 @@ pub(super) fn writers(cluster: &ClusterState, service: &Service, evidence: &Evid
 impl FenceMonitor<'_> {
     /// The fences that must be applied in `region`.
     fn fences_of(&self, region: &RegionId) -> Vec<Step> {
+        if region == self.writer {
+            return Vec::new();
+        }
         let service = self.service;
         // The mesh fences hooks and stages only in a region that it leaves.
         let was_active = service.authority.contains_key(region);
@@ -127,10 +130,7 @@ impl FenceMonitor<'_> {
                 || (system == TargetSystem::Hook && was_active)
                 || (stops_all && was_active && service.manifest.standby_serves == StandbyServes::Nothing)
         };
-        watched_fences(&service.manifest, region)
-            .into_iter()
-            .filter(|fence| region != self.writer && is_desired(fence))
-            .collect()
+        watched_fences(&service.manifest, region).into_iter().filter(is_desired).collect()
     }
 
     /// `None` if the fence is not seen open, or a run may have opened it.
