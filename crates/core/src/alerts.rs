@@ -142,6 +142,22 @@ pub(crate) fn recorded_remediations(kind: AlertKind, state: &Service, alert: &Al
         AlertKind::TrafficReverted | AlertKind::Shifted => {
             vec![Remediation::new("See where the traffic goes", format!("meshctl traffic shift {service}"))]
         }
+        AlertKind::StalePool => {
+            let repair = |region: &str| {
+                Remediation::new(
+                    format!("Repair it when {region} is reachable"),
+                    format!("meshctl service reprotect {service} --in {region}"),
+                )
+            };
+            let acknowledge =
+                Remediation::new("If you have repointed and resumed it", format!("meshctl alert ack {service}"));
+            alert
+                .subjects()
+                .filter(|region| *region != state.active.as_str())
+                .map(repair)
+                .chain([acknowledge])
+                .collect()
+        }
         AlertKind::FailoverBlocked => vec![explain(), failover()],
         AlertKind::FailoverRecommended | AlertKind::Down => vec![failover(), explain()],
         AlertKind::StateDivergence => {

@@ -27,6 +27,7 @@ mod manifests;
 mod missing_reports;
 mod notifications;
 mod policy;
+mod pools;
 mod preemption;
 mod procedures;
 mod promotion_approval;

@@ -395,7 +395,9 @@ impl Plan {
         let role = step.action.role();
         // A connection pool outside the target may be lost with its region.
         let is_remote_pool = self.kind == PlanKind::Failover && role == StepRole::Reconfigure && step.region != self.to;
-        role == StepRole::Drain || is_remote_pool || self.is_drain(step)
+        // A standby is complete without its pools.
+        let is_repair = matches!(self.kind, PlanKind::Reprotect | PlanKind::Rejoin) && role == StepRole::Reconfigure;
+        role == StepRole::Drain || is_remote_pool || is_repair || self.is_drain(step)
     }
 
     /// Whether the step is a command with `after: switchover`, or the wait before such commands.

@@ -79,6 +79,8 @@ pub struct StepProperties {
     pub any_region: bool,
     /// It may need files or programs on the resource's host. Other agents decline it then.
     pub needs_host: bool,
+    /// It pauses, repoints or resumes a connection pool.
+    pub changes_pool: bool,
     /// Every region's copy of the data accepts writes.
     pub multi_writer: bool,
     /// The provider exchanges the roles of writer and replica itself. So a promotion makes no second writer, and the fence
@@ -112,6 +114,7 @@ impl StepProperties {
         provider_checked: false,
         any_region: false,
         needs_host: false,
+        changes_pool: false,
         multi_writer: false,
         managed_switchover: false,
         // AWS limits the calls of an account.

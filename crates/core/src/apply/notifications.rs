@@ -91,6 +91,7 @@ impl ClusterState {
 
     /// A person acknowledges all open alerts of the service, which stops their reminders.
     pub(super) fn acknowledge_notifications(&mut self, id: &ServiceId, by: &str) -> ApplyResult {
+        let now = self.now;
         let service = self.service_mut(id)?;
         let open = service.alerts.iter_mut().filter(|(kind, alert)| {
             kind.is_actionable() && alert.resolved_at.is_none() && alert.acknowledged_by.is_none()
@@ -98,6 +99,10 @@ impl ClusterState {
         let mut kinds = Vec::new();
         for (kind, alert) in open {
             alert.acknowledged_by = Some(short_name(by).to_owned());
+            // The mesh cannot observe that a person has repaired a pool.
+            if *kind == AlertKind::StalePool {
+                alert.resolved_at = Some(now);
+            }
             kinds.push(kind.name());
         }
         if kinds.is_empty() {

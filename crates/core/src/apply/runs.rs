@@ -281,6 +281,7 @@ impl ClusterState {
             if let Some(run) = self.runs.get(id) {
                 service.update_failback_pending(run);
                 service.recheck_readiness_after(run);
+                service.record_pools_after(run, now);
             }
         }
         self.summarize(id);
@@ -350,6 +351,8 @@ fn skip_failed_optional_steps(run: &mut Run, now: Timestamp) {
         if let ExecutionState::Failed { reason } = &work.state {
             let reason = if role == StepRole::Drain {
                 format!("no longer waited for ({reason})")
+            } else if role == StepRole::Reconfigure {
+                format!("the pool may be paused, or lead to another server: {reason}")
             } else if role == StepRole::Notify {
                 format!("nobody may have been notified: {reason}")
             } else {

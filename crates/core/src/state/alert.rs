@@ -54,6 +54,8 @@ pub enum AlertKind {
     FenceDrift,
     /// A DNS name does not lead where the committed state sends clients.
     DnsDrift,
+    /// A run has left a connection pool paused, or pointed at another server than the writer.
+    StalePool,
     /// The service is down, and a rule keeps the mesh from moving it.
     FailoverBlocked,
     /// Mode `notify`: the service is down, and a person moves it.
@@ -95,7 +97,7 @@ pub enum AlertKind {
 }
 
 impl AlertKind {
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 30] = [
         Self::SecondWriter,
         Self::WriterUnconfirmed,
         Self::LossApproval,
@@ -107,6 +109,7 @@ impl AlertKind {
         Self::NoHealthData,
         Self::FenceDrift,
         Self::DnsDrift,
+        Self::StalePool,
         Self::FailoverBlocked,
         Self::FailoverRecommended,
         Self::Down,
@@ -143,6 +146,7 @@ impl AlertKind {
             Self::SecondWriter => "second-writer",
             Self::FenceDrift => "fence-drift",
             Self::DnsDrift => "dns-drift",
+            Self::StalePool => "stale-pool",
             Self::FailoverBlocked => "failover-blocked",
             Self::FailoverRecommended => "failover-recommended",
             Self::Down => "down",
@@ -178,6 +182,7 @@ impl AlertKind {
             Self::SecondWriter
             | Self::FenceDrift
             | Self::DnsDrift
+            | Self::StalePool
             | Self::FailoverBlocked
             | Self::Outage
             | Self::RollbackBlocked
@@ -210,6 +215,7 @@ impl AlertKind {
             | Self::SecondWriter
             | Self::FenceDrift
             | Self::DnsDrift
+            | Self::StalePool
             | Self::FailoverBlocked
             | Self::Outage
             | Self::RollbackBlocked

@@ -37,6 +37,7 @@ mod migrations;
 mod notifications;
 mod outages;
 mod plans;
+mod postgres;
 mod preemption;
 mod probes;
 mod procedures;

@@ -242,6 +242,7 @@ impl StepSpec for PostgresStep {
         StepProperties {
             call_lifetime: if has_patroni { PATRONI_CALL_LIFETIME } else { CALL_LIFETIME },
             needs_host,
+            changes_pool: matches!(self, Self::Pool { .. }) && self.role() != StepRole::Preflight,
             settle_time: SETTLE_TIME,
             fence_read_interval: FENCE_READ_INTERVAL,
             partial_fence_stops_clients: true,
