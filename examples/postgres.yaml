@@ -40,7 +40,7 @@ resources:
           password-file: orders-postgres.password
           tls:
             ca-file: orders-postgres-ca.pem
-          # Only needed to make a former primary a replica again, and only if the agent on that host allows it.
+          # With this, an agent on that host fences the server by restarting it as a standby, and can rejoin it.
           data-directory: /var/lib/postgresql/15/main
         us-west-2:
           host: pg.us-west-2.example.com

@@ -295,6 +295,10 @@ impl World {
                 ResourceObservation::Pending { note: "promoting".to_owned() }
             }
             Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => ready(),
+            // The model has no hosts, buffers or sessions.
+            Action::Resource(ResourceStep::Postgresql(
+                PostgresStep::CheckHost { .. } | PostgresStep::Checkpoint { .. } | PostgresStep::Clients { .. },
+            )) => satisfied("{}".to_owned()),
             other => panic!("the model has no {}", other.name()),
         };
         (observation, elapsed)

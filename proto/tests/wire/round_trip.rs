@@ -48,6 +48,7 @@ fn every_action_plan_and_loss_round_trips() {
     values::gateway_actions().iter().for_each(round_trip::<_, v1::Action>);
     values::custom_actions().iter().for_each(round_trip::<_, v1::Action>);
     values::reprotect_actions().iter().for_each(round_trip::<_, v1::Action>);
+    values::postgres_host_actions().iter().for_each(round_trip::<_, v1::Action>);
     kinds::actions().iter().for_each(round_trip::<_, v1::Action>);
     round_trip::<_, v1::Fence>(&values::throttle());
     round_trip::<_, v1::Run>(&values::freeze_override_run());

@@ -24,7 +24,9 @@ use mesh_core::health::{FailurePattern, HealthStatus, ObservedResult, ObserverRe
 use mesh_core::kinds::ResourceSpec;
 use mesh_core::kinds::api_gateway::{ApiStage, StageStep, Throttle};
 use mesh_core::kinds::dns::DnsStep;
-use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep, Postgresql};
+use mesh_core::kinds::postgres::{
+    FenceMethod, Patroni, PgBouncer, PoolAction, PostgresInstance, PostgresStep, Postgresql,
+};
 use mesh_core::kinds::rds::{FormerInstance, Rds, RdsInstance, RdsStep, ReplicaPlacement, SecurityGroupPurpose};
 use mesh_core::lease::{FenceProof, LEASE_DEFAULT, LeasePeers, MergedLeasePeers};
 use mesh_core::manifest::infrastructure::{self as deployed, Bucket, Environment, Infrastructure};
@@ -1823,4 +1825,41 @@ pub fn diagnostics_responses() -> Vec<DiagnosticResponse> {
         DiagnosticResponse::Diagnostics(findings()),
         DiagnosticResponse::Diagnostics(Vec::new()),
     ]
+}
+
+/// The steps of the `demote` fence, Patroni and PgBouncer.
+pub fn postgres_host_actions() -> Vec<Action> {
+    let (west, ca_file) = (RegionId::new("us-west-2").expect("a name"), Some("ca.pem".to_owned()));
+    let patroni = Patroni {
+        other_members: vec!["pg2".to_owned()],
+        port: 8009,
+        auth_file: Some("auth".to_owned()),
+        ca_file: ca_file.clone(),
+    };
+    let instance =
+        PostgresInstance { fence: Some(FenceMethod::Demote), patroni: Some(Box::new(patroni)), ..server("east", true) };
+    let source = PostgresInstance { fence: Some(FenceMethod::ConnectionLimit), ..server("west", false) };
+    let pool = PgBouncer {
+        region: west.clone(),
+        host: "pool".to_owned(),
+        port: 6433,
+        user: "mesh".to_owned(),
+        password_file: Some("password".to_owned()),
+        ca_file,
+        databases: vec!["orders".to_owned()],
+        config_file: "/etc/databases.ini".to_owned(),
+        drain_timeout: ms(4_001),
+    };
+    let on_pool = |action| PostgresStep::Pool { pool: pool.clone(), action };
+    let steps = [
+        on_pool(PoolAction::Check { host: "old".to_owned(), port: 5433 }),
+        on_pool(PoolAction::Pause),
+        on_pool(PoolAction::Repoint { host: "new".to_owned(), port: 5434, kill: true }),
+        on_pool(PoolAction::Resume),
+        PostgresStep::CheckHost { instance: instance.clone() },
+        PostgresStep::Checkpoint { instance: instance.clone() },
+        PostgresStep::Promote { instance: instance.clone(), standbys: vec![west] },
+        PostgresStep::CheckReplica { instance, source, promoted_ok: false, peers: vec![server("north", false)] },
+    ];
+    steps.into_iter().map(|step| Action::Resource(ResourceStep::Postgresql(step))).collect()
 }

@@ -5,6 +5,7 @@
 mod examples;
 mod hostile;
 mod manual;
+mod postgres;
 mod probes;
 mod refusals;
 mod schema;

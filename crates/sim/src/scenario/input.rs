@@ -220,6 +220,15 @@ fn remove_unsupported(manifest: &mut Manifest, not_simulated: &mut Vec<String>) 
         }
         Predicate::RegionsOn { .. } | Predicate::After { .. } | Predicate::Lag { .. } => true,
     });
+    for resource in &mut manifest.resources {
+        let ResourceSpec::Postgresql(database) = &mut resource.kind else { continue };
+        if !std::mem::take(&mut database.pgbouncers).is_empty() {
+            not_simulated.push(format!("{}: its PgBouncers are assumed to follow the writer at once", resource.name));
+        }
+        if database.instances.values().any(|instance| instance.patroni.is_some()) {
+            not_simulated.push(format!("{}: each Patroni cluster is assumed to act as one server", resource.name));
+        }
+    }
     for resource in &manifest.resources {
         match &resource.kind {
             declared if declared.is_multi_writer() => {
