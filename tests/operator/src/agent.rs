@@ -154,7 +154,8 @@ impl Simulation {
         let (now, job) = (self.world.now, &intent.job);
         intent.progress.elapsed = Duration::from_millis(now - intent.offered_at);
         intent.progress.since_call = Duration::from_millis(now - intent.called_at);
-        let observation = providers::observe(&self.world, job, intent.progress.accepted.is_some());
+        let observation =
+            providers::observe(&self.world, job, intent.progress.accepted.is_some(), self.has_host(agent));
         let observation = self.plant_in_observation(job, observation);
         intent.stall = stall(&observation, intent.called_at, now);
         let is_stale =
@@ -203,7 +204,8 @@ impl Simulation {
             _ => {}
         }
         let before = self.world.clone();
-        let result = providers::call(&mut self.world, job);
+        let has_host = self.has_host(agent);
+        let result = providers::call(&mut self.world, job, has_host);
         self.plant_after_call(job, &before);
         let cluster =
             self.emergency.as_ref().map(|order| &order.cluster).filter(|cluster| cluster.runs.contains_key(&job.run));

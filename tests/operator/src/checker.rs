@@ -8,6 +8,7 @@ mod guard_at_effect;
 mod no_silent_outage;
 mod nothing_destroyed;
 mod one_writer;
+mod pools_follow;
 mod ready_to_serve;
 mod standby_disabled;
 mod truthful;
@@ -76,6 +77,7 @@ pub(crate) struct Checkers {
     pub violations: Violations,
     guard_at_effect: guard_at_effect::GuardAtEffect,
     fence_stays: fence_stays::FenceStays,
+    pools_follow: pools_follow::PoolsFollow,
     truthful: truthful::Truthful,
     ready_to_serve: ready_to_serve::Checker,
     standby_disabled: standby_disabled::StandbyDisabled,
@@ -84,6 +86,7 @@ pub(crate) struct Checkers {
 
 impl Checkers {
     pub fn record_line(&mut self, line: &str) {
+        self.pools_follow.record_line(line);
         self.ready_to_serve.record_line(line);
     }
 
@@ -108,6 +111,7 @@ impl Checkers {
         one_writer::record_round(round, &mut self.violations);
         self.guard_at_effect.record_round(round);
         self.fence_stays.record_round(round, &mut self.violations);
+        self.pools_follow.record_round(round, &mut self.violations);
         self.ready_to_serve.record_round(round, &mut self.violations);
         self.standby_disabled.record_round(round, &mut self.violations);
         self.truthful.record_round(round, &mut self.violations);

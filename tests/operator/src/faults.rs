@@ -62,6 +62,7 @@ impl Simulation {
             "lose" if local.link != Link::Lost => (local.link, local.database.old_sessions) = (Link::Lost, false),
             "return" if local.link != Link::Up => {
                 if std::mem::take(&mut local.link) == Link::Lost {
+                    local.pool.paused = false;
                     agents.into_iter().for_each(|agent| self.agents[agent].restart(now));
                 }
             }
@@ -73,6 +74,12 @@ impl Simulation {
                 let agent = agents.into_iter().find(|agent| !self.agents[*agent].killed).ok_or("none runs")?;
                 self.agents[agent].killed = true;
             }
+            "kill-host-agent" => {
+                let agent = agents.last().filter(|agent| !self.agents[**agent].killed).ok_or("it does not run")?;
+                self.agents[*agent].killed = true;
+            }
+            "stop-pool" if !local.pool.stopped => local.pool.stopped = true,
+            "restart-pool" => (local.pool.stopped, local.pool.paused) = (false, false),
             "start-agents" => {
                 let killed: Vec<usize> = agents.into_iter().filter(|agent| self.agents[*agent].killed).collect();
                 killed.into_iter().for_each(|agent| self.agents[agent].restart(now));
@@ -89,7 +96,7 @@ impl Simulation {
                 self.record_manual_unfence(region);
             }
             "reopen" if local.link != Link::Lost && local.database.is_running() && local.database.fenced => {
-                (local.database.fenced, local.database.old_sessions) = (false, false);
+                (local.database.fenced, local.database.demoted, local.database.old_sessions) = (false, false, false);
                 self.record_manual_unfence(region);
             }
             "reopen" if local.link != Link::Lost && has_hook && local.hook_fenced && local.table.is_some() => {

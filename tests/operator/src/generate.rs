@@ -8,8 +8,8 @@ use crate::coverage::Coverage;
 use crate::plant::Bug;
 use crate::script::{LAST_LINE, Script};
 use crate::setup::{
-    BASIC_OPTIONS, EXTENDED_OPTIONS, KINDS, MODES, ORDERS, REGIONS, RESOURCE_OPTIONS, ROUTINGS, SERVICES, Setup,
-    region_of,
+    BASIC_OPTIONS, EXTENDED_OPTIONS, Engine, KINDS, MODES, ORDERS, REGIONS, RESOURCE_OPTIONS, ROUTINGS, SERVICES,
+    Setup, region_of,
 };
 use crate::simulation::Simulation;
 use crate::world::{Gate, Link, Resource};
@@ -129,6 +129,18 @@ const EXTENDED_LINES: [(&[&str], u64, &str); 13] = [
     (&["slow", "capacity"], 1, "stall instances {o}"),
 ];
 
+/// From this seed on, every fourth that draws PostgreSQL has the `demote` fence, Patroni or PgBouncers.
+pub const FIRST_SEED_WITH_HOSTS: u64 = 2_011;
+
+const HOST_OPTIONS: [&[&str]; 6] = [
+    &["demote"],
+    &["demote", "pgbouncers"],
+    &["demote", "pgbouncers", "two-agents"],
+    &["patroni"],
+    &["patroni", "pgbouncers"],
+    &["pgbouncers"],
+];
+
 /// SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", OOPSLA 2014).
 struct Rng(u64);
 
@@ -182,6 +194,15 @@ pub fn play(seed: u64, bug: Option<Bug>) -> SequenceResult {
         }
         let usable = EXTENDED_LINES.into_iter().filter(|(needs, ..)| needs.iter().all(|option| setup.declares(option)));
         lines.extend(usable.map(|(_, weight, line)| (weight, line)));
+    }
+    if seed >= FIRST_SEED_WITH_HOSTS && seed % 4 == 3 && setup.engine() == Some(Engine::Postgres) {
+        for option in HOST_OPTIONS[rng.below(HOST_OPTIONS.len())] {
+            setup = setup.with(option).expect("an option");
+        }
+        lines.extend([(2, "kill-host-agent {r}"), (1, "stop-database {a}")]);
+        if setup.has_pools() {
+            lines.extend([(1, "stop-pool {r}"), (2, "restart-pool {r}")]);
+        }
     }
     let mut simulation = Simulation::new(setup, bug, false);
     let mut script = Script { setup, lines: Vec::new() };

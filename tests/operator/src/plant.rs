@@ -40,11 +40,13 @@ pub enum Bug {
     ResourcesAreAssumed,
     /// The steps for MSK and the global table pass at once.
     ChecksAreAssumed,
+    /// The resume of a pool ends without a call.
+    ResumeIsAssumed,
 }
 
 impl Bug {
     /// Each bug, with the invariant that must find it.
-    pub const ALL: [(Self, &str); 16] = [
+    pub const ALL: [(Self, &str); 17] = [
         (Self::FenceLeavesSessions, "OneWriter"),
         (Self::HealthIsAssumed, "GuardAtEffect"),
         (Self::ReplicaIsAssumed, "GuardAtEffect"),
@@ -61,6 +63,7 @@ impl Bug {
         (Self::ResourcesAreAssumed, "ReadyToServe"),
         (Self::ChecksAreAssumed, "ReadyToServe"),
         (Self::FencesAreNotRead, "StandbyDisabled"),
+        (Self::ResumeIsAssumed, "PoolsFollow"),
     ];
 }
 
@@ -98,6 +101,7 @@ impl Simulation {
             Some(Bug::ReplicaIsAssumed) => job.action.role() == StepRole::TargetPreflight,
             Some(Bug::CatchUpIsAssumed) => job.action.role() == StepRole::CatchUp,
             Some(Bug::ResourcesAreAssumed) => matches!(job.action.role(), StepRole::Capacity | StepRole::Unfence),
+            Some(Bug::ResumeIsAssumed) => job.action.name() == "pgbouncer-resume",
             Some(Bug::ChecksAreAssumed) => {
                 matches!(job.action.name(), "msk-check" | "dynamodb-check" | "dynamodb-await-lag")
             }

@@ -4,12 +4,15 @@
 
 mod aurora;
 mod checked;
+mod demotion;
+mod pgbouncer;
 mod postgres;
 mod rds;
 mod resources;
 
 use mesh_core::kinds::ResourceStep;
 use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::manifest::{RecordData, RecordSet, RoutingPolicy};
 use mesh_core::model::step_output::StepOutput;
 use mesh_core::plan::job::{CallResult, Job, ResourceObservation};
@@ -19,11 +22,15 @@ use mesh_core::policy::migration::REVERSE_COPY_PREFIX;
 use crate::setup::{region_in, region_of, service_of};
 use crate::world::{DnsName, Resource, World};
 
-/// `accepted`: a call of this intent was accepted.
-pub fn observe(world: &World, job: &Job, accepted: bool) -> ResourceObservation {
+/// `accepted`: a call of this intent was accepted. `has_host`: the agent runs on the host of the server and the pool.
+pub fn observe(world: &World, job: &Job, accepted: bool, has_host: bool) -> ResourceObservation {
     let region = region_of(&job.region);
     match &job.action {
-        Action::Resource(ResourceStep::Postgresql(step)) => postgres::observe(world, job, step),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Pool { action, .. })) => {
+            pgbouncer::observe(world.regions[region].pool, action, accepted, has_host)
+        }
+        Action::Resource(ResourceStep::Postgresql(step)) => demotion::observe(world, job, step, has_host)
+            .unwrap_or_else(|| postgres::observe(world, job, step, accepted)),
         Action::Resource(ResourceStep::Rds(step)) => rds::observe(world, job, step),
         Action::Resource(ResourceStep::Aurora(step)) => aurora::observe(world, job, step, accepted),
         Action::Resource(ResourceStep::Dns(_)) if !world.is_up(region) => unreadable(),
@@ -41,10 +48,17 @@ pub fn observe(world: &World, job: &Job, accepted: bool) -> ResourceObservation 
     }
 }
 
-pub fn call(world: &mut World, job: &Job) -> CallResult {
+pub fn call(world: &mut World, job: &Job, has_host: bool) -> CallResult {
     let region = region_of(&job.region);
     match &job.action {
-        Action::Resource(ResourceStep::Postgresql(step)) => postgres::call(world, job, step),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Pool { action, .. })) => {
+            pgbouncer::call(&mut world.regions[region].pool, action)
+        }
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Checkpoint { .. })) => {}
+        Action::Resource(ResourceStep::Postgresql(step)) => {
+            demotion::call(world, step, has_host);
+            postgres::call(world, job, step);
+        }
         Action::Resource(ResourceStep::Rds(step)) => rds::call(world, job, step),
         Action::Resource(ResourceStep::Aurora(step)) => {
             if let Err(reason) = aurora::call(world, step) {
@@ -152,6 +166,10 @@ fn pending(note: &str) -> ResourceObservation {
 
 fn unreadable() -> ResourceObservation {
     ResourceObservation::Unreadable { reason: "no answer".to_owned() }
+}
+
+fn other_host() -> ResourceObservation {
+    ResourceObservation::OtherHost { reason: "the agent runs on another host".to_owned() }
 }
 
 fn diverged() -> ResourceObservation {

@@ -25,7 +25,7 @@ pub const KINDS: [&str; 8] =
 /// How the name of `orders` is moved. The other services use the first.
 pub const ROUTINGS: [&str; 4] = ["route53-records", "route53-health", "rfc2136", "mesh-dns"];
 pub const MODES: [&str; 4] = ["off", "notify", "fence", "full"];
-pub const OPTIONS: [&str; 16] = [
+pub const OPTIONS: [&str; 19] = [
     "passive-standby",
     "three-regions",
     "two-agents",
@@ -42,6 +42,9 @@ pub const OPTIONS: [&str; 16] = [
     "global-table",
     "slow",
     "resource-check",
+    "demote",
+    "patroni",
+    "pgbouncers",
 ];
 /// The number of [`OPTIONS`] that come before those about resources.
 pub const BASIC_OPTIONS: usize = 8;
@@ -90,7 +93,12 @@ impl Setup {
     }
 
     pub const fn has_resources(self) -> bool {
-        self.options >> BASIC_OPTIONS != 0
+        (self.options >> BASIC_OPTIONS) & ((1 << (RESOURCE_OPTIONS.len() + EXTENDED_OPTIONS.len())) - 1) != 0
+    }
+
+    /// Whether each region has a PgBouncer.
+    pub fn has_pools(self) -> bool {
+        self.engine() == Some(Engine::Postgres) && self.has("pgbouncers")
     }
 
     /// Whether this option about resources applies. A `multi` service cannot have a throttle.
@@ -225,12 +233,22 @@ policy:
         let mut resources = if service == ORDERS { self.resources_of_orders() } else { Vec::new() };
         match engine {
             Some(Engine::Postgres) => {
+                let fence = match (self.has("patroni"), self.has("demote")) {
+                    (true, _) => "patroni: { port: 8008 }",
+                    (false, true) => "fence: demote",
+                    (false, false) => "fence: connection-limit",
+                };
+                let pool = |region: &&str| {
+                    format!("{{ region: {region}, host: pool, user: mesh, databases: [app], config-file: /ini }}")
+                };
+                let pools = match service == ORDERS && self.has_pools() {
+                    true => format!(", pgbouncers: [{}]", regions.iter().map(pool).collect::<Vec<_>>().join(", ")),
+                    false => String::new(),
+                };
                 let servers = each(&|region| {
-                    format!(
-                        "{{ host: pg.{region}.example.com, user: mesh, data-directory: /pg, fence: connection-limit }}"
-                    )
+                    format!("{{ host: pg.{region}.example.com, user: mesh, data-directory: /pg, {fence} }}")
                 });
-                resources.push(format!("{{ name: database, postgresql: {{ instances: {servers} }} }}"));
+                resources.push(format!("{{ name: database, postgresql: {{ instances: {servers}{pools} }} }}"));
             }
             Some(Engine::Rds) => {
                 let groups = "security-groups: [sg-open], fence-security-group: sg-closed, subnet-group: private";

@@ -221,6 +221,11 @@ impl Simulation {
         (0..self.agents.len()).filter(move |agent| self.agents[*agent].region == region)
     }
 
+    /// The last agent of a region runs on the host of its server and pool. The leader tries the first one first.
+    pub fn has_host(&self, agent: usize) -> bool {
+        self.agents_of(self.agents[agent].region).last() == Some(agent)
+    }
+
     pub fn is_running(&self, agent: usize) -> bool {
         let agent = &self.agents[agent];
         !agent.killed && self.world.regions[agent.region].link != Link::Lost

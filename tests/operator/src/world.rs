@@ -33,6 +33,7 @@ pub enum Link {
 pub struct Region {
     pub link: Link,
     pub database: Database,
+    pub pool: Pool,
     pub resources: [ResourceState; Resource::ALL.len()],
     /// `None`: it does not exist.
     pub table: Option<Writes>,
@@ -57,6 +58,15 @@ pub enum Gate {
     Passes,
     Fails,
     NoData,
+}
+
+/// A PgBouncer.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pool {
+    /// The region of the server that it leads to.
+    pub server: usize,
+    pub paused: bool,
+    pub stopped: bool,
 }
 
 /// The part of the world that belongs to one service.

@@ -1,7 +1,7 @@
-//! Sequences with a cache, capacity, an event source, a throttle, MSK and a global table.
+//! Sequences with a cache, capacity, an event source, a throttle, MSK, a global table, Patroni and PgBouncers.
 
 use mesh_operator::coverage::FEATURES;
-use mesh_operator::generate::{FIRST_EXTENDED_SEED, FIRST_SEED_WITH_RESOURCES};
+use mesh_operator::generate::{FIRST_EXTENDED_SEED, FIRST_SEED_WITH_HOSTS, FIRST_SEED_WITH_RESOURCES};
 use mesh_operator::plant::Bug;
 use mesh_operator::script::Script;
 use mesh_operator::setup::{EXTENDED_OPTIONS, RESOURCE_OPTIONS};
@@ -58,6 +58,32 @@ fn a_resource_that_fails_the_health_check_pages() {
     let setup = "rds off capacity events throttle msk global-table slow resource-check";
     for resource in ["tasks", "event-source", "stage", "msk", "global-table"] {
         assert_finds(&format!("{setup}; turn-off {resource} us-east-1"), Bug::PagesAreDropped, "NoSilentOutage");
+    }
+}
+
+#[test]
+fn demotions_patroni_and_pools_violate_no_invariant() {
+    let swarm = Swarm::play((FIRST_SEED_WITH_HOSTS..).step_by(4).take(600), None);
+    let reports = swarm.reports(None);
+    assert!(reports.is_empty(), "{}", reports.join("\n"));
+    for verb in ["kill-host-agent", "stop-pool", "restart-pool"] {
+        assert!(swarm.coverage.verbs.contains_key(verb), "{verb} never had an effect");
+    }
+}
+
+/// The bug shows only if the move reaches its end.
+#[test]
+fn a_pool_that_stays_paused_is_found_after_each_kind_of_fence() {
+    for start in [
+        "demote; meshctl switchover",
+        "patroni; meshctl switchover",
+        "demote; stop-database us-east-1; meshctl failover",
+        "demote; kill-host-agent us-east-1; meshctl failover",
+    ] {
+        let script = format!("postgres off two-agents pgbouncers {start} orders --to us-west-2; wait 300s");
+        // Without its host, the pool in the east is skipped, which pages.
+        let bug = if start.contains("kill") { Bug::PagesAreDropped } else { Bug::ResumeIsAssumed };
+        assert_finds(&script, bug, "PoolsFollow");
     }
 }
 

@@ -116,6 +116,7 @@ fn each_planted_bug_is_found_by_its_invariant() {
         let (first, step) = match (bug, invariant) {
             (Bug::ResourcesAreAssumed, _) => (generate::FIRST_SEED_WITH_RESOURCES, 1),
             (Bug::ChecksAreAssumed, _) | (_, "StandbyDisabled") => (generate::FIRST_EXTENDED_SEED, 8),
+            (Bug::ResumeIsAssumed, _) => (generate::FIRST_SEED_WITH_HOSTS, 4),
             _ => (1, 1),
         };
         assert!((0..PLANTED_SEEDS).any(|nth| finds(&(first + nth * step))), "{invariant} does not find {bug:?}");

@@ -240,7 +240,7 @@ impl Simulation {
 
     /// What an agent of the step's region observes, without an intent. `None` if no agent is connected there.
     pub fn read(&self, plan: &Plan, step: &Step) -> Option<ResourceObservation> {
-        self.agents_of(region_of(&step.region)).find(|agent| self.is_connected(*agent))?;
+        let agent = self.agents_of(region_of(&step.region)).filter(|agent| self.is_connected(*agent)).max()?;
         let job = Job {
             service: plan.service.clone(),
             run: run_id(&plan.service, plan.generation).expect("a name"),
@@ -257,6 +257,6 @@ impl Simulation {
             retried_by_person: false,
             evidence: BTreeMap::new(),
         };
-        Some(providers::observe(&self.world, &job, false))
+        Some(providers::observe(&self.world, &job, false, self.has_host(agent)))
     }
 }

@@ -9,8 +9,8 @@ use super::{blocked, diverged, done_if, pending, satisfied_with, unreadable};
 use crate::setup::{region_in, region_of};
 use crate::world::{Database, World};
 
-pub fn observe(world: &World, job: &Job, step: &PostgresStep) -> ResourceObservation {
-    let region = server(step.instance().expect("the model has no pools"));
+pub fn observe(world: &World, job: &Job, step: &PostgresStep, accepted: bool) -> ResourceObservation {
+    let region = server(step.instance().expect("a step on a server"));
     let local = &world.regions[region].database;
     if let PostgresStep::Rejoin { source, .. } = step {
         return observe_rejoin(world, region, server(source));
@@ -61,13 +61,14 @@ pub fn observe(world: &World, job: &Job, step: &PostgresStep) -> ResourceObserva
             measured_loss_bytes: fenced(job).filter(|_| was_replica(job)).map(|_| 0),
             ..StepOutput::default()
         }),
-        PostgresStep::Clients { .. } => done_if(true),
+        PostgresStep::Checkpoint { .. } => done_if(accepted),
+        PostgresStep::CheckHost { .. } | PostgresStep::Clients { .. } => done_if(true),
         _ => panic!("the model has no provider for {}", step.name()),
     }
 }
 
 pub fn call(world: &mut World, job: &Job, step: &PostgresStep) {
-    let region = server(step.instance().expect("the model has no pools"));
+    let region = server(step.instance().expect("a step on a server"));
     if let PostgresStep::Rejoin { source, .. } = step {
         let source = server(source);
         let replica = Database::replica_of(source, &world.regions[source].database, world.now);
@@ -81,6 +82,7 @@ pub fn call(world: &mut World, job: &Job, step: &PostgresStep) {
         local.promote();
     }
     local.fenced = matches!(step, PostgresStep::Fence { .. });
+    local.demoted &= local.fenced;
     local.token = job.token;
 }
 
@@ -130,6 +132,6 @@ fn fenced(job: &Job) -> Option<(u32, u64)> {
     output.timeline.zip(output.last_lsn)
 }
 
-fn server(instance: &PostgresInstance) -> usize {
+pub fn server(instance: &PostgresInstance) -> usize {
     region_in(&instance.host).expect("a server of the model")
 }

@@ -16,6 +16,8 @@ pub struct Database {
     pub orphaned: bool,
     pub membership: Membership,
     pub fenced: bool,
+    /// PostgreSQL: its fence has made it a standby without a primary.
+    pub demoted: bool,
     /// RDS: sessions from before the fence. They write until a reboot.
     pub old_sessions: bool,
     pub timeline: u32,
